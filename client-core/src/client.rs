@@ -6,9 +6,10 @@ mod tests;
 use std::sync::Arc;
 
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
+use driftwood_sync::encryption::Cipher;
 use driftwood_sync::{
     ChangeKind, Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level,
-    LinkId, Liveness, Node, ProtocolError, Right, Time, WorkspaceChange, WorkspaceEntry,
+    LinkId, Liveness, Node, ProtocolError, Right, Scope, Time, WorkspaceChange, WorkspaceEntry,
 };
 
 use crate::clock::ClockCheck;
@@ -211,6 +212,38 @@ impl Core {
     /// Returns the protocol state. It does not reflect the inputs that are still queued.
     pub fn node(&self) -> &Node {
         &self.session.node
+    }
+
+    /// See [`Node::set_cipher`]. The closed documents that were refused for their keys get another turn too.
+    pub(crate) fn set_cipher(&mut self, scope: &str, cipher: Arc<dyn Cipher>) {
+        let session = &mut self.session;
+        session.call(Call::SetCipher(scope.into(), cipher));
+        self.scheduler
+            .retry_refused(session, &ErrorCode::depends_on_keys);
+        for name in session.names() {
+            if let Some(progress) = session.update(&name) {
+                let is_lifted =
+                    |it: &mut _| matches!(it, Fault::Protocol(it) if it.code.depends_on_keys());
+                progress.fault.take_if(is_lifted);
+            }
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn allow_plain(&mut self, scope: Scope) {
+        self.session.node.allow_plain(scope);
+        self.scheduler
+            .retry_refused(&mut self.session, &ErrorCode::depends_on_keys);
+    }
+
+    /// Makes the queries about the empty prefix include the encrypted documents.
+    #[doc(hidden)]
+    pub fn set_root_queries(&mut self, has_them: bool) {
+        self.session.has_root_queries = has_them;
+    }
+
+    pub(crate) fn covers(&self, prefix: &str, name: &DocumentName) -> bool {
+        self.session.covers(prefix, name)
     }
 
     /// Asks for [`Command::RenewToken`] in time before a token expires. `None` cancels the renewal.
@@ -513,7 +546,7 @@ impl Core {
             .outbox
             .closed
             .keys()
-            .filter(|name| name.as_str().starts_with(prefix));
+            .filter(|name| self.covers(prefix, name));
         names.extend(closed.cloned());
         names
     }
@@ -638,7 +671,9 @@ impl Core {
 
     /// Returns up to `max` fetched documents under a prefix whose copies the shell must read for [`Self::take_update`].
     pub(crate) fn start_updates(&mut self, prefix: &str, max: usize) -> Vec<DocumentName> {
-        self.workspaces.updates.start(prefix, max)
+        self.workspaces
+            .updates
+            .start(&self.session.node, prefix, max)
     }
 
     /// Takes such a document, unless it has been handed to an ordinary exchange meanwhile.

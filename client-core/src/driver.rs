@@ -22,6 +22,7 @@ mod comparison;
 mod connection;
 mod document;
 mod durability;
+mod encryption;
 mod error;
 mod identity;
 pub mod io;
@@ -97,9 +98,11 @@ impl<S: Shell> Driver<S> {
     ) -> Self {
         config.token = setup.login.as_ref().map(|it| it.token.clone().into_bytes());
         options.settings.has_relay = !setup.relays.is_empty();
+        let mut core = Core::new(config, options.settings);
+        core.set_root_queries(!options.has_outbox());
         Self {
             shell,
-            core: RefCell::new(Core::new(config, options.settings)),
+            core: RefCell::new(core),
             connection: Connection::new(setup.relays.len()),
             setup: RefCell::new(setup),
             options,

@@ -12,7 +12,7 @@ mod review;
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
-use driftwood_sync::{DocumentName, Level, Time};
+use driftwood_sync::{DocumentName, Level, Node, Time};
 
 use self::bulk::Bulk;
 use crate::command::Command;
@@ -180,10 +180,10 @@ impl Scheduler {
     pub(crate) fn cancel_refreshes(
         &mut self,
         session: &mut Session,
-        is_wanted: &dyn Fn(&DocumentName) -> bool,
+        is_wanted: &dyn Fn(&Node, &DocumentName) -> bool,
     ) {
         for (name, job) in &mut self.jobs {
-            if job.is_refresh && !is_wanted(name) {
+            if job.is_refresh && !is_wanted(&session.node, name) {
                 job.is_refresh = false;
                 session.changed.insert(name.clone());
                 if job.uses_outbox() {
@@ -196,7 +196,7 @@ impl Scheduler {
 
     /// Schedules a turn for a closed document, unless a workspace keeps it current.
     fn enqueue(&mut self, session: &mut Session, name: &DocumentName) {
-        let is_subscribed = self.is_subscribed(name);
+        let is_subscribed = self.is_subscribed(session, name);
         let Some(job) = self.jobs.get_mut(name) else {
             return;
         };
@@ -233,10 +233,10 @@ impl Scheduler {
         }
     }
 
-    fn is_subscribed(&self, name: &DocumentName) -> bool {
+    fn is_subscribed(&self, session: &Session, name: &DocumentName) -> bool {
         self.subscribed
             .iter()
-            .any(|prefix| name.as_str().starts_with(&**prefix))
+            .any(|prefix| session.node.workspace_covers(prefix, name.as_str()))
     }
 
     /// Hands followed documents over to the workspaces with these prefixes, or takes them back.
@@ -247,7 +247,7 @@ impl Scheduler {
         self.subscribed = prefixes;
         for name in self.followed() {
             let is_stored = |status: Status| status.unsent == 0 && status.saved.is_some();
-            if self.is_subscribed(&name) && session.status(&name).is_some_and(is_stored) {
+            if self.is_subscribed(session, &name) && session.status(&name).is_some_and(is_stored) {
                 self.unload(session, &name);
             }
             self.enqueue(session, &name);
@@ -405,8 +405,8 @@ impl Scheduler {
     }
 
     /// Returns whether a workspace waits for the exchange of a document under a prefix, or a bulk edit has yet to close one.
-    pub(crate) fn is_busy_with(&self, prefix: &str) -> bool {
-        let is_covered = |name: &DocumentName| name.as_str().starts_with(prefix);
+    pub(crate) fn is_busy_with(&self, session: &Session, prefix: &str) -> bool {
+        let is_covered = |name: &DocumentName| session.covers(prefix, name);
         self.bulk.uploaded.iter().any(is_covered)
             || (self.jobs.iter()).any(|(name, job)| job.is_refresh && is_covered(name))
     }
@@ -421,7 +421,7 @@ impl Scheduler {
                 }
                 job.status.unsent
             };
-            if name.as_str().starts_with(prefix) && unsent() > 0 {
+            if session.covers(prefix, name) && unsent() > 0 {
                 names.push(name.clone());
             }
         }
@@ -451,7 +451,7 @@ impl Scheduler {
         let jobs = self
             .jobs
             .iter()
-            .filter(move |(name, _)| name.as_str().starts_with(prefix));
+            .filter(move |(name, _)| session.covers(prefix, name));
         jobs.filter_map(|(name, job)| {
             let status = if job.uses_outbox() {
                 session.status(name)?

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
+use driftwood_sync::encryption::Cipher;
 use driftwood_sync::{
     Config, DocumentName, Event, Input, Keep, LinkId, LinkKind, Liveness, Node, Output, Time,
     WorkspaceEntry,
@@ -44,6 +45,7 @@ pub(crate) enum Call {
     CheckLinks,
     BorrowIds,
     ReturnId(DocumentName, Dot),
+    SetCipher(Arc<str>, Arc<dyn Cipher>),
 }
 
 #[derive(Debug, Default)]
@@ -72,6 +74,8 @@ pub(crate) struct Session {
     pub(crate) refused: BTreeSet<DocumentName>,
     /// Whether a relay may have gained room under a quota since the scheduler last looked.
     pub(crate) has_made_room: bool,
+    /// Whether the empty prefix stands for all stored documents, and not only for those of a workspace.
+    pub(crate) has_root_queries: bool,
     links: Vec<(LinkId, LinkKind)>,
     /// Whether changes may be sent although storage is failing.
     bypasses_storage: bool,
@@ -97,6 +101,7 @@ impl Session {
             changed: BTreeSet::default(),
             refused: BTreeSet::new(),
             has_made_room: false,
+            has_root_queries: false,
             links: Vec::new(),
             bypasses_storage: false,
             deferral_due: None,
@@ -169,6 +174,7 @@ impl Session {
             Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
             Call::WithdrawAcks(name) => keep(&mut node.withdraw_acks(now, &name)),
             Call::StateTime(link, time) => keep(&mut node.state_time(now, link, time)),
+            Call::SetCipher(scope, cipher) => keep(&mut node.set_cipher(now, &scope, cipher)),
             Call::CheckLinks => keep(&mut node.check_links(now)),
             Call::BorrowIds => keep(&mut node.borrow_replica_ids(now)),
             Call::ReturnId(name, last) => keep(&mut node.return_replica_id(now, name, last)),
@@ -238,6 +244,12 @@ impl Session {
             .iter()
             .find(|(other, _)| *other == link)
             .map(|(_, kind)| *kind)
+    }
+
+    /// Returns whether a query about a prefix includes a document. A workspace above a vault omits the encrypted ones.
+    pub(crate) fn covers(&self, prefix: &str, name: &DocumentName) -> bool {
+        self.has_root_queries && prefix.is_empty()
+            || self.node.workspace_covers(prefix, name.as_str())
     }
 
     /// Returns the names of the open documents.

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::mem::take;
 use std::sync::Arc;
 
-use driftwood_sync::{DocumentName, DocumentState, FetchedDocument, Keep, WorkspaceEntry};
+use driftwood_sync::{DocumentName, DocumentState, FetchedDocument, Keep, Node, WorkspaceEntry};
 
 pub use self::deletion::{Action, Deletion, Readiness};
 pub use self::knowledge::{Knowledge, Purpose};
@@ -28,8 +28,8 @@ struct Workspace {
 }
 
 impl Workspace {
-    fn covers(&self, name: &DocumentName) -> bool {
-        name.as_str().starts_with(&*self.prefix)
+    fn covers(&self, node: &Node, name: &DocumentName) -> bool {
+        node.workspace_covers(&self.prefix, name.as_str())
     }
 
     fn entry<'a>(&self, session: &'a Session, name: &DocumentName) -> Option<&'a WorkspaceEntry> {
@@ -107,9 +107,11 @@ impl Workspaces {
     pub(crate) fn close(&mut self, session: &mut Session, scheduler: &mut Scheduler, prefix: &str) {
         self.open.retain(|it| &*it.prefix != prefix);
         session.call(Call::CloseWorkspace(prefix.into()));
-        let is_wanted = |name: &DocumentName| self.open.iter().any(|it| it.covers(name));
-        self.fetched.retain(|document| is_wanted(&document.name));
-        self.updates.remove(&|name| !is_wanted(name));
+        let is_wanted =
+            |node: &Node, name: &DocumentName| self.open.iter().any(|it| it.covers(node, name));
+        self.fetched
+            .retain(|document| is_wanted(&session.node, &document.name));
+        self.updates.remove(&|name| !is_wanted(&session.node, name));
         scheduler.cancel_refreshes(session, &is_wanted);
         self.has_changed = true;
     }
@@ -124,7 +126,7 @@ impl Workspaces {
             let index = self
                 .fetched
                 .iter()
-                .position(|it| it.name.as_str().starts_with(prefix))?;
+                .position(|it| session.node.workspace_covers(prefix, it.name.as_str()))?;
             let document = self.fetched.remove(index)?;
             let entry = self
                 .open
@@ -171,7 +173,7 @@ impl Workspaces {
             let served = self
                 .open
                 .iter()
-                .filter(|it| status(&it.prefix).is_some_and(|it| it.error.is_none()));
+                .filter(|it| status(&it.prefix).is_some_and(|it| it.listed || it.error.is_none()));
             let served = served.map(|it| Arc::clone(&it.prefix)).collect();
             scheduler.set_subscribed(session, served);
         }
@@ -183,7 +185,7 @@ impl Workspaces {
             // Only opening an unlisted copy shows whether the user has lost access. Each tab needs that answer for its own list.
             let is_ours = |it: &Workspace| {
                 let is_unlisted = it.entry(session, &name).is_some_and(|it| !it.is_listed());
-                it.covers(&name) && (it.is_leading || is_unlisted)
+                it.covers(&session.node, &name) && (it.is_leading || is_unlisted)
             };
             if !self.open.iter().any(is_stale) {
                 session.call(Call::JobDone(name, true));

@@ -63,7 +63,7 @@ impl Coverage {
 
     fn is_plain(&self, name: &str) -> bool {
         let is_declared = self.plain_prefixes.iter().any(|it| name.starts_with(it));
-        !is_reserved(name) || (is_declared && !self.keys().values().any(|it| it.covers(name)))
+        !is_reserved(name) || (is_declared && !self.is_in_scope(name))
     }
 
     fn keys(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Keys>>> {

@@ -14,6 +14,7 @@ mod payload;
 mod removals;
 mod replica_table;
 mod runs;
+pub mod sealed;
 mod size;
 mod snapshot;
 mod validate;

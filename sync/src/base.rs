@@ -5,6 +5,7 @@ pub(crate) mod capacity;
 pub(crate) mod config;
 pub(crate) mod credit;
 pub mod deletion;
+pub mod encryption;
 pub(crate) mod error;
 pub mod expiry;
 pub(crate) mod hash;

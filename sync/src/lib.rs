@@ -103,6 +103,7 @@ pub use base::capacity::{is_near_limit, Capacity, Quota};
 pub use base::config::{Config, Role};
 pub use base::credit::{AuthoredRange, Authors, Authorship, Credit};
 pub use base::deletion;
+pub use base::encryption;
 pub use base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 pub use base::expiry;
 pub use base::ids::{Channel, DocumentName, LinkId, NameError, NodeId, PeerId, NAME_BYTES_MAX};

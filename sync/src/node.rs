@@ -2,6 +2,7 @@
 
 mod anchors;
 mod connection;
+mod encryption;
 mod epoch;
 mod ingest;
 mod memory;
@@ -673,7 +674,7 @@ impl Node {
         version: &VersionVector,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        self.workspaces.set_stored(self.cx.now, document, version);
+        self.workspaces.set_stored(&self.cx, document, version);
         self.finish_call()
     }
 
@@ -686,7 +687,7 @@ impl Node {
         ok: bool,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        self.workspaces.job_done(self.cx.now, document, ok);
+        self.workspaces.job_done(&self.cx, document, ok);
         self.finish_call()
     }
 
@@ -803,14 +804,14 @@ impl Node {
                 // The copy may be older than the one that the indexes know, and then needs a download.
                 let was_open = (self.cx.documents.by_name(&document)).is_some_and(|it| it.open);
                 if !was_open && !version.is_empty() {
-                    self.workspaces.set_stored(self.cx.now, &document, &version);
+                    self.workspaces.set_stored(&self.cx, &document, &version);
                 }
                 self.open(&document, &version, own);
                 self.workspaces.document_saved(&self.cx, &document);
             }
             Input::Shut { document } => {
                 self.shut(&document);
-                self.workspaces.document_closed(&document);
+                self.workspaces.document_closed(&self.cx, &document);
             }
             Input::Mark { mark } => self.purges.restore(&mut self.cx, mark),
             Input::Purge { document, lift } => self.request_purge(&document, lift),

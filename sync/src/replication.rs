@@ -9,5 +9,6 @@ pub(crate) mod incoming;
 pub(crate) mod opens;
 pub(crate) mod packing;
 pub(crate) mod presence;
+pub(crate) mod sealing;
 pub(crate) mod transfer;
 pub(crate) mod uplink;

@@ -13,7 +13,7 @@ use driftwood_crdt::VersionVector;
 use crate::algo::timer::Alarm;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
-use crate::base::time::Time;
+
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::output::Output;
@@ -45,9 +45,10 @@ impl Workspaces {
 
     fn containing<'a>(
         &'a mut self,
+        cx: &'a Context,
         name: &'a DocumentName,
     ) -> impl Iterator<Item = &'a mut Workspace> {
-        self.open.iter_mut().filter(|it| it.contains(name))
+        self.open.iter_mut().filter(|it| it.contains(cx, name))
     }
 
     pub(crate) fn open(
@@ -63,7 +64,7 @@ impl Workspaces {
             }
             return workspace.set_keep(keep);
         }
-        let mut workspace = Workspace::new(prefix, keep, entries);
+        let mut workspace = Workspace::new(cx, prefix, keep, entries);
         for entry in workspace.index.entries() {
             if let Some(epoch) = entry.purge_epoch {
                 cx.purge_epochs.insert(entry.name().clone(), epoch);
@@ -74,7 +75,7 @@ impl Workspaces {
                 .then_some(ErrorCode::WORKSPACES_UNSUPPORTED),
         );
         for document in cx.documents.all() {
-            if document.open && workspace.contains(&document.name) {
+            if document.open && workspace.contains(cx, &document.name) {
                 workspace.set_stored(&document.name, &document.durable);
             }
         }
@@ -93,15 +94,20 @@ impl Workspaces {
         self.open.iter_mut().for_each(Workspace::retry_over_limit);
     }
 
-    pub(crate) fn set_stored(&mut self, now: Time, name: &DocumentName, version: &VersionVector) {
-        for workspace in self.containing(name) {
-            workspace.set_closed(now, name, version);
+    pub(crate) fn set_stored(
+        &mut self,
+        cx: &Context,
+        name: &DocumentName,
+        version: &VersionVector,
+    ) {
+        for workspace in self.containing(cx, name) {
+            workspace.set_closed(cx.now, name, version);
         }
     }
 
     /// Copies the durable version of an open document to the indexes.
     pub(crate) fn document_saved(&mut self, cx: &Context, name: &DocumentName) {
-        for workspace in self.containing(name) {
+        for workspace in self.containing(cx, name) {
             if let Some(document) = cx.documents.by_name(name).filter(|it| it.open) {
                 // A copy that cannot be read opens empty. Its purge must not be forgotten.
                 if !(document.durable.is_empty() && workspace.lists_as_purged(name)) {
@@ -122,16 +128,20 @@ impl Workspaces {
         self.open.iter().any(|it| it.lists_as_purged(name))
     }
 
-    pub(crate) fn document_closed(&mut self, name: &DocumentName) {
-        for workspace in self.containing(name) {
+    pub(crate) fn on_new_keys(&mut self) {
+        self.open.iter_mut().for_each(Workspace::on_new_keys);
+    }
+
+    pub(crate) fn document_closed(&mut self, cx: &Context, name: &DocumentName) {
+        for workspace in self.containing(cx, name) {
             workspace.downloads.unblock(name);
             workspace.changed = true;
         }
     }
 
-    pub(crate) fn job_done(&mut self, now: Time, name: &DocumentName, ok: bool) {
-        for workspace in self.containing(name) {
-            workspace.job_done(now, name, ok);
+    pub(crate) fn job_done(&mut self, cx: &Context, name: &DocumentName, ok: bool) {
+        for workspace in self.containing(cx, name) {
+            workspace.job_done(cx.now, name, ok);
         }
     }
 
@@ -218,7 +228,7 @@ impl Workspaces {
     /// Scans the outputs and events of the current call to record which documents a relay has accepted or refused.
     fn observe_opens(&mut self, cx: &Context) {
         let mut record = |name: &DocumentName, link: LinkId, refusal| {
-            for workspace in self.containing(name).filter(|_| cx.is_uplink(link)) {
+            for workspace in self.containing(cx, name).filter(|_| cx.is_uplink(link)) {
                 workspace.on_open_result(name, refusal, cx.purge_epochs.get(name).copied());
             }
         };
@@ -246,6 +256,21 @@ impl Workspaces {
             } = event
             {
                 record(document, *link, Some(ErrorCode::Forbidden));
+            }
+        }
+        for output in cx.outputs.pending() {
+            if let Output::Problem {
+                document: Some(name),
+                error,
+                ..
+            } = output
+            {
+                for workspace in self
+                    .containing(cx, name)
+                    .filter(|_| error.code.depends_on_keys())
+                {
+                    workspace.on_locked(name, *error);
+                }
             }
         }
     }

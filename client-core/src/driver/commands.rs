@@ -67,7 +67,12 @@ impl<S: Shell> Driver<S> {
             } => {
                 if let Some(document) = self.document(&name) {
                     document.commit();
-                    let (version, deltas) = document.export(&since, &anchors);
+                    let is_sealed = document.is_encrypted() && self.relay_of(link).is_some();
+                    let (version, deltas) = if is_sealed {
+                        document.export_with_anchors(&since)
+                    } else {
+                        document.export(&since, &anchors)
+                    };
                     self.core_mut().exported(&name, link, version, deltas);
                 }
             }

@@ -15,6 +15,10 @@ pub enum Error<E> {
     Destroyed,
     /// All copies were removed from this device.
     Wiped,
+    /// The document was closed.
+    Closed,
+    /// The document cannot be resealed, because it is plain or has no relay.
+    NotEncrypted,
     /// The workspace was closed.
     WorkspaceClosed,
     /// The document must be downloaded first, and no relay is connected.

@@ -66,9 +66,11 @@ impl<S: Shell> Workspace<S> {
         workspace
     }
 
-    /// Returns whether a name has the prefix.
+    /// Returns whether a name belongs to the workspace.
     pub fn covers(&self, name: &DocumentName) -> bool {
-        name.as_str().starts_with(&self.prefix)
+        self.client
+            .node()
+            .workspace_covers(&self.prefix, name.as_str())
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -308,7 +310,7 @@ impl<S: Shell> Driver<S> {
     /// Tells this client's workspaces that a local copy has changed.
     pub fn on_copy_written(&self, name: &str) {
         for workspace in &*self.workspaces.borrow() {
-            if name.starts_with(&workspace.prefix) {
+            if self.node().workspace_covers(&workspace.prefix, name) {
                 workspace.listener.written(name);
             }
         }

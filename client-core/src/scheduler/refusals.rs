@@ -62,7 +62,7 @@ impl Scheduler {
             let has_fault = || session.progress(name).is_some_and(|it| it.fault.is_some());
             // Computing a status takes several lookups, and few documents have an error.
             let status = match job.uses_outbox() {
-                _ if !name.as_str().starts_with(prefix) => None,
+                _ if !session.covers(prefix, name) => None,
                 true if earlier().is_some() || has_fault() => session.status(name),
                 true => None,
                 false => Some(job.status),
@@ -84,7 +84,7 @@ impl Scheduler {
             let error = unsent.refusal.and_then(|it| it.error);
             all.extend(
                 error
-                    .filter(|_| name.as_str().starts_with(prefix))
+                    .filter(|_| session.covers(prefix, name))
                     .map(|it| (name.clone(), it)),
             );
         }

@@ -68,7 +68,7 @@ impl Scheduler {
 
     /// Reacts to a change of a document's status.
     pub(super) fn review(&mut self, session: &mut Session, name: &DocumentName, now: Time) {
-        let is_subscribed = self.is_subscribed(name);
+        let is_subscribed = self.is_subscribed(session, name);
         self.uploaded.remove(name);
         self.bulk.uploaded.remove(name);
         let Some(job) = self.jobs.get_mut(name) else {

@@ -22,8 +22,9 @@ impl Session {
     /// Records that a peer at the version `since` is about to get a document's changes.
     pub(super) fn on_export(&mut self, name: &DocumentName, link: LinkId, since: &VersionVector) {
         let is_relay = self.link_kind(link) == Some(LinkKind::Up);
+        let is_first = since.is_empty() && !self.node.replaces_log(link, name);
         match self.update(name).filter(|_| is_relay) {
-            Some(progress) if since.is_empty() => progress.upload = Upload::Unknown,
+            Some(progress) if is_first => progress.upload = Upload::Unknown,
             Some(progress) => {
                 progress.upload = Upload::Needed;
                 if progress.abandoned.take().is_some() {

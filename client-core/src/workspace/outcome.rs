@@ -59,7 +59,7 @@ impl Outcome {
     /// The outcome of the documents that are open, sync in the background or are in the outbox.
     pub(crate) fn of_documents(session: &Session, scheduler: &Scheduler, prefix: &str) -> Self {
         // The listing counts only the refreshes that the protocol node has requested.
-        if scheduler.is_busy_with(prefix) {
+        if scheduler.is_busy_with(session, prefix) {
             return Self::Pending;
         }
         let mut outcome = Self::Synced;
@@ -77,7 +77,7 @@ impl Outcome {
             }
         }
         for (name, unsent) in &scheduler.outbox.closed {
-            if name.as_str().starts_with(prefix) {
+            if session.covers(prefix, name) {
                 if unsent.is_due() {
                     return Self::Pending;
                 }

@@ -1,7 +1,7 @@
 //! The fetched documents that have a local copy, until the shell has read that copy.
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_sync::{DocumentName, FetchedDocument};
+use driftwood_sync::{DocumentName, FetchedDocument, Node};
 
 /// Each document, and whether the shell is reading its copy.
 #[derive(Debug, Default)]
@@ -13,10 +13,10 @@ impl Updates {
     }
 
     /// Returns up to `max` documents under a prefix that no earlier call has returned.
-    pub(crate) fn start(&mut self, prefix: &str, max: usize) -> Vec<DocumentName> {
+    pub(crate) fn start(&mut self, node: &Node, prefix: &str, max: usize) -> Vec<DocumentName> {
         let mut names = Vec::new();
         for (name, update) in &mut self.0 {
-            if names.len() < max && !update.1 && name.as_str().starts_with(prefix) {
+            if names.len() < max && !update.1 && node.workspace_covers(prefix, name.as_str()) {
                 update.1 = true;
                 names.push(name.clone());
             }

@@ -5,6 +5,7 @@ use super::compact::{read, CompactOp};
 use super::containers::WIDE_MIN;
 use super::removals::DOT_RUN_BYTES;
 use super::replica_table::ReplicaTable;
+use super::sealed;
 use super::size::{SizeLimit, REFERENCE_SIZE};
 use super::snapshot::is_chunked;
 use super::{compact, compression, containers, payload, removals, snapshot, validate};
@@ -66,6 +67,9 @@ impl Delta {
     /// # Errors
     /// If the header is malformed. The rest is not validated.
     pub fn span(mut bytes: &[u8]) -> Result<(VersionVector, VersionVector), DecodeError> {
+        if sealed::is_sealed(bytes) {
+            return sealed::span(bytes);
+        }
         if is_chunked(bytes) {
             bytes = snapshot::skip_chunks(&mut Reader::new(bytes))?;
         }
@@ -94,8 +98,11 @@ impl Delta {
     }
 
     /// Like [`Self::erases`], for bytes that were validated earlier. O(1) unless they are
-    /// compressed.
+    /// compressed. It also holds for a [sealed] state, which replaces earlier records.
     pub fn is_erasing(mut bytes: &[u8]) -> bool {
+        if sealed::is_state(bytes) {
+            return true;
+        }
         if is_chunked(bytes) {
             bytes = snapshot::skip_chunks(&mut Reader::new(bytes)).unwrap_or_default();
         }

@@ -82,8 +82,18 @@ impl Doc {
     /// # Errors
     /// If the bytes are damaged, are not a snapshot, or use a newer format.
     pub fn load(replica: ReplicaId, saved: &[u8]) -> Result<Self, LoadError> {
+        Self::load_with(replica, saved, false)
+    }
+
+    /// As [`Self::load`], with [`Self::keep_tombstones`] set before anything is loaded.
+    #[doc(hidden)]
+    pub fn load_with(
+        replica: ReplicaId,
+        saved: &[u8],
+        keeps_tombstones: bool,
+    ) -> Result<Self, LoadError> {
         let (parts, removals) = codec::load(saved)?;
-        let (mut doc, _) = Self::of_parts(replica, parts, EventLog::silent())?;
+        let (mut doc, _) = Self::of_parts(replica, parts, EventLog::silent(), keeps_tombstones)?;
         if let Some(head) = removals {
             if !doc.inner.recall(&head) {
                 return Err(LoadError::Damaged);
@@ -98,8 +108,10 @@ impl Doc {
         replica: ReplicaId,
         (whole, chunks): (Delta, Vec<LoadedChunk>),
         events: EventLog,
+        keeps_tombstones: bool,
     ) -> Result<(Self, Changes), MergeError> {
         let mut doc = Self::new(replica);
+        doc.keep_tombstones(keeps_tombstones);
         doc.check_erased(&whole)?;
         let table = if chunks.is_empty() {
             Vec::new()
@@ -120,7 +132,7 @@ impl Doc {
 
     /// Converts a delta whose large containers are stored in separate chunks to an ordinary delta that includes their content.
     fn whole_of(parts: (Delta, Vec<LoadedChunk>)) -> Result<Delta, MergeError> {
-        let (doc, _) = Self::of_parts(ReplicaId::new(0), parts, EventLog::silent())?;
+        let (doc, _) = Self::of_parts(ReplicaId::new(0), parts, EventLog::silent(), true)?;
         Ok(doc.delta_since(&VersionVector::new()))
     }
 
@@ -132,7 +144,8 @@ impl Doc {
         events: EventLog,
     ) -> Result<Changes, ImportError> {
         let parts = codec::read_chunked(bytes, &mut SizeLimit::none())?;
-        let (doc, changes) = Self::of_parts(self.replica(), parts, events)?;
+        let keeps_tombstones = self.inner.store().keeps_tombstones();
+        let (doc, changes) = Self::of_parts(self.replica(), parts, events, keeps_tombstones)?;
         *self = doc;
         Ok(changes)
     }

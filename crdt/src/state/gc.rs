@@ -31,6 +31,10 @@ impl DocState {
         self.erasures.after(first)
     }
 
+    pub(crate) fn keeps_tombstones(&self) -> bool {
+        self.keeps_tombstones
+    }
+
     /// Sets whether erased containers keep their tombstones.
     pub(crate) fn keep_tombstones(&mut self, keep: bool) {
         self.keeps_tombstones = keep;

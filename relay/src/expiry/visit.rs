@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{anyhow, Context as _, Result};
 use driftwood_crdt::{Delta, Dot, VersionVector};
 use driftwood_sync::deletion::{self, Content};
+use driftwood_sync::encryption::DISCARDED_BYTES_MAX;
 use driftwood_sync::{expiry, DocumentName, ErrorCode, PurgeId};
 
 use super::notes::{Deleted, Note, Unused, FREED_TIME};
@@ -155,7 +156,10 @@ impl Parts {
         self.builds
             .checkpoint(store, name, || store.compact(name))?;
         if let Some(database) = self.notebook.database() {
-            database.release_discarded(name)?;
+            let bytes = store.document(name)?.map_or(0, |it| it.bytes);
+            if bytes <= DISCARDED_BYTES_MAX || !sealed_log::is_stored(store, name)? {
+                database.release_discarded(name)?;
+            }
         }
         Ok(())
     }

@@ -13,6 +13,8 @@
 use driftwood_crdt::limits::SEQ_MAX;
 use driftwood_crdt::{Delta, Doc, EditError, MapEdit, Path, ReplicaId, VersionVector};
 
+use crate::base::hash::mix;
+
 pub(super) const RESTORER_TAG: u64 = 0x00de_1e79;
 pub(super) const NOTE_TAG: u64 = 0x00de_1e7a;
 pub(super) const RECOVERER_TAG: u64 = 0x00de_1e7b;
@@ -27,6 +29,10 @@ const RESTORATIONS: ReplicaId = ReplicaId::new(RESTORE_TAG << DIGEST_BITS);
 
 /// The replica ID of counted deletions.
 pub(crate) const COUNTED: ReplicaId = ReplicaId::new(RESTORE_TAG << DIGEST_BITS | 1);
+
+/// The top 40 bits of the marker that [`reseal`] adds.
+const RESEAL_TAG: u64 = MARKER_TAG << 16 | 0x5ea1;
+const RESEAL_BITS: u32 = 24;
 
 /// A document takes this many markers before its deletions are counted.
 const MARKERS_MAX: usize = 8;
@@ -112,6 +118,25 @@ pub fn restore(version: &VersionVector) -> Option<Delta> {
         ..=SEQ_MAX => raise(version, RESTORATIONS, seq),
         _ => raise(version, tagged_id(RESTORE_TAG, version), 1),
     })
+}
+
+/// The change that makes a client upload an [encrypted](crate::encryption) document as a whole state; `None` if it is empty.
+/// It is a marker that matches no version. A marker is no edit, so even a concurrent deletion holds.
+pub fn reseal(version: &VersionVector, mut random: u64) -> Option<Delta> {
+    loop {
+        // The ID is even, because two adjacent markers mean a discard.
+        let id = ReplicaId::new(RESEAL_TAG << RESEAL_BITS | random >> (64 - RESEAL_BITS) & !1);
+        if version.get(id) == 0 {
+            return (!version.is_empty()).then(|| raise(version, id, 1));
+        }
+        random = mix(random);
+    }
+}
+
+/// Whether a delta that raises these entries includes a [`reseal`].
+pub fn reseals(to: &VersionVector) -> bool {
+    to.iter()
+        .any(|(id, _)| id.get() >> RESEAL_BITS == RESEAL_TAG)
 }
 
 /// Removes all content from a document with an ordinary edit, which is left uncommitted.

@@ -120,6 +120,12 @@ codes! {
     WORKSPACES_UNSUPPORTED = 21;
     /// The relay's shared store has no synchronous standby, so no change can be acknowledged as replicated.
     NOT_REPLICATED = 22;
+    /// The client has no key for an encrypted document, or for one of its records.
+    KEY_MISSING = 23;
+    /// A record of an encrypted document is altered or foreign (value 0), is plain (1), or cannot be merged (2).
+    DECRYPTION_FAILED = 24;
+    /// The relay is too old for encryption (value 0), or takes the document for a plain (1) or an encrypted one (2).
+    ENCRYPTION_UNSUPPORTED = 25;
     /// A write would exceed the document size limit; the value is the limit in bytes.
     LIMIT_DOCUMENT_SIZE = 43;
     /// A write would exceed a quota on stored bytes; the value is the quota.
@@ -133,6 +139,11 @@ codes! {
 }
 
 impl ErrorCode {
+    /// Whether a client has failed to seal or read an encrypted document. It tries again when its keys change.
+    pub const fn depends_on_keys(self) -> bool {
+        matches!(self, Self::KEY_MISSING | Self::DECRYPTION_FAILED)
+    }
+
     /// The WebSocket close code, if this error closes the connection.
     pub const fn close_code(self) -> Option<u16> {
         match self {
@@ -266,6 +277,17 @@ impl ProtocolError {
             ErrorCode::NOT_REPLICATED => "the relay's database has no synchronous standby; add one, or wait for the level `relay`",
             ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
             ErrorCode::LIMIT_MEMORY => "the user's share of the relay's memory, or the total for all users, is full (# bytes); close connections or documents, or raise the relay's --user-memory or --memory",
+            ErrorCode::KEY_MISSING => "the document needs a key that the vault does not have; add that key",
+            ErrorCode::DECRYPTION_FAILED => match self.value {
+                0 => "the relay sent a record that is altered or from another document",
+                1 => "the relay's copy of the document is not encrypted; if that is intended, use the option `plain`",
+                _ => "the relay's copy of the document cannot be merged; reseal it on a device that has all changes",
+            },
+            ErrorCode::ENCRYPTION_UNSUPPORTED => match self.value {
+                0 => "the relay does not support encryption; upgrade the relay",
+                1 => "the relay's --plain-prefix covers this encrypted document",
+                _ => "a plain document with this name needs the relay's --plain-prefix",
+            },
             ErrorCode::Other(_) => "unknown error code; the peer may run a newer version",
         }
     }

@@ -24,7 +24,9 @@ use crate::relay::admission::Arrival;
 use crate::relay::revocations::Revocations;
 use crate::relay::{access, anti_entropy, clock, reconcile};
 use crate::replication::opens::BATCH_PING;
-use crate::replication::{acks, catch_up, fork_detection, opens, presence, transfer, uplink};
+use crate::replication::{
+    acks, catch_up, fork_detection, opens, presence, sealing, transfer, uplink,
+};
 use crate::state::document::Document;
 use crate::state::link::Link;
 use crate::state::link_access::ParkedOpen;
@@ -391,6 +393,9 @@ impl Node {
 
     /// An error is never answered with an error.
     fn on_error(&mut self, link: LinkId, code: ErrorCode, about: Option<Channel>, value: u64) {
+        if about.is_some_and(|key| sealing::retries_as_state(&mut self.cx, link, key, code)) {
+            return;
+        }
         let document = about
             .and_then(|key| self.cx.documents.get(key))
             .map(|doc| doc.name.clone());
@@ -438,6 +443,7 @@ impl Node {
             | ErrorCode::LimitName
             | ErrorCode::LimitReplicas
             | ErrorCode::LimitDelta
+            | ErrorCode::ENCRYPTION_UNSUPPORTED
             | ErrorCode::FormatTooNew => uplink::on_refusal(&mut self.cx, link, key, code),
             ErrorCode::LIMIT_DOCUMENT_SIZE
             | ErrorCode::QUOTA_BYTES

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use driftwood_crdt::codec::sealed;
 use driftwood_crdt::limits::Limit;
 use driftwood_crdt::{DecodeError, Delta, Dot, ReplicaId, VersionVector};
 
@@ -23,7 +24,7 @@ use crate::relay::admission::{Arrival, HeldDelta};
 use crate::relay::state_budget::ENTRY_BYTES;
 use crate::relay::{clock, credits, exchanges, ownership, recovery};
 use crate::replication::{
-    ack_requests, acks, catch_up, fork_detection, forward, incoming, opens, uplink,
+    ack_requests, acks, catch_up, fork_detection, forward, incoming, opens, sealing, uplink,
 };
 use crate::state::document::Unsent;
 use crate::state::header_compression::LastWrite;
@@ -55,20 +56,15 @@ impl Node {
         self.cx.local_user = user;
     }
 
-    /// Validates a peer's delta and accepts it if it has new changes.
-    pub(super) fn delta_arrived(
+    /// Validates a peer's delta and accepts it if it has new changes. Of a sealed delta, a relay has only the versions.
+    pub(super) fn ingest(
         &mut self,
         link: LinkId,
-        channel: Channel,
+        key: DocumentKey,
+        (delta, decoded_bytes): (Delta, u64),
         bytes: Arc<[u8]>,
         came: Arrival,
     ) {
-        let Some(key) = self.cx.key_of(link, channel) else {
-            return;
-        };
-        let Some((delta, decoded_bytes)) = self.decode_delta(link, (channel, key), &bytes) else {
-            return;
-        };
         // Charge the user's memory budget. The delta can grow what the relay keeps for this peer: its version vector,
         // the acknowledgements that it awaits, and the list of its refused changes.
         self.add_state(link, 4 * ENTRY_BYTES * delta.to().len() as u64);
@@ -103,7 +99,9 @@ impl Node {
         if fork_detection::is_conflict(&mut self.cx, link, key, &delta, &bytes) {
             return;
         }
-        ack_requests::remember(&mut self.cx, link, key, &bytes, to);
+        if came != Arrival::Sealed {
+            ack_requests::remember(&mut self.cx, link, key, &bytes, to);
+        }
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
@@ -138,7 +136,7 @@ impl Node {
         fork_detection::record_fingerprint(&mut self.cx, key, &delta, &bytes);
         self.admission
             .count_decoded(&mut self.cx, key, to, decoded_bytes);
-        if RELAY {
+        if RELAY && !sealed::is_sealed(&bytes) {
             self.anchors.note(&mut self.cx, key, &delta);
         }
         self.accept_delta(key, (from, to), bytes, Some(link));
@@ -367,6 +365,12 @@ impl Node {
         let Some(key) = self.cx.documents.key(name) else {
             return;
         };
+        if self.cx.config.role() == Role::Relay && self.cx.is_encrypted(key) {
+            return self
+                .cx
+                .outputs
+                .problem(Some(name), None, ErrorCode::KEY_MISSING, 0);
+        }
         // A client trusts its own encoder; a relay validates the whole delta.
         let span = match self.cx.config.role() {
             Role::Client => Delta::span(&bytes),
@@ -467,6 +471,7 @@ impl Node {
         }
         recovery::store_notes(&mut self.cx, key);
         forward::release(&mut self.cx, key);
+        sealing::start_uploads(&mut self.cx, key);
         acks::send_owed(&mut self.cx, key);
         let Some(document) = self.cx.documents.get(key) else {
             return;
@@ -575,6 +580,9 @@ impl Node {
         let Some(link) = link else {
             return self.cx.outputs.problem(Some(name), None, code, 0);
         };
+        if self.on_sealed_refusal(link, key, code) {
+            return;
+        }
         match code {
             ErrorCode::Gap => self.cx.report_gap(link, key),
             ErrorCode::NeedSkeleton => {
@@ -583,8 +591,9 @@ impl Node {
             code => {
                 // Do not request the missing changes (with a `Gap` message) when the sender's next delta arrives. That
                 // delta depends on the refused one, so the request would only fetch the refused delta again.
-                if let Some(peer) = document.peers.get_mut(&link) {
-                    peer.gap = Some(self.cx.now);
+                let now = self.cx.now;
+                if let Some(peer) = self.cx.peer_mut(link, key) {
+                    peer.gap = Some(now);
                 }
                 self.cx.reject(link, key, code, 0);
             }

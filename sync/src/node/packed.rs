@@ -123,7 +123,8 @@ impl Node {
                     packing::send_open(&mut self.cx, link, key);
                 }
             }
-            Packed::Lend(key, last) if !is_relay => {
+            // A relay could lend one ID twice, and then splice the sealed changes of both writers.
+            Packed::Lend(key, last) if !is_relay && !self.cx.is_encrypted(key) => {
                 if let Some(document) = self.cx.documents.get(key).map(|it| it.name.clone()) {
                     self.cx.events.push(Event::Lent { document, last });
                 }

@@ -263,6 +263,7 @@ impl Node {
         };
         let code = match (document, self.cx.documents.key(name)) {
             _ if self.is_purged(name) => ErrorCode::Purged,
+            _ if self.is_encrypted(name.as_str()) => ErrorCode::KEY_MISSING,
             (Some(document), _) if has_advanced(document) => ErrorCode::Gap,
             (Some(document), _) if document.replicas_with(to) > self.cx.config.limits.replicas => {
                 ErrorCode::LimitReplicas

@@ -237,6 +237,13 @@ impl Node {
             // The relay will not send a `Shut` message for it.
             return;
         }
+        if !session.knows_encryption() && self.cx.keyring.is_encrypted(name.as_str()) {
+            if session.kind != LinkKind::Up {
+                self.cx
+                    .refuse(link, name, channel, ErrorCode::FormatTooNew, 0);
+            }
+            return;
+        }
         let taken = session.channels.get(&channel);
         if taken.is_some() && taken != known.as_ref() {
             return self.fail(link, ErrorCode::BadFrame, 0);
@@ -438,6 +445,9 @@ impl Node {
         }
         fork_detection::check_fork(&mut self.cx, key, &theirs);
         recovery::store_notes(&mut self.cx, key);
+        if let Some(log) = self.cx.sealed_log(link, key) {
+            log.is_verified = false;
+        }
         uplink::check_synced(&mut self.cx, key);
         presence::send_presences(&mut self.cx, link, key);
         catch_up::schedule(&mut self.cx, link, key);

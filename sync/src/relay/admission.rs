@@ -59,6 +59,8 @@ pub(crate) enum Arrival {
     InParts,
     /// The delta arrived in one packed message, which does not affect header compression.
     Packed,
+    /// The delta arrived sealed, and this client has decrypted it.
+    Sealed,
     /// The delta arrived earlier, and was held back until the I/O layer had found all of its anchors.
     Checked,
     /// The delta came from another tab through `Node::receive_early`, outside the link's message order.
@@ -227,13 +229,8 @@ impl Admission {
             .documents
             .key(document)
             .and_then(|key| cx.documents.get_mut(key));
-        let revives = known.as_ref().is_some_and(|it| {
-            it.size.is_discarded && {
-                let mut version = it.version.clone();
-                version.merge(delta.to());
-                !deletion::is_discarded(&version)
-            }
-        });
+        let before = known.as_ref().filter(|_| exceeded.is_some());
+        let before = before.map(|it| it.version.clone());
         let size = known.map_or(&mut absent, |it| &mut it.size);
         let Some((code, value)) = exceeded else {
             if growth.bytes > 0 {
@@ -243,11 +240,20 @@ impl Admission {
         };
         let overdraft = size.overdraft.saturating_add(growth.bytes);
         let decoded_overdraft = size.decoded.overdraft.saturating_add(growth.decoded_bytes);
+        let mut after = before.unwrap_or_default();
+        after.merge(delta.to());
+        let revives = size.is_discarded && !deletion::is_discarded(&after);
+        // Of a sealed delta, the relay can tell only whether it deletes the whole document.
+        let is_deletion = if cx.keyring.is_encrypted(document.as_str()) {
+            deletion::is_deleted(&after)
+        } else {
+            !delta.adds_content()
+        };
         if size.bytes > 0
             && !revives
             && overdraft <= OVERDRAFT_BYTES_MIN.max(size.bytes / 8)
             && decoded_overdraft <= decoded_max.max(size.known_decoded_bytes().unwrap_or(0)) / 8
-            && !delta.adds_content()
+            && is_deletion
         {
             (size.overdraft, size.decoded.overdraft) = (overdraft, decoded_overdraft);
             return Ok(());
@@ -322,6 +328,7 @@ impl Admission {
         };
         let (name, size) = (&document.name, &mut document.size);
         let (before, is_discarded) = (size.charge(), deletion::is_discarded(&document.version));
+        size.is_encrypted = cx.keyring.is_encrypted(name.as_str());
         let has_changed = std::mem::replace(&mut size.is_discarded, is_discarded) != is_discarded;
         if let Some(usage) = self.usage.as_mut().filter(|_| has_changed) {
             usage.resize(name, before.counted, size.charge().counted);

@@ -270,7 +270,9 @@ impl Listings {
         }
         let (text, was_quiet) = (name.as_str(), self.recent.note(cx.now, name));
         for prefix in (0..=text.len()).filter_map(|end| text.get(..end)) {
-            for &link in self.by_prefix.get(prefix).into_iter().flatten() {
+            let links = self.by_prefix.get(prefix);
+            let links = links.filter(|_| cx.keyring.covers(prefix, text));
+            for &link in links.into_iter().flatten() {
                 let Some(subscriber) = self.subscribers.get_mut(&link) else {
                     continue;
                 };
@@ -394,7 +396,8 @@ impl Subscription {
         } else {
             granted_scopes(cx, link, &prefix).ok_or(ListingStatus::Forbidden)?
         };
-        let names = names_in(cx, &scopes);
+        let mut names = names_in(cx, &scopes);
+        names.retain(|name| cx.keyring.covers(&prefix, name.as_str()));
         if cx.is_shared() {
             self.is_waiting = !watch(cx, &scopes);
             self.scopes = scopes;
@@ -501,7 +504,7 @@ impl Subscription {
         match summary(
             cx,
             name,
-            right.filter(|_| name.as_str().starts_with(prefix))?,
+            right.filter(|_| name.as_str().starts_with(prefix) && !cx.is_too_old(link, name))?,
         ) {
             Summary::Stored { bytes, .. } => Some(bytes),
             Summary::Missing | Summary::Purged => None,

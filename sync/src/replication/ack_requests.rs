@@ -24,7 +24,7 @@ pub(crate) fn remember(
     cx: &mut Context,
     link: LinkId,
     key: DocumentKey,
-    delta: &Arc<[u8]>,
+    delta: &[u8],
     to: &VersionVector,
 ) {
     if cx.config.role() != Role::Client || delta.len() > DELTA_BYTES_MAX || !cx.is_uplink(link) {
@@ -36,7 +36,7 @@ pub(crate) fn remember(
         let kept = &mut peer.subscription.get_or_insert_default().unacknowledged;
         kept.retain(|(older, _)| !to.includes(older));
         if kept.len() < DELTAS_MAX {
-            kept.push((to.clone(), Arc::clone(delta)));
+            kept.push((to.clone(), Arc::from(delta)));
         }
     }
 }
@@ -56,8 +56,9 @@ pub(crate) fn request(cx: &mut Context, key: DocumentKey) {
         // Without this limit, an app that waits after each remote keystroke would multiply the relay's traffic.
         let (next_at, last_seq) = uplink.next_ack_request;
         let is_too_soon = cx.now < next_at && own_seq == last_seq;
+        let is_replaying = peer.sealed.as_ref().is_some_and(|it| it.replay.is_some());
         // A relay ignores the deltas of a client that may only read.
-        if is_too_soon || uplink.right == Some(Right::Read) {
+        if is_too_soon || is_replaying || uplink.right == Some(Right::Read) {
             continue;
         }
         for (to, delta) in std::mem::take(&mut uplink.unacknowledged) {

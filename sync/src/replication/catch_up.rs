@@ -13,7 +13,7 @@ use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
 use crate::protocol::output::Output;
 use crate::replication::packing::Outgoing;
-use crate::replication::{acks, transfer};
+use crate::replication::{acks, sealing, transfer};
 use crate::state::context::Context;
 use crate::state::header_compression::{HeaderTable, LastWrite};
 use crate::state::outgoing::{ResumableUpload, Transfer};
@@ -74,9 +74,18 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
         let Some(peer) = document.peers.get_mut(&link).filter(|_| due) else {
             continue;
         };
-        let Some(since) = peer.theirs.as_ref().map(PeerVersion::version) else {
+        let Some(mut since) = peer.theirs.as_ref().map(PeerVersion::version) else {
             continue;
         };
+        if let Some(log) = &mut peer.sealed {
+            if !log.is_verified {
+                continue;
+            }
+            log.loads_state = !since.is_empty() && log.wants_state(cx.config.node);
+            if log.loads_state {
+                since = VersionVector::new();
+            }
+        }
         if let Some((budget, user)) = &mut budget {
             if !budget.start_load(link, user.clone(), session.loads, document.size.bytes) {
                 session.queue.insert(key);
@@ -124,11 +133,12 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
         session.loads -= 1;
     }
     // If the peer requested tombstones after this storage read started, the result lacks them and is discarded.
-    let outdated = !peer.anchors.is_empty();
+    let mut outdated = !peer.anchors.is_empty();
     let flushed = loading == Some(Loading::Outdated);
     let deltas = if outdated { &[] } else { deltas };
     let max = session.delta_bytes(&cx.config.limits);
-    let (mut progress, mut too_large) = (false, false);
+    let seals = session.kind == LinkKind::Up && cx.keyring.is_encrypted(name.as_str());
+    let (mut progress, mut too_large, mut refusal) = (false, false, None);
     for bytes in deltas {
         let Some(theirs) = &peer.theirs else {
             break;
@@ -145,6 +155,18 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
         if !theirs.includes(&from) {
             break;
         }
+        let mut record = None;
+        if seals {
+            let log = peer.sealed.get_or_insert_default();
+            match sealing::seal(&cx.keyring, name, log, bytes, true) {
+                Ok(sealed) => (outdated, record) = (sealed.is_none(), sealed),
+                Err(error) => refusal = Some(error),
+            }
+            if record.is_none() {
+                break;
+            }
+        }
+        let bytes = record.as_ref().unwrap_or(bytes);
         if bytes.len() > max {
             too_large = true;
             break;
@@ -179,7 +201,9 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
     }
     // If the read returned nothing that the peer needs, wait for the next flush. An immediate retry would loop.
     peer.stalled = !progress;
-    if too_large && cx.config.role() == Role::Relay {
+    if let Some(refusal) = refusal {
+        sealing::refuse(cx, link, key, refusal);
+    } else if too_large && cx.config.role() == Role::Relay {
         undeliverable(cx, link, key, max as u64);
     } else if too_large {
         cx.outputs
@@ -242,6 +266,7 @@ pub(crate) fn on_gap(cx: &mut Context, link: LinkId, channel: Channel, version: 
         peer.headers_sent = HeaderTable::default();
         transfer::end_transfer(cx, link, key);
         schedule(cx, link, key);
+        sealing::start_uploads(cx, key);
     }
 }
 

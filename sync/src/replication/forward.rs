@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::VersionVector;
+use driftwood_crdt::{Delta, VersionVector};
 
 use crate::base::config::Role;
 use crate::base::ids::{DocumentKey, LinkId};
+use crate::protocol::input::LinkKind;
 use crate::protocol::output::Frame;
 use crate::replication::packing::Outgoing;
-use crate::replication::{acks, catch_up, opens};
+use crate::replication::{acks, catch_up, opens, sealing};
 use crate::state::context::Context;
 use crate::state::header_compression;
 use crate::state::header_compression::LastWrite;
@@ -56,6 +57,23 @@ pub(crate) fn broadcast(
             continue;
         }
         let is_ready = !session.is_busy_with(key) && !needs_order && theirs.includes(from);
+        if session.kind == LinkKind::Up && cx.keyring.is_encrypted(document.name.as_str()) {
+            // Other replicas' changes may be imported, so they go through storage, which adds their anchors.
+            let is_own = to.iter().all(|(replica, _)| Some(replica) == document.own);
+            let log = peer.sealed.get_or_insert_default();
+            let is_small = Delta::uncompressed_len(delta) <= cx.config.limits.chunk_bytes / 2;
+            if is_ready && is_own && is_small && !log.wants_state(cx.config.node) {
+                let sealed = sealing::seal(&cx.keyring, &document.name, log, delta, false);
+                if let Ok(Some(record)) = sealed {
+                    peer.sent(to, false);
+                    cx.outputs
+                        .send_frame(link, Some(key), cx.frames.of(key, &record));
+                    continue;
+                }
+            }
+            late.push(link);
+            continue;
+        }
         let packed = is_ready.then(|| outgoing.pack(peer, key)).flatten();
         if !is_ready || !fits && packed.is_none() {
             late.push(link);

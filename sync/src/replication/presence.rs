@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use crate::base::config::{Role, RELAY};
+use crate::base::encryption::PRESENCE_BYTES_MAX;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId, NodeId, PeerId};
 use crate::protocol::event::Event;
@@ -22,7 +23,10 @@ use crate::state::shared::BUS;
 /// Sets this node's presence.
 pub(crate) fn announce(cx: &mut Context, name: &DocumentName, state: Option<Arc<[u8]>>) {
     let limits = &cx.config.limits;
-    let max = limits.presence_bytes;
+    let mut max = limits.presence_bytes;
+    if cx.keyring.is_encrypted(name.as_str()) {
+        max = max.min(PRESENCE_BYTES_MAX);
+    }
     if state.as_ref().is_some_and(|state| state.len() > max) {
         let code = ErrorCode::LimitPresence;
         return cx.outputs.problem(Some(name), None, code, max as u64);
@@ -93,6 +97,16 @@ pub(crate) fn on_presence(
     if !relayed && is_impersonating(cx, link, key, peer) {
         return;
     }
+    let state = match (state, cx.documents.get(key)) {
+        (Some(sealed), Some(it)) if session.kind == LinkKind::Up && cx.is_encrypted(key) => {
+            // A peer with another key is not shown. Only its changes cause an error.
+            let Some(plain) = cx.keyring.open_presence(&it.name, (peer, count), &sealed) else {
+                return;
+            };
+            Some(plain)
+        }
+        (state, _) => state,
+    };
     let (kind, update) = (session.kind, (peer, count, state));
     receive(cx, key, (link, kind), update);
 }
@@ -175,6 +189,7 @@ fn is_impersonating(cx: &Context, link: LinkId, key: DocumentKey, peer: PeerId) 
 /// presences only when they are next renewed.
 pub(crate) fn send_presences(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let is_busy = RELAY && cx.links.get(&link).is_some_and(|it| it.is_busy_with(key));
+    let seals = cx.is_uplink(link) && cx.is_encrypted(key);
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
@@ -185,6 +200,7 @@ pub(crate) fn send_presences(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let own = presences
         .own
         .iter()
+        .filter(|_| !seals)
         .map(|own| (cx.config.node, presences.count, own));
     let others = presences
         .others
@@ -209,7 +225,8 @@ pub(crate) fn send_presences(cx: &mut Context, link: LinkId, key: DocumentKey) {
     // the newest update, and the presence would end when this link closes.
     if let Some(own) = presences.own.clone() {
         let count = presences.count;
-        spread(cx, key, cx.config.node, count, Some(own), Some(link));
+        let sent = (!seals).then_some(link);
+        spread(cx, key, cx.config.node, count, Some(own), sent);
     }
 }
 
@@ -299,13 +316,17 @@ fn spread(
     let Some(document) = cx.documents.get(key) else {
         return;
     };
-    let frame = Message::Presence {
-        channel: key,
-        peer,
-        count,
-        state,
-    }
-    .encode();
+    let encode = |state| {
+        Message::Presence {
+            channel: key,
+            peer,
+            count,
+            state,
+        }
+        .encode()
+    };
+    let frame = encode(state.clone());
+    let secret = state.filter(|_| cx.is_encrypted(key));
     for (&link, subscriber) in &document.peers {
         let Some(session) = cx.links.get(&link) else {
             continue;
@@ -313,8 +334,18 @@ fn spread(
         let may = session.pushes() && !session.is_busy_with(key);
         // A peer whose writes were refused still takes part in presence.
         let is_open = subscriber.open_sent && subscriber.their_channel.is_some();
-        if Some(link) != via && is_open && may {
+        if Some(link) == via || !is_open || !may {
+            continue;
+        }
+        let Some(state) = secret.as_ref().filter(|_| session.kind == LinkKind::Up) else {
             cx.outputs.send_frame(link, Some(key), Arc::clone(&frame));
+            continue;
+        };
+        if subscriber.sealed.as_ref().is_some_and(|it| it.is_verified) {
+            let sealed = cx
+                .keyring
+                .seal_presence(&document.name, (peer, count), state);
+            cx.outputs.send_frame(link, Some(key), encode(sealed));
         }
     }
 }

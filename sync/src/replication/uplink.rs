@@ -8,7 +8,7 @@ use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::output::Output;
-use crate::replication::{opens, packing, transfer};
+use crate::replication::{opens, packing, sealing, transfer};
 use crate::state::context::Context;
 use crate::state::document::Document;
 use crate::state::peer::Peer;
@@ -108,6 +108,7 @@ pub(crate) fn check_synced(cx: &mut Context, key: DocumentKey) {
             });
         }
     }
+    sealing::start_uploads(cx, key);
 }
 
 pub(crate) fn is_synced(cx: &Context, document: &DocumentName) -> bool {
@@ -155,6 +156,9 @@ pub(crate) fn on_status(
     right: Option<Right>,
     bytes: u64,
 ) {
+    if let Some(log) = cx.sealed_log(link, key) {
+        log.bytes = bytes;
+    }
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
@@ -254,6 +258,9 @@ pub(crate) fn retry_soon(cx: &mut Context, key: DocumentKey, from_relay: bool) {
     };
     let mut moved = false;
     for peer in document.peers.values_mut().filter(|it| it.theirs.is_none()) {
+        if peer.refused.is_some_and(ErrorCode::depends_on_keys) {
+            continue;
+        }
         if let Some(subscription) = peer
             .subscription
             .as_mut()

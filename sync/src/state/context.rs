@@ -21,10 +21,12 @@ use crate::protocol::shared::Broadcast;
 use crate::state::document::Documents;
 use crate::state::download_budget::DownloadBudget;
 use crate::state::frame_cache::FrameCache;
+use crate::state::keyring::Keyring;
 use crate::state::link::Link;
 use crate::state::link_access::LinkAccess;
 use crate::state::outputs::Outputs;
 use crate::state::peer::Peer;
+use crate::state::sealed_log::SealedLog;
 use crate::state::shared::SharedStore;
 
 /// A node's settings, clock, links, documents and pending outputs.
@@ -40,6 +42,7 @@ pub(crate) struct Context {
     pub(crate) mesh: BTreeSet<LinkId>,
     /// The relays that have connected to this one, until the shell takes them.
     pub(crate) callers: Vec<RelayId>,
+    pub(crate) keyring: Keyring,
     pub(crate) timers: Timers,
     pub(crate) frames: FrameCache,
     pub(crate) outputs: Outputs,
@@ -80,6 +83,7 @@ impl Context {
             links: BTreeMap::new(),
             mesh: BTreeSet::new(),
             callers: Vec::new(),
+            keyring: Keyring::default(),
             timers: Timers::default(),
             frames: FrameCache::default(),
             outputs: Outputs::default(),
@@ -130,6 +134,27 @@ impl Context {
 
     pub(crate) fn peer_mut(&mut self, link: LinkId, key: DocumentKey) -> Option<&mut Peer> {
         Some(self.documents.get_mut(key)?.peers.get_mut(&link)?)
+    }
+
+    pub(crate) fn is_encrypted(&self, key: DocumentKey) -> bool {
+        let document = self.documents.get(key);
+        document.is_some_and(|it| self.keyring.is_encrypted(it.name.as_str()))
+    }
+
+    /// Whether a document is encrypted, and the peer is too old for that.
+    pub(crate) fn is_too_old(&self, link: LinkId, name: &DocumentName) -> bool {
+        self.keyring.is_encrypted(name.as_str())
+            && self
+                .links
+                .get(&link)
+                .is_some_and(|it| !it.knows_encryption())
+    }
+
+    /// The relay's log, if this node is a client and the document is encrypted.
+    pub(crate) fn sealed_log(&mut self, link: LinkId, key: DocumentKey) -> Option<&mut SealedLog> {
+        let seals = self.is_uplink(link) && self.is_encrypted(key);
+        let peer = self.peer_mut(link, key).filter(|_| seals)?;
+        Some(peer.sealed.get_or_insert_default())
     }
 
     pub(crate) fn knows_control(&self, link: LinkId) -> bool {

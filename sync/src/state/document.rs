@@ -10,6 +10,7 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 use crate::base::capacity::{is_near_limit, Charge};
 use crate::base::config::{Role, RELAY};
 use crate::base::credit::Credit;
+use crate::base::encryption::DISCARDED_BYTES_MAX;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::time::Time;
 use crate::protocol::output::Level;
@@ -291,6 +292,8 @@ pub(crate) struct Size {
     pub(crate) decoded: DecodedSize,
     /// Whether the document is discarded, and therefore counts towards no quota.
     pub(crate) is_discarded: bool,
+    /// Whether the document is encrypted. It is set together with `is_discarded`.
+    pub(crate) is_encrypted: bool,
 }
 
 /// The assumed ratio of decoded to stored size for content that this relay has not decoded.
@@ -310,9 +313,10 @@ pub(crate) struct DecodedSize {
 
 impl Size {
     pub(crate) fn charge(&self) -> Charge {
+        let is_free = self.is_discarded && !(self.is_encrypted && self.bytes > DISCARDED_BYTES_MAX);
         Charge {
             stored: self.bytes,
-            counted: if self.is_discarded { 0 } else { self.bytes },
+            counted: if is_free { 0 } else { self.bytes },
         }
     }
 

@@ -14,6 +14,7 @@ use crate::base::purge_record::RelayId;
 use crate::base::rights::{Right, Rights, Scope};
 use crate::base::time::Time;
 use crate::protocol::control::VERSION_OF_CONTROL;
+use crate::protocol::control::VERSION_OF_ENCRYPTION;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::VERSION_OF_NEXT;
 use crate::protocol::packed::VERSION_OF_PACKING;
@@ -220,6 +221,11 @@ impl Link {
         self.is_ready()
             && self.version >= VERSION_OF_PACKING
             && matches!(self.kind, LinkKind::Up | LinkKind::Down)
+    }
+
+    /// Whether the peer can take part in an encrypted document. An older tab would upload its content unencrypted.
+    pub(crate) fn knows_encryption(&self) -> bool {
+        self.version >= VERSION_OF_ENCRYPTION
     }
 
     /// The longest delta that the peer's protocol version can carry.

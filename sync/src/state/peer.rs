@@ -17,6 +17,7 @@ use crate::protocol::output::Level;
 use crate::protocol::packed::PackedVersion;
 use crate::state::header_compression::HeaderTable;
 use crate::state::outgoing::Transfer;
+use crate::state::sealed_log::SealedLog;
 
 /// A version vector with more entries is packed; see `replication::packing`.
 pub(crate) const PLAIN_ENTRIES_MAX: usize = 256;
@@ -81,6 +82,8 @@ pub(crate) struct Peer {
     pub(crate) subscription: Option<Box<UplinkState>>,
     /// Set only for a document with a large version vector.
     pub(crate) packing: Option<Box<Packing>>,
+    /// Set only on a client's link to a relay, for an encrypted document.
+    pub(crate) sealed: Option<Box<SealedLog>>,
 }
 
 /// The version vectors to which packed ones refer.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_crdt::codec::sealed;
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{Delta, VersionVector};
 
@@ -195,7 +196,7 @@ impl Downloads {
         for name in names {
             let deltas = logs
                 .next_if(|log| log.0 == name)
-                .map(|log| log.1)
+                .and_then(|log| plain_deltas(cx, &name, log.1))
                 .unwrap_or_default();
             if let Some(version) = version_of(&deltas) {
                 documents.push(FetchedDocument {
@@ -255,6 +256,20 @@ impl Downloads {
         }
         std::mem::take(&mut self.to_retry)
     }
+}
+
+/// Decrypts the log of an encrypted document. After `None` the document is opened, which reports the cause.
+fn plain_deltas(cx: &Context, name: &DocumentName, log: Vec<Arc<[u8]>>) -> Option<Vec<Arc<[u8]>>> {
+    if !cx.keyring.is_encrypted(name.as_str()) {
+        return Some(log);
+    }
+    let mut deltas = Vec::new();
+    for entry in &log {
+        for record in sealed::records(entry).ok()? {
+            deltas.push(cx.keyring.open_delta(name, record).ok()?);
+        }
+    }
+    Some(deltas)
 }
 
 /// The version that results from merging `deltas`; `None` if there are none or they have a gap. Only the headers

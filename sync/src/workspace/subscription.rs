@@ -60,13 +60,23 @@ pub(crate) struct Workspace {
     fetches_updates: bool,
     /// The documents whose copy equalled the relay's until the relay listed a change. They have nothing to upload.
     behind: BTreeSet<DocumentName>,
+    /// The documents that this client has failed to decrypt, and the latest such error.
+    locked: BTreeSet<DocumentName>,
+    lock_error: Option<ProtocolError>,
 }
 
 impl Workspace {
-    pub(super) fn new(prefix: &str, keep: Keep, entries: Vec<WorkspaceEntry>) -> Self {
+    pub(super) fn new(
+        cx: &Context,
+        prefix: &str,
+        keep: Keep,
+        entries: Vec<WorkspaceEntry>,
+    ) -> Self {
         let mut index = Index::default();
         for entry in entries {
-            if entry.name().as_str().starts_with(prefix) && entry.state() != DocumentState::Absent {
+            if cx.keyring.covers(prefix, entry.name().as_str())
+                && entry.state() != DocumentState::Absent
+            {
                 index.load(entry);
             }
         }
@@ -84,13 +94,27 @@ impl Workspace {
             unstored: BTreeSet::new(),
             fetches_updates: false,
             behind: BTreeSet::new(),
+            locked: BTreeSet::new(),
+            lock_error: None,
         };
         workspace.set_keep(keep);
         workspace
     }
 
-    pub(super) fn contains(&self, name: &DocumentName) -> bool {
-        name.as_str().starts_with(&*self.prefix)
+    pub(super) fn contains(&self, cx: &Context, name: &DocumentName) -> bool {
+        cx.keyring.covers(&self.prefix, name.as_str())
+    }
+
+    /// Records that a document cannot be decrypted. That is the workspace's error for as long as its copy is outdated.
+    pub(super) fn on_locked(&mut self, name: &DocumentName, error: ProtocolError) {
+        self.locked.insert(name.clone());
+        (self.lock_error, self.changed) = (Some(error), true);
+    }
+
+    pub(super) fn on_new_keys(&mut self) {
+        for name in &std::mem::take(&mut self.locked) {
+            self.schedule(name);
+        }
     }
 
     pub(crate) fn status(&self, cx: &Context) -> WorkspaceStatus {
@@ -105,7 +129,9 @@ impl Workspace {
                 },
                 reporter: Reporter::Peer,
             }),
-            _ => None,
+            _ => self
+                .lock_error
+                .filter(|_| self.locked.iter().any(|it| self.is_stale(it))),
         };
         WorkspaceStatus {
             pending,
@@ -174,12 +200,24 @@ impl Workspace {
         }
         let is_due = self.resubscribe_at.take_if(|at| cx.now >= *at).is_some();
         match (link, self.phase) {
+            (Some(link), Phase::Unsubscribed)
+                if DocumentName::new(&self.prefix).is_ok_and(|it| cx.is_too_old(link, &it)) =>
+            {
+                self.reset(Some(ErrorCode::ENCRYPTION_UNSUPPORTED));
+            }
             (Some(link), Phase::Unsubscribed) => {
                 self.phase = Phase::Listing;
                 self.subscribe(cx, link, last_request);
             }
             // Asking the same relay again cannot change these answers.
-            (_, Phase::Refused(ErrorCode::LimitName | ErrorCode::WORKSPACES_UNSUPPORTED)) => {}
+            (
+                _,
+                Phase::Refused(
+                    ErrorCode::LimitName
+                    | ErrorCode::WORKSPACES_UNSUPPORTED
+                    | ErrorCode::ENCRYPTION_UNSUPPORTED,
+                ),
+            ) => {}
             // The refusal stays in the status until the relay sends a listing.
             (Some(link), Phase::Refused(_)) if is_due => self.subscribe(cx, link, last_request),
             (Some(_), Phase::Refused(_)) => {
@@ -256,7 +294,7 @@ impl Workspace {
             self.unconfirm(key, &|item| stale.binary_search(&item).is_ok());
         }
         for (name, summary) in entries {
-            if self.contains(name) {
+            if self.contains(cx, name) {
                 self.unconfirmed.remove(name);
                 self.set_remote(cx, name, *summary, false);
             }
@@ -339,6 +377,7 @@ impl Workspace {
         purge_epoch: Option<u64>,
     ) {
         self.changed = true;
+        self.locked.remove(name);
         // A relay that denies access does not say whether the purge was lifted.
         if refusal == Some(ErrorCode::Forbidden) && self.lists_as_purged(name) {
             return;
@@ -428,6 +467,9 @@ impl Workspace {
         }
         if !self.is_stale(name) {
             self.downloads.dequeue(name);
+            if changed {
+                self.locked.remove(name);
+            }
         }
         changed
     }
@@ -440,7 +482,7 @@ impl Workspace {
             .get(name)
             .is_none_or(|it| it.remote == Summary::Missing);
         if stored.state() == DocumentState::Purged
-            && self.contains(name)
+            && self.contains(cx, name)
             && is_unknown
             && !uplink::is_synced(cx, name)
         {

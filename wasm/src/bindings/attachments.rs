@@ -215,9 +215,7 @@ impl RawQueue {
                 }
             }
         }
-        let is_synced = self
-            .0
-            .is_synced_where(&|name| workspace.covers(name));
+        let is_synced = self.0.is_synced_where(&|name| workspace.covers(name));
         let is_synced = is_synced.map_or_else(JsValue::clone, JsValue::from);
         Array::of3(&unsent, &is_synced, &refusals)
     }

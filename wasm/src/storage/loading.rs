@@ -124,7 +124,7 @@ fn load_records(
                 }
                 Delta::decode(payload).ok()
             }
-            Ok((Kind::Snapshot, payload)) => match Doc::load(replica, payload) {
+            Ok((Kind::Snapshot, payload)) => match Doc::load_with(replica, payload, is_encrypted) {
                 Ok(snapshot) if begins => {
                     doc = snapshot;
                     doc.keep_tombstones(true);

@@ -343,6 +343,7 @@ pub(super) fn stories(workspace: &Workspace) -> Result<()> {
     // The contract suite uses the same devices. The replay of a story leaves it out.
     if std::env::var_os("DRIFTWOOD_SEED").is_none() {
         test.arg(workspace.path("relay/e2e/contract/contract.test.mjs"))
+            .arg(workspace.path("relay/e2e/contract/encryption.test.mjs"))
             .arg(workspace.path("relay/e2e/contract/removals.test.mjs"));
     }
     let shard = Shard::current()?;

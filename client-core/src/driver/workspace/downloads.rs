@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, FetchedDocument, Level};
+use driftwood_sync::{DocumentName, FetchedDocument, Level, FETCH_DELTAS_MAX};
 
 use super::Workspace;
 use crate::driver::io::Shell;
@@ -58,11 +58,17 @@ impl<S: Shell> Workspace<S> {
                 self.download_ended(&fetched.name, DownloadResult::Superseded);
                 continue;
             };
+            // A relay cannot merge the keystrokes of an encrypted document.
+            let deltas = if fetched.deltas.len() > FETCH_DELTAS_MAX {
+                vec![doc.encode_whole().into()]
+            } else {
+                fetched.deltas
+            };
             return Some(Download {
                 acks: acks_of(doc.version()),
                 name: fetched.name,
                 doc,
-                deltas: fetched.deltas,
+                deltas,
             });
         }
     }

@@ -49,7 +49,7 @@ impl<S: Shell> Driver<S> {
     pub fn is_storing(&self, prefix: &str) -> bool {
         self.shell().write_failure().is_none()
             && self.documents.borrow().values().any(|it| {
-                it.name.as_str().starts_with(prefix)
+                self.core().covers(prefix, &it.name)
                     && it.is_stored()
                     && it.unsaved(Level::Local) > 0
             })
@@ -59,7 +59,7 @@ impl<S: Shell> Driver<S> {
     fn with_new_edits(&self, prefix: &str) -> Vec<DocumentName> {
         let mut names = Vec::new();
         for (name, document) in &*self.documents.borrow() {
-            let is_covered = self.options.settings.has_relay && name.as_str().starts_with(prefix);
+            let is_covered = self.options.settings.has_relay && self.core().covers(prefix, name);
             if is_covered && !document.has_unsent() && document.unsent() > 0 {
                 names.push(name.clone());
             }
@@ -103,7 +103,7 @@ impl<S: Shell> Driver<S> {
             || self.storage.hides_unsent.get()
             || self.core().has_comparison_failed()
             || (documents.values())
-                .any(|it| it.name.as_str().starts_with(prefix) && it.is_unread());
+                .any(|it| self.core().covers(prefix, &it.name) && it.is_unread());
         match outcome {
             Outcome::Refused(error) => SyncState::Refused(error.into()),
             Outcome::Pending => SyncState::Pending,

@@ -146,7 +146,8 @@ fn a_vault_ends_the_plain_uploads_of_an_open_document_even_if_its_keys_narrow() 
         vault.set_keys(vault.share(SIBLING)?)?;
         prepend(&doc, "private")?;
         assert!(doc.saved(Level::Relay).await.is_err());
-        drop((doc, repo));
+        assert!(doc.is_encrypted());
+        repo.close().await?;
         assert!(!recorder.has_seen("private"));
         Ok(())
     })

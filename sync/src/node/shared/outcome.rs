@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{Delta, VersionVector};
 
 use crate::base::deletion;
@@ -227,7 +228,7 @@ impl Node {
     ) {
         let cx = &mut self.cx;
         for bytes in &outcome.deltas {
-            if bytes.len() <= FINGERPRINT_BYTES_MAX {
+            if bytes.len() <= FINGERPRINT_BYTES_MAX && !sealed::is_sealed(bytes) {
                 if let Ok(delta) = Delta::decode(bytes) {
                     fork_detection::record_fingerprint(cx, key, &delta, bytes);
                     forward::broadcast(cx, key, bytes, delta.from(), delta.to(), None);
@@ -248,6 +249,7 @@ impl Node {
         if let Some(document) = document.filter(|_| !outcome.version.is_empty()) {
             if document.size.is_discarded || deletion::may_change_state(&outcome.version) {
                 document.size.is_discarded = deletion::is_discarded(&document.version);
+                document.size.is_encrypted = self.cx.keyring.is_encrypted(name.as_str());
             }
         }
         if !outcome.version.is_empty() {

@@ -1,0 +1,87 @@
+//! Keys, resealing, and the exports of encrypted documents.
+
+use std::sync::Arc;
+
+use driftwood_crdt::{Delta, Dot, VersionVector};
+use driftwood_sync::encryption::Cipher;
+use driftwood_sync::{deletion, Level, Scope};
+
+use super::io::{Content, Event, Shell};
+use super::{Document, Driver, Error, State};
+use crate::progress::Access;
+
+impl<S: Shell> Driver<S> {
+    /// Installs or replaces the keys of a scope, and retries everything that was refused for its keys.
+    pub fn set_cipher(&self, scope: &str, cipher: Arc<dyn Cipher>) {
+        self.update(|core| core.set_cipher(scope, cipher));
+        self.emit_all(&Event::Status);
+    }
+
+    /// See [`Node::allow_plain`](driftwood_sync::Node::allow_plain).
+    pub fn allow_plain(&self, scope: Scope) {
+        self.core_mut().allow_plain(scope);
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Returns whether the document is encrypted. Its content must then keep all tombstones.
+    pub fn is_encrypted(&self) -> bool {
+        self.client.node().is_encrypted(self.name.as_str())
+    }
+
+    /// Replaces a relay's log with one state under the writing key. It waits for a connection, and then for the acknowledgement.
+    pub async fn reseal(&self) -> Result<(), S::Error> {
+        let client = &self.client;
+        if !self.is_encrypted() {
+            return Err(Error::NotEncrypted.into());
+        }
+        let mut marker = None;
+        loop {
+            if !self.is_open() {
+                return Err(Error::Closed.into());
+            }
+            if (marker.as_ref()).is_some_and(|it| self.is_version_saved(Level::Relay, it)) {
+                return Ok(());
+            }
+            let status = self.status();
+            match status.refusal {
+                Some(refusal) => return Err(refusal),
+                None if status.state == State::Local => return Err(Error::NotEncrypted.into()),
+                None if marker.is_some() || !status.synced => client.next_event().await,
+                None if status.access == Access::Read => {
+                    return Err(Error::Forbidden(self.name.clone()).into())
+                }
+                None => {
+                    let (content, random) = (self.content(), client.random());
+                    let marker = marker.insert(VersionVector::new());
+                    content.commit();
+                    content.change(&mut |doc| {
+                        let delta = deletion::reseal(doc.version(), random);
+                        Ok(delta.inspect(|it| marker.merge(it.to())))
+                    })?;
+                }
+            }
+        }
+    }
+
+    /// Encodes the changes that a relay lacks, together with the older elements that they are anchored to. The relay's state may
+    /// come from an import without those tombstones, and the relay cannot notice that.
+    pub(super) fn export_with_anchors(
+        &self,
+        since: &VersionVector,
+    ) -> (VersionVector, Vec<Arc<[u8]>>) {
+        let content = self.content();
+        let export = content.export(since, &[]);
+        let mut anchors: Vec<Dot> = Vec::new();
+        for bytes in export.1.iter().filter(|_| !since.is_empty()) {
+            if let Ok(delta) = Delta::decode(bytes) {
+                anchors.append(&mut delta.anchors());
+            }
+        }
+        anchors.retain(|&dot| since.contains(dot));
+        if anchors.is_empty() {
+            return export;
+        }
+        content.export(since, &anchors)
+    }
+}

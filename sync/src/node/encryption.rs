@@ -1,0 +1,204 @@
+//! The keys of a node, and the sealed deltas that it receives.
+
+use std::sync::Arc;
+
+use driftwood_crdt::codec::sealed::{self, Sealed};
+use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
+
+use crate::base::config::Role;
+use crate::base::encryption::Cipher;
+use crate::base::error::ErrorCode;
+use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
+use crate::base::memory::client_decoded_limit;
+use crate::base::rights::Scope;
+use crate::base::time::Time;
+use crate::node::Node;
+use crate::protocol::output::Output;
+use crate::relay::admission::Arrival;
+use crate::replication::{ack_requests, sealing, transfer};
+use crate::state::keyring::{Refusal, NOT_AUTHENTIC, NOT_MERGEABLE, NO_KEY};
+
+impl Node {
+    /// Gives a client the keys for the names that start with `scope`, in place of earlier ones for the same scope. The longest scope
+    /// with a key applies. Documents and downloads that were refused for their keys are tried again.
+    ///
+    /// The I/O layer must [keep all tombstones](Doc::keep_tombstones) of an encrypted document, because its state replaces the
+    /// relay's log. It must answer an [`Output::Load`] from the empty version with one delta.
+    pub fn set_cipher(
+        &mut self,
+        now: Time,
+        scope: &str,
+        cipher: Arc<dyn Cipher>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.cx.keyring.set_cipher(scope, cipher);
+        for key in self.cx.documents.open().collect::<Vec<DocumentKey>>() {
+            if self.cx.is_encrypted(key) {
+                sealing::on_new_keys(&mut self.cx, key);
+            }
+        }
+        self.workspaces.on_new_keys();
+        self.finish_call()
+    }
+
+    /// Treats documents as plain although their names are [reserved](crate::encryption::is_reserved), unless a cipher covers
+    /// them. Call it before they are opened, on the clients and on the relays.
+    pub fn allow_plain(&mut self, scope: Scope) {
+        self.cx.keyring.allow_plain(scope);
+    }
+
+    /// Whether a document with this name is encrypted.
+    pub fn is_encrypted(&self, name: &str) -> bool {
+        self.cx.keyring.is_encrypted(name)
+    }
+
+    /// Whether a cipher covers a document.
+    pub fn has_key(&self, document: &DocumentName) -> bool {
+        self.cx.keyring.cipher(document).is_some()
+    }
+
+    /// Whether a workspace with this prefix includes a name. One whose prefix is not reserved omits the encrypted documents.
+    pub fn workspace_covers(&self, prefix: &str, name: &str) -> bool {
+        self.cx.keyring.covers(prefix, name)
+    }
+
+    /// Whether the latest [`Output::Load`] asks for a whole state although the relay has a part of the document.
+    pub fn replaces_log(&self, link: LinkId, document: &DocumentName) -> bool {
+        let document = self.cx.documents.by_name(document);
+        let log = document.and_then(|it| it.peers.get(&link)?.sealed.as_ref());
+        log.is_some_and(|it| it.loads_state)
+    }
+
+    /// Handles a peer's delta. Every delta passes here, so none is accepted in the wrong form.
+    pub(super) fn delta_arrived(
+        &mut self,
+        link: LinkId,
+        channel: Channel,
+        bytes: Arc<[u8]>,
+        came: Arrival,
+    ) {
+        let Some(key) = self.cx.key_of(link, channel) else {
+            return;
+        };
+        let (is_encrypted, is_sealed) = (self.cx.is_encrypted(key), sealed::is_sealed(&bytes));
+        let is_relay = self.cx.config.role() == Role::Relay;
+        if !is_encrypted && !is_sealed || !is_relay && !self.cx.is_uplink(link) {
+            if let Some(decoded) = self.decode_delta(link, (channel, key), &bytes) {
+                self.ingest(link, key, decoded, bytes, came);
+            }
+        } else if !is_relay {
+            let opened = if is_encrypted {
+                self.open_records(link, (channel, key), &bytes)
+            } else {
+                Err(NO_KEY)
+            };
+            if let Err(refusal) = opened {
+                sealing::refuse(&mut self.cx, link, key, refusal);
+            }
+        } else if is_encrypted != is_sealed {
+            let value = if is_sealed { 1 } else { 2 };
+            self.cx
+                .reject(link, key, ErrorCode::ENCRYPTION_UNSUPPORTED, value);
+        } else {
+            match Sealed::read(&bytes) {
+                Ok(Sealed { from, to, .. }) => {
+                    let header = (Delta::without_content(from, to), bytes.len() as u64);
+                    self.ingest(link, key, header, bytes, came);
+                }
+                Err(error) => self.bad_delta(link, channel, &error),
+            }
+        }
+    }
+
+    /// Decrypts and accepts a relay's record or bundle.
+    fn open_records(
+        &mut self,
+        link: LinkId,
+        (channel, key): (Channel, DocumentKey),
+        bytes: &[u8],
+    ) -> Result<(), Refusal> {
+        for record in sealed::records(bytes).map_err(|_| NOT_AUTHENTIC)? {
+            let document = self.cx.key_of(link, channel);
+            let Some(document) = document.and_then(|it| self.cx.documents.get(it)) else {
+                break;
+            };
+            let plain = self.cx.keyring.open_delta(&document.name, record)?;
+            let log = self.cx.sealed_log(link, key);
+            // The size that the relay has stated includes the download.
+            if let Some(log) = log.filter(|it| it.is_verified) {
+                log.count(record.len(), Delta::is_erasing(record));
+            }
+            let Some(plain) = self.replay(link, key, plain)? else {
+                continue;
+            };
+            let max = client_decoded_limit(plain.len());
+            let Ok(Some((delta, _))) = Delta::decode_within(&plain, max) else {
+                return Err(NOT_MERGEABLE);
+            };
+            ack_requests::remember(&mut self.cx, link, key, record, delta.to());
+            self.ingest(link, key, (delta, 0), plain, Arrival::Sealed);
+        }
+        Ok(())
+    }
+
+    /// Handles a sealed delta that the I/O layer could not merge. Returns `false` if the ordinary handling applies.
+    ///
+    /// A copy can lack tombstones after an import. The relay cannot pick them from its log, so the whole log is replayed.
+    pub(super) fn on_sealed_refusal(
+        &mut self,
+        link: LinkId,
+        key: DocumentKey,
+        code: ErrorCode,
+    ) -> bool {
+        let Some(log) = self.cx.sealed_log(link, key) else {
+            return false;
+        };
+        match code {
+            _ if log.replay.is_some() => {}
+            ErrorCode::NeedSkeleton => {
+                (log.replay, log.is_verified) = (Some(Default::default()), false);
+                transfer::end_transfer(&mut self.cx, link, key);
+                sealing::request_log(&mut self.cx, link, key, VersionVector::new());
+            }
+            ErrorCode::Gap | ErrorCode::StorageFull | ErrorCode::StoreCorrupt => return false,
+            _ => sealing::refuse(&mut self.cx, link, key, NOT_MERGEABLE),
+        }
+        true
+    }
+
+    /// Returns the delta to accept. During a replay, that is the state of the log at its first new change.
+    fn replay(
+        &mut self,
+        link: LinkId,
+        key: DocumentKey,
+        plain: Arc<[u8]>,
+    ) -> Result<Option<Arc<[u8]>>, Refusal> {
+        let document = self.cx.documents.get_mut(key).ok_or(NOT_MERGEABLE)?;
+        let peer = document.peers.get_mut(&link).ok_or(NOT_MERGEABLE)?;
+        let may_request = peer.may_report(self.cx.now, self.cx.config.limits.gap_time);
+        let log = peer.sealed.get_or_insert_default();
+        let Some((version, deltas)) = &mut log.replay else {
+            return Ok(Some(plain));
+        };
+        let (from, to) = Delta::span(&plain).map_err(|_| NOT_MERGEABLE)?;
+        if !version.includes(&from) {
+            if may_request {
+                let version = version.clone();
+                sealing::request_log(&mut self.cx, link, key, version);
+            }
+        } else if !version.includes(&to) {
+            version.merge(&to);
+            deltas.push(plain);
+            if !document.version.includes(&to) {
+                let mut doc = Doc::new(ReplicaId::new(0));
+                doc.keep_tombstones(true);
+                for delta in deltas {
+                    doc.merge_without_events(delta).map_err(|_| NOT_MERGEABLE)?;
+                }
+                log.replay = None;
+                return Ok(Some(doc.encode_whole().into()));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,152 @@
+//! A client's uploads and refusals for an encrypted document.
+
+use std::sync::Arc;
+
+use driftwood_crdt::{Delta, VersionVector};
+
+use crate::base::config::Role;
+use crate::base::deletion;
+use crate::base::error::ErrorCode;
+use crate::base::ids::{DocumentKey, DocumentName, LinkId};
+use crate::protocol::message::Message;
+use crate::replication::{catch_up, packing, presence, uplink};
+use crate::state::context::Context;
+use crate::state::keyring::{Keyring, Refusal, NOT_MERGEABLE, NO_KEY};
+use crate::state::sealed_log::SealedLog;
+
+/// Seals a delta that is about to be sent. Returns `None` if storage must be read again: after the download, for a state or instead of one.
+pub(crate) fn seal(
+    keyring: &Keyring,
+    name: &DocumentName,
+    log: &mut SealedLog,
+    bytes: &[u8],
+    is_loaded: bool,
+) -> Result<Option<Arc<[u8]>>, Refusal> {
+    if !log.is_verified {
+        return Ok(None);
+    }
+    let delta = Delta::decode(bytes).map_err(|_| NOT_MERGEABLE)?;
+    let is_state = is_loaded && delta.from().is_empty();
+    let is_requested = is_loaded && log.loads_state;
+    // The delta itself shows this need, so it survives a restart and holds for any tab that uploads the change.
+    log.needs_state |=
+        !is_requested && (deletion::removes_stored_content(bytes) || deletion::reseals(delta.to()));
+    if log.needs_state && !is_state && !is_requested {
+        return Ok(None);
+    }
+    let record = keyring.seal_delta(name, &delta, is_state).ok_or(NO_KEY)?;
+    if is_state {
+        if is_requested && !log.confirms_state(record.len()) {
+            return Ok(None);
+        }
+        log.needs_state = false;
+        log.sent_state.clone_from(delta.to());
+    }
+    log.count(record.len(), is_state);
+    Ok(Some(record))
+}
+
+/// Starts the uploads and the presence on each link whose download is complete.
+pub(crate) fn start_uploads(cx: &mut Context, key: DocumentKey) {
+    let document = cx.documents.get_mut(key);
+    let Some(document) = document.filter(|_| cx.config.role() == Role::Client) else {
+        return;
+    };
+    let mut links = Vec::new();
+    for (&link, peer) in &mut document.peers {
+        let log = peer.sealed.as_mut().filter(|it| !it.is_verified);
+        if let Some((log, theirs)) = log.zip(peer.theirs.as_ref()) {
+            if document.version.includes(&theirs.version()) {
+                (log.is_verified, log.replay) = (true, None);
+                links.push(link);
+            }
+        }
+    }
+    for link in links {
+        presence::send_presences(cx, link, key);
+        catch_up::schedule(cx, link, key);
+    }
+}
+
+/// Closes a document on a link, because a record cannot be sealed or read. It is opened again with new keys, and periodically,
+/// because a state can replace that record.
+pub(crate) fn refuse(cx: &mut Context, link: LinkId, key: DocumentKey, (code, value): Refusal) {
+    let Some(peer) = cx.peer_mut(link, key) else {
+        return;
+    };
+    let Some(channel) = peer.their_channel.take() else {
+        return;
+    };
+    (peer.target, peer.synced, peer.packing, peer.sealed) = (None, false, None, None);
+    if let Some(session) = cx.links.get_mut(&link) {
+        session.channels.remove(&channel);
+    }
+    cx.outputs.send(link, &Message::Shut { channel: key });
+    presence::presence_lost(cx, link, key);
+    uplink::retry_later(cx, link, key, code);
+    let name = cx.documents.get(key).map(|it| &it.name);
+    cx.outputs.problem(name, Some(link), code, value);
+}
+
+/// Opens a refused document again, because its keys have changed.
+pub(crate) fn on_new_keys(cx: &mut Context, key: DocumentKey) {
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    document.resumable_upload = None;
+    let mut links = Vec::new();
+    for (&link, peer) in &mut document.peers {
+        if peer.refused.take_if(|it| it.depends_on_keys()).is_some() && peer.theirs.is_none() {
+            links.push(link);
+        }
+    }
+    for link in links {
+        packing::send_open(cx, link, key);
+    }
+}
+
+/// Handles a relay's error. After a size refusal the next upload is a state, which frees the space of deleted content. Returns
+/// `true` if that is tried at once, and the error need not be reported.
+pub(crate) fn retries_as_state(
+    cx: &mut Context,
+    link: LinkId,
+    key: DocumentKey,
+    code: ErrorCode,
+) -> bool {
+    let is_full = matches!(
+        code,
+        ErrorCode::LIMIT_DOCUMENT_SIZE | ErrorCode::QUOTA_BYTES
+    );
+    let Some(document) = cx.documents.get_mut(key).filter(|_| is_full) else {
+        return false;
+    };
+    let Some(peer) = document.peers.get_mut(&link) else {
+        return false;
+    };
+    let Some(log) = &mut peer.sealed else {
+        return false;
+    };
+    log.needs_state = true;
+    if !document.elsewhere.includes(&log.sent_state) {
+        return false;
+    }
+    // The relay answers the repeated `Open` message with a `Gap` request, which restarts the upload.
+    (document.resumable_upload, peer.theirs, peer.refused) = (None, None, None);
+    packing::send_open(cx, link, key);
+    true
+}
+
+/// Asks the relay for its log from a version that may be older than the document's.
+pub(crate) fn request_log(
+    cx: &mut Context,
+    link: LinkId,
+    key: DocumentKey,
+    version: VersionVector,
+) {
+    let now = cx.now;
+    if let Some(peer) = cx.peer_mut(link, key) {
+        peer.gap = Some(now);
+        let channel = key;
+        cx.outputs.send(link, &Message::Gap { channel, version });
+    }
+}

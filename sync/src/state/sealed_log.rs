@@ -1,0 +1,59 @@
+//! What a client knows about a relay's log of an encrypted document.
+//!
+//! A relay cannot merge sealed deltas. A writer therefore sometimes uploads its next change as a whole state, which replaces the
+//! records that it covers.
+
+use std::sync::Arc;
+
+use driftwood_crdt::VersionVector;
+
+use crate::base::hash::mix;
+use crate::base::ids::NodeId;
+
+/// A log may exceed twice its state by one to two times this many bytes. The amount differs between writers, so that usually only
+/// one of them uploads a state.
+const SLACK_BYTES: u64 = 64 << 10;
+
+#[derive(Debug, Default)]
+pub(crate) struct SealedLog {
+    /// The size that the relay has stated, plus the records since.
+    pub(crate) bytes: u64,
+    /// The size of the latest state that this client has sealed or received, or 0.
+    pub(crate) state_bytes: u64,
+    /// Whether the next upload must be a state, whatever the sizes.
+    pub(crate) needs_state: bool,
+    /// Whether the latest storage read asked for a state.
+    pub(crate) loads_state: bool,
+    /// The version of the latest state that was sent.
+    pub(crate) sent_state: VersionVector,
+    /// Whether the download has been decrypted. Until then nothing is sent, because this client's key may be wrong or retired.
+    pub(crate) is_verified: bool,
+    /// While the log is downloaded again for its tombstones: the version reached, and the plain deltas.
+    pub(crate) replay: Option<(VersionVector, Vec<Arc<[u8]>>)>,
+}
+
+impl SealedLog {
+    /// Whether the next upload should be a state, as far as the state's size is known.
+    pub(crate) fn wants_state(&self, node: NodeId) -> bool {
+        self.exceeds(SLACK_BYTES + mix(node.0 ^ self.state_bytes) % SLACK_BYTES)
+    }
+
+    /// Records the real size of the state, and returns whether to upload it. The bound is lower than that of
+    /// [`Self::wants_state`], so that a growing document is not encoded for each keystroke.
+    pub(crate) fn confirms_state(&mut self, state_bytes: usize) -> bool {
+        self.state_bytes = state_bytes as u64;
+        self.exceeds(SLACK_BYTES / 2)
+    }
+
+    fn exceeds(&self, slack: u64) -> bool {
+        self.needs_state || self.bytes > 2 * self.state_bytes + slack
+    }
+
+    /// Counts a record that was sent or received.
+    pub(crate) fn count(&mut self, record_bytes: usize, is_state: bool) {
+        if is_state {
+            (self.bytes, self.state_bytes) = (0, record_bytes as u64);
+        }
+        self.bytes = self.bytes.saturating_add(record_bytes as u64);
+    }
+}
