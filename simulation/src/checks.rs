@@ -2,6 +2,7 @@
 
 mod ageing;
 mod copies;
+mod encryption;
 mod ending;
 mod files;
 mod history;

@@ -27,6 +27,9 @@ pub(crate) enum Edit {
     Detach(char),
     /// Deletes or restores the document.
     Mark(Action, Content),
+    /// Merges a result of [`imported`].
+    Import(usize),
+    Reseal,
     /// The part of a discard that removes all content.
     Clear,
     /// The part of a relay's expiry that removes all content.
@@ -70,6 +73,26 @@ pub(crate) fn referred(doc: &Doc) -> Vec<char> {
 
 pub(crate) fn text(doc: &Doc) -> String {
     doc.text("body").to_string()
+}
+
+/// The number of copies that [`imported`] offers.
+pub(crate) const IMPORTS: usize = 3;
+
+/// Returns a copy of a plain document from outside the story. Copy 1 has deleted the first letter of copy 0 and dropped its
+/// tombstone. Copy 2 has instead inserted a letter that is anchored to it, as a secret in that text would be.
+pub(crate) fn imported(copy: usize) -> Delta {
+    const FITS: &str = "the offsets are valid";
+    let mut doc = Doc::new(ReplicaId::new(1));
+    for letter in ["c", "b"] {
+        doc.edit(0).text("diary").insert(0, letter).expect(FITS);
+    }
+    let _part_of_the_state = doc.set_replica(ReplicaId::new(1 + copy as u64));
+    match copy {
+        0 => {}
+        1 => doc.edit(0).text("diary").delete(0..1).expect(FITS),
+        _ => doc.edit(0).text("diary").insert(0, "a").expect(FITS),
+    }
+    Delta::decode(&doc.encode_for_reading()).expect("it was just encoded")
 }
 
 /// Applies and commits an edit, unless it changes nothing.
@@ -120,6 +143,8 @@ pub(crate) fn apply(
                 ("sha256", Value::String(sha256(&content))),
                 ("size", Value::Int(content.len().try_into().expect(FITS))),
                 ("type", Value::String(String::new())),
+                // An encrypted document needs a key. The shells seal the files, which is not simulated.
+                ("key", Value::String("A".repeat(43))),
             ];
             let fields = fields.into_iter().map(|(key, it)| (key.to_owned(), it));
             edits
@@ -133,7 +158,12 @@ pub(crate) fn apply(
             edits.map("files").delete(&letter.to_string()).expect(FITS);
             edits.commit()
         }
-        Edit::Mark(..) | Edit::Clear | Edit::Expire => {
+        Edit::Import(copy) => {
+            let delta = imported(copy);
+            doc.merge(&delta).expect("a whole state has its anchors");
+            delta
+        }
+        Edit::Reseal | Edit::Mark(..) | Edit::Clear | Edit::Expire => {
             unreachable!("the driver or a relay makes them")
         }
     };

@@ -27,8 +27,11 @@ impl Ledger {
         let entries = self.0.entry(name.clone()).or_default();
         let (replica, count) = (entry.change.last.replica, entries.len());
         let first = Dot::new(replica, entry.change.base.get(replica) + 1);
-        // Equal deletions on two devices, and equal expiries on two relays, have the same dots by design.
-        if !matches!(entry.change.edit, Edit::Mark(..) | Edit::Expire) {
+        // Equal deletions or imports on two devices, and equal expiries on two relays, have the same dots by design.
+        if !matches!(
+            entry.change.edit,
+            Edit::Mark(..) | Edit::Import(_) | Edit::Expire
+        ) {
             entries
                 .retain(|it| it.change.last.replica != replica || it.change.last.seq < first.seq);
         }
@@ -67,6 +70,7 @@ impl Ledger {
     /// Returns whether a version includes a deletion that has seen all of its other changes.
     pub(crate) fn is_deleted(&self, name: &DocumentName, version: &VersionVector) -> bool {
         let changes = self.within(name, version).map(|entry| &entry.change);
+        let changes = changes.filter(|it| !matches!(it.edit, Edit::Reseal));
         changes
             .clone()
             .filter(|it| is_deletion(it))

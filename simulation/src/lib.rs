@@ -15,6 +15,7 @@ mod search;
 mod secrets;
 mod server;
 mod story;
+mod vault;
 mod violation;
 mod visitor;
 mod world;

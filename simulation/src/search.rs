@@ -59,6 +59,10 @@ pub struct Tally {
     pub shares: usize,
     /// A relay lost a purge record that every device knew of.
     pub upheld_purges: usize,
+    /// A relay's log was read with only the key of its last reseal.
+    pub reseals: usize,
+    /// A device lacked a key.
+    pub missing_keys: usize,
 }
 
 /// Plays a story and checks the promises. `prints_trace` prints each step and message.

@@ -20,6 +20,7 @@ use crate::device::Request;
 use crate::dialler::Dialler;
 use crate::rng::Rng;
 use crate::story::{Quota, Setup};
+use crate::vault::{self, ROTATIONS_MAX};
 
 /// The longest time that one step of a store thread takes.
 const STORAGE_LATENCY_MAX_MS: u64 = 8;
@@ -305,8 +306,18 @@ impl Server {
 
     /// Reads a document from the log of the running relay.
     pub(crate) fn read(&self, name: &DocumentName) -> Option<Doc> {
+        if self.setup.is_encrypted {
+            let doc = vault::read(name, 0..=ROTATIONS_MAX, &self.log(name)?);
+            return Some(doc.expect("a sealed log can be merged"));
+        }
         let store = &self.process.as_ref()?.store;
         Some(store.merged(name).expect("the log is intact"))
+    }
+
+    /// Returns the records that the running relay would send to a new device.
+    pub(crate) fn log(&self, name: &DocumentName) -> Option<Vec<Arc<[u8]>>> {
+        let store = &self.process.as_ref()?.store;
+        Some(store.load(name).expect("the log is intact"))
     }
 
     /// Returns whether a replica ID has an owner on the running relay.

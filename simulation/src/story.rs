@@ -5,6 +5,7 @@
 mod ageing;
 mod apps;
 mod display;
+mod encryption;
 mod generate;
 mod history;
 mod parse;
@@ -107,15 +108,17 @@ pub(crate) struct Setup {
     pub(crate) has_history: bool,
     /// Whether the relays have so little memory that a history reaches its limits.
     pub(crate) has_little_memory: bool,
+    pub(crate) is_encrypted: bool,
 }
 
 impl Setup {
     /// Returns the documents of each of [`User::ALL`].
     pub(crate) fn notebooks(&self) -> [Notebook; 2] {
-        let prefixes = if self.is_shared {
-            ["notes/", "notes/"]
-        } else {
-            ["ann/", "bob/"]
+        let prefixes = match (self.is_shared, self.is_encrypted) {
+            (true, false) => ["notes/", "notes/"],
+            (false, false) => ["ann/", "bob/"],
+            (true, true) => ["notes.e2ee/", "notes.e2ee/"],
+            (false, true) => ["ann.e2ee/", "bob.e2ee/"],
         };
         prefixes.map(Notebook::new)
     }
@@ -166,6 +169,10 @@ pub(crate) enum Use {
     ForgetVersions,
     /// Restores the text of a version on this device and the next one, at the same time.
     RestoreVersion,
+    /// Imports one of the [copies](crate::content::imported) of a plain document.
+    Import(usize),
+    /// Opens an encrypted document and reseals it.
+    Reseal,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,6 +205,10 @@ pub(crate) enum DeviceEvent {
     StaleTokens(u64),
     /// Sets the clock's error, which may be 0.
     Clock(i64),
+    /// The device adds a new key, which the others lack.
+    RotateKey,
+    /// The device gets the keys of all others.
+    LearnKeys,
 }
 
 /// What happens to a relay. Each number is a duration in milliseconds.

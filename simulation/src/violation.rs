@@ -26,6 +26,8 @@ pub enum Promise {
     RemovalsLast,
     /// Nothing expires unless it has really been deleted, or unreferenced, for the whole period.
     NothingExpiresEarly,
+    /// A relay gets only sealed deltas of an encrypted document.
+    RelaysCannotRead,
 }
 
 /// A statement that a client makes to its app.
@@ -121,6 +123,10 @@ pub(crate) enum Kind {
     /// A document that the app has just opened lacks changes that the client had.
     OpenedBehind,
     DotReused,
+    /// A relay has received a plain delta of an encrypted document.
+    PlainUpload,
+    /// A sealed log cannot be decrypted or merged.
+    UnreadableLog(String),
     /// The text is not the one that the version stands for.
     WrongContent(String),
     /// The workspace lists a deleted document, or hides a live one.
@@ -152,7 +158,9 @@ impl Violation {
             | Kind::JournalGap
             | Kind::ReferenceWithoutFile
             | Kind::NotRecovered(_)
+            | Kind::UnreadableLog(_)
             | Kind::Crash(_) => Promise::NothingIsLost,
+            Kind::PlainUpload => Promise::RelaysCannotRead,
             Kind::FreedInUse | Kind::FreedEarly(_) | Kind::FreedUnheard => {
                 Promise::NothingExpiresEarly
             }

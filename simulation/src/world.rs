@@ -141,6 +141,7 @@ impl World {
                 self.after_visitor(index);
             }
             End::Relay(index) => {
+                self.check_sealed(frame.as_deref().unwrap_or_default());
                 match (frame, &mut self.servers[index].process) {
                     (Some(frame), Some(process)) => process.relay.receive(link, &frame),
                     (None, Some(process)) => {

@@ -5,6 +5,7 @@
 //! | `DRIFTWOOD_STORIES` | the number of stories | 100 |
 //! | `DRIFTWOOD_SEED` | the seed of the first story; later ones count up from it | 1 |
 //! | `DRIFTWOOD_STEPS` | play only the steps with these numbers, separated by commas | all |
+//! | `DRIFTWOOD_ENCRYPTED` | 1: encrypt every story, instead of every fifth; a replay needs it too | 0 |
 //! | `DRIFTWOOD_SHRINK` | 0: do not shrink a failing story | 1 |
 //! | `DRIFTWOOD_KEEP_GOING` | 1: list every failing seed, instead of stopping at the first | 0 |
 //! | `DRIFTWOOD_TRACE` | 1: print every step and message | 0 |
@@ -38,7 +39,10 @@ fn prints_trace() -> bool {
 }
 
 fn story_of(seed: u64) -> Story {
-    let story = Story::generate(seed);
+    let mut story = Story::generate(seed);
+    if number_of("DRIFTWOOD_ENCRYPTED") == Some(1) {
+        story = story.encrypted();
+    }
     let Ok(steps) = env::var("DRIFTWOOD_STEPS") else {
         return story;
     };
@@ -61,7 +65,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 19] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 21] {
     let Tally {
         collections,
         loans,
@@ -82,6 +86,8 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 19] {
         reattachments,
         shares,
         upheld_purges,
+        reseals,
+        missing_keys,
     } = *tally;
     [
         ("a collection of tombstones", collections > 0),
@@ -103,6 +109,8 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 19] {
         ("a recovery of the storage", reattachments > 0),
         ("a user with only shares", shares > 0),
         ("an upheld purge", upheld_purges > 0),
+        ("a reseal", reseals > 0),
+        ("a missing key", missing_keys > 0),
     ]
 }
 
@@ -142,7 +150,7 @@ fn random_stories_keep_the_promises() {
         print_failure(seed, &violation);
         panic!("seed {seed} breaks a promise");
     }
-    if first == 1 && count >= GATE_STORIES {
+    if first == 1 && count >= GATE_STORIES && number_of("DRIFTWOOD_ENCRYPTED") != Some(1) {
         let unreached = unreached.into_inner().unwrap();
         assert!(unreached.is_empty(), "no story reaches {unreached:?}");
     }

@@ -48,6 +48,10 @@ impl World {
             Effect::OpenedBehind(name) => self.report_on(Kind::OpenedBehind, device, &name),
             Effect::MergedInBatch => self.monitor.tally.batches += 1,
             Effect::Reattached => self.monitor.tally.reattachments += 1,
+            Effect::KeyMissing => self.monitor.tally.missing_keys += 1,
+            Effect::DecryptionFailed(name, error) => {
+                self.report_on(Kind::UnreadableLog(error.explanation()), device, &name);
+            }
             Effect::Collected => self.monitor.tally.collections += 1,
             Effect::FileSaved(id) => self.check_saved_file(device, &id),
             Effect::Send(..) | Effect::SendToTab(..) | Effect::Notify(_) | Effect::Request(_) => {
@@ -172,13 +176,13 @@ impl World {
             }
             for (device, doc) in &copies {
                 let differs = |(_, other): &(_, Doc)| {
-                    other.version() == doc.version() && text(other) != text(doc)
+                    other.version() == doc.version() && other.canonical() != doc.canonical()
                 };
-                let order = copies
+                let difference = copies
                     .iter()
                     .any(differs)
-                    .then(|| Kind::WrongContent("the order differs".into()));
-                if let Some(kind) = self.wrong_content(&name, doc).or(order) {
+                    .then(|| Kind::WrongContent("equal versions differ".into()));
+                if let Some(kind) = self.wrong_content(&name, doc).or(difference) {
                     self.report(self.violation(kind, *device, Some(&name)));
                 }
             }

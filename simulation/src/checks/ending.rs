@@ -102,6 +102,7 @@ impl World {
         self.check_recoveries();
         self.check_versions();
         self.check_histories();
+        self.check_reseal();
     }
 
     /// Waits until no work remains, or the time is up. Returns what remains.

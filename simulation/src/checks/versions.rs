@@ -168,6 +168,10 @@ impl World {
 
     /// Checks a backup that a relay has just finished.
     pub(crate) fn check_backup(&mut self, relay: usize, backup: &Backup) {
+        if self.monitor.setup.is_encrypted {
+            // It has no history, and a relay cannot remove erased content from a concurrent state.
+            return;
+        }
         self.monitor.tally.live_backups += 1;
         for document in &backup.documents {
             let overdue = backup.overdue.of(&document.name);

@@ -157,6 +157,7 @@ impl Shell {
 
     /// Opens the workspace. A browser's app without one shows a home page, because a client without documents ends.
     fn start_app(&mut self) {
+        self.client.install_keys();
         let (client, user) = (self.client.clone(), self.client.user());
         let host = client.host();
         let (prefix, has_workspace) = (host.notebook().prefix, host.setup.has_workspace);
@@ -382,6 +383,19 @@ impl Shell {
     pub(crate) fn edit(&mut self, host: &mut Host, name: &DocumentName, edit: Edit) {
         self.call(host, |it| {
             it.handles.get(name).map(|document| document.edit(edit))
+        });
+    }
+
+    pub(crate) fn set_keys(&mut self, host: &mut Host) {
+        self.call(host, |it| it.client.install_keys());
+    }
+
+    /// Starts to reseal a document, if the app has it open.
+    pub(crate) fn reseal(&mut self, host: &mut Host, name: &DocumentName) {
+        self.call(host, |shell| {
+            if let Some(document) = shell.handles.get(name).cloned() {
+                shell.spawn(async move { document.reseal().await });
+            }
         });
     }
 

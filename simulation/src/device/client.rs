@@ -15,8 +15,8 @@ use driftwood_client_core::driver::{self, io, Driver, Login, Options, Setup, Tas
 use driftwood_client_core::{Impact, Notice};
 use driftwood_crdt::{EditError, MergeError, VersionVector};
 use driftwood_sync::{
-    ChangeKind, Channel, DocumentName, ErrorCode, Event, Frame, LinkId, ProtocolError, Time,
-    WorkspaceEntry,
+    encryption, ChangeKind, Channel, DocumentName, ErrorCode, Event, Frame, LinkId, ProtocolError,
+    Time, WorkspaceEntry,
 };
 
 pub(super) use self::content::Content;
@@ -25,6 +25,7 @@ use super::{Effect, Host, TabNotice};
 use crate::content::Edit;
 use crate::rng::Rng;
 use crate::story::Profile;
+use crate::vault;
 
 /// An error that the app gets.
 #[derive(Clone, Debug)]
@@ -215,6 +216,16 @@ impl Client {
         result
     }
 
+    /// Gives the driver the app's keys, if its notebook is encrypted.
+    pub(super) fn install_keys(&self) {
+        let host = self.host();
+        let (scope, newest) = (host.notebook().prefix, host.newest_key);
+        drop(host);
+        if encryption::is_reserved(scope) {
+            self.set_cipher(scope, vault::cipher(scope, 0..=newest, self.rng.fork()));
+        }
+    }
+
     /// Runs the tasks that can continue.
     pub(super) fn run_tasks(&self) {
         if self.options().works_in_turns {
@@ -387,6 +398,14 @@ impl io::Host for Client {
                 impact: Impact::Document,
                 ..
             } => {
+                match error.code {
+                    ErrorCode::KEY_MISSING => self.host().effects.push(Effect::KeyMissing),
+                    ErrorCode::DECRYPTION_FAILED => self
+                        .host()
+                        .effects
+                        .push(Effect::DecryptionFailed(name.clone(), error)),
+                    _ => {}
+                }
                 // The core does not report a retry that gets the same error.
                 let is_held = self.document(&name).is_some_and(|it| !it.is_background());
                 let earlier = errors.get(&name).and_then(|(_, told)| *told);

@@ -15,7 +15,7 @@ use driftwood_client_core::transfers::{
 };
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_relay::simulation::{sha256, FileRequest, FileResponse};
-use driftwood_sync::{DocumentName, Level, Right};
+use driftwood_sync::{encryption, DocumentName, Level, Right};
 
 use super::{Effect, Host, Shell};
 use crate::story::{DiskFault, Profile};
@@ -409,7 +409,8 @@ impl Files {
         if let Some(doc) = open {
             self.transfers.open(host, name);
             *self.transfers.written(name) = written;
-            self.transfers.review(host, name, doc);
+            let is_encrypted = encryption::is_reserved(name.as_str());
+            self.transfers.review_with(host, name, doc, is_encrypted);
         } else if self.transfers.is_open(name) {
             self.transfers.close(name);
         }

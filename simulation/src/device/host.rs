@@ -7,7 +7,9 @@ use driftwood_client_core::gc::{self, Peers};
 use driftwood_client_core::{Core, Settings};
 use driftwood_crdt::{Delta, Doc, VersionVector};
 use driftwood_sync::expiry::{self, Precaution};
-use driftwood_sync::{Config, DocumentName, Frame, LinkId, NodeId, Right, Role, Time};
+use driftwood_sync::{
+    encryption, Config, DocumentName, Frame, LinkId, NodeId, ProtocolError, Right, Role, Time,
+};
 use serde_json::json;
 
 use super::disk::{Disk, Removal, Write};
@@ -58,6 +60,8 @@ pub(crate) enum Effect {
     Abandoned(User, DocumentName, VersionVector),
     /// Tombstones were dropped.
     Collected,
+    KeyMissing,
+    DecryptionFailed(DocumentName, ProtocolError),
 }
 
 #[derive(Clone)]
@@ -85,6 +89,8 @@ pub(crate) struct Host {
     pub(crate) is_guest: bool,
     /// Whether the disk has a second tab.
     pub(crate) has_sibling: bool,
+    /// The newest generation of the key that the app has. It also has all earlier ones.
+    pub(crate) newest_key: u8,
     notebooks: [Notebook; 2],
     /// For each user, the access right in newly issued tokens.
     pub(crate) rights: [Option<Right>; 2],
@@ -126,6 +132,7 @@ impl Host {
             user: setup.user,
             is_guest: setup.is_guest,
             has_sibling: false,
+            newest_key: 0,
             notebooks,
             shares: Default::default(),
             left_out: BTreeSet::new(),
@@ -307,6 +314,9 @@ impl Host {
 
     /// Scans the tombstones of a document that was just read, and drops the expired ones, if the core finds that due.
     pub(super) fn collect_garbage(&mut self, name: &DocumentName, doc: &mut Doc) {
+        if encryption::is_reserved(name.as_str()) {
+            return;
+        }
         let is_current = self.disk.is_idle() && self.disk.fault(self.now).is_none();
         let owner = self.owner();
         let Some(copy) = self.disk.own_copy(owner, name).filter(|_| is_current) else {

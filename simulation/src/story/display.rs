@@ -30,6 +30,9 @@ impl Display for Story {
         if setup.has_little_memory {
             write!(f, ", little memory")?;
         }
+        if setup.is_encrypted {
+            write!(f, ", encrypted")?;
+        }
         if setup.relays > 1 {
             write!(f, ", {} linked relays", setup.relays)?;
         }
@@ -103,6 +106,8 @@ impl Display for Use {
                 return write!(f, "writes secret {place} with {bytes} bytes in")
             }
             Self::EraseSecret(place) => return write!(f, "erases secret {place} in"),
+            Self::Import(copy) => return write!(f, "imports copy {copy} into"),
+            Self::Reseal => "reseals",
             Self::RestoreVersion => "restores a version of",
             Self::NameVersion => "names the present of",
             Self::ReadVersions => "reads the versions of",
@@ -116,6 +121,8 @@ impl Display for DeviceEvent {
         let (what, ms) = match *self {
             Self::SwitchUser => return f.write_str("switches to the other user"),
             Self::Reload => return f.write_str("reloads the page"),
+            Self::RotateKey => return f.write_str("rotates the key"),
+            Self::LearnKeys => return f.write_str("gets all keys"),
             Self::Wipe(ms) => ("is wiped and signed out", ms),
             Self::Cached(ms) => ("has its page cached", ms),
             Self::Clock(0) => return f.write_str("has its clock corrected"),

@@ -135,7 +135,12 @@ impl Story {
             history::add(&generator.rng, &mut setup, &mut steps, generator.notes);
         }
         apps::add(&generator.rng, &mut setup, &mut steps, generator.notes);
-        Self { seed, setup, steps }
+        let story = Self { seed, setup, steps };
+        if seed % 5 == 2 {
+            story.encrypted()
+        } else {
+            story
+        }
     }
 }
 
@@ -165,6 +170,7 @@ fn setup(rng: &Rng, faults: &[Fault]) -> Setup {
         expires: false,
         has_history: false,
         has_little_memory: false,
+        is_encrypted: false,
     }
 }
 

@@ -65,6 +65,7 @@ fn header(line: &str) -> Option<Story> {
         expires: line.contains("expiry"),
         has_history: line.contains("history"),
         has_little_memory: line.contains("little memory"),
+        is_encrypted: line.contains("encrypted"),
     };
     let steps = Vec::new();
     Some(Story { seed, setup, steps }).filter(|it| prints_as(it, line))
@@ -126,11 +127,15 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
         Use::ReadVersions,
         Use::ForgetVersions,
         Use::RestoreVersion,
+        Use::Import(second as usize),
+        Use::Reseal,
     ];
     let device_events = [
         DeviceEvent::SwitchUser,
         DeviceEvent::Wipe(second),
         DeviceEvent::Reload,
+        DeviceEvent::RotateKey,
+        DeviceEvent::LearnKeys,
         DeviceEvent::Cached(second),
         DeviceEvent::Offline(second),
         DeviceEvent::SilentlyOffline(second),

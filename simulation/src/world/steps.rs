@@ -91,6 +91,11 @@ impl World {
                 return self.edit(index, name, Edit::WriteSecret(place, letter, bytes))
             }
             Use::EraseSecret(place) => return self.edit(index, name, Edit::EraseSecret(place)),
+            Use::Import(copy) => return self.edit(index, name, Edit::Import(copy)),
+            Use::Reseal => {
+                self.open(index, name);
+                return self.devices[index].with(|shell, host| shell.reseal(host, name));
+            }
             Use::NameVersion => return self.name_version(setup.relay, name, letter),
             Use::RestoreVersion => return self.restore_version(index, name, letter),
             Use::ReadVersions => return self.read_versions(setup.relay, name),
@@ -190,6 +195,13 @@ impl World {
                 device.show_page();
                 self.wipe(index, ms);
             }
+            DeviceEvent::RotateKey | DeviceEvent::LearnKeys => {
+                let newest = self.devices.iter().map(|it| it.host.newest_key).max();
+                let device = &mut self.devices[index];
+                device.host.newest_key =
+                    newest.unwrap_or(0) + u8::from(event == DeviceEvent::RotateKey);
+                device.with(Shell::set_keys);
+            }
             DeviceEvent::Reload => self.leave_page(index, None),
             DeviceEvent::Cached(ms) => self.leave_page(index, Some(ms)),
             DeviceEvent::Offline(ms) | DeviceEvent::SilentlyOffline(ms) => {
@@ -285,7 +297,7 @@ impl World {
         }
     }
 
-    /// Ends every fault, and signs the guests in. Rights and quotas stay as they are.
+    /// Ends every fault, distributes the keys and signs the guests in. Rights and quotas stay as they are.
     pub(crate) fn heal(&mut self) {
         self.partitioned_until = 0;
         for server in &mut self.servers {
@@ -301,6 +313,10 @@ impl World {
             host.set_time(self.now);
         }
         for index in 0..self.devices.len() {
+            let own = self.devices[index].host.newest_key;
+            if self.devices.iter().any(|it| it.host.newest_key > own) {
+                self.apply(Op::Device(index, DeviceEvent::LearnKeys), ' ');
+            }
             if self.devices[index].host.is_guest {
                 self.apply(Op::Device(index, DeviceEvent::SwitchUser), ' ');
             }

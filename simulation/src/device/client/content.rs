@@ -8,6 +8,7 @@ use driftwood_client_core::driver::io::{self, Event, MakeChange, Write as Driver
 use driftwood_client_core::driver::Document;
 use driftwood_client_core::{journal, MergeRefusal};
 use driftwood_crdt::{Delta, Doc, Dot, ImportError, Journal, MergeError, ReplicaId, VersionVector};
+use driftwood_sync::deletion;
 use driftwood_sync::{ErrorCode, Level};
 
 use super::{Client, Failure};
@@ -157,7 +158,11 @@ impl io::Content<Client> for Content {
         let Some(delta) = make(&self.doc.borrow())? else {
             return Ok(false);
         };
-        let mark = self.client.marks.borrow()[&self.name];
+        let mark = if deletion::reseals(delta.to()) {
+            Edit::Reseal
+        } else {
+            self.client.marks.borrow()[&self.name]
+        };
         self.prepare_for_expiry(&delta);
         self.client
             .host()
