@@ -9,6 +9,7 @@ mod cache;
 mod connection;
 mod documents;
 mod journals;
+mod key_check;
 mod queries;
 mod references;
 mod reports;
@@ -111,8 +112,10 @@ impl Engine {
         (engine, incoming)
     }
 
-    pub(crate) fn add_vault(&self, vault: Vault) {
+    pub(crate) fn add_vault(&self, vault: Vault) -> Result<()> {
+        self.shell.check_scope(vault.scope())?;
         self.shell.add_vault(vault);
+        Ok(())
     }
 
     pub(crate) fn start_reseal(&self, name: &DocumentName) -> Result<RunningTask> {

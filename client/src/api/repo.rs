@@ -98,10 +98,10 @@ impl Repo {
     /// Like [`Options::vault`], for a running repo. Documents that lacked their keys are retried at once.
     ///
     /// # Errors
-    /// If the repo is closed.
+    /// If the repo is closed. `DECRYPTION_FAILED` if a plain document in the scope is open; the vault is then not added.
     pub async fn add_vault(&self, vault: &Vault) -> Result<()> {
         let vault = vault.clone();
-        self.worker.send(|engine| engine.add_vault(vault));
+        self.worker.call(|engine| engine.add_vault(vault)).await?;
         self.worker.wait_until(|_| Ok(true)).await
     }
 

@@ -44,6 +44,13 @@ impl Error {
             format_args!("`{name}` was stored as an encrypted document, so a plain prefix must not cover it; narrow the prefix, or add the document's vault"),
         )
     }
+
+    pub(crate) fn stored_as_plain(name: &DocumentName) -> Self {
+        Self::encryption(
+            "DECRYPTION_FAILED",
+            format_args!("`{name}` is not encrypted on this device, so a vault must not cover it; open it with a plain prefix and without the vault"),
+        )
+    }
 }
 
 impl From<VaultError> for Error {

@@ -24,6 +24,7 @@ impl Transaction {
     /// # Errors
     /// `KEY_MISSING` for a new document that has neither a [plain prefix](super::Storage::with_plain_prefix) nor a vault, and for
     /// an encrypted copy under a plain prefix. Only [`Repo::storage`](crate::Repo::storage) has vaults.
+    /// `DECRYPTION_FAILED` for a plain copy in the scope of a vault.
     pub fn check_name(&self, name: &DocumentName) -> Result<()> {
         let coverage = &self.storage.coverage;
         if coverage.is_encrypted(name)
@@ -32,17 +33,21 @@ impl Transaction {
         {
             return Err(Error::no_vault(name.as_str()));
         }
-        self.refuse_downgrade(name)
+        self.check_encryption(name)
     }
 
-    /// Fails if a plain prefix covers a copy that was stored as encrypted. Every read and write of a document passes here.
-    pub(super) fn refuse_downgrade(&self, name: &DocumentName) -> Result<()> {
-        if is_reserved(name.as_str())
-            && !self.storage.coverage.is_encrypted(name)
-            && exists(&self.format_path())?
-            && !exists(&self.marker_path(name))?
-            && self.has_copy(name)?
-        {
+    /// Fails if a plain prefix covers an encrypted copy, or a vault covers a plain one, whose content a relay could have forged.
+    /// Every read and write of a document passes here.
+    pub(super) fn check_encryption(&self, name: &DocumentName) -> Result<()> {
+        if !is_reserved(name.as_str()) {
+            return Ok(());
+        }
+        let coverage = &self.storage.coverage;
+        let is_plain = exists(&self.marker_path(name))? || !exists(&self.format_path())?;
+        if is_plain && coverage.is_in_scope(name.as_str()) && self.has_copy(name)? {
+            return Err(Error::stored_as_plain(name));
+        }
+        if !is_plain && !coverage.is_encrypted(name) && self.has_copy(name)? {
             return Err(Error::stored_as_encrypted(name));
         }
         Ok(())

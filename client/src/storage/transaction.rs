@@ -129,7 +129,7 @@ impl Transaction {
     /// # Errors
     /// If the document is damaged.
     pub fn version(&self, name: &DocumentName) -> Result<VersionVector> {
-        self.refuse_downgrade(name)?;
+        self.check_encryption(name)?;
         Ok(self
             .storage
             .check(self.store.version(name))?
@@ -251,7 +251,7 @@ impl Transaction {
         name: &DocumentName,
         version: &VersionVector,
     ) -> Result<Vec<Arc<[u8]>>> {
-        self.refuse_downgrade(name)?;
+        self.check_encryption(name)?;
         self.storage.check(self.store.load_since(name, version))
     }
 

@@ -9,6 +9,7 @@ use driftwood_client_core::vault::Keys;
 use super::Shell;
 use crate::coverage::Coverage;
 use crate::engine::cache::Report;
+use crate::error::{Error, Result};
 use crate::vault::{KeySignal, Vault};
 
 pub(in crate::engine) struct Vaults {
@@ -29,6 +30,17 @@ impl Vaults {
 }
 
 impl Shell {
+    /// Fails if a plain document in a scope is in memory, where the checks of the storage cannot keep it from being sealed.
+    pub(in crate::engine) fn check_scope(&self, scope: &str) -> Result<()> {
+        let cache = self.cache.borrow();
+        let plain = cache.entries.iter().find(|(name, entry)| {
+            entry.replica.is_some()
+                && name.as_str().starts_with(scope)
+                && !self.vaults.coverage.is_encrypted(name)
+        });
+        plain.map_or(Ok(()), |(name, _)| Err(Error::stored_as_plain(name)))
+    }
+
     pub(in crate::engine) fn add_vault(&self, vault: Vault) {
         let (vaults, keys) = (&self.vaults, vault.current());
         vault.subscribe(&vaults.signal);

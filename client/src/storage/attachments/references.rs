@@ -138,7 +138,7 @@ impl AttachmentStore {
     }
 
     /// O(documents with attachments).
-    fn find_in_any_document(&self, sha256: &str, size: u64) -> Result<Option<PathBuf>> {
+    pub(super) fn find_in_any_document(&self, sha256: &str, size: u64) -> Result<Option<PathBuf>> {
         for state in STATES {
             let folders = list(&self.root.join(section(state)))?;
             let mut paths = folders.iter().map(|folder| folder.join(sha256));

@@ -124,14 +124,41 @@ fn a_file_that_was_attached_while_the_document_was_plain_is_not_uploaded() -> Re
         let relay = Relay::start(dir).await?;
         let recorder = Recorder::start(&relay).await?;
         let repo = Repo::open_with(dir.join("a"), Options::default().plain_prefix(SCOPE))?;
+        let file = repo.doc(PLAN).await?.attach("private").await?;
+        repo.close().await?;
+        let repo = offline_device(dir, "a", &new_vault())?;
         let doc = repo.doc(PLAN).await?;
-        let file = doc.attach("private").await?;
-        refer(&doc, &file)?;
-        doc.saved(Level::Local).await?;
-        repo.add_vault(&new_vault()).await?;
         repo.connect(&recorder.url).await?;
         assert_eq!(code(doc.saved(Level::Relay).await), "ATTACHMENT_MISSING");
         doc.discard_attachment(&file).await?;
+        doc.saved(Level::Relay).await?;
+        assert!(!recorder.has_seen(file.sha256()) && !recorder.has_seen("private"));
+        Ok(())
+    })
+}
+
+#[test]
+fn a_stale_key_does_not_upload_a_plain_file_that_starts_like_a_sealed_one() -> Result<()> {
+    run(async |dir| {
+        let relay = Relay::start(dir).await?;
+        let recorder = Recorder::start(&relay).await?;
+        let local = Repo::open(dir.join("a"))?
+            .doc("local")
+            .await?
+            .attach("\x01private")
+            .await?;
+        let options = Options::default().vault(&new_vault()).sync_all(false);
+        let repo = Repo::open_with(dir.join("a"), options)?;
+        repo.connect(&recorder.url).await?;
+        let (doc, mut events) = (repo.doc(PLAN).await?, repo.events());
+        let key = doc
+            .attach("other")
+            .await?
+            .key()
+            .expect("the file is sealed");
+        let file = local.with_key(&key)?;
+        refer(&doc, &file)?;
+        receive(&mut events, |it| matches!(it, Event::Error { error: Error::Attachment(error), .. } if error.code() == "ATTACHMENT_MISSING")).await;
         doc.saved(Level::Relay).await?;
         assert!(!recorder.has_seen(file.sha256()) && !recorder.has_seen("private"));
         Ok(())

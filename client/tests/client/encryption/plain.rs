@@ -96,13 +96,11 @@ fn a_plain_prefix_never_uploads_a_copy_that_was_stored_as_encrypted() -> Result<
     run(async |dir| {
         let (relay, folder) = (plain_relay(dir).await?, dir.join("a"));
         let recorder = Recorder::start(&relay).await?;
-        for name in [PLAN, SIBLING] {
-            store(
-                &Storage::open(&folder)?.with_plain_prefix(SCOPE),
-                name,
-                "legacy",
-            )?;
-        }
+        store(
+            &Storage::open(&folder)?.with_plain_prefix(SCOPE),
+            SIBLING,
+            "legacy",
+        )?;
         // A release without encryption writes no markers.
         std::fs::remove_dir_all(folder.join("plain"))?;
         let running = Repo::open_with(&folder, plain())?;
@@ -111,6 +109,7 @@ fn a_plain_prefix_never_uploads_a_copy_that_was_stored_as_encrypted() -> Result<
         running.synced().await?;
 
         let keyed = offline_device(dir, "a", &new_vault())?;
+        assert_eq!(code(keyed.doc(SIBLING).await), "DECRYPTION_FAILED");
         for name in [PLAN, "team.e2ee/new"] {
             prepend(&keyed.doc(name).await?, "private")?;
         }
@@ -128,27 +127,27 @@ fn a_plain_prefix_never_uploads_a_copy_that_was_stored_as_encrypted() -> Result<
 }
 
 #[test]
-fn a_vault_ends_the_plain_uploads_of_an_open_document_even_if_its_keys_narrow() -> Result<()> {
+fn a_vault_never_seals_a_copy_that_was_stored_as_plain() -> Result<()> {
     run(async |dir| {
-        let (relay, vault) = (plain_relay(dir).await?, new_vault());
-        let (recorder, repo) = (
-            Recorder::start(&relay).await?,
-            Repo::open_with(dir.join("a"), plain())?,
-        );
-        repo.connect(&recorder.url).await?;
-        let doc = upload(&repo, PLAN, "legacy").await?;
-        repo.add_vault(&vault).await?;
-        prepend(&doc, "private")?;
-        assert_eq!(
-            code(doc.saved(Level::Relay).await),
-            "ENCRYPTION_UNSUPPORTED"
-        );
-        vault.set_keys(vault.share(SIBLING)?)?;
-        prepend(&doc, "private")?;
-        assert!(doc.saved(Level::Relay).await.is_err());
-        assert!(doc.is_encrypted());
+        let (relay, vault) = (Relay::start(dir).await?, new_vault());
+        let repo = Repo::open_with(dir.join("a"), plain())?;
+        let doc = repo.doc(PLAN).await?;
+        prepend(&doc, "forged")?;
+        assert_eq!(code(repo.add_vault(&vault).await), "DECRYPTION_FAILED");
+        assert!(!doc.is_encrypted());
         repo.close().await?;
-        assert!(!recorder.has_seen("private"));
+
+        let keyed = offline_device(dir, "a", &vault)?;
+        let recorder = Recorder::start(&relay).await?;
+        keyed.connect(&recorder.url).await?;
+        upload(&keyed, SIBLING, "text").await?;
+        assert_eq!(code(keyed.synced().await), "DECRYPTION_FAILED");
+        assert_eq!(code(keyed.doc(PLAN).await), "DECRYPTION_FAILED");
+        assert!(!recorder.has_seen("forged"));
+        assert_eq!(
+            download(&device(&relay, "b", &vault).await?, PLAN).await?,
+            ""
+        );
         Ok(())
     })
 }
