@@ -247,7 +247,7 @@ describe("with a relay", () => {
     expectNoLeak(...keys);
   });
 
-  test("concurrent Yjs imports choose different keys, and still leave one copy of the content", async () => {
+  test("concurrent Yjs imports leave one copy of the content", async () => {
     const ydoc = new Y.Doc();
     const delta = [{ insert: "before" }, { insert: { image: `data:image/png;base64,${btoa(CONTENT)}` } }, { insert: "after" }];
     ydoc.getText("t").applyDelta(delta);

@@ -3,10 +3,12 @@ import { randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
+import * as Y from "yjs";
 
 import { type Doc, open, unsent } from "driftwood-sync";
 import { generateKey, reseal, Vault } from "driftwood-sync/encryption";
 import { fileStorage } from "driftwood-sync/node";
+import { importYjs } from "driftwood-sync/yjs";
 
 import {
   append, body, device, errorCodes, eventually, hasSeenSecret, newVault, openDoc, openWorkspace, SEALED, SECRET, startProxy, startRelay, syncedDoc, uploads, writeOffline,
@@ -140,6 +142,43 @@ test("shared keys open their document, but no sibling", async () => {
   await eventually(() => expect(body(ada)).toBe("before guest"));
   await expect(open(sibling, { vault: new Vault(name, keys) })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
   await expect(syncedDoc(sibling, { ...device(relay), vault: new Vault(sibling, keys) })).rejects.toMatchObject(KEY_MISSING);
+});
+
+test.each(["open", "workspace"])("an outdated share link does not outlive a rotation (%s)", async (path) => {
+  const [{ vault, name }, options, key] = [newVault(), device(relay), generateKey()];
+  const [notes, link] = [await openWorkspace(vault.scope, { ...options, vault }), new Vault(name, vault.share(name))];
+  vault.setKeys(path === "open" ? [key] : [key, ...vault.keys]);
+  await (await open(name, { ...options, vault: link })).close();
+  const doc = await (path === "open" ? open(name, { ...options, vault }) : notes.open(name));
+  await append(doc, "after");
+  await doc.close();
+  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, [key]) }))).toBe("after");
+});
+
+test("a stale key does not upload a plain file that starts like a sealed one", async () => {
+  const [proxy, { vault, name }, warnings] = [await startProxy(relay), newVault(), [] as string[]];
+  const options = { ...device(proxy), storage: fileStorage(temporaryFolder()) };
+  const file = await (await openDoc("local", { namespace: options.namespace, storage: options.storage })).attach(new Blob([`\x01${SECRET}`]));
+  const doc = await syncedDoc(name, { ...options, vault });
+  doc.on("warning", ({ code }) => warnings.push(code));
+  await doc.map("files").set("file", { ...(await doc.attach(new Blob(["other"]))), ...file }).saved("relay");
+  await eventually(() => expect(warnings).toContain("ATTACHMENT_MISSING"));
+  expect([hasSeenSecret(proxy), proxy.requests.join().includes(file.sha256)]).toEqual([false, false]);
+});
+
+test("the picture keys and the replica ID of a Yjs import depend on the vault's key, and not on the device", async () => {
+  const [{ vault, name }, ydoc] = [newVault(), new Y.Doc()];
+  ydoc.getMap("files").set("picture", "data:image/png;base64,AAAA");
+  for (const attachAbove of [0, Infinity]) {
+    const versions: unknown[] = [];
+    for (const keys of [vault.keys, vault.share(name), [generateKey()]]) {
+      const doc = await openDoc(name, { namespace: device(relay).namespace, vault: new Vault(name, keys) });
+      await importYjs(doc, ydoc, { attachAbove });
+      versions.push(doc.version());
+    }
+    expect(versions[1]).toEqual(versions[0]);
+    expect(versions[2]).not.toEqual(versions[0]);
+  }
 });
 
 test(`a passphrase unlocks ${NOTES} notes on a new device, which then receives a bulk edit`, async () => {

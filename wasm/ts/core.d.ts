@@ -124,6 +124,9 @@ export class RawClient {
   /** 0: the relay connections are confirmed. 1: they are being checked. 2: they are also stale, so nothing counts as synced. */
   liveness(): 0 | 1 | 2;
   setCipher(scope: string, cipher: Cipher): void;
+  /** The live list of key rotations. The caller and the notices of other tabs append to it. */
+  rotations(): string[];
+  announceRotations(): void;
   allowPlain(name: string, isPrefix: boolean): void;
   isEncrypted(name: string): boolean;
   /** The stored documents that were synced with this client's relays. */

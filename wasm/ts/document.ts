@@ -86,6 +86,7 @@ export class DocumentFace implements Doc {
     usesAdapter: boolean,
   ) {
     this.#session = new Session(raw, (origin) => this.#touched(origin), (batch) => this.#ready(batch), this.#audience);
+    this.#session.name = name;
     this.#session.isEncrypted = raw.client().isEncrypted(name);
     this.#session.status.usesAdapter = usesAdapter;
     this.#presence = new PresenceState(this.#session);

@@ -9,7 +9,14 @@ export interface VaultSupport {
   covers(name: string, isPrefix: boolean): boolean;
   /** Makes a connection use the vault. If it has another vault for that scope, `replaces` decides. */
   attach(client: RawClient, replaces: boolean): void;
+  /** Removes another vault that has only shared keys for a name, so that this one applies. */
+  displaceShared(client: RawClient, name: string): void;
 }
+
+export type HashLabel = "picture" | "import";
+
+/** For each connection with a vault, derives 32 bytes from a hexadecimal hash and a document's writing key. */
+export const keyedHashes = new WeakMap<RawClient, (name: string, label: HashLabel, hash: string) => Uint8Array | undefined>();
 
 export const vaults = new WeakMap<object, VaultSupport>();
 
@@ -29,8 +36,11 @@ export function prepareEncryption(name: string, { vault, plain = false }: Pick<O
   if (support === undefined) throw new DriftwoodError("INVALID_ARGUMENT", "vault must be a Vault from driftwood-sync/encryption");
   if (plain) throw new DriftwoodError("INVALID_ARGUMENT", "pass either vault or plain, not both");
   if (!support.covers(name, isPrefix)) throw outsideVaultError(name, vault.scope);
-  // A workspace's vault may be outdated by now, and must not displace its successor.
-  return (client) => support.attach(client, target !== "member");
+  return (client) => {
+    // A workspace's vault may be outdated by now, and must not displace its successor.
+    support.attach(client, target !== "member");
+    if (target === "document") support.displaceShared(client, name);
+  };
 }
 
 export function missingVaultError(name: string): DriftwoodError {

@@ -48,6 +48,8 @@ export class Session {
   closed = false;
   /** Whether the document is end-to-end encrypted. It does not change while the document is open. */
   isEncrypted = false;
+  /** The document's name. */
+  name = "";
   /** Whether `destroy` or `wipe` has closed the document, and removes its copy. */
   isDestroyed = false;
   attachments: DocumentAttachments | undefined;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::Scope;
-use js_sys::Promise;
+use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::client::RawClient;
@@ -21,6 +21,20 @@ impl RawClient {
     pub fn set_cipher(&self, scope: String, keyring: Keyring) {
         if let Some(client) = self.running() {
             encryption::set_cipher(&client, scope, Arc::new(keyring));
+        }
+    }
+
+    /// Returns the live list of key rotations, to which the caller and the notices of other tabs append.
+    pub fn rotations(&self) -> Array {
+        self.running()
+            .map_or_else(Array::new, |it| it.rotations.clone())
+    }
+
+    /// Sends that list to the other tabs. Tabs that join later also get it.
+    #[wasm_bindgen(js_name = announceRotations)]
+    pub fn announce_rotations(&self) {
+        if let Some(client) = self.running() {
+            encryption::announce_rotations(&client);
         }
     }
 

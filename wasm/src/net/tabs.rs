@@ -74,6 +74,8 @@ pub(crate) enum Notice {
     ),
     /// A tab has the named document open as an encrypted one.
     Encrypted(String),
+    /// One key has superseded another; see `ts/encryption/rotations.ts`.
+    Rotation(String),
 }
 
 /// A version that was named, or before which the history was dropped.
@@ -121,6 +123,7 @@ impl FromJs for Notice {
             .map(Self::Removed)
             .or_else(|| field(notice, "AskOwner").map(Self::AskOwner))
             .or_else(|| field(notice, "Encrypted").map(Self::Encrypted))
+            .or_else(|| field(notice, "Rotation").map(Self::Rotation))
             .or_else(|| field(notice, "Written").map(Self::Written))
     }
 }

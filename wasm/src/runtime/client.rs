@@ -27,7 +27,7 @@ use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::ReplicaId;
 use driftwood_sync::encryption::Cipher;
 use driftwood_sync::DocumentName;
-use js_sys::{Function, Promise, WeakSet};
+use js_sys::{Array, Function, Promise, WeakSet};
 use wasm_bindgen::JsValue;
 
 use self::guards::Guards;
@@ -66,6 +66,8 @@ pub(crate) struct Client {
     pub(super) expired: MemoryCopies,
     /// The keys of each scope, for the isolated clients that this one starts.
     ciphers: RefCell<Vec<(String, Arc<dyn Cipher>)>>,
+    /// The key rotations that this client or another tab has announced, as strings.
+    pub(crate) rotations: Array,
     pub(crate) links: Links,
     inbox: Inbox,
     /// The channel between the tabs, while this client has joined it.

@@ -11,6 +11,8 @@ import type { Owner } from "./table.js";
 export interface CopyNote extends FileId {
   readonly document: string;
   readonly owner: Owner;
+  /** The key in the reference, if the document is encrypted. */
+  readonly key?: string | undefined;
 }
 
 type Place = Pick<ClientInfo, "namespace" | "stored" | "adapter">;
@@ -28,7 +30,7 @@ function withStorage<T>({ stored, adapter }: Place, action: (storage: Storage) =
 }
 
 export function addCopyNote(place: Place, note: CopyNote): void {
-  withStorage(place, (storage) => storage.setItem(keyOf(place, note), ""));
+  withStorage(place, (storage) => storage.setItem(keyOf(place, note), note.key ?? ""));
 }
 
 export function removeCopyNote(place: Place, note: CopyNote): void {
@@ -37,7 +39,8 @@ export function removeCopyNote(place: Place, note: CopyNote): void {
 
 export function copyNotes(place: Place): CopyNote[] {
   const prefix = prefixOf(place);
-  const read = (storage: Storage): CopyNote[] => Object.keys(storage).filter((key) => key.startsWith(prefix)).map((key) => JSON.parse(key.slice(prefix.length)) as CopyNote);
+  const read = (storage: Storage): CopyNote[] => Object.keys(storage).filter((key) => key.startsWith(prefix))
+    .map((key) => ({ ...(JSON.parse(key.slice(prefix.length)) as CopyNote), key: storage.getItem(key) || undefined }));
   return withStorage(place, read) ?? [];
 }
 

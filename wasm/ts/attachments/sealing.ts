@@ -15,6 +15,8 @@ export interface FileCipher {
   generateKey(): string;
   /** Each range of the result is sealed when it is read, so the whole ciphertext is never in memory. */
   seal(plain: FileContent, key: string): FileContent;
+  /** Whether the key authenticates the first part. */
+  matches(sealed: FileContent, key: string): Promise<boolean>;
   /** Rejects with `DECRYPTION_FAILED`. */
   open(sealed: FileContent, key: string, type: string): Promise<Blob>;
 }

@@ -1,8 +1,12 @@
 /** Gives a vault's current keys to the connections that use it. */
-import type { RawClient } from "../core.js";
-import type { VaultSupport } from "../encryption-hooks.js";
+import type { Cipher, RawClient } from "../core.js";
+import { keyedHashes, type VaultSupport } from "../encryption-hooks.js";
 import { guarded } from "../load.js";
 import type { Keyring } from "./keyring.js";
+import { coordinate } from "./rotations.js";
+
+/** The module skips a scope with this cipher. */
+const NO_KEYS: Cipher = { keyId: () => undefined, hasKey: () => false, seal: () => undefined, open: () => undefined };
 
 /** The latest vault for each scope of a connection. */
 const latest = new WeakMap<RawClient, Map<string, VaultConnections>>();
@@ -24,9 +28,13 @@ export class VaultConnections implements VaultSupport {
   setKeyring(keyring: Keyring): void {
     // An app that answers each refusal with the same keys must not cause a retry loop.
     if (keyring.texts.join() === this.#keyring.texts.join()) return;
+    const previous = this.#keyring;
     this.#keyring = keyring;
     this.#dropEnded();
-    for (const client of this.#clients) this.#install(client);
+    for (const client of this.#clients) {
+      this.#install(client, previous);
+      this.#displaceDerived(client, [keyring, previous]);
+    }
   }
 
   covers(name: string, isPrefix: boolean): boolean {
@@ -36,16 +44,41 @@ export class VaultConnections implements VaultSupport {
   attach(client: RawClient, replaces: boolean): void {
     const scopes = latest.get(client) ?? new Map<string, VaultConnections>();
     const previous = scopes.get(this.#scope);
-    if (previous === this || (previous !== undefined && !replaces)) return;
+    if (previous === this || (previous !== undefined && !replaces)) {
+      previous.#displaceDerived(client, [previous.keyring]);
+      return;
+    }
     if (previous !== undefined) previous.#clients.delete(client);
     latest.set(client, scopes.set(this.#scope, this));
+    keyedHashes.set(client, (name, label, hash) => {
+      const covering = [...scopes.values()].filter((vault) => vault.covers(name, false));
+      covering.sort((a, b) => b.#scope.length - a.#scope.length);
+      return covering[0]?.keyring.keyedHash(name, label, hash);
+    });
     this.#dropEnded();
     this.#clients.add(client);
-    if (previous?.keyring.texts.join() !== this.#keyring.texts.join()) this.#install(client);
+    if (previous?.keyring.texts.join() !== this.#keyring.texts.join()) this.#install(client, previous?.keyring);
+    this.#displaceDerived(client, [this.#keyring]);
   }
 
-  #install(client: RawClient): void {
-    guarded((raw) => raw.setCipher(this.#scope, this.#keyring), client);
+  displaceShared(client: RawClient, name: string): void {
+    const other = latest.get(client)?.get(name);
+    if (other === undefined || other === this || other.covers(name, true) || !this.covers(name, false)) return;
+    latest.get(client)?.delete(name);
+    other.#clients.delete(client);
+    guarded((raw) => raw.setCipher(name, NO_KEYS), client);
+  }
+
+  /** Displaces the shared keys that come from these keyrings, and so cannot be newer than this vault's. */
+  #displaceDerived(client: RawClient, keyrings: readonly Keyring[]): void {
+    for (const [name, other] of latest.get(client) ?? []) {
+      const id = other.covers(name, true) ? undefined : other.keyring.keyId(name);
+      if (id !== undefined && keyrings.some((keyring) => keyring.hasKey(name, id))) this.displaceShared(client, name);
+    }
+  }
+
+  #install(client: RawClient, previous: Keyring | undefined): void {
+    guarded((raw) => raw.setCipher(this.#scope, coordinate(raw, this.#keyring, previous)), client);
   }
 
   #dropEnded(): void {

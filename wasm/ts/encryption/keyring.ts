@@ -5,6 +5,7 @@ import { hkdf } from "@noble/hashes/hkdf.js";
 import { sha256 } from "@noble/hashes/sha2.js";
 
 import type { Cipher } from "../core.js";
+import type { HashLabel } from "../encryption-hooks.js";
 import { DriftwoodError } from "../error.js";
 import { decode, encode } from "./base64.js";
 
@@ -34,7 +35,7 @@ export function generateKey(): string {
   return VAULT_KEY + encode(randomBytes(KEY_BYTES));
 }
 
-export function derive(secret: Uint8Array, label: "document" | "keys" | "wrap", name: string, length: number): Uint8Array {
+export function derive(secret: Uint8Array, label: "document" | "keys" | "wrap" | HashLabel, name: string, length: number): Uint8Array {
   return hkdf(sha256, secret, undefined, encoder.encode(`driftwood e2ee 1 ${label}\0${name}`), length);
 }
 
@@ -66,6 +67,17 @@ export class Keyring implements Cipher {
 
   share(name: string): string[] {
     return this.#keys.filter((key) => this.#keyCovers(key, name)).map((key) => SHARED_KEY + encode(documentKey(key, name)));
+  }
+
+  /** Identifies each key within the scope. */
+  ids(): string[] {
+    return this.#keys.map((key) => encode(deriveKeys(key, this.#scope).id));
+  }
+
+  /** Derives 32 bytes from a hash and the document's writing key. */
+  keyedHash(name: string, label: HashLabel, hash: string): Uint8Array | undefined {
+    const key = this.#keys.find((other) => this.#keyCovers(other, name));
+    return key && derive(documentKey(key, name), label, hash, KEY_BYTES);
   }
 
   keyId(name: string): Uint8Array | undefined {

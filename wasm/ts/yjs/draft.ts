@@ -5,10 +5,12 @@
  * edit takes effect once. An edit runs twice, first to find that hash, so it must be deterministic.
  */
 import { sha256 } from "@noble/hashes/sha2.js";
+import { bytesToHex } from "@noble/hashes/utils.js";
 
 import type { RawDocument } from "../core.js";
 import { decodeVersion } from "../inspector/version.js";
 import type { Session } from "../session.js";
+import { keyedHash } from "./keyed-hash.js";
 
 /** The high half of every import's replica ID: "yjs1" in ASCII. */
 const TAG = 0x796a7331;
@@ -33,7 +35,8 @@ export function draft<T>(session: Session, edit: Edit<T>): Draft<T> {
   const [operations, result] = runApart(session, (copy) => edit(copy, replicaOf(0)), (raw, fill) => raw.previewDraft(TAG, 0, fill));
   const apply = (): string => {
     session.guard?.beginWrite();
-    let low = new DataView(sha256(operations).buffer).getUint32(0);
+    const hash = session.isEncrypted ? keyedHash(session, "import", bytesToHex(sha256(operations))) : sha256(operations);
+    let low = new DataView(hash.buffer, hash.byteOffset).getUint32(0);
     // After a restore has undone an import, the same edit needs other dots.
     for (const used = new Set(importsIn(session)); low === 0 || used.has(replicaOf(low)); ) low = (low + 1) >>> 0;
     const [changes] = runApart(session, (copy) => edit(copy, replicaOf(low)), (raw, fill) => raw.applyDraft(TAG, low, fill));

@@ -1,8 +1,10 @@
 /** Converts between `data:` URLs and attachments. */
 import { attachmentHooks } from "../attachment-hooks.js";
 import { hashOf, readerOf } from "../attachments/hash.js";
+import { encode } from "../encryption/base64.js";
 import { pictureSource } from "../prosemirror/picture-source.js";
 import type { Session } from "../session.js";
+import { keyedHash } from "./keyed-hash.js";
 import { partsOf, type Shared, type Source } from "./source.js";
 
 /** A `data:` URL that is no picture stays in place for as long as it fits into a value. */
@@ -64,8 +66,9 @@ export async function sealPictures(session: Session, pictures: ReadonlyMap<strin
   // The document's vault has installed it.
   const cipher = attachmentHooks.cipher!;
   const references = pictures.size > 0 ? session.demand((raw) => raw.references()) : [];
-  const seal = async ({ blob }: Picture): Promise<Picture> => {
-    const [plain, newKey] = [{ size: blob.size, read: readerOf(blob) }, cipher.generateKey()];
+  const seal = async ({ blob, sha256: plainHash }: Picture): Promise<Picture> => {
+    // Devices that run the same import must choose the same key. The hash ties it to one content.
+    const [plain, newKey] = [{ size: blob.size, read: readerOf(blob) }, encode(keyedHash(session, "picture", plainHash))];
     const { size } = cipher.seal(plain, newKey);
     const withKey = async (key: string): Promise<Picture> => {
       const sha256 = await hashOf(size, cipher.seal(plain, key).read);

@@ -105,6 +105,22 @@ pub(crate) fn set_cipher(client: &Client, scope: String, cipher: Arc<dyn Cipher>
     }
 }
 
+pub(super) fn add_rotation(client: &Client, rotation: &str) {
+    let rotation = rotation.into();
+    if !client.rotations.includes(&rotation, 0) {
+        client.rotations.push(&rotation);
+    }
+}
+
+/// Sends all known key rotations to the other tabs, ahead of any later change.
+pub(crate) fn announce_rotations(client: &Client) {
+    if let Some(tabs) = client.tabs() {
+        for rotation in client.rotations.iter().filter_map(|it| it.as_string()) {
+            tabs.notify(&Notice::Rotation(rotation));
+        }
+    }
+}
+
 /// Treats reserved names as plain, after closing the encrypted documents that would then be uploaded.
 pub(crate) fn allow_plain(client: &Client, scope: Scope) {
     for document in &client.documents() {

@@ -68,6 +68,7 @@ fn create(setup: &Setup) -> Rc<Client> {
             memory_copies: RefCell::default(),
             expired: RefCell::default(),
             ciphers: RefCell::default(),
+            rotations: js_sys::Array::new(),
             links: Links::new(sockets.collect()),
             inbox: Inbox::new(timer(|client| client.inbox.turn()), Box::new(deliver)),
             tabs: RefCell::default(),

@@ -89,6 +89,7 @@ pub(super) fn announce_written(client: &Client) {
 fn tab_event(client: &Client, event: tabs::Event) {
     match event {
         tabs::Event::Joined(tab) => {
+            encryption::announce_rotations(client);
             for document in client.documents() {
                 document.declare_owner();
             }
@@ -130,6 +131,7 @@ fn on_notice(client: &Client, notice: Notice) {
     let is_encrypted = matches!(notice, Notice::EncryptedReplacement(..));
     match notice {
         Notice::Encrypted(name) => encryption::on_declared(client, &name),
+        Notice::Rotation(rotation) => encryption::add_rotation(client, &rotation),
         Notice::Written(names) => names.iter().for_each(|name| client.on_copy_written(name)),
         Notice::Journal(change) => {
             if let Some(document) = open(&change.document) {
