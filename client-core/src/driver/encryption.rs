@@ -35,12 +35,16 @@ impl<S: Shell> Document<S> {
         if !self.is_encrypted() {
             return Err(Error::NotEncrypted.into());
         }
-        let mut marker = None;
+        let (mut marker, mut covered) = (None, VersionVector::new());
         loop {
             if !self.is_open() {
                 return Err(Error::Closed.into());
             }
-            if (marker.as_ref()).is_some_and(|it| self.is_version_saved(Level::Relay, it)) {
+            let is_saved = marker
+                .take_if(|it| self.is_version_saved(Level::Relay, it))
+                .is_some();
+            // A change under another key that has crossed the state needs a second one.
+            if is_saved && !client.node().has_other_keys_after(&self.name, &covered) {
                 return Ok(());
             }
             let status = self.status();
@@ -51,11 +55,18 @@ impl<S: Shell> Document<S> {
                 None if status.access == Access::Read => {
                     return Err(Error::Forbidden(self.name.clone()).into())
                 }
+                None if client
+                    .node()
+                    .has_other_keys_after(&self.name, &self.content().version()) =>
+                {
+                    client.next_event().await
+                }
                 None => {
                     let (content, random) = (self.content(), client.random());
                     let marker = marker.insert(VersionVector::new());
                     content.commit();
                     content.change(&mut |doc| {
+                        covered.clone_from(doc.version());
                         let delta = deletion::reseal(doc.version(), random);
                         Ok(delta.inspect(|it| marker.merge(it.to())))
                     })?;

@@ -15,8 +15,9 @@ use crate::base::time::Time;
 use crate::node::Node;
 use crate::protocol::output::Output;
 use crate::relay::admission::Arrival;
-use crate::replication::{ack_requests, sealing, transfer};
+use crate::replication::{ack_requests, catch_up, sealing, transfer, uplink};
 use crate::state::keyring::{Refusal, NOT_AUTHENTIC, NOT_MERGEABLE, NO_KEY};
+use crate::state::sealed_log::KeyCheck;
 
 impl Node {
     /// Gives a client the keys for the names that start with `scope`, in place of earlier ones for the same scope. The longest scope
@@ -41,7 +42,7 @@ impl Node {
         self.finish_call()
     }
 
-    /// Treats documents as plain although their names are [reserved](crate::encryption::is_reserved), unless a cipher covers
+    /// Treats documents as plain although their names are [reserved](crate::encryption::is_reserved), unless a cipher's scope covers
     /// them. Call it before they are opened, on the clients and on the relays.
     pub fn allow_plain(&mut self, scope: Scope) {
         self.cx.keyring.allow_plain(scope);
@@ -67,6 +68,12 @@ impl Node {
         let document = self.cx.documents.by_name(document);
         let log = document.and_then(|it| it.peers.get(&link)?.sealed.as_ref());
         log.is_some_and(|it| it.loads_state)
+    }
+
+    /// Whether a relay has sent changes beyond `version` under another key than the writing one.
+    pub fn has_other_keys_after(&self, document: &DocumentName, version: &VersionVector) -> bool {
+        let mut logs = uplink::relay_peers(&self.cx, document).filter_map(|it| it.sealed.as_ref());
+        logs.any(|it| !version.includes(&it.under_other_keys))
     }
 
     /// Handles a peer's delta. Every delta passes here, so none is accepted in the wrong form.
@@ -122,10 +129,12 @@ impl Node {
             let Some(document) = document.and_then(|it| self.cx.documents.get(it)) else {
                 break;
             };
-            let plain = self.cx.keyring.open_delta(&document.name, record)?;
-            let log = self.cx.sealed_log(link, key);
+            let (plain, is_current_key) = self.cx.keyring.open_delta(&document.name, record)?;
+            let log = self.cx.sealed_log(link, key).ok_or(NO_KEY)?;
+            let ends_check =
+                std::mem::replace(&mut log.key_check, KeyCheck::Passed) == KeyCheck::Running;
             // The size that the relay has stated includes the download.
-            if let Some(log) = log.filter(|it| it.is_verified) {
+            if log.is_verified && !ends_check {
                 log.count(record.len(), Delta::is_erasing(record));
             }
             let Some(plain) = self.replay(link, key, plain)? else {
@@ -135,8 +144,14 @@ impl Node {
             let Ok(Some((delta, _))) = Delta::decode_within(&plain, max) else {
                 return Err(NOT_MERGEABLE);
             };
+            if let Some(log) = self.cx.sealed_log(link, key).filter(|_| !is_current_key) {
+                log.under_other_keys.merge(delta.to());
+            }
             ack_requests::remember(&mut self.cx, link, key, record, delta.to());
             self.ingest(link, key, (delta, 0), plain, Arrival::Sealed);
+            if ends_check {
+                catch_up::schedule(&mut self.cx, link, key);
+            }
         }
         Ok(())
     }

@@ -24,6 +24,7 @@ use crate::state::fingerprints::Fingerprints;
 use crate::state::header_compression::HeaderTable;
 use crate::state::link_access::ParkedOpen;
 use crate::state::peer::SentAcks;
+use crate::state::sealed_log::KeyCheck;
 
 /// While its link is congested, a client may send this many `Open` messages, or twice its number of open documents
 /// if that is more.
@@ -446,7 +447,7 @@ impl Node {
         fork_detection::check_fork(&mut self.cx, key, &theirs);
         recovery::store_notes(&mut self.cx, key);
         if let Some(log) = self.cx.sealed_log(link, key) {
-            log.is_verified = false;
+            (log.is_verified, log.key_check) = (false, KeyCheck::Due);
         }
         uplink::check_synced(&mut self.cx, key);
         presence::send_presences(&mut self.cx, link, key);

@@ -18,6 +18,7 @@ use crate::state::context::Context;
 use crate::state::header_compression::{HeaderTable, LastWrite};
 use crate::state::outgoing::{ResumableUpload, Transfer};
 use crate::state::peer::Loading;
+use crate::state::sealed_log::KeyCheck;
 
 /// The maximum number of previously requested tombstones that a new tombstone request includes again.
 const ASKED_MAX: usize = 4_096;
@@ -78,7 +79,16 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
             continue;
         };
         if let Some(log) = &mut peer.sealed {
-            if !log.is_verified {
+            if since.is_empty() {
+                log.key_check = KeyCheck::Passed;
+            } else if log.is_verified && log.key_check == KeyCheck::Due {
+                log.key_check = KeyCheck::Running;
+                let version =
+                    sealing::version_for_key_check(&document.version, &since, document.own);
+                let channel = key;
+                cx.outputs.send(link, &Message::Gap { channel, version });
+            }
+            if !log.is_verified || log.key_check != KeyCheck::Passed {
                 continue;
             }
             log.loads_state = !since.is_empty() && log.wants_state(cx.config.node);
@@ -265,6 +275,7 @@ pub(crate) fn on_gap(cx: &mut Context, link: LinkId, channel: Channel, version: 
         peer.undeliverable = false;
         peer.headers_sent = HeaderTable::default();
         transfer::end_transfer(cx, link, key);
+        sealing::repeat_key_check(cx, link, key);
         schedule(cx, link, key);
         sealing::start_uploads(cx, key);
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::{Delta, VersionVector};
+use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 
 use crate::base::config::Role;
 use crate::base::deletion;
@@ -12,7 +12,7 @@ use crate::protocol::message::Message;
 use crate::replication::{catch_up, packing, presence, uplink};
 use crate::state::context::Context;
 use crate::state::keyring::{Keyring, Refusal, NOT_MERGEABLE, NO_KEY};
-use crate::state::sealed_log::SealedLog;
+use crate::state::sealed_log::{KeyCheck, SealedLog};
 
 /// Seals a delta that is about to be sent. Returns `None` if storage must be read again: after the download, for a state or instead of one.
 pub(crate) fn seal(
@@ -22,7 +22,7 @@ pub(crate) fn seal(
     bytes: &[u8],
     is_loaded: bool,
 ) -> Result<Option<Arc<[u8]>>, Refusal> {
-    if !log.is_verified {
+    if !log.is_verified || log.key_check != KeyCheck::Passed {
         return Ok(None);
     }
     let delta = Delta::decode(bytes).map_err(|_| NOT_MERGEABLE)?;
@@ -44,6 +44,33 @@ pub(crate) fn seal(
     }
     log.count(record.len(), is_state);
     Ok(Some(record))
+}
+
+/// The version from which a relay at `theirs` sends just one record. The last one of `own` is usually small.
+pub(crate) fn version_for_key_check(
+    ours: &VersionVector,
+    theirs: &VersionVector,
+    own: Option<ReplicaId>,
+) -> VersionVector {
+    let mut last = None;
+    for (replica, seq) in theirs.iter() {
+        last = last.max(Some((Some(replica) == own, seq, replica)));
+    }
+    let mut version = VersionVector::new();
+    for (replica, seq) in ours.iter() {
+        let lowered = last.filter(|it| it.2 == replica);
+        version.advance(replica, lowered.map_or(seq, |it| it.1 - 1));
+    }
+    version
+}
+
+/// Repeats a running key check, because an `Open` or `Gap` message may have cancelled its request.
+pub(crate) fn repeat_key_check(cx: &mut Context, link: LinkId, key: DocumentKey) {
+    let log = cx.sealed_log(link, key);
+    if let Some(log) = log.filter(|it| it.key_check == KeyCheck::Running) {
+        log.key_check = KeyCheck::Due;
+        catch_up::schedule(cx, link, key);
+    }
 }
 
 /// Starts the uploads and the presence on each link whose download is complete.
@@ -96,6 +123,13 @@ pub(crate) fn on_new_keys(cx: &mut Context, key: DocumentKey) {
     document.resumable_upload = None;
     let mut links = Vec::new();
     for (&link, peer) in &mut document.peers {
+        if let Some(log) = peer
+            .sealed
+            .as_mut()
+            .filter(|it| it.key_check == KeyCheck::Passed)
+        {
+            log.key_check = KeyCheck::Due;
+        }
         if peer.refused.take_if(|it| it.depends_on_keys()).is_some() && peer.theirs.is_none() {
             links.push(link);
         }

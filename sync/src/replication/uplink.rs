@@ -158,6 +158,7 @@ pub(crate) fn on_status(
 ) {
     if let Some(log) = cx.sealed_log(link, key) {
         log.bytes = bytes;
+        sealing::repeat_key_check(cx, link, key);
     }
     let Some(document) = cx.documents.get_mut(key) else {
         return;

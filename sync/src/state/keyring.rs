@@ -90,12 +90,12 @@ impl Keyring {
         Some(record.into())
     }
 
-    /// Authenticates one record, and returns its plain delta.
+    /// Authenticates one record, and returns its plain delta and whether it is under the writing key.
     pub(crate) fn open_delta(
         &self,
         name: &DocumentName,
         record: &[u8],
-    ) -> Result<Arc<[u8]>, Refusal> {
+    ) -> Result<(Arc<[u8]>, bool), Refusal> {
         // Even a plain delta without content would delete its whole range.
         if !sealed::is_sealed(record) {
             return Err(NOT_SEALED);
@@ -108,8 +108,9 @@ impl Keyring {
             sealed.header,
             sealed.body,
         )?;
+        let is_current = self.cipher(name).is_some_and(|it| it.1 == sealed.key_id);
         match Delta::span(&plain) {
-            Ok((from, to)) if from == sealed.from && to == sealed.to => Ok(plain),
+            Ok((from, to)) if from == sealed.from && to == sealed.to => Ok((plain, is_current)),
             _ => Err(NOT_MERGEABLE),
         }
     }

@@ -14,6 +14,16 @@ use crate::base::ids::NodeId;
 /// one of them uploads a state.
 const SLACK_BYTES: u64 = 64 << 10;
 
+/// Whether the client's current keys are known to read the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum KeyCheck {
+    #[default]
+    Due,
+    /// There was nothing to download, so the client has asked for a record that it has already.
+    Running,
+    Passed,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct SealedLog {
     /// The size that the relay has stated, plus the records since.
@@ -28,6 +38,9 @@ pub(crate) struct SealedLog {
     pub(crate) sent_state: VersionVector,
     /// Whether the download has been decrypted. Until then nothing is sent, because this client's key may be wrong or retired.
     pub(crate) is_verified: bool,
+    pub(crate) key_check: KeyCheck,
+    /// The changes that have arrived under other keys than the writing one.
+    pub(crate) under_other_keys: VersionVector,
     /// While the log is downloaded again for its tombstones: the version reached, and the plain deltas.
     pub(crate) replay: Option<(VersionVector, Vec<Arc<[u8]>>)>,
 }

@@ -266,7 +266,7 @@ fn plain_deltas(cx: &Context, name: &DocumentName, log: Vec<Arc<[u8]>>) -> Optio
     let mut deltas = Vec::new();
     for entry in &log {
         for record in sealed::records(entry).ok()? {
-            deltas.push(cx.keyring.open_delta(name, record).ok()?);
+            deltas.push(cx.keyring.open_delta(name, record).ok()?.0);
         }
     }
     Some(deltas)

@@ -7,6 +7,7 @@ mod deletions;
 mod delivery;
 mod devices;
 mod early_changes;
+mod encryption;
 mod flows;
 mod greed;
 mod host;

@@ -1,0 +1,41 @@
+/** Keys that change while a document has nothing to download, or while a change is on its way. */
+import { expect, test } from "vitest";
+
+import { generateKey, reseal, Vault } from "driftwood-sync/encryption";
+
+import { append, body, device, eventually, newVault, SEALED, startProxy, startRelay, syncedDoc, TAG, uploads } from "./encryption-support.js";
+
+const relay = await startRelay();
+
+test("an up-to-date copy uploads nothing under a wrong key", async () => {
+  const [proxy, { vault, name }] = [await startProxy(relay), newVault()];
+  const [doc, { keys }] = [await syncedDoc(name, { ...device(proxy), vault }), vault];
+  await append(doc, "one");
+  vault.setKeys([generateKey()]);
+  await expect(doc.text("body").insert(3, " two").saved("relay", { rejectOnRefusal: true })).rejects.toMatchObject({ code: "KEY_MISSING" });
+  expect(uploads(proxy)).toHaveLength(1);
+
+  vault.setKeys(keys);
+  await append(doc, " three");
+  expect(body(await syncedDoc(name, { ...device(relay), vault }))).toBe("one two three");
+});
+
+test("reseal also replaces a change under the old key that crosses its state", async () => {
+  const [proxy, { vault, name }] = [await startProxy(relay), newVault()];
+  const bob = await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys) });
+  await append(bob, "one");
+  vault.setKeys([generateKey(), ...vault.keys]);
+  const ada = await syncedDoc(name, { ...device(proxy), vault });
+
+  const held: Buffer[] = [];
+  const states = (): Buffer[] => uploads(proxy).filter((message) => message[2] === SEALED && message[3] === 1);
+  const before = states().length;
+  proxy.rewrite = (message) => {
+    held.push(message);
+    return states().length > before ? held.splice(0) : [];
+  };
+  await append(bob, " two");
+  await eventually(() => expect(held.map(([tag]) => tag)).toContain(TAG.delta));
+  await reseal(ada);
+  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe("one two");
+});
