@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// The number of schedules in the gate.
+/// The number of schedules at the default scale.
 const SCHEDULES: u64 = 10_000;
 
 const SCHEDULES_AT_FULL_SCALE: u64 = 100_000;
@@ -34,7 +34,7 @@ pub(crate) fn soak(workspace: &Workspace, args: &Args) -> Result<()> {
     process::run(&mut command)
 }
 
-/// Runs the schedules of the gate in the build of the native tests, or at full scale in a release build.
+/// Runs the schedules in the build of the native tests, or at full scale in a release build.
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     let (mut cargo, count) = if system::is_full_scale() {
         (command(workspace, true), SCHEDULES_AT_FULL_SCALE)

@@ -33,7 +33,7 @@ pub(crate) fn release_command(workspace: &Workspace, locked: bool, count: u64) -
 
 fn with_stories(mut cargo: Command, count: u64) -> Command {
     cargo.args(["--test", "stories", "--", "--nocapture", "random_stories"]);
-    for name in ["SEED", "STEPS", "SHRINK", "TRACE"] {
+    for name in ["SEED", "STEPS", "SHRINK", "TRACE", "ENCRYPTED"] {
         cargo.env_remove(format!("DRIFTWOOD_{name}"));
     }
     cargo.env("DRIFTWOOD_STORIES", count.to_string());

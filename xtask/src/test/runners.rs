@@ -299,7 +299,7 @@ fn end_to_end_tests(workspace: &Workspace) -> Command {
     )
 }
 
-/// Runs the package's tests without the longest files. The `vitest` step runs all of them, and the full scale.
+/// Runs the package's tests without the longest files. The `vitest` step runs those, and the full scale.
 pub(super) fn quick_vitest(workspace: &Workspace) -> Result<()> {
     let mut test = package_tests(workspace)?;
     test.arg("--");
@@ -308,7 +308,12 @@ pub(super) fn quick_vitest(workspace: &Workspace) -> Result<()> {
 }
 
 pub(super) fn vitest(workspace: &Workspace) -> Result<()> {
-    process::run(&mut package_tests(workspace)?)
+    let mut test = package_tests(workspace)?;
+    if !system::is_full_scale() {
+        test.arg("--");
+        test.args(LONG_PACKAGE_TESTS.map(|name| format!("test/{name}.test.ts")));
+    }
+    process::run(&mut test)
 }
 
 fn package_tests(workspace: &Workspace) -> Result<Command> {

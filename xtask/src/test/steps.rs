@@ -166,6 +166,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "bench",
         about: "the benchmarks compile; at full scale they also run briefly",
+        tier: Tier::Full,
         run: bench::smoke,
         ..STEP
     },
@@ -179,6 +180,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "schedules",
         about: "random schedules against the engine: 10,000, or 100,000 at full scale",
+        tier: Tier::Full,
         run: schedules::check,
         suites: Some(schedules::suites),
         ..STEP
@@ -270,7 +272,8 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "vitest",
-        about: "all tests of the npm package, with the released module",
+        about:
+            "the longest tests of the npm package, or all at full scale, with the released module",
         needs: &["browser", "binaries", "package"],
         run: runners::vitest,
         suites: Some(tally::vitest),
@@ -287,6 +290,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "wasm32",
         about: "the CRDT and protocol suites, compiled to wasm, in Node",
+        tier: Tier::Full,
         needs: &["runner"],
         ahead: true,
         run: runners::wasm32,
@@ -338,6 +342,7 @@ pub(super) static STEPS: &[Step] = &[
         name: "tab-stories",
         about:
             "random reloads, links and killed tabs in three engines: 4 each, or 100 at full scale",
+        tier: Tier::Full,
         needs: &["browser", "gecko", "webkitgtk", "binaries", "package"],
         run: runners::tab_stories,
         suites: Some(tally::playwright),
