@@ -21,4 +21,7 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/rust-client.md")]
     struct ClientGuide;
+
+    #[doc = include_str!("../../../docs/guides/encryption.md")]
+    struct EncryptionGuide;
 }
