@@ -26,12 +26,10 @@ impl Coverage {
         }
     }
 
-    /// Replaces the keys of their scope. Returns `false` if they are the current ones.
-    pub(crate) fn set_keys(&self, keys: &Arc<Keys>) -> bool {
-        let previous = self
-            .keys()
+    /// Replaces the keys of their scope.
+    pub(crate) fn set_keys(&self, keys: &Arc<Keys>) {
+        self.keys()
             .insert(keys.scope().to_owned(), Arc::clone(keys));
-        previous.is_none_or(|it| !Arc::ptr_eq(&it, keys))
     }
 
     /// Agrees with [`Node::is_encrypted`](driftwood_sync::Node::is_encrypted).

@@ -95,7 +95,7 @@ impl Engine {
         let attachments = Attachments::new(&storage, settings.trust.clone());
         let (shell, incoming) = Shell::new(storage, settings, pool);
         ready(shell.retain().start()).expect("the data folder is open");
-        for vault in vaults {
+        for vault in &vaults {
             shell.add_vault(vault);
         }
         let engine = Self {
@@ -112,7 +112,7 @@ impl Engine {
         (engine, incoming)
     }
 
-    pub(crate) fn add_vault(&self, vault: Vault) -> Result<()> {
+    pub(crate) fn add_vault(&self, vault: &Vault) -> Result<()> {
         self.shell.check_scope(vault.scope())?;
         self.shell.add_vault(vault);
         Ok(())

@@ -134,6 +134,14 @@ pub enum Error {
     /// A vault is missing, or an operation on it has failed.
     #[error(transparent)]
     Encryption(EncryptionError),
+    /// [`Workspace::reseal`](crate::Workspace::reseal) has failed for a document.
+    #[error("cannot reseal `{document}`: {cause}")]
+    Reseal {
+        /// The first document that failed.
+        document: DocumentName,
+        /// Its error.
+        cause: Arc<Error>,
+    },
     /// A name lacks the workspace's prefix.
     #[error("`{document}` is outside the workspace; names must start with `{prefix}`")]
     OutsideWorkspace {
@@ -165,6 +173,7 @@ impl Error {
         match self {
             Self::Protocol(error) => Some(error.code),
             Self::Store { cause, .. } => cause.code(),
+            Self::Reseal { cause, .. } => cause.code(),
             Self::Damaged { .. } | Self::JournalDamaged { .. } => Some(ErrorCode::StoreCorrupt),
             Self::Attachment(error) => named(error.code()),
             Self::Encryption(error) => named(error.code()),

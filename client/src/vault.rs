@@ -1,7 +1,7 @@
 //! The keys that an app supplies for its encrypted documents.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use driftwood_client_core::vault::{encode_key, Keys, Random};
@@ -62,19 +62,25 @@ struct State {
 /// Tells a repo that one of its vaults has new keys.
 #[derive(Default)]
 pub(crate) struct KeySignal {
-    is_raised: AtomicBool,
+    pending: Mutex<Vec<Arc<Keys>>>,
     pub(crate) wake: Notify,
 }
 
 impl KeySignal {
-    fn raise(&self) {
-        self.is_raised.store(true, Ordering::SeqCst);
+    fn raise(&self, keys: &Arc<Keys>) {
+        let mut pending = self.pending();
+        pending.retain(|it| it.scope() != keys.scope());
+        pending.push(Arc::clone(keys));
         self.wake.notify_one();
     }
 
-    /// Returns whether the signal was raised since the last call.
-    pub(crate) fn take(&self) -> bool {
-        self.is_raised.swap(false, Ordering::SeqCst)
+    /// Returns the latest keys of each scope that has changed since the last call.
+    pub(crate) fn take(&self) -> Vec<Arc<Keys>> {
+        take(&mut self.pending())
+    }
+
+    fn pending(&self) -> MutexGuard<'_, Vec<Arc<Keys>>> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -110,8 +116,8 @@ impl Vault {
         self.current().encode()
     }
 
-    /// Replaces the keys in every repo that uses this vault. Each edit after this call is sealed under the new first key, and
-    /// documents that lacked a key are retried at once.
+    /// Replaces the keys in every repo that was given this vault, even if a later vault has taken its place. Each edit after this
+    /// call is sealed under the new first key, and documents that lacked a key are retried at once.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if there are no keys, or one is malformed. The vault is then unchanged.
@@ -120,7 +126,7 @@ impl Vault {
         let mut state = self.state();
         state.keys = keys;
         for repo in state.repos.iter().filter_map(Weak::upgrade) {
-            repo.raise();
+            repo.raise(&state.keys);
         }
         Ok(())
     }
@@ -168,7 +174,7 @@ impl Vault {
             .repos
             .retain(|it| it.strong_count() > 0 && !it.ptr_eq(&repo));
         state.repos.push(repo);
-        signal.raise();
+        signal.raise(&state.keys);
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -117,6 +117,15 @@ test("a workspace reports a missing key, syncs its other documents, and recovers
   expect([notes.status.refusal, await notes.read(name)]).toEqual([undefined, { body: "new" }]);
 });
 
+test("setKeys makes a replaced vault the latest again", async () => {
+  const [{ vault, name }, options] = [newVault(), device(relay)];
+  const doc = await syncedDoc(name, { ...options, vault });
+  await (await syncedDoc(`${name}-2`, { ...options, vault: new Vault(vault.scope, vault.keys) })).close();
+  vault.setKeys([generateKey(), ...vault.keys]);
+  await append(doc, "text");
+  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe("text");
+});
+
 test("a connection keeps the latest vault of a scope", async () => {
   const [{ vault, name }, options] = [newVault(), device(relay)];
   await append(await openDoc(name, { ...device(relay), vault }), "text");
@@ -125,7 +134,6 @@ test("a connection keeps the latest vault of a scope", async () => {
   const doc = await openDoc(name, { ...options, vault: wrong });
   await expect(doc.synced()).rejects.toMatchObject(KEY_MISSING);
   expect(await syncedDoc(name, { ...options, vault })).toBe(doc);
-  wrong.setKeys([generateKey()]);
   await notes.update([name], (note) => note.text("body").insert(0, "more "));
   await notes.synced();
   expect(body(await syncedDoc(name, { ...device(relay), vault }))).toBe("more text");

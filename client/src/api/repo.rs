@@ -101,7 +101,9 @@ impl Repo {
     /// If the repo is closed. `DECRYPTION_FAILED` if a plain document in the scope is open; the vault is then not added.
     pub async fn add_vault(&self, vault: &Vault) -> Result<()> {
         let vault = vault.clone();
-        self.worker.call(|engine| engine.add_vault(vault)).await?;
+        self.worker
+            .call(move |engine| engine.add_vault(&vault))
+            .await?;
         self.worker.wait_until(|_| Ok(true)).await
     }
 

@@ -119,6 +119,21 @@ impl Engine {
         })
     }
 
+    /// Returns whether the relay's listing of a workspace has arrived. A document that cannot be decrypted does not prevent that.
+    pub(crate) fn is_workspace_listed(&self, prefix: &str) -> Result<bool> {
+        use driftwood_sync::ErrorCode;
+
+        self.shell.uplink.borrow().check()?;
+        let undecryptable = [ErrorCode::KEY_MISSING, ErrorCode::DECRYPTION_FAILED].map(Some);
+        match self.shell.workspace_refusal(prefix) {
+            Some(error) if !undecryptable.contains(&error.code()) => Err(error),
+            _ => Ok(self
+                .node()
+                .workspace_status(prefix)
+                .is_some_and(|it| it.listed)),
+        }
+    }
+
     /// Runs a query in which the empty prefix stands for a workspace, which omits encrypted documents, and not for the repo.
     fn as_workspace<T>(&self, query: impl FnOnce() -> T) -> T {
         self.shell.core_mut().set_root_queries(false);

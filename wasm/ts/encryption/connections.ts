@@ -13,6 +13,7 @@ const latest = new WeakMap<RawClient, Map<string, VaultConnections>>();
 
 export class VaultConnections implements VaultSupport {
   readonly #scope: string;
+  /** The connections that were given this vault, including those where another has taken its place. */
   readonly #clients = new Set<RawClient>();
   #keyring: Keyring;
 
@@ -26,14 +27,19 @@ export class VaultConnections implements VaultSupport {
   }
 
   setKeyring(keyring: Keyring): void {
-    // An app that answers each refusal with the same keys must not cause a retry loop.
-    if (keyring.texts.join() === this.#keyring.texts.join()) return;
     const previous = this.#keyring;
-    this.#keyring = keyring;
+    const hasChanged = keyring.texts.join() !== previous.texts.join();
+    if (hasChanged) this.#keyring = keyring;
     this.#dropEnded();
     for (const client of this.#clients) {
-      this.#install(client, previous);
+      const current = latest.get(client)?.get(this.#scope);
+      // An app that answers each refusal with the same keys must not cause a retry loop, or bring back displaced shared keys.
+      if (!hasChanged && (current === this || current === undefined)) continue;
+      if (current === this) this.#install(client, previous);
+      else this.attach(client, true);
       this.#displaceDerived(client, [keyring, previous]);
+      // Shared keys stay displaced if a wider vault has their source.
+      if (current === undefined) for (const vault of latest.get(client)?.values() ?? []) vault.#displaceDerived(client, [vault.keyring]);
     }
   }
 
@@ -48,7 +54,6 @@ export class VaultConnections implements VaultSupport {
       previous.#displaceDerived(client, [previous.keyring]);
       return;
     }
-    if (previous !== undefined) previous.#clients.delete(client);
     latest.set(client, scopes.set(this.#scope, this));
     keyedHashes.set(client, (name, label, hash) => {
       const covering = [...scopes.values()].filter((vault) => vault.covers(name, false));
@@ -65,7 +70,6 @@ export class VaultConnections implements VaultSupport {
     const other = latest.get(client)?.get(name);
     if (other === undefined || other === this || other.covers(name, true) || !this.covers(name, false)) return;
     latest.get(client)?.delete(name);
-    other.#clients.delete(client);
     guarded((raw) => raw.setCipher(name, NO_KEYS), client);
   }
 

@@ -45,7 +45,7 @@ export class Vault {
     return this.#connections.keyring.texts;
   }
 
-  /** Replaces the keys, and retries the refused documents at once. After an `INVALID_ARGUMENT` the previous keys stay. */
+  /** Replaces the keys, makes this the latest vault on its connections, and retries the refused documents at once. After an `INVALID_ARGUMENT` the previous keys stay. */
   setKeys(keys: readonly string[]): void {
     this.#connections.setKeyring(new Keyring(this.#scope, keys));
   }

@@ -64,7 +64,7 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
     const plain = connection.vault === undefined && (connection.plain === true || !synchronizer.raw.client().isEncrypted(name));
     return openAt(locate, name, { ...connection, ...extra, plain, ...(current !== undefined && { token: current }) }, { provider: login.provider, scope });
   });
-  internals.set(workspace, { summarize, summary: (name) => synchronizer.currentCatalog.summary(name) });
+  internals.set(workspace, { synchronizer, isEncrypted: connection.vault !== undefined, summarize, summary: (name) => synchronizer.currentCatalog.summary(name) });
   return workspace;
 }
 

@@ -1,7 +1,5 @@
 //! Passes the keys of a repo's vaults to the driver.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use driftwood_client_core::vault::Keys;
@@ -13,8 +11,6 @@ use crate::error::{Error, Result};
 use crate::vault::{KeySignal, Vault};
 
 pub(in crate::engine) struct Vaults {
-    /// The latest vault of each scope.
-    all: RefCell<BTreeMap<String, Vault>>,
     pub(in crate::engine) coverage: Coverage,
     pub(in crate::engine) signal: Arc<KeySignal>,
 }
@@ -22,7 +18,6 @@ pub(in crate::engine) struct Vaults {
 impl Vaults {
     pub(super) fn new(coverage: Coverage) -> Self {
         Self {
-            all: RefCell::default(),
             coverage,
             signal: Arc::default(),
         }
@@ -41,15 +36,9 @@ impl Shell {
         plain.map_or(Ok(()), |(name, _)| Err(Error::stored_as_plain(name)))
     }
 
-    pub(in crate::engine) fn add_vault(&self, vault: Vault) {
-        let (vaults, keys) = (&self.vaults, vault.current());
-        vault.subscribe(&vaults.signal);
-        vaults
-            .all
-            .borrow_mut()
-            .insert(vault.scope().to_owned(), vault);
-        vaults.coverage.set_keys(&keys);
-        self.install(keys);
+    pub(in crate::engine) fn add_vault(&self, vault: &Vault) {
+        vault.subscribe(&self.vaults.signal);
+        self.update_keys();
     }
 
     /// Installs the keys that have changed.
@@ -57,18 +46,8 @@ impl Shell {
     /// The app's threads edit while the engine works, so a queued command could come too late for an edit that follows
     /// [`Vault::set_keys`]. Call this after reading changes and before the driver may send them.
     pub(in crate::engine) fn update_keys(&self) {
-        if !self.vaults.signal.take() {
-            return;
-        }
-        let mut changed: Vec<_> = self
-            .vaults
-            .all
-            .borrow()
-            .values()
-            .map(Vault::current)
-            .collect();
-        changed.retain(|keys| self.vaults.coverage.set_keys(keys));
-        for keys in changed {
+        for keys in self.vaults.signal.take() {
+            self.vaults.coverage.set_keys(&keys);
             self.install(keys);
         }
     }

@@ -182,6 +182,46 @@ fn a_reseal_needs_encryption_and_a_relay_and_leaves_a_deleted_document_deleted()
 }
 
 #[test]
+fn a_workspace_reseal_covers_discarded_documents_and_continues_after_a_failure() -> Result<()> {
+    run(async |dir| {
+        let (relay, vault) = (Relay::start(dir).await?, new_vault());
+        let repo = device(&relay, "a", &vault).await?;
+        let _open = upload(&repo, PLAN, "plan").await?;
+        upload(&repo, SIBLING, "sibling").await?;
+        let notes = repo.workspace(SCOPE).await?;
+        notes.discard(SIBLING).await?;
+        notes.synced().await?;
+        let stranger = device(&relay, "b", &new_vault()).await?;
+        upload(&stranger, "team.e2ee/foreign", "text").await?;
+        until(async || Ok(notes.names().await?.len() == 2)).await?;
+
+        let newest = rotate(&vault)?;
+        let error = notes.reseal().await.expect_err("a key is missing");
+        assert_eq!(error.code(), Some(ErrorCode::KEY_MISSING));
+        assert!(error.to_string().contains("team.e2ee/foreign"), "{error}");
+        assert_eq!(notes.names().await?.len(), 2);
+        let other = device(&relay, "c", &newest).await?;
+        assert_eq!(download(&other, PLAN).await?, "plan");
+        assert_eq!(download(&other, SIBLING).await?, "");
+        Ok(())
+    })
+}
+
+#[test]
+fn set_keys_makes_a_replaced_vault_the_latest_again() -> Result<()> {
+    run(async |dir| {
+        let (relay, vault) = (Relay::start(dir).await?, new_vault());
+        let repo = device(&relay, "a", &vault).await?;
+        repo.add_vault(&Vault::new(SCOPE, vault.keys())?).await?;
+        let newest = rotate(&vault)?;
+        upload(&repo, PLAN, "text").await?;
+        let other = device(&relay, "b", &newest).await?;
+        assert_eq!(download(&other, PLAN).await?, "text");
+        Ok(())
+    })
+}
+
+#[test]
 fn shared_keys_open_their_document_and_its_files_but_no_sibling() -> Result<()> {
     run(async |dir| {
         let (relay, vault) = (Relay::start(dir).await?, new_vault());

@@ -1,0 +1,43 @@
+/** Resealing a whole workspace. */
+import { expect, test } from "vitest";
+
+import { generateKey, reseal, Vault } from "driftwood-sync/encryption";
+
+import { append, body, device, newVault, openDoc, openWorkspace, startRelay, syncedDoc } from "./encryption-support.js";
+
+const relay = await startRelay();
+
+test("reseal covers open, deleted and discarded documents, and continues after a failure", async () => {
+  const [{ vault }, options] = [newVault(), device(relay)];
+  const [foreign, deleted, discarded] = [`${vault.scope}a`, `${vault.scope}deleted`, `${vault.scope}discarded`];
+  const live = Array.from({ length: 9 }, (_, index) => `${vault.scope}live-${index}`);
+  const author = await openWorkspace(vault.scope, { ...device(relay), vault });
+  await author.update([...live, deleted, discarded], (doc) => doc.text("body").insert(0, "text"));
+  await author.delete(deleted);
+  await author.delete(discarded, { discard: true });
+  await author.synced();
+  await author.close();
+  await append(await openDoc(foreign, { ...device(relay), vault: new Vault(vault.scope, [generateKey()]) }), "text");
+
+  vault.setKeys([generateKey(), ...vault.keys]);
+  const held = await openDoc(live[0]!, { ...options, vault });
+  const notes = await openWorkspace(vault.scope, { ...options, vault });
+  const result = reseal(notes);
+  await expect(result).rejects.toMatchObject({ code: "KEY_MISSING" });
+  await expect(result).rejects.toThrow(`"${foreign}"`);
+  expect([notes.names(), notes.deletedNames()]).toEqual([[foreign, ...live], [deleted]]);
+
+  const newcomer = { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) };
+  for (const name of [...live, deleted]) expect(body(await syncedDoc(name, newcomer))).toBe("text");
+  expect(body(await syncedDoc(discarded, newcomer))).toBe("");
+  await append(held, " is still open");
+});
+
+test("reseal refuses a plain, local or closed workspace", async () => {
+  const { vault } = newVault();
+  await expect(reseal(await openWorkspace("plain/", device(relay)))).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  const local = await openWorkspace(vault.scope, { storage: "memory", vault });
+  await expect(reseal(local)).rejects.toMatchObject({ code: "NO_RELAY" });
+  await local.close();
+  await expect(reseal(local)).rejects.toMatchObject({ code: "CLOSED" });
+});

@@ -1,0 +1,55 @@
+/** Reseals a document, or all documents of a workspace. */
+import { DocumentFace } from "../document.js";
+import { asDriftwoodError, DriftwoodError } from "../error.js";
+import { guardedAsync } from "../load.js";
+import type { Doc } from "../types.js";
+import { internals } from "../workspace/internals.js";
+import { forEachLimited } from "../workspace/scheduling.js";
+import type { Synchronizer } from "../workspace/synchronizer.js";
+import type { Workspace } from "../workspace/types.js";
+
+const CONCURRENT_RESEALS = 8;
+const LISTING_POLL_MS = 100;
+
+/**
+ * Uploads the whole document under the vault's first key, so that the relay can drop the records under older keys. It is not an edit.
+ *
+ * Resolves when a relay has stored it, and stays pending while offline. Rejects with the document's refusal, `CLOSED`, `NO_RELAY`,
+ * or `INVALID_ARGUMENT` for a plain document or workspace.
+ *
+ * For a workspace it waits for the relay's listing and reseals every document, including the deleted and discarded ones. It continues
+ * after a failure, and then rejects with the first error, whose message names the document.
+ */
+export async function reseal<S, P, T>(target: Doc<S, P> | Workspace<S, T>): Promise<void> {
+  const workspace = internals.get(target);
+  if (workspace?.isEncrypted) return resealWorkspace(target as Workspace<S, T>, workspace.synchronizer);
+  const session = target instanceof DocumentFace ? DocumentFace.sessionOf(target) : undefined;
+  if (!session?.isEncrypted) throw new DriftwoodError("INVALID_ARGUMENT", "reseal needs an encrypted document or workspace; pass one that was opened with { vault }");
+  if (!session.closed && target.status.state === "local") throw new DriftwoodError("NO_RELAY", "this document was opened without a relay");
+  await guardedAsync(() => session.demand((raw) => raw.reseal()));
+}
+
+async function resealWorkspace<S, T>(workspace: Workspace<S, T>, synchronizer: Synchronizer): Promise<void> {
+  // No event tells of an unchanged listing, and `synced()` rejects as soon as one document fails.
+  while (!isListed(synchronizer)) await new Promise((resolve) => setTimeout(resolve, LISTING_POLL_MS));
+  synchronizer.publish();
+  const { live, deleted } = synchronizer.catalog;
+  await forEachLimited([...live, ...deleted], CONCURRENT_RESEALS, async (name) => {
+    try {
+      const doc = await workspace.open(name);
+      await reseal(doc).finally(() => doc.close());
+    } catch (cause) {
+      const { code, message } = asDriftwoodError(cause);
+      throw new DriftwoodError(code, `cannot reseal "${name}": ${message}`, { cause });
+    }
+  });
+}
+
+/** Throws if no listing can arrive. A document that cannot be decrypted does not prevent one. */
+function isListed(synchronizer: Synchronizer): boolean {
+  synchronizer.checkOpen();
+  const { state, refusal, listed } = synchronizer.raw.status();
+  if (state === "local") throw new DriftwoodError("NO_RELAY", "this workspace was opened without a relay");
+  if (refusal && refusal.code !== "KEY_MISSING" && refusal.code !== "DECRYPTION_FAILED") throw new DriftwoodError(refusal.code, refusal.message);
+  return listed;
+}
