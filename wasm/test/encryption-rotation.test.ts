@@ -39,3 +39,41 @@ test("reseal also replaces a change under the old key that crosses its state", a
   await reseal(ada);
   expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe("one two");
 });
+
+test("synced rejects if an unsent edit of an up-to-date copy has a wrong key", async () => {
+  const { vault, name } = newVault();
+  const doc = await syncedDoc(name, { ...device(relay), vault });
+  await append(doc, "one");
+  doc.offline(true);
+  vault.setKeys([generateKey()]);
+  doc.text("body").insert(3, " two");
+  doc.offline(false);
+  await expect(doc.synced()).rejects.toMatchObject({ code: "KEY_MISSING" });
+});
+
+test("a full quota does not prevent a reseal", async () => {
+  const [small, { vault, name }] = [await startRelay("--quota", "teams/*/:bytes=1000"), newVault()];
+  const doc = await syncedDoc(name, { ...device(small), vault });
+  await append(doc, "x".repeat(750));
+  // Each reseal adds a marker, so ten of them exceed the quota.
+  for (let round = 0; round < 10; round++) await reseal(doc);
+  await expect(doc.text("body").insert(0, "y".repeat(100)).saved("relay", { rejectOnRefusal: true })).rejects.toMatchObject({ code: "QUOTA_BYTES" });
+});
+
+test("reseal starts again after its change was discarded", async () => {
+  const [proxy, { vault, name }] = [await startProxy(relay), newVault()];
+  const doc = await syncedDoc(name, { ...device(proxy), vault });
+  await append(doc, "one");
+  vault.setKeys([generateKey(), ...vault.keys]);
+  // Without the record for the check of the new keys, the state is not uploaded.
+  const dropped = new Promise<void>((resolve) => {
+    proxy.rewrite = (message) => {
+      if (message[0] !== TAG.delta) return [message];
+      proxy.rewrite = (next) => [next];
+      resolve();
+      return [];
+    };
+  });
+  await Promise.all([reseal(doc), dropped.then(() => doc.discardUnsent())]);
+  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe("one");
+});

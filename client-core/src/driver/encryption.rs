@@ -40,6 +40,8 @@ impl<S: Shell> Document<S> {
             if !self.is_open() {
                 return Err(Error::Closed.into());
             }
+            // Discarding the unsent changes removes the marker too.
+            marker.take_if(|it| !self.content().version().includes(it));
             let is_saved = marker
                 .take_if(|it| self.is_version_saved(Level::Relay, it))
                 .is_some();
@@ -59,7 +61,7 @@ impl<S: Shell> Document<S> {
                     .node()
                     .has_other_keys_after(&self.name, &self.content().version()) =>
                 {
-                    client.next_event().await
+                    client.next_event().await;
                 }
                 None => {
                     let (content, random) = (self.content(), client.random());

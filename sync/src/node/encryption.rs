@@ -151,6 +151,7 @@ impl Node {
             self.ingest(link, key, (delta, 0), plain, Arrival::Sealed);
             if ends_check {
                 catch_up::schedule(&mut self.cx, link, key);
+                uplink::check_synced_soon(&mut self.cx, key);
             }
         }
         Ok(())

@@ -241,11 +241,12 @@ impl Admission {
         let overdraft = size.overdraft.saturating_add(growth.bytes);
         let decoded_overdraft = size.decoded.overdraft.saturating_add(growth.decoded_bytes);
         let mut after = before.unwrap_or_default();
+        let reseals = deletion::reseals(&delta.to().difference(&after).collect());
         after.merge(delta.to());
         let revives = size.is_discarded && !deletion::is_discarded(&after);
-        // Of a sealed delta, the relay can tell only whether it deletes the whole document.
-        let is_deletion = if cx.keyring.is_encrypted(document.as_str()) {
-            deletion::is_deleted(&after)
+        // Of a sealed delta, the relay can tell only whether it deletes or reseals the whole document.
+        let may_overdraw = if cx.keyring.is_encrypted(document.as_str()) {
+            reseals || deletion::is_deleted(&after)
         } else {
             !delta.adds_content()
         };
@@ -253,7 +254,7 @@ impl Admission {
             && !revives
             && overdraft <= OVERDRAFT_BYTES_MIN.max(size.bytes / 8)
             && decoded_overdraft <= decoded_max.max(size.known_decoded_bytes().unwrap_or(0)) / 8
-            && is_deletion
+            && may_overdraw
         {
             (size.overdraft, size.decoded.overdraft) = (overdraft, decoded_overdraft);
             return Ok(());

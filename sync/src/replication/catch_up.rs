@@ -79,7 +79,7 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
             continue;
         };
         if let Some(log) = &mut peer.sealed {
-            if since.is_empty() {
+            if since.is_empty() && log.key_check == KeyCheck::Due {
                 log.key_check = KeyCheck::Passed;
             } else if log.is_verified && log.key_check == KeyCheck::Due {
                 log.key_check = KeyCheck::Running;

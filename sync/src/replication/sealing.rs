@@ -70,6 +70,7 @@ pub(crate) fn repeat_key_check(cx: &mut Context, link: LinkId, key: DocumentKey)
     if let Some(log) = log.filter(|it| it.key_check == KeyCheck::Running) {
         log.key_check = KeyCheck::Due;
         catch_up::schedule(cx, link, key);
+        uplink::check_synced_soon(cx, key);
     }
 }
 

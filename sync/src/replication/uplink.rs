@@ -12,6 +12,7 @@ use crate::replication::{opens, packing, sealing, transfer};
 use crate::state::context::Context;
 use crate::state::document::Document;
 use crate::state::peer::Peer;
+use crate::state::sealed_log::KeyCheck;
 
 /// The least number of bytes between two [`Event::Progress`].
 const PROGRESS_STEP_BYTES: u64 = 32 << 10;
@@ -74,6 +75,7 @@ pub(crate) fn check_synced_soon(cx: &mut Context, key: DocumentKey) {
 }
 
 pub(crate) fn check_synced(cx: &mut Context, key: DocumentKey) {
+    sealing::start_uploads(cx, key);
     let Some(Document {
         name,
         version,
@@ -84,10 +86,12 @@ pub(crate) fn check_synced(cx: &mut Context, key: DocumentKey) {
         return;
     };
     for (&link, peer) in peers {
-        if peer
-            .subscription
-            .as_ref()
-            .is_some_and(|it| it.undeliverable)
+        let checks_key = (peer.sealed.as_ref()).is_some_and(|it| it.key_check == KeyCheck::Running);
+        if checks_key
+            || peer
+                .subscription
+                .as_ref()
+                .is_some_and(|it| it.undeliverable)
         {
             continue;
         }
@@ -108,7 +112,6 @@ pub(crate) fn check_synced(cx: &mut Context, key: DocumentKey) {
             });
         }
     }
-    sealing::start_uploads(cx, key);
 }
 
 pub(crate) fn is_synced(cx: &Context, document: &DocumentName) -> bool {
