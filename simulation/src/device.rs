@@ -128,6 +128,10 @@ impl Device {
         self.with(Shell::suspend);
         self.cached_until = cached_until;
         if cached_until.is_none() {
+            // A bulk edit can reach a document after `pagehide`. That change ends with the page, so no journal has it.
+            self.host
+                .effects
+                .retain(|it| !matches!(it, Effect::Reached(..)));
             self.host.disk.cut_power();
             self.cut_power();
         }
