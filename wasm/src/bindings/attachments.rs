@@ -203,11 +203,16 @@ impl RawQueue {
     }
 
     /// Returns the documents of a workspace that have unsent files, the result of [`Queue::is_synced`], and the refusals of files.
-    pub fn outcome(&self, workspace: &RawWorkspace) -> Array {
+    #[wasm_bindgen(js_name = outcome)]
+    pub fn workspace_outcome(&self, workspace: &RawWorkspace) -> Array {
+        self.outcome_where(&|name| workspace.covers(name))
+    }
+
+    fn outcome_where(&self, covers: &dyn Fn(&str) -> bool) -> Array {
         let (unsent, refusals) = (Array::new(), Array::new());
         let mut previous = None;
         for document in self.0.documents() {
-            if workspace.covers(document.as_str()) && previous.replace(document) != Some(document) {
+            if covers(document.as_str()) && previous.replace(document) != Some(document) {
                 let name = document.as_str().into();
                 unsent.push(&name);
                 if let Some(error) = self.0.unsent(document).find_map(|(_, it)| it) {
@@ -215,7 +220,7 @@ impl RawQueue {
                 }
             }
         }
-        let is_synced = self.0.is_synced_where(&|name| workspace.covers(name));
+        let is_synced = self.0.is_synced_where(covers);
         let is_synced = is_synced.map_or_else(JsValue::clone, JsValue::from);
         Array::of3(&unsent, &is_synced, &refusals)
     }
@@ -295,6 +300,13 @@ impl RawQueue {
             fields.push(&(field as f64).into());
         }
         fields
+    }
+}
+
+impl RawQueue {
+    /// As [`Self::workspace_outcome`], for all documents under a prefix.
+    pub fn outcome(&self, prefix: &str) -> Array {
+        self.outcome_where(&|name| name.starts_with(prefix))
     }
 }
 
