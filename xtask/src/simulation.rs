@@ -6,12 +6,12 @@ use crate::{native, process, system};
 use anyhow::Result;
 use std::process::Command;
 
-/// The number of stories in the gate.
+/// The number of stories at the default scale.
 const STORIES: u64 = 1_000;
 
 const STORIES_AT_FULL_SCALE: u64 = 100_000;
 
-/// Runs the stories of the gate in the build of the native tests, or at full scale in a release build.
+/// Runs the stories in the build of the native tests, or at full scale in a release build.
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     if system::is_full_scale() {
         let seeds = Shard::current()?.range(STORIES_AT_FULL_SCALE);

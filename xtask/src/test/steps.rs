@@ -126,6 +126,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "runner",
         about: "build the runner of Rust tests in WebAssembly",
+        tier: Tier::Full,
         needs: &["setup"],
         run: setup::test_runner,
         ..STEP
@@ -173,6 +174,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "engine-unit",
         about: "unit tests of the engine's internals",
+        tier: Tier::Full,
         run: runners::engine_unit,
         suites: Some(tally::cargo),
         ..STEP
@@ -188,6 +190,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "simulation",
         about: "random stories of devices and relays with faults: 1,000, or 100,000 at full scale",
+        tier: Tier::Full,
         run: simulation::check,
         suites: Some(tally::cargo),
         ..STEP
@@ -195,6 +198,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "driver",
         about: "find or install ChromeDriver",
+        tier: Tier::Full,
         run: |workspace| browser::CHROMEDRIVER.ensure(workspace),
         ahead: true,
         ..STEP
@@ -301,6 +305,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "wasm",
         about: "tests of the wasm crate in headless Chromium",
+        tier: Tier::Full,
         needs: &["runner", "browser", "driver"],
         run: runners::wasm,
         suites: Some(tally::cargo),
