@@ -109,7 +109,7 @@ await describe("encrypted documents", { concurrency: 4 }, () => {
     await refusesToStart(t, ["--plain-prefix", "*"], /--plain-prefix.*start of a name/);
   });
 
-  void it("a --plain-prefix that covers an encrypted document does not harm it", async (t) => {
+  void it("a --plain-prefix that covers an encrypted document is refused", async (t) => {
     const [flags, vault] = [["--data", scratch()], newVault()];
     const before = await startRelay(t, flags);
     const doc = await openOn(t, before, { vault });
@@ -117,15 +117,8 @@ await describe("encrypted documents", { concurrency: 4 }, () => {
     await doc.map("m").set("value", ref).saved("relay");
     await until("the file is stored", () => hasFile(before, NAME, ref));
     await before.stop();
-    const wrong = await startRelay(t, [...flags, ...EXPIRE, "--history", SCOPE, "--plain-prefix", SCOPE]);
+    await refusesToStart(t, [...flags, "--plain-prefix", "old/", "--plain-prefix", "team"], /--plain-prefix.*`team.e2ee\/plan` is encrypted/);
     await prints(["doctor", ...flags, "--plain-prefix", SCOPE], /WRONG +`team.e2ee\/plan` is encrypted/, false);
-    assert.deepEqual([(await wrong.read(NAME)).status, (await wrong.write(NAME, 1)).status], [409, 409]);
-    for (const name of ["notes/first", "notes/second"]) {
-      await deleteNote(t, wrong, name);
-      await expired(wrong, name);
-    }
-    assert.deepEqual([(await listed(wrong)).damaged, await hasFile(wrong, NAME, ref)], [false, true]);
-    await wrong.stop();
     assert.deepEqual((await openOn(t, await startRelay(t, flags), { vault })).map("m").get("value"), ref);
   });
 });

@@ -5,7 +5,7 @@ import {
   countsALargeDiscard, EXPIRE, freesAFullQuota, freesOnlyDiscardedFiles, NAME, newVault, openOn, QUOTA, retiresAKey, staysSmallWhileThreeUsersType, storesNoMarker,
 } from "../encryption.mjs";
 import { run, until } from "../support.mjs";
-import { databaseUrl, prints, readyRelay, readyRelays, storeFlags, suite, within } from "./support.mjs";
+import { databaseUrl, prints, readyRelay, readyRelays, refusesToStart, storeFlags, suite, within } from "./support.mjs";
 
 /** @param {import("./support.mjs").Database} database */
 const schemaVersion = (database) => database.sql("SELECT version FROM driftwood.meta");
@@ -34,6 +34,7 @@ await suite("encrypted documents across relays", 4, (test) => {
     await within("the record is stored", saved);
     await readyRelay(t, database.flags);
     assert.equal(await schemaVersion(database), "2");
+    await refusesToStart(t, [...database.flags, "--plain-prefix", "team"], /--plain-prefix.*is encrypted/);
   });
 
   test("no row or backup holds content, the backup restores, and expiry frees only discarded files", async (t, server) => {

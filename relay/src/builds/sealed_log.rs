@@ -1,4 +1,4 @@
-//! What a relay can tell about the log of an encrypted document, of which it reads only the headers.
+//! Inspects the log of an encrypted document, of which a relay reads only the headers.
 //!
 //! These functions go by the records and not by the name, so that a wrong `--plain-prefix` never makes a log count as damaged.
 
@@ -42,6 +42,30 @@ pub(crate) fn records(
 /// Whether the store holds a sealed record of a document.
 pub(crate) fn is_stored(store: &dyn Store, name: &DocumentName) -> Result<bool, StoreError> {
     Ok(records(store, name)? == Some(Records::Sealed))
+}
+
+/// Returns a document under one of these prefixes that has a sealed record.
+pub(crate) fn find_under(
+    store: &dyn Store,
+    prefixes: &[String],
+) -> Result<Option<DocumentName>, StoreError> {
+    const PAGE_NAMES: usize = 1024;
+    for prefix in prefixes {
+        let mut from = prefix.clone();
+        while from.starts_with(prefix) {
+            let names = store.names(&from, PAGE_NAMES)?;
+            for name in names.iter().filter(|it| it.as_str().starts_with(prefix)) {
+                if is_stored(store, name)? {
+                    return Ok(Some(name.clone()));
+                }
+            }
+            let Some(last) = names.get(PAGE_NAMES - 1) else {
+                break;
+            };
+            last.as_str().clone_into(&mut from);
+        }
+    }
+    Ok(None)
 }
 
 /// The size of the records that a checkpoint would keep of `log` and `next`; `None` if they have a gap.

@@ -15,7 +15,7 @@ use super::{setup, ServeError};
 use crate::access::Access;
 use crate::attachments::{location, Attachments};
 use crate::builds::set_aside::{self, SetAside};
-use crate::builds::Builds;
+use crate::builds::{sealed_log, Builds};
 use crate::expiry::notes::Notebook;
 use crate::expiry::Parts;
 use crate::history::keeper::Keeper;
@@ -66,7 +66,7 @@ impl<'a> Place<'a> {
         node: &mut Node,
         access: Option<&Access>,
     ) -> Result<Opened, ServeError> {
-        match self {
+        let opened = match self {
             Self::Store(store, folder) => {
                 let unfinished = restore(node, &*store)?;
                 warn_of_plain_documents(node, &*store)?;
@@ -77,7 +77,7 @@ impl<'a> Place<'a> {
                         .set_store_epoch(clock::now(), driftwood_net::random())
                         .for_each(drop),
                 }
-                Ok(Opened::Store(store, unfinished))
+                Opened::Store(store, unfinished)
             }
             Self::Database(url) => {
                 let connections = setup::database(url, options, node.config().node, access).await?;
@@ -88,9 +88,11 @@ impl<'a> Place<'a> {
                 if let Some(detected) = connections.rollback {
                     rollback::report(node, detected).for_each(drop);
                 }
-                Ok(Opened::Database(connections))
+                Opened::Database(connections)
             }
-        }
+        };
+        opened.check_plain_prefixes(&options.plain_prefix).await?;
+        Ok(opened)
     }
 }
 
@@ -124,6 +126,21 @@ impl Opened {
         let place =
             Some(self.place(folder)).filter(|it| !matches!(it, set_aside::Place::Memory))?;
         Some(Monitor::new(place, self.shelf(folder), metrics))
+    }
+
+    /// Refuses a `--plain-prefix` that covers an encrypted document, because one plain edit would make its log unreadable.
+    async fn check_plain_prefixes(&self, prefixes: &[String]) -> Result<(), ServeError> {
+        let (store, prefixes) = (self.store(), prefixes.to_vec());
+        let search =
+            tokio::task::spawn_blocking(move || sealed_log::find_under(&*store, &prefixes));
+        let Some(name) = search.await.map_err(|_panic| ServeError::Opening)?? else {
+            return Ok(());
+        };
+        let name = name.as_str().escape_debug();
+        Err(ServeError::Setting {
+            flag: "--plain-prefix",
+            problem: format!("`{name}` is encrypted; remove or narrow the prefix that covers it"),
+        })
     }
 
     /// Checks the stored histories against the settings.
