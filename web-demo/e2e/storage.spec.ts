@@ -24,14 +24,18 @@ test("a full disk is said in words, and the badge never says saved", async ({ op
   await notes.type("this fits. ");
   await expect(notes.badge).toHaveText("Saved on this device");
   await expect(page.locator("html")).toHaveAttribute("data-kept", "true");
-  await page.evaluate(fillStorage, QUOTA_BYTES);
-
-  await notes.type("this does not. ");
-  await expect(page.getByRole("alert")).toContainText("no room left on this device");
+  // The browser can compact its files after the fill, which makes room again.
+  let typed = "this fits. ";
+  await expect(async () => {
+    await page.evaluate(fillStorage, QUOTA_BYTES);
+    await notes.type("this does not. ");
+    typed += "this does not. ";
+    await expect(page.getByRole("alert")).toContainText("no room left on this device", { timeout: 10_000 });
+  }).toPass();
   await expect(notes.badge).toHaveText(/^Storage problem: no room left/);
   const said = await page.evaluateHandle(watchBadge);
   await notes.type("nor does this. ");
-  await notes.expectText("this fits. this does not. nor does this. ");
+  await notes.expectText(`${typed}nor does this. `);
   expect(await said.evaluate((badges) => [...badges])).not.toContainEqual(expect.stringContaining("Saved"));
 
   // With room again everything is stored, and nothing was lost on the way.
@@ -39,7 +43,7 @@ test("a full disk is said in words, and the badge never says saved", async ({ op
   await expect(notes.badge).toHaveText("Saved on this device");
   await expect(page.getByRole("alert")).toBeHidden();
   await page.reload();
-  await notes.expectText("this fits. this does not. nor does this. ");
+  await notes.expectText(`${typed}nor does this. `);
 });
 
 test("with a full disk what is written still reaches the others, and outlives the page", async ({ openNotes, relay, context }) => {
