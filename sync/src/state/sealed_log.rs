@@ -1,4 +1,4 @@
-//! What a client knows about a relay's log of an encrypted document.
+//! A client's view of a relay's log of an encrypted document.
 //!
 //! A relay cannot merge sealed deltas. A writer therefore sometimes uploads its next change as a whole state, which replaces the
 //! records that it covers.
@@ -10,9 +10,9 @@ use driftwood_crdt::VersionVector;
 use crate::base::hash::mix;
 use crate::base::ids::NodeId;
 
-/// A log may exceed twice its state by one to two times this many bytes. The amount differs between writers, so that usually only
-/// one of them uploads a state.
-const SLACK_BYTES: u64 = 64 << 10;
+/// The bounds of [`SealedLog::slack`].
+const SLACK_BYTES_MIN: u64 = 4 << 10;
+const SLACK_BYTES_MAX: u64 = 64 << 10;
 
 /// Whether the client's current keys are known to read the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,14 +48,20 @@ pub(crate) struct SealedLog {
 impl SealedLog {
     /// Whether the next upload should be a state, as far as the state's size is known.
     pub(crate) fn wants_state(&self, node: NodeId) -> bool {
-        self.exceeds(SLACK_BYTES + mix(node.0 ^ self.state_bytes) % SLACK_BYTES)
+        self.exceeds(self.slack() + mix(node.0 ^ self.state_bytes) % self.slack())
     }
 
     /// Records the real size of the state, and returns whether to upload it. The bound is lower than that of
     /// [`Self::wants_state`], so that a growing document is not encoded for each keystroke.
     pub(crate) fn confirms_state(&mut self, state_bytes: usize) -> bool {
         self.state_bytes = state_bytes as u64;
-        self.exceeds(SLACK_BYTES / 2)
+        self.exceeds(self.slack() / 2)
+    }
+
+    /// A log may exceed twice its state by one to two times this many bytes. The amount differs between writers, so that usually only
+    /// one of them uploads a state. It is low for a small document, because a new device decrypts each record on its own.
+    fn slack(&self) -> u64 {
+        self.state_bytes.clamp(SLACK_BYTES_MIN, SLACK_BYTES_MAX)
     }
 
     fn exceeds(&self, slack: u64) -> bool {
