@@ -20,7 +20,8 @@ use driftwood_sync::DocumentName;
 
 pub use self::queue::Queue;
 pub use self::references::{
-    hides_removed_files, keyed_references, references, sealed_references, References, Written,
+    hides_removed_files, key_secret, keyed_references, reference_key, references,
+    sealed_references, References, Written,
 };
 pub use self::retry::Retry;
 

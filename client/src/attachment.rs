@@ -3,11 +3,12 @@
 use std::fmt;
 use std::sync::Arc;
 
+use driftwood_client_core::attachments::{key_secret, reference_key};
 use driftwood_client_core::transfers::Wait;
 use driftwood_client_core::vault::FileKey;
 use driftwood_crdt::{Item, Value};
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
 
@@ -22,42 +23,47 @@ const SIZE_MAX: u64 = (1 << 53) - 1;
 /// The reference of an encrypted document's file includes that file's key, so keep it as secret as the document. Its hash and
 /// size describe the ciphertext.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Unchecked")]
+#[serde(try_from = "Unchecked", into = "Unchecked")]
 pub struct AttachmentRef {
     sha256: String,
     size: u64,
-    #[serde(rename = "type")]
     media_type: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
-    #[serde(
-        skip_serializing_if = "Option::is_none",
-        serialize_with = "serialize_key"
-    )]
     pub(crate) key: Option<FileKey>,
 }
 
-#[allow(clippy::ref_option, reason = "serde passes a reference to the field")]
-fn serialize_key<S: Serializer>(key: &Option<FileKey>, serializer: S) -> Result<S::Ok, S::Error> {
-    key.as_ref().map(FileKey::encode).serialize(serializer)
-}
-
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
+#[serde(rename(serialize = "AttachmentRef"))]
 struct Unchecked {
     sha256: String,
     size: u64,
     #[serde(rename = "type", default)]
     media_type: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<UncheckedKey>,
 }
 
 /// An app may use the field `key` for something else.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum UncheckedKey {
     Text(String),
+    #[serde(skip_serializing)]
     Other(IgnoredAny),
+}
+
+impl From<AttachmentRef> for Unchecked {
+    fn from(reference: AttachmentRef) -> Self {
+        Self {
+            key: reference.key().map(UncheckedKey::Text),
+            sha256: reference.sha256,
+            size: reference.size,
+            media_type: reference.media_type,
+            name: reference.name,
+        }
+    }
 }
 
 impl AttachmentRef {
@@ -96,11 +102,13 @@ impl AttachmentRef {
     /// Sets the key of a sealed file, such as the parameter `key` of a picture's `attachment:` URL.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` unless the key is the base64url of 32 bytes.
+    /// `INVALID_ARGUMENT` unless the key belongs to this file.
     pub fn with_key(mut self, key: &str) -> Result<Self> {
-        let problem = "the attachment's key is malformed; use the one in its reference";
+        let problem = "the attachment's key is malformed or belongs to another file; use the one in its reference";
         self.key = Some(
-            FileKey::parse(key).ok_or_else(|| Error::attachment("INVALID_ARGUMENT", problem))?,
+            key_secret(key, &self.sha256)
+                .and_then(FileKey::parse)
+                .ok_or_else(|| Error::attachment("INVALID_ARGUMENT", problem))?,
         );
         Ok(self)
     }
@@ -125,9 +133,9 @@ impl AttachmentRef {
         self.name.as_deref()
     }
 
-    /// Returns the key of a sealed file, in base64url.
+    /// Returns the key of a sealed file.
     pub fn key(&self) -> Option<String> {
-        self.key.as_ref().map(FileKey::encode)
+        Some(reference_key(&self.key.as_ref()?.encode(), &self.sha256))
     }
 }
 
@@ -161,7 +169,9 @@ impl TryFrom<Unchecked> for AttachmentRef {
             media_type,
             name,
             key: match key {
-                Some(UncheckedKey::Text(text)) => FileKey::parse(&text),
+                Some(UncheckedKey::Text(text)) => {
+                    key_secret(&text, &sha256).and_then(FileKey::parse)
+                }
                 _ => None,
             },
             ..Self::new(sha256, size)?
@@ -197,13 +207,13 @@ impl TryFrom<Item> for AttachmentRef {
 
 impl From<AttachmentRef> for Value {
     fn from(reference: AttachmentRef) -> Self {
+        let key = reference.key().map(|key| ("key", Self::String(key)));
         let fields = [
             ("sha256", Self::String(reference.sha256)),
             ("size", Self::Int(reference.size.cast_signed())),
             ("type", Self::String(reference.media_type)),
         ];
         let name = reference.name.map(|name| ("name", Self::String(name)));
-        let key = reference.key.map(|key| ("key", Self::String(key.encode())));
         let fields = fields.into_iter().chain(name).chain(key);
         Self::Map(fields.map(|(key, value)| (key.to_owned(), value)).collect())
     }

@@ -9,7 +9,6 @@ mod cache;
 mod connection;
 mod documents;
 mod journals;
-mod key_check;
 mod queries;
 mod references;
 mod reports;

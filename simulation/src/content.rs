@@ -2,6 +2,7 @@
 //!
 //! Every write inserts a letter that no other write uses, so a document's text shows which changes it has.
 
+use driftwood_client_core::attachments::reference_key;
 use driftwood_client_core::Action;
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, Value, VersionVector};
 use driftwood_relay::simulation::sha256;
@@ -144,7 +145,10 @@ pub(crate) fn apply(
                 ("size", Value::Int(content.len().try_into().expect(FITS))),
                 ("type", Value::String(String::new())),
                 // An encrypted document needs a key. The shells seal the files, which is not simulated.
-                ("key", Value::String("A".repeat(43))),
+                (
+                    "key",
+                    Value::String(reference_key(&"A".repeat(43), &sha256(&content))),
+                ),
             ];
             let fields = fields.into_iter().map(|(key, it)| (key.to_owned(), it));
             edits

@@ -61,7 +61,7 @@ describe("the file format", () => {
     const [doc, bytes] = [await device(NOTE, { vault }), Uint8Array.from({ length }, (_, index) => index % 251)];
     const random = vi.spyOn(crypto, "getRandomValues").mockReturnValueOnce(new Uint8Array(Buffer.from(key, "base64url")));
     const ref = await doc.attach(new Blob([bytes])).finally(() => random.mockRestore());
-    expect(ref).toEqual({ key, size, sha256, type: "" });
+    expect(ref).toEqual({ key: key + sha256.slice(0, 16), size, sha256, type: "" });
     expect((await bytesOf(await doc.attachment(ref))).equals(bytes)).toBe(true);
   });
 
@@ -72,7 +72,10 @@ describe("the file format", () => {
     // A plain document hands out the ciphertext, and stores any bytes under their true hash.
     await plain.map("files").set("copy", id).saved();
     const sealed = await bytesOf(await plain.attachment(id));
-    const read = async (parts: Uint8Array[], withKey = key!): Promise<Blob> => plain.attachment({ ...(await plain.attach(new Blob([Buffer.concat(parts)]))), key: withKey });
+    const read = async (parts: Uint8Array[], secret = key!.slice(0, 43)): Promise<Blob> => {
+      const ref = await plain.attach(new Blob([Buffer.concat(parts)]));
+      return plain.attachment({ ...ref, key: secret + ref.sha256.slice(0, 16) });
+    };
     const part = (number: number): Buffer => sealed.subarray(1 + number * SEALED_PART, 1 + (number + 1) * SEALED_PART);
     const [header, a, b, c] = [sealed.subarray(0, 1), part(0), part(1), part(2)];
     expect((await read([header, a, b, c])).size).toBe(3 * PART);
@@ -87,8 +90,8 @@ describe("the file format", () => {
 
   test("a reference with a key needs the encryption entry, but no vault", () => {
     const script = `
-      const doc = await (await import("driftwood-sync")).open("plain"), { key, sealed } = ${JSON.stringify(vectors[1])};
-      const ref = { ...await doc.attach(new Blob([Buffer.from(sealed, "hex")])), key };
+      const doc = await (await import("driftwood-sync")).open("plain"), { key, sealed, sha256 } = ${JSON.stringify(vectors[1])};
+      const ref = { ...await doc.attach(new Blob([Buffer.from(sealed, "hex")])), key: key + sha256.slice(0, 16) };
       const read = () => doc.attachment(ref).then((blob) => blob.size, (error) => error.code);
       console.log(JSON.stringify([await read(), await import("driftwood-sync/encryption").then(read)]));
       await doc.close();`;
@@ -139,7 +142,7 @@ describe("with a relay", () => {
     outsider.on("error", () => undefined);
     await expect(outsider.synced()).rejects.toMatchObject({ code: "KEY_MISSING" });
     expect(outsider.map("files").size).toBe(0);
-    await expect(sibling.attachment({ ...other, key: ref.key! })).rejects.toMatchObject({ code: "DECRYPTION_FAILED" });
+    await expect(sibling.attachment({ ...other, key: ref.key!.slice(0, 43) + other.key!.slice(43) })).rejects.toMatchObject({ code: "DECRYPTION_FAILED" });
     expect(requests.filter((request) => request.startsWith("PUT"))).toHaveLength(2);
     expectNoLeak(ref.key!, other.key!);
   });
@@ -165,7 +168,7 @@ describe("with a relay", () => {
     const warnings: string[] = [];
     doc.on("warning", ({ code }) => warnings.push(code));
     const plain = await source.attach(file);
-    for (const [index, value] of [{ ...plain, key: randomBytes(32).toString("base64url") }, pictureSource(plain), plain].entries()) {
+    for (const [index, value] of [{ ...plain, key: randomBytes(32).toString("base64url") + "0".repeat(16) }, pictureSource(plain), plain].entries()) {
       await doc.map("files").set("plain", value).saved("relay");
       await until("a warning", () => warnings.length > index);
     }

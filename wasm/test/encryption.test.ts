@@ -171,6 +171,8 @@ test("a stale key does not upload a plain file that starts like a sealed one", a
   doc.on("warning", ({ code }) => warnings.push(code));
   await doc.map("files").set("file", { ...(await doc.attach(new Blob(["other"]))), ...file }).saved("relay");
   await eventually(() => expect(warnings).toContain("ATTACHMENT_MISSING"));
+  const reader = await syncedDoc(name, { ...device(proxy), vault });
+  await expect(reader.attachment(reader.map("files").get("file") as unknown as typeof file)).rejects.toMatchObject({ code: "ATTACHMENT_MISSING" });
   expect([hasSeenSecret(proxy), proxy.requests.join().includes(file.sha256)]).toEqual([false, false]);
 });
 

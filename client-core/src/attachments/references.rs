@@ -10,7 +10,9 @@ use driftwood_crdt::{codec, Delta, Doc, ItemRef, Kind, MapRef, Value};
 use driftwood_sync::deletion;
 
 const HASH_LEN: usize = 64;
-const KEY_LEN: usize = 43;
+const SECRET_LEN: usize = 43;
+/// A key ends with this many digits of its file's hash.
+const BINDING_LEN: usize = 16;
 const URL_SCHEME: &str = "attachment:";
 
 /// A longer run of hexadecimal digits in a delta is other data.
@@ -178,17 +180,22 @@ fn add_fields<'a>(field: &dyn Fn(&str) -> Option<&'a Value>, found: Visitor<'_>)
 
 fn add(hash: &str, size: Option<u64>, key: Option<&str>, found: Visitor<'_>) {
     if let Some(size) = size.filter(|_| hash.len() == HASH_LEN && hash.bytes().all(is_digit)) {
-        found(hash, size, key.filter(|it| is_key(it.as_bytes())));
+        found(hash, size, key.filter(|it| key_secret(it, hash).is_some()));
     }
 }
 
-/// Whether this is the canonical base64url of 32 bytes. An app may use the field `key` for something else.
-fn is_key(text: &[u8]) -> bool {
-    let is_base64 = |it: &u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_');
-    // The two lowest bits of the last character are zero.
-    text.len() == KEY_LEN
-        && text.iter().all(is_base64)
-        && b"AEIMQUYcgkosw048".contains(&text[KEY_LEN - 1])
+/// Returns the `key` of a reference: the base64url of a secret, and the start of the file's hash.
+///
+/// A partial update can leave a key beside the hash of a plain file, which must not count as sealed.
+pub fn reference_key(secret: &str, sha256: &str) -> String {
+    [secret, sha256.get(..BINDING_LEN).unwrap_or("")].concat()
+}
+
+/// Reverses [`reference_key`]. Returns `None` for another file's key, or if an app uses the field for something else.
+pub fn key_secret<'a>(key: &'a str, sha256: &str) -> Option<&'a str> {
+    let secret = key.strip_suffix(sha256.get(..BINDING_LEN)?)?;
+    let is_base64 = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_');
+    (secret.len() == SECRET_LEN && secret.bytes().all(is_base64)).then_some(secret)
 }
 
 #[cfg(test)]

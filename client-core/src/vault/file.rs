@@ -47,12 +47,12 @@ impl FileKey {
         FileReader::new(self, sealed, Direction::Open)
     }
 
-    /// Parses the `key` of a reference.
+    /// Parses a key in base64url.
     pub fn parse(text: &str) -> Option<Self> {
         decode_secret(text).map(Self)
     }
 
-    /// Returns the `key` of a reference.
+    /// Returns the key in base64url.
     pub fn encode(&self) -> String {
         encode("", &*self.0)
     }

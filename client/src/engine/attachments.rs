@@ -15,7 +15,6 @@ use driftwood_sync::{DocumentName, Level};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 
-use super::key_check::KeyCheck;
 use super::uplink::Uplink;
 use crate::attachment::TransferProgress;
 use crate::error::{Error, Result};
@@ -94,17 +93,8 @@ impl Attachments {
 
     pub(super) fn review(&mut self, name: &DocumentName, doc: &Doc) {
         let store = &mut self.transfers.store;
-        if !store.coverage.is_encrypted(name) {
-            return self.machine.review(store, name, doc);
-        }
-        let mut records = KeyCheck {
-            store,
-            events: &mut self.events,
-            name,
-            doc,
-            keys: None,
-        };
-        self.machine.review_with(&mut records, name, doc, true);
+        let is_encrypted = store.coverage.is_encrypted(name);
+        self.machine.review_with(store, name, doc, is_encrypted);
     }
 
     pub(super) fn review_stored(&mut self, name: &DocumentName, doc: &Doc) {

@@ -11,8 +11,6 @@ import type { Owner } from "./table.js";
 export interface CopyNote extends FileId {
   readonly document: string;
   readonly owner: Owner;
-  /** The key in the reference, if the document is encrypted. */
-  readonly key?: string | undefined;
 }
 
 type Place = Pick<ClientInfo, "namespace" | "stored" | "adapter">;
@@ -30,7 +28,7 @@ function withStorage<T>({ stored, adapter }: Place, action: (storage: Storage) =
 }
 
 export function addCopyNote(place: Place, note: CopyNote): void {
-  withStorage(place, (storage) => storage.setItem(keyOf(place, note), note.key ?? ""));
+  withStorage(place, (storage) => storage.setItem(keyOf(place, note), ""));
 }
 
 export function removeCopyNote(place: Place, note: CopyNote): void {
@@ -39,8 +37,7 @@ export function removeCopyNote(place: Place, note: CopyNote): void {
 
 export function copyNotes(place: Place): CopyNote[] {
   const prefix = prefixOf(place);
-  const read = (storage: Storage): CopyNote[] => Object.keys(storage).filter((key) => key.startsWith(prefix))
-    .map((key) => ({ ...(JSON.parse(key.slice(prefix.length)) as CopyNote), key: storage.getItem(key) || undefined }));
+  const read = (storage: Storage): CopyNote[] => Object.keys(storage).filter((key) => key.startsWith(prefix)).map((key) => JSON.parse(key.slice(prefix.length)) as CopyNote);
   return withStorage(place, read) ?? [];
 }
 

@@ -9,7 +9,7 @@ import { hashOf, readerOf, type ReadRange } from "./hash.js";
 import { isReachable } from "./http.js";
 import { Link } from "./link.js";
 import { MemoryTable } from "./memory-table.js";
-import { fileCipher, type FileContent, keyOf, plainFileError, SEALED_FORMAT } from "./sealing.js";
+import { fileCipher, type FileContent, referenceKey, secretOf, plainFileError, SEALED_FORMAT } from "./sealing.js";
 import { AttachmentStore, type FileId, isComplete, isCopyRecord, isUnsent, PART_BYTES, type StoredFile } from "./store.js";
 import type { Owner } from "./table.js";
 import { finishCopies, SaveTracker } from "./tracker.js";
@@ -52,7 +52,7 @@ export class DocumentAttachments {
     return this.host.session.isEncrypted;
   }
 
-  /** `key` repeats the sealing of an earlier reference, and must not have sealed any other content. */
+  /** `key` is the secret of an earlier reference, and must not have sealed any other content. */
   attach(blob: Blob, key?: string): Promise<AttachmentRef> {
     const attaching = this.#attach(blob, key).finally(() => this.#attaching.delete(attaching));
     this.#attaching.add(attaching);
@@ -62,7 +62,7 @@ export class DocumentAttachments {
   async get(ref: AttachmentRef, given?: AttachmentOptions): Promise<Blob> {
     const [id, options] = [checkedRef(ref), checkedOptions(given)];
     const type = typeof ref.type === "string" ? ref.type : "";
-    const key = keyOf(ref);
+    const key = secretOf(ref);
     this.#link.checkOpen();
     if (key !== undefined) {
       const cipher = fileCipher();
@@ -109,7 +109,7 @@ export class DocumentAttachments {
   /** Leaves out and reports the references without a key, if the document is encrypted. */
   #transferable<T extends FileId>(refs: T[]): T[] {
     return refs.filter((ref) => {
-      const isRefused = this.isEncrypted && keyOf(ref) === undefined;
+      const isRefused = this.isEncrypted && secretOf(ref) === undefined;
       if (isRefused) this.#tracker.warn(plainFileError(this.host.name, checkedRef(ref).sha256));
       return !isRefused;
     });
@@ -235,7 +235,7 @@ export class DocumentAttachments {
       throw error;
     }
     this.#tracker.added(id);
-    return Object.freeze({ ...id, type, ...(typeof name === "string" && { name }), ...(key !== undefined && { key }) });
+    return Object.freeze({ ...id, type, ...(typeof name === "string" && { name }), ...(key !== undefined && { key: referenceKey(key, id.sha256) }) });
   }
 
   /** Reading it fails once the document is closed or the signal is aborted. */

@@ -15,8 +15,6 @@ export interface FileCipher {
   generateKey(): string;
   /** Each range of the result is sealed when it is read, so the whole ciphertext is never in memory. */
   seal(plain: FileContent, key: string): FileContent;
-  /** Whether the key authenticates the first part. */
-  matches(sealed: FileContent, key: string): Promise<boolean>;
   /** Rejects with `DECRYPTION_FAILED`. */
   open(sealed: FileContent, key: string, type: string): Promise<Blob>;
 }
@@ -26,10 +24,13 @@ export function fileCipher(): FileCipher {
   throw new DriftwoodError("ENCRYPTION_NOT_IMPORTED", 'the attachment is encrypted; to read it, add: import "driftwood-sync/encryption"');
 }
 
-/** The key in a reference: 32 bytes in canonical base64url. Apps may use a field of this name for other values. */
-export function keyOf(ref: unknown): string | undefined {
-  const { key } = Object(ref) as Record<string, unknown>;
-  return typeof key === "string" && /^[\w-]{42}[AEIMQUYcgkosw048]$/.test(key) ? key : undefined;
+/** The `key` of a reference ends with the start of the file's hash, because a partial update can leave it beside the hash of a plain file. */
+export const referenceKey = (secret: string, sha256: string): string => secret + sha256.slice(0, 16);
+
+/** The secret in a reference's `key`: 32 bytes in base64url. Apps may use a field of this name for other values. */
+export function secretOf({ key, sha256 }: { readonly key?: unknown; readonly sha256: string }): string | undefined {
+  const secret = typeof key === "string" ? /^[\w-]{43}/.exec(key)?.[0] : undefined;
+  return secret !== undefined && key === referenceKey(secret, sha256) ? secret : undefined;
 }
 
 export function plainFileError(document: string, sha256: string): DriftwoodError {

@@ -9,7 +9,6 @@
  *
  * Parts are appended in order, one per transaction. Several tabs can therefore fill the same file, and any of them can resume it.
  */
-import { attachmentHooks } from "../attachment-hooks.js";
 import type { Row, RowKey } from "../core.js";
 import { DriftwoodError } from "../error.js";
 import type { AttachmentRef } from "../types.js";
@@ -223,16 +222,12 @@ export class AttachmentStore {
     }
   }
 
-  /** Whether this document, or another of the same owner, has the file's content, and `key` does not open it. Without a key or the cipher, the first byte decides. */
-  async isKnownAsPlain(sha256: string, key?: string): Promise<boolean> {
+  /** Whether this document, or another of the same owner, has the file's content, and it does not begin like a sealed file. */
+  async isKnownAsPlain(sha256: string): Promise<boolean> {
     const own = await this.file(sha256);
     const holder = isComplete(own) ? { ...own!, document: this.document } : (await readFiles(this.table, this.owner(), isComplete)).find((file) => file.sha256 === sha256);
     if (holder === undefined) return false;
-    const [source, { cipher }] = [new AttachmentStore(this.table, holder.document, this.owner), attachmentHooks];
-    const [first] = await source.read(sha256, 0, 1);
-    if (first === SEALED_FORMAT && key !== undefined && cipher !== undefined) {
-      return !(await cipher.matches({ size: holder.size, read: (start, end) => source.read(sha256, start, end) }, key));
-    }
+    const [first] = await new AttachmentStore(this.table, holder.document, this.owner).read(sha256, 0, 1);
     return holder.size === 0 || (first !== undefined && first !== SEALED_FORMAT);
   }
 

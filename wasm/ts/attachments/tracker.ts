@@ -91,13 +91,13 @@ export class SaveTracker implements UploadObserver {
   }
 
   /** An encrypted document takes no file whose reference lacks a key. Nothing is stored about it, so no other client can upload it. */
-  #withoutPlain(files: FileId[]): (FileId & { key?: string | undefined })[] {
+  #withoutPlain(files: FileId[]): FileId[] {
     const { name, session: { raw, isEncrypted } } = this.host;
     if (!isEncrypted || files.length === 0) return files;
     const keys = new Map(guarded(() => raw.references(), raw).map(([sha256, , key]) => [sha256, key]));
     // A listener may edit the document, so it must not run during a review.
     for (const { sha256 } of files) if (!keys.get(sha256)) queueMicrotask(() => this.uploader.warn(name, plainFileError(name, sha256)));
-    return files.map((id) => ({ ...id, key: keys.get(id.sha256) })).filter(({ key }) => key);
+    return files.filter(({ sha256 }) => keys.get(sha256));
   }
 
   setReference(sha256: string, isPresent: boolean): void {

@@ -139,14 +139,14 @@ export class Uploader {
 
   /** Queues the file of a copied reference, which ends the need for its note. */
   async want(store: AttachmentStore, note: CopyNote, info: ClientInfo): Promise<void> {
-    if (await this.#isMisplaced(store, note.sha256, note.key)) this.warn(store.document, plainFileError(store.document, note.sha256));
+    if (await this.#isMisplaced(store, note.sha256)) this.warn(store.document, plainFileError(store.document, note.sha256));
     else await store.want(note, destinationOf(info));
     removeCopyNote(info, note);
   }
 
-  /** Whether a plain file is bound for an encrypted document. Its reference may have a stale key, or an earlier release may have queued it. */
-  async #isMisplaced(store: AttachmentStore, sha256: string, key?: string): Promise<boolean> {
-    return this.client.isEncrypted(store.document) && store.isKnownAsPlain(sha256, key);
+  /** Whether a plain file is bound for an encrypted document. An earlier release may have queued it. */
+  async #isMisplaced(store: AttachmentStore, sha256: string): Promise<boolean> {
+    return this.client.isEncrypted(store.document) && store.isKnownAsPlain(sha256);
   }
 
   /** Emits a warning, or logs it if the document is closed. */

@@ -29,7 +29,7 @@ const STEP_PARTS = 16;
 
 /** Lets attachments use the cipher. Calling it again changes nothing. */
 export function installFileEncryption(): void {
-  attachmentHooks.cipher = { generateKey: () => encode(crypto.getRandomValues(new Uint8Array(KEY_BYTES))), seal, matches, open };
+  attachmentHooks.cipher = { generateKey: () => encode(crypto.getRandomValues(new Uint8Array(KEY_BYTES))), seal, open };
 }
 
 function seal(plain: FileContent, key: string): FileContent {
@@ -49,16 +49,6 @@ function seal(plain: FileContent, key: string): FileContent {
     return range;
   };
   return { size, read };
-}
-
-async function matches(sealed: FileContent, key: string): Promise<boolean> {
-  const start = await sealed.read(0, Math.min(sealed.size, HEADER_BYTES + SEALED_PART_BYTES));
-  try {
-    partCipher(decodeKey(key), 0, Math.ceil((sealed.size - HEADER_BYTES) / SEALED_PART_BYTES)).decrypt(start.subarray(HEADER_BYTES));
-    return start[0] === FORMAT;
-  } catch {
-    return false;
-  }
 }
 
 async function open(sealed: FileContent, key: string, type: string): Promise<Blob> {

@@ -5,6 +5,7 @@ import { Decoration, DecorationSet, type EditorView } from "prosemirror-view";
 
 import { attachmentHooks } from "../attachment-hooks.js";
 import type { DocumentAttachments } from "../attachments/document.js";
+import { secretOf } from "../attachments/sealing.js";
 import type { DocumentFace } from "../document.js";
 import { report } from "../editors/report.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
@@ -126,7 +127,7 @@ class Pictures implements PictureLoader {
 
   /** The key has decrypted this content, so sealing it again gives the file that the source names. */
   async #attachAs(source: string, blob: Blob): Promise<unknown> {
-    const fileKey = pictureRef(source)!.key;
+    const fileKey = secretOf(pictureRef(source)!);
     return fileKey === undefined ? this.doc.attach(blob) : this.#attachments?.attach(blob, fileKey);
   }
 

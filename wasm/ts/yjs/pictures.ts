@@ -1,5 +1,6 @@
 /** Converts between `data:` URLs and attachments. */
 import { attachmentHooks } from "../attachment-hooks.js";
+import { referenceKey, secretOf } from "../attachments/sealing.js";
 import { hashOf, readerOf } from "../attachments/hash.js";
 import { encode } from "../encryption/base64.js";
 import { pictureSource } from "../prosemirror/picture-source.js";
@@ -72,11 +73,11 @@ export async function sealPictures(session: Session, pictures: ReadonlyMap<strin
     const { size } = cipher.seal(plain, newKey);
     const withKey = async (key: string): Promise<Picture> => {
       const sha256 = await hashOf(size, cipher.seal(plain, key).read);
-      return { blob, sha256, key, url: pictureSource({ sha256, size, type: blob.type, key }) };
+      return { blob, sha256, key, url: pictureSource({ sha256, size, type: blob.type, key: referenceKey(key, sha256) }) };
     };
     for (const [sha256, otherSize, key] of references) {
       // The ciphertext under another file's key is only hashed and compared. It is never stored or sent.
-      const picture = key !== undefined && otherSize === size ? await withKey(key) : undefined;
+      const picture = key !== undefined && otherSize === size ? await withKey(secretOf({ key, sha256 })!) : undefined;
       if (picture?.sha256 === sha256) return picture;
     }
     return withKey(newKey);

@@ -23,26 +23,6 @@ impl AttachmentStore {
         })
     }
 
-    /// Returns whether any document has this file, and the key fails to authenticate its first part.
-    pub(crate) fn is_wrong_key(
-        &self,
-        sha256: &str,
-        size: u64,
-        key: Option<&FileKey>,
-    ) -> Result<bool> {
-        let _guard = self.lock()?;
-        let Some(path) = self.find_in_any_document(sha256, size)? else {
-            return Ok(false);
-        };
-        let Some(key) = key else {
-            return Ok(true);
-        };
-        match File::open(&path).and_then(|it| key.open(it).read(&mut [0])) {
-            Err(error) if error.kind() == ErrorKind::InvalidData => Ok(true),
-            result => result.map(|_| false).map_err(Error::io("read", &path)),
-        }
-    }
-
     /// Checks a file of an encrypted document before its upload. It may date from a time when the document was plain.
     pub(crate) fn check_sealed(&self, file: &FileId) -> Result<()> {
         let Some((content, stored)) = self.open(file)? else {

@@ -27,7 +27,9 @@ fn each_attached_file_has_its_own_key_which_its_reference_keeps() -> Result<()> 
         assert!(referred_file(&doc).await? == content);
 
         let key = first.key().expect("the file is sealed");
-        assert!(!format!("{first:?}").contains(&key));
+        assert!(!format!("{first:?}").contains(&key[..43]));
+        assert_eq!(code(second.clone().with_key(&key)), "INVALID_ARGUMENT");
+        let key = [&key[..43], &second.sha256()[..16]].concat();
         assert_eq!(
             code(doc.attachment(&second.with_key(&key)?).await),
             "DECRYPTION_FAILED"
@@ -156,11 +158,15 @@ fn a_stale_key_does_not_upload_a_plain_file_that_starts_like_a_sealed_one() -> R
             .await?
             .key()
             .expect("the file is sealed");
-        let file = local.with_key(&key)?;
-        refer(&doc, &file)?;
+        let source = format!(
+            "attachment:{}?size={}&key={key}",
+            local.sha256(),
+            local.size()
+        );
+        doc.edit(|edit| edit.map("m").set("picture", source.as_str()))?;
         receive(&mut events, |it| matches!(it, Event::Error { error: Error::Attachment(error), .. } if error.code() == "ATTACHMENT_MISSING")).await;
         doc.saved(Level::Relay).await?;
-        assert!(!recorder.has_seen(file.sha256()) && !recorder.has_seen("private"));
+        assert!(!recorder.has_seen(local.sha256()) && !recorder.has_seen("private"));
         Ok(())
     })
 }
