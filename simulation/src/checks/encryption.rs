@@ -3,6 +3,7 @@
 use driftwood_crdt::codec::sealed;
 use driftwood_sync::{deletion, Message};
 
+use crate::server::history::Backup;
 use crate::story::{DeviceEvent, Op, Use};
 use crate::vault;
 use crate::violation::Kind;
@@ -29,6 +30,21 @@ impl World {
             _ => return,
         };
         self.report(self.violation(kind, None, None));
+    }
+
+    /// Checks that every log in a backup can be decrypted and merged.
+    pub(super) fn check_sealed_backup(&mut self, backup: &Backup) {
+        for document in &backup.documents {
+            if let Err(reason) =
+                vault::read(&document.name, 0..=vault::ROTATIONS_MAX, &document.log)
+            {
+                self.report(self.violation(
+                    Kind::UnreadableLog(reason),
+                    None,
+                    Some(&document.name),
+                ));
+            }
+        }
     }
 
     /// Rotates the key of a settled system, and reseals a document.

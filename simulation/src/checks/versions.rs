@@ -170,7 +170,7 @@ impl World {
     pub(crate) fn check_backup(&mut self, relay: usize, backup: &Backup) {
         if self.monitor.setup.is_encrypted {
             // It has no history, and a relay cannot remove erased content from a concurrent state.
-            return;
+            return self.check_sealed_backup(backup);
         }
         self.monitor.tally.live_backups += 1;
         for document in &backup.documents {
