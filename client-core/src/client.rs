@@ -8,8 +8,9 @@ use std::sync::Arc;
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::Cipher;
 use driftwood_sync::{
-    ChangeKind, Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level,
-    LinkId, Liveness, Node, ProtocolError, Right, Scope, Time, WorkspaceChange, WorkspaceEntry,
+    ChangeKind, Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, KeyUse,
+    Level, LinkId, Liveness, Node, ProtocolError, Right, Scope, Time, WorkspaceChange,
+    WorkspaceEntry,
 };
 
 use crate::clock::ClockCheck;
@@ -227,6 +228,10 @@ impl Core {
                 progress.fault.take_if(is_lifted);
             }
         }
+    }
+
+    pub(crate) fn merge_key_history(&mut self, entries: &[KeyUse], is_stored: bool) {
+        self.session.node.merge_key_history(entries, is_stored);
     }
 
     #[doc(hidden)]

@@ -115,7 +115,7 @@ impl Key {
     }
 }
 
-/// What is derived from one document key.
+/// The key ID and the ciphers of one document key.
 struct Derived {
     id: KeyId,
     delta: XChaCha20Poly1305,
@@ -248,6 +248,18 @@ impl Keys {
 impl Cipher for Keys {
     fn key_id(&self, document: &DocumentName) -> Option<KeyId> {
         self.derived(document).first().map(|it| it.id)
+    }
+
+    fn has_key(&self, document: &DocumentName, key: KeyId) -> bool {
+        self.derived(document).iter().any(|it| it.id == key)
+    }
+
+    fn fingerprints(&self) -> Vec<KeyId> {
+        let fingerprint = |key: &Key| match key {
+            Key::Vault(secret) => Some(*derive(secret, "history", "")),
+            Key::Shared(_) => None,
+        };
+        self.list.iter().filter_map(fingerprint).collect()
     }
 
     fn seal(

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use driftwood_client_core::vault::Keys;
 use driftwood_sync::encryption::is_reserved;
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, KeyUse};
 
 use crate::error::{Error, Result};
 
@@ -15,6 +15,7 @@ pub(crate) struct Coverage {
     pub(crate) plain_prefixes: Arc<[String]>,
     /// The keys that the driver has, by scope.
     keys: Arc<Mutex<BTreeMap<String, Arc<Keys>>>>,
+    pending_history: Arc<Mutex<Vec<KeyUse>>>,
 }
 
 impl Coverage {
@@ -22,7 +23,7 @@ impl Coverage {
     pub(crate) fn with_plain_prefixes(&self, prefixes: &[String]) -> Self {
         Self {
             plain_prefixes: [&self.plain_prefixes, prefixes].concat().into(),
-            keys: Arc::default(),
+            ..Self::default()
         }
     }
 
@@ -30,6 +31,13 @@ impl Coverage {
     pub(crate) fn set_keys(&self, keys: &Arc<Keys>) {
         self.keys()
             .insert(keys.scope().to_owned(), Arc::clone(keys));
+    }
+
+    /// Returns the entries of the key history that must be stored before any encrypted copy is written.
+    pub(crate) fn pending_history(&self) -> MutexGuard<'_, Vec<KeyUse>> {
+        self.pending_history
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Agrees with [`Node::is_encrypted`](driftwood_sync::Node::is_encrypted).

@@ -25,6 +25,7 @@ mod encryption;
 mod expired;
 mod gc;
 mod journal;
+mod key_history;
 mod lock;
 mod open_log;
 mod replica_pool;

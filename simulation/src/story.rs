@@ -205,7 +205,7 @@ pub(crate) enum DeviceEvent {
     StaleTokens(u64),
     /// Sets the clock's error, which may be 0.
     Clock(i64),
-    /// The device adds a new key, which the others lack.
+    /// The device adds a new key, which the other devices lack.
     RotateKey,
     /// The device gets the keys of all others.
     LearnKeys,

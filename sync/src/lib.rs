@@ -129,6 +129,7 @@ pub use protocol::workspace::{
     DocumentLog, ListingStatus, Summary, WorkspaceMessage, FETCH_DELTAS_MAX,
 };
 pub use relay::recovery::RECOVERY_PERIOD;
+pub use state::key_history::KeyUse;
 pub use state::liveness::Liveness;
 pub use workspace::entry::{ChangeKind, DocumentState, Keep, WorkspaceChange, WorkspaceEntry};
 pub use workspace::index::WorkspaceStatus;

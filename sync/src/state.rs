@@ -7,6 +7,7 @@ pub(crate) mod download_budget;
 pub(crate) mod fingerprints;
 pub(crate) mod frame_cache;
 pub(crate) mod header_compression;
+pub(crate) mod key_history;
 pub(crate) mod keyring;
 pub(crate) mod link;
 pub(crate) mod link_access;

@@ -1,4 +1,4 @@
-/** Vaults without a relay: the shared test vectors, invalid arguments, and what an app downloads. */
+/** Vaults without a relay: the shared test vectors, invalid arguments, and the bundled modules. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { inspect } from "node:util";

@@ -87,6 +87,8 @@ export interface Setup {
 
 /** An immutable set of keys. It is called from inside the module, and must not keep the bytes that it is given. */
 export interface Cipher {
+  /** Six bytes for each generated key, which identify it in any scope. */
+  fingerprints(): Uint8Array;
   /** The ID of the writing key, if a key covers the name. */
   keyId(name: string): Uint8Array | undefined;
   hasKey(name: string, id: Uint8Array): boolean;
@@ -124,6 +126,7 @@ export class RawClient {
   /** 0: the relay connections are confirmed. 1: they are being checked. 2: they are also stale, so nothing counts as synced. */
   liveness(): 0 | 1 | 2;
   setCipher(scope: string, cipher: Cipher): void;
+  keyId(name: string): Uint8Array | undefined;
   /** The live list of key rotations. The caller and the notices of other tabs append to it. */
   rotations(): string[];
   announceRotations(): void;

@@ -4,7 +4,7 @@ import { DriftwoodError } from "./error.js";
 import { isReserved } from "./reserved-names.js";
 import type { OpenOptions } from "./types.js";
 
-/** What the core needs of a vault. */
+/** A vault's interface to the core. */
 export interface VaultSupport {
   covers(name: string, isPrefix: boolean): boolean;
   /** Makes a connection use the vault. If it has another vault for that scope, `replaces` decides. */

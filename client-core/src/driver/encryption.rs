@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Dot, VersionVector};
 use driftwood_sync::encryption::Cipher;
-use driftwood_sync::{deletion, Level, Scope};
+use driftwood_sync::{deletion, KeyUse, Level, Scope};
 
 use super::io::{Content, Event, Shell};
 use super::{Document, Driver, Error, State};
@@ -15,6 +15,11 @@ impl<S: Shell> Driver<S> {
     pub fn set_cipher(&self, scope: &str, cipher: Arc<dyn Cipher>) {
         self.update(|core| core.set_cipher(scope, cipher));
         self.emit_all(&Event::Status);
+    }
+
+    /// See [`Node::merge_key_history`](driftwood_sync::Node::merge_key_history).
+    pub fn merge_key_history(&self, entries: &[KeyUse], is_stored: bool) {
+        self.core_mut().merge_key_history(entries, is_stored);
     }
 
     /// See [`Node::allow_plain`](driftwood_sync::Node::allow_plain).

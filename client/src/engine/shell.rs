@@ -87,7 +87,7 @@ impl Shell {
         };
         let shell = Rc::new_cyclic(|me| Self {
             driver: Driver::new(me.clone(), config, setup, options, Rc::default()),
-            vaults: Vaults::new(storage.coverage.clone()),
+            vaults: Vaults::new(&storage),
             cache: RefCell::new(Cache::new(storage)),
             connections: RefCell::new(connections),
             uplink: RefCell::default(),

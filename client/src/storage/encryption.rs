@@ -67,6 +67,7 @@ impl Transaction {
         if !coverage.is_in_scope(name.as_str()) {
             return Ok(());
         }
+        self.storage.store_key_history()?;
         self.storage.check(self.store.mark_encrypted())?;
         if !exists(&self.format_path())? {
             for stored in self.documents()? {

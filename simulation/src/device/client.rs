@@ -223,6 +223,17 @@ impl Client {
         drop(host);
         if encryption::is_reserved(scope) {
             self.set_cipher(scope, vault::cipher(scope, 0..=newest, self.rng.fork()));
+            self.exchange_key_history();
+        }
+    }
+
+    /// Merges the disk's key history, and stores the result.
+    fn exchange_key_history(&self) {
+        let stored = self.host().disk.key_history.clone();
+        self.merge_key_history(&stored, true);
+        let merged = self.node().key_history().to_vec();
+        if merged.len() > stored.len() {
+            self.host().disk.key_history = merged;
         }
     }
 

@@ -11,7 +11,7 @@ use driftwood_client_core::driver::{self, RemovalKind};
 use driftwood_client_core::gc::Scan;
 use driftwood_client_core::{journal, Acks, ComparisonState};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, DocumentState, WorkspaceEntry};
+use driftwood_sync::{DocumentName, DocumentState, KeyUse, WorkspaceEntry};
 
 use super::LocalFile;
 use crate::story::{DiskFault, User};
@@ -166,6 +166,7 @@ pub(crate) struct Shared {
     pub(super) leader: Lock,
     pub(crate) listings: BTreeMap<User, Vec<WorkspaceEntry>>,
     pub(super) comparisons: BTreeMap<User, ComparisonState>,
+    pub(super) key_history: Vec<KeyUse>,
     /// The attachments. Each write to them is a transaction of its own.
     pub(crate) files: BTreeMap<(User, FileId), LocalFile>,
     removals: Vec<Removal>,
@@ -330,6 +331,7 @@ impl Disk {
         if let Removal::Wipe = removal {
             self.listings.clear();
             self.comparisons.clear();
+            self.key_history.clear();
             self.pool.clear();
         }
         self.removals.push(removal);

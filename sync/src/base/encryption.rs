@@ -26,7 +26,7 @@ pub fn is_reserved(name: &str) -> bool {
 /// Tells a document's keys apart. It is public, and differs for each document.
 pub type KeyId = [u8; 6];
 
-/// What is being sealed. Each purpose has its own key.
+/// The kind of sealed data. Each kind has its own key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// A delta.
@@ -48,6 +48,12 @@ pub enum OpenError {
 pub trait Cipher: Debug + Send + Sync + RefUnwindSafe {
     /// Returns the ID of the key that writes a document, or `None` if no key covers the name.
     fn key_id(&self, document: &DocumentName) -> Option<KeyId>;
+
+    /// Whether a key with this ID covers a document.
+    fn has_key(&self, document: &DocumentName, key: KeyId) -> bool;
+
+    /// Identifies the generated keys in their order, whatever the scope. It omits the keys that were shared for one document.
+    fn fingerprints(&self) -> Vec<KeyId>;
 
     /// Encrypts with that key. Returns a new random nonce of 24 bytes, the ciphertext and a tag of 16 bytes, or `None`
     /// without a key or randomness.

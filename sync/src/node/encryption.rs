@@ -6,7 +6,7 @@ use driftwood_crdt::codec::sealed::{self, Sealed};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 
 use crate::base::config::Role;
-use crate::base::encryption::Cipher;
+use crate::base::encryption::{Cipher, KeyId};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::memory::client_decoded_limit;
@@ -16,6 +16,7 @@ use crate::node::Node;
 use crate::protocol::output::Output;
 use crate::relay::admission::Arrival;
 use crate::replication::{ack_requests, catch_up, sealing, transfer, uplink};
+use crate::state::key_history::KeyUse;
 use crate::state::keyring::{Refusal, NOT_AUTHENTIC, NOT_MERGEABLE, NO_KEY};
 use crate::state::sealed_log::KeyCheck;
 
@@ -53,9 +54,23 @@ impl Node {
         self.cx.keyring.is_encrypted(name)
     }
 
-    /// Whether a cipher covers a document.
-    pub fn has_key(&self, document: &DocumentName) -> bool {
-        self.cx.keyring.cipher(document).is_some()
+    /// Returns the ID of a document's writing key, if a cipher covers it.
+    pub fn key_id(&self, document: &DocumentName) -> Option<KeyId> {
+        self.cx.keyring.key_id(document)
+    }
+
+    /// Returns the scopes and writing keys that this device has used. Entries are only appended.
+    ///
+    /// The I/O layer must store them no later than the changes that follow. A cipher is refused with `KEY_MISSING` if the history
+    /// has retired its keys, or gives a document to a longer scope with other keys.
+    pub fn key_history(&self) -> &[KeyUse] {
+        &self.cx.keyring.history.entries
+    }
+
+    /// Adds the entries of other clients on this device. `is_stored` states that they are the whole stored history, which the
+    /// I/O layer must pass whenever it has read an encrypted document.
+    pub fn merge_key_history(&mut self, entries: &[KeyUse], is_stored: bool) {
+        self.cx.keyring.merge_history(entries, is_stored);
     }
 
     /// Whether a workspace with this prefix includes a name. One whose prefix is not reserved omits the encrypted documents.

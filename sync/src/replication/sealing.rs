@@ -11,7 +11,8 @@ use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::protocol::message::Message;
 use crate::replication::{catch_up, packing, presence, uplink};
 use crate::state::context::Context;
-use crate::state::keyring::{Keyring, Refusal, NOT_MERGEABLE, NO_KEY};
+use crate::state::key_history::Operation;
+use crate::state::keyring::{Keyring, Refusal, NOT_MERGEABLE};
 use crate::state::sealed_log::{KeyCheck, SealedLog};
 
 /// Seals a delta that is about to be sent. Returns `None` if storage must be read again: after the download, for a state or instead of one.
@@ -34,7 +35,12 @@ pub(crate) fn seal(
     if log.needs_state && !is_state && !is_requested {
         return Ok(None);
     }
-    let record = keyring.seal_delta(name, &delta, is_state).ok_or(NO_KEY)?;
+    let operation = if log.bytes == 0 {
+        Operation::SealFirst
+    } else {
+        Operation::Seal
+    };
+    let record = keyring.seal_delta(name, &delta, is_state, operation)?;
     if is_state {
         if is_requested && !log.confirms_state(record.len()) {
             return Ok(None);

@@ -12,6 +12,7 @@ use crate::base::error::ErrorCode;
 use crate::base::hash::{fnv1a, mix};
 use crate::base::ids::{DocumentName, PeerId};
 use crate::base::rights::Scope;
+use crate::state::key_history::{KeyHistory, KeyUse, Operation, Vault};
 
 const PADDED_BYTES_MIN: usize = 32;
 
@@ -22,6 +23,7 @@ const PADDING_START: u8 = 0x80;
 pub(crate) type Refusal = (ErrorCode, u64);
 
 pub(crate) const NO_KEY: Refusal = (ErrorCode::KEY_MISSING, 0);
+const OTHER_KEY: Refusal = (ErrorCode::KEY_MISSING, 1);
 pub(crate) const NOT_AUTHENTIC: Refusal = (ErrorCode::DECRYPTION_FAILED, 0);
 pub(crate) const NOT_SEALED: Refusal = (ErrorCode::DECRYPTION_FAILED, 1);
 pub(crate) const NOT_MERGEABLE: Refusal = (ErrorCode::DECRYPTION_FAILED, 2);
@@ -29,19 +31,61 @@ pub(crate) const NOT_MERGEABLE: Refusal = (ErrorCode::DECRYPTION_FAILED, 2);
 #[derive(Debug, Default)]
 pub(crate) struct Keyring {
     /// The latest cipher of each scope, the longest scope first.
-    ciphers: Vec<(Box<str>, Arc<dyn Cipher>)>,
+    vaults: Vec<Vault>,
+    pub(crate) history: KeyHistory,
     /// The documents that are plain although their names are reserved.
     plain: Vec<Scope>,
 }
 
 impl Keyring {
     pub(crate) fn set_cipher(&mut self, scope: &str, cipher: Arc<dyn Cipher>) {
-        let mut scopes = self.ciphers.iter();
-        let at = scopes.position(|it| it.0.len() < scope.len() || *it.0 == *scope);
-        let at = at.unwrap_or(self.ciphers.len());
-        match self.ciphers.get_mut(at).filter(|it| *it.0 == *scope) {
-            Some(entry) => entry.1 = cipher,
-            None => self.ciphers.insert(at, (scope.into(), cipher)),
+        // No valid name starts with an invalid one.
+        let Ok(scope) = DocumentName::new(scope) else {
+            return;
+        };
+        let previous = self.vaults.iter().position(|it| it.scope == scope);
+        let previous = previous.map(|at| self.vaults.remove(at));
+        let keys = cipher.fingerprints();
+        // Moving the writing key down the list takes a rotation back on purpose.
+        let writing = previous.and_then(|it| it.keys.first().copied());
+        let may_return = writing.is_some_and(|it| keys.contains(&it) && keys[0] != it);
+        let longer = |it: &&Vault| it.scope.as_str().len() > scope.as_str().len();
+        let at = self.vaults.iter().filter(longer).count();
+        self.vaults.insert(
+            at,
+            Vault {
+                scope,
+                cipher,
+                keys,
+                is_recorded: false,
+            },
+        );
+        for index in (0..=at).rev() {
+            if self.is_derived(index) {
+                self.vaults.remove(index);
+            } else if index == at {
+                self.history.record(&self.vaults[at], may_return);
+            }
+        }
+    }
+
+    /// Whether a vault has shared keys that come from a wider one. They would outlive that vault's rotation.
+    fn is_derived(&self, index: usize) -> bool {
+        let (vault, mut wider) = (&self.vaults[index], self.vaults[index + 1..].iter());
+        let name = &vault.scope;
+        vault.shared_key().is_some_and(|key| {
+            wider.any(|it| it.covers(name.as_str()) && it.cipher.has_key(name, key))
+        })
+    }
+
+    pub(crate) fn merge_history(&mut self, entries: &[KeyUse], is_stored: bool) {
+        for &entry in entries {
+            self.history.add(entry);
+        }
+        for vault in &mut self.vaults {
+            if is_stored && !std::mem::replace(&mut vault.is_recorded, true) {
+                self.history.record(vault, false);
+            }
         }
     }
 
@@ -55,7 +99,7 @@ impl Keyring {
         let is_plain = |name: DocumentName| {
             // The scope decides, so that other keys cannot make an open document plain.
             self.plain.iter().any(|it| it.includes(&name))
-                && !(self.ciphers.iter()).any(|it| name.as_str().starts_with(&*it.0))
+                && !self.vaults.iter().any(|it| it.covers(name.as_str()))
         };
         is_reserved(name) && (self.plain.is_empty() || !DocumentName::new(name).is_ok_and(is_plain))
     }
@@ -65,16 +109,27 @@ impl Keyring {
         name.starts_with(prefix) && (is_reserved(prefix) || !self.is_encrypted(name))
     }
 
+    /// Returns the ID of the first key of the longest scope that has one for a document.
+    pub(crate) fn key_id(&self, name: &DocumentName) -> Option<KeyId> {
+        self.vault(name).map(|it| it.1)
+    }
+
+    fn vault(&self, name: &DocumentName) -> Option<(&Vault, KeyId)> {
+        let mut covering = self.vaults.iter().filter(|it| it.covers(name.as_str()));
+        covering.find_map(|it| Some((it, it.cipher.key_id(name)?)))
+    }
+
     /// Returns a document's cipher, and the ID of its writing key as it is sent.
-    pub(crate) fn cipher(&self, name: &DocumentName) -> Option<(&dyn Cipher, u64)> {
-        for (scope, cipher) in &self.ciphers {
-            if name.as_str().starts_with(&**scope) {
-                if let Some(id) = cipher.key_id(name) {
-                    return Some((&**cipher, with_check(name, id)));
-                }
-            }
+    fn cipher(
+        &self,
+        name: &DocumentName,
+        operation: Operation,
+    ) -> Result<(&dyn Cipher, u64), Refusal> {
+        let (vault, id) = self.vault(name).ok_or(NO_KEY)?;
+        if !self.history.permits(vault, name, operation) {
+            return Err(OTHER_KEY);
         }
-        None
+        Ok((&*vault.cipher, with_check(name, id)))
     }
 
     pub(crate) fn seal_delta(
@@ -82,12 +137,13 @@ impl Keyring {
         name: &DocumentName,
         delta: &Delta,
         is_state: bool,
-    ) -> Option<Arc<[u8]>> {
-        let (cipher, key_id) = self.cipher(name)?;
+        operation: Operation,
+    ) -> Result<Arc<[u8]>, Refusal> {
+        let (cipher, key_id) = self.cipher(name, operation)?;
         let mut record = Sealed::header_of(delta, is_state, key_id);
-        let body = cipher.seal(name, Purpose::Delta, &record, &pad(delta.canonical()))?;
-        record.extend_from_slice(&body);
-        Some(record.into())
+        let body = cipher.seal(name, Purpose::Delta, &record, &pad(delta.canonical()));
+        record.extend_from_slice(&body.ok_or(NO_KEY)?);
+        Ok(record.into())
     }
 
     /// Authenticates one record, and returns its plain delta and whether it is under the writing key.
@@ -101,14 +157,13 @@ impl Keyring {
             return Err(NOT_SEALED);
         }
         let sealed = Sealed::read(record).map_err(|_| NOT_AUTHENTIC)?;
-        let plain = self.open(
+        let (plain, is_current) = self.open(
             name,
             Purpose::Delta,
             sealed.key_id,
             sealed.header,
             sealed.body,
         )?;
-        let is_current = self.cipher(name).is_some_and(|it| it.1 == sealed.key_id);
         match Delta::span(&plain) {
             Ok((from, to)) if from == sealed.from && to == sealed.to => Ok((plain, is_current)),
             _ => Err(NOT_MERGEABLE),
@@ -121,7 +176,7 @@ impl Keyring {
         update: (PeerId, u64),
         state: &[u8],
     ) -> Option<Arc<[u8]>> {
-        let (cipher, key_id) = self.cipher(name)?;
+        let (cipher, key_id) = self.cipher(name, Operation::Seal).ok()?;
         let body = cipher.seal(
             name,
             Purpose::Presence,
@@ -141,8 +196,8 @@ impl Keyring {
     ) -> Option<Arc<[u8]>> {
         let (key_id, body) = sealed.split_first_chunk()?;
         let key_id = u64::from_le_bytes(*key_id);
-        self.open(name, Purpose::Presence, key_id, &binding(update), body)
-            .ok()
+        let opened = self.open(name, Purpose::Presence, key_id, &binding(update), body);
+        opened.ok().map(|it| it.0)
     }
 
     fn open(
@@ -152,14 +207,17 @@ impl Keyring {
         key_id: u64,
         associated: &[u8],
         body: &[u8],
-    ) -> Result<Arc<[u8]>, Refusal> {
+    ) -> Result<(Arc<[u8]>, bool), Refusal> {
         let [id @ .., _, _] = key_id.to_le_bytes();
         if with_check(name, id) != key_id {
             return Err(NOT_AUTHENTIC);
         }
-        let (cipher, _) = self.cipher(name).ok_or(NO_KEY)?;
+        let (cipher, writing) = self.cipher(name, Operation::Open)?;
         match cipher.open(name, purpose, id, associated, body) {
-            Ok(padded) => unpad(&padded).map(Arc::from).ok_or(NOT_MERGEABLE),
+            Ok(padded) => Ok((
+                unpad(&padded).ok_or(NOT_MERGEABLE)?.into(),
+                writing == key_id,
+            )),
             Err(OpenError::UnknownKey) => Err(NO_KEY),
             Err(OpenError::Invalid) => Err(NOT_AUTHENTIC),
         }

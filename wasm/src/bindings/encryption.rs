@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use driftwood_sync::encryption::is_reserved;
-use driftwood_sync::Scope;
+use driftwood_sync::{DocumentName, Scope};
 use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
 
@@ -22,6 +22,13 @@ impl RawClient {
         if let Some(client) = self.running() {
             encryption::set_cipher(&client, scope, Arc::new(keyring));
         }
+    }
+
+    /// Returns the ID of a document's writing key.
+    #[wasm_bindgen(js_name = keyId)]
+    pub fn key_id(&self, name: &str) -> Option<Vec<u8>> {
+        let name = DocumentName::new(name).ok()?;
+        self.running()?.node().key_id(&name).map(Vec::from)
     }
 
     /// Returns the live list of key rotations, to which the caller and the notices of other tabs append.

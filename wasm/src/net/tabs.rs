@@ -76,6 +76,8 @@ pub(crate) enum Notice {
     Encrypted(String),
     /// One key has superseded another; see `ts/encryption/rotations.ts`.
     Rotation(String),
+    /// An entry of the key history.
+    KeyUse(String),
 }
 
 /// A version that was named, or before which the history was dropped.
@@ -124,6 +126,7 @@ impl FromJs for Notice {
             .or_else(|| field(notice, "AskOwner").map(Self::AskOwner))
             .or_else(|| field(notice, "Encrypted").map(Self::Encrypted))
             .or_else(|| field(notice, "Rotation").map(Self::Rotation))
+            .or_else(|| field(notice, "KeyUse").map(Self::KeyUse))
             .or_else(|| field(notice, "Written").map(Self::Written))
     }
 }

@@ -13,7 +13,9 @@ extern "C" {
     #[wasm_bindgen(method, js_name = keyId)]
     fn writing_key(this: &Keyring, name: &str) -> Option<Vec<u8>>;
     #[wasm_bindgen(method, js_name = hasKey)]
-    fn has_key(this: &Keyring, name: &str, id: &[u8]) -> bool;
+    fn knows(this: &Keyring, name: &str, id: &[u8]) -> bool;
+    #[wasm_bindgen(method, js_name = fingerprints)]
+    fn joined_fingerprints(this: &Keyring) -> Vec<u8>;
     #[wasm_bindgen(method, js_name = seal)]
     fn encrypt(
         this: &Keyring,
@@ -44,6 +46,14 @@ impl Cipher for Keyring {
         self.writing_key(document.as_str())?.first_chunk().copied()
     }
 
+    fn has_key(&self, document: &DocumentName, key: KeyId) -> bool {
+        self.knows(document.as_str(), &key)
+    }
+
+    fn fingerprints(&self) -> Vec<KeyId> {
+        self.joined_fingerprints().as_chunks().0.to_vec()
+    }
+
     fn seal(
         &self,
         document: &DocumentName,
@@ -66,7 +76,7 @@ impl Cipher for Keyring {
         let (name, is_presence) = (document.as_str(), matches!(purpose, Purpose::Presence));
         match self.decrypt(name, is_presence, &key, associated, body) {
             Some(plain) => Ok(plain),
-            None if self.has_key(name, &key) => Err(OpenError::Invalid),
+            None if self.knows(name, &key) => Err(OpenError::Invalid),
             None => Err(OpenError::UnknownKey),
         }
     }

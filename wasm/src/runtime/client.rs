@@ -9,6 +9,7 @@ pub(crate) mod early_changes;
 pub(crate) mod encryption;
 mod guards;
 pub(crate) mod inbox;
+pub(crate) mod key_history;
 pub(crate) mod links;
 pub(crate) mod page_lifecycle;
 pub(crate) mod registry;

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::DocumentName;
 use js_sys::{Function, Promise, Uint8Array};
 use wasm_bindgen::{JsCast, JsValue};
@@ -41,7 +42,8 @@ pub(super) struct CopyReads {
     wasted_rows: Cell<usize>,
 }
 
-/// Reads an owner's copy after its queued writes. The content of the guest copy and the rows of [`layout::users_range`] are added.
+/// Reads an owner's copy after its queued writes. The content of the guest copy and the rows of [`layout::users_range`] are added,
+/// and for a reserved name the key history.
 pub(crate) async fn read(
     store: &Rc<Store>,
     name: &DocumentName,
@@ -110,6 +112,9 @@ async fn read_group(store: &Rc<Store>, group: &[Request]) -> Result<Vec<Rows>, F
     // The outbox is usually almost empty, so one range for the whole group is cheaper than one for each document.
     let reads_span = wasted.get() == 0;
     let mut ranges = vec![layout::users_range()?];
+    if group.iter().any(|it| is_reserved(it.name.as_str())) {
+        ranges.push(layout::key_history_range()?);
+    }
     let (mut first, mut last) = (&group[0].name, &group[0].name);
     // IndexedDB orders names by their UTF-16 code units.
     let precedes = |a: &DocumentName, b: &DocumentName| {
@@ -136,8 +141,8 @@ async fn read_group(store: &Rc<Store>, group: &[Request]) -> Result<Vec<Rows>, F
     }
     let (mut rows, mut unwanted) = (vec![Rows::new(); group.len()], 0);
     for row in store.read_rows(ranges).await? {
-        let (is_common, name) = (part(&row.0, 0) == USERS, part(&row.0, 1));
-        if is_common {
+        let (section, name) = (part(&row.0, 0), part(&row.0, 1));
+        if section == USERS || section == layout::KEY_HISTORY {
             for own in &mut rows {
                 own.push(row.clone());
             }

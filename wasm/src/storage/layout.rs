@@ -19,6 +19,7 @@
 //! ["view", name]           the revision marker and the stored view              (optional)
 //! ["hidden", prefix]       the indexed copies that a workspace does not list    (optional)
 //! ["pack", prefix, number] copies of index rows; any removal deletes them all   (optional)
+//! ["keys", entry]          an entry of the key history, for all owners          (optional)
 //! ["user", relays]         the last user of these relays; "" for any relay      (layout 2)
 //! ["removed", index]       the removal log                                      (layout 2)
 //! ```
@@ -58,6 +59,7 @@ const ERASED: &str = "erased";
 const VIEWS: &str = "view";
 pub(super) const PACKS: &str = "pack";
 pub(super) const USERS: &str = "user";
+pub(crate) const KEY_HISTORY: &str = "keys";
 const ATTACHMENTS: &str = "att";
 const ATTACHMENT_PARTS: &str = "att-part";
 const ATTACHMENT_OUTBOX: &str = "att-out";
@@ -106,6 +108,8 @@ pub(crate) enum Key {
     View(DocumentName),
     /// The state of a comparison. It belongs to no document, so a fingerprint of the user takes the place of the name.
     Comparison(DocumentName, Rc<str>),
+    /// An entry of the key history, whose text takes the place of the name.
+    History(DocumentName),
 }
 
 impl Key {
@@ -122,6 +126,7 @@ impl Key {
             Self::Erased(name) => (ERASED, name, None),
             Self::View(name) => (VIEWS, name, None),
             Self::Comparison(user, relays) => (COMPARISONS, user, Some(relays)),
+            Self::History(entry) => (KEY_HISTORY, entry, None),
         }
     }
 
@@ -382,6 +387,10 @@ pub(crate) fn index_ranges(
         }
     }
     Ok(ranges)
+}
+
+pub(crate) fn key_history_range() -> Result<IdbKeyRange, Failure> {
+    prefix(&[KEY_HISTORY])
 }
 
 /// The key range to read for [`last_user`].

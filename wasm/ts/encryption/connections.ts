@@ -6,7 +6,7 @@ import type { Keyring } from "./keyring.js";
 import { coordinate } from "./rotations.js";
 
 /** The module skips a scope with this cipher. */
-const NO_KEYS: Cipher = { keyId: () => undefined, hasKey: () => false, seal: () => undefined, open: () => undefined };
+const NO_KEYS: Cipher = { fingerprints: () => new Uint8Array(), keyId: () => undefined, hasKey: () => false, seal: () => undefined, open: () => undefined };
 
 /** The latest vault for each scope of a connection. */
 const latest = new WeakMap<RawClient, Map<string, VaultConnections>>();
@@ -37,9 +37,6 @@ export class VaultConnections implements VaultSupport {
       if (!hasChanged && (current === this || current === undefined)) continue;
       if (current === this) this.#install(client, previous);
       else this.attach(client, true);
-      this.#displaceDerived(client, [keyring, previous]);
-      // Shared keys stay displaced if a wider vault has their source.
-      if (current === undefined) for (const vault of latest.get(client)?.values() ?? []) vault.#displaceDerived(client, [vault.keyring]);
     }
   }
 
@@ -50,20 +47,15 @@ export class VaultConnections implements VaultSupport {
   attach(client: RawClient, replaces: boolean): void {
     const scopes = latest.get(client) ?? new Map<string, VaultConnections>();
     const previous = scopes.get(this.#scope);
-    if (previous === this || (previous !== undefined && !replaces)) {
-      previous.#displaceDerived(client, [previous.keyring]);
-      return;
-    }
+    if (previous === this || (previous !== undefined && !replaces)) return;
     latest.set(client, scopes.set(this.#scope, this));
     keyedHashes.set(client, (name, label, hash) => {
-      const covering = [...scopes.values()].filter((vault) => vault.covers(name, false));
-      covering.sort((a, b) => b.#scope.length - a.#scope.length);
-      return covering[0]?.keyring.keyedHash(name, label, hash);
+      const id = client.keyId(name)?.join();
+      return [...scopes.values()].find(({ keyring }) => keyring.keyId(name)?.join() === id)?.keyring.keyedHash(name, label, hash);
     });
     this.#dropEnded();
     this.#clients.add(client);
     if (previous?.keyring.texts.join() !== this.#keyring.texts.join()) this.#install(client, previous?.keyring);
-    this.#displaceDerived(client, [this.#keyring]);
   }
 
   displaceShared(client: RawClient, name: string): void {
@@ -71,14 +63,6 @@ export class VaultConnections implements VaultSupport {
     if (other === undefined || other === this || other.covers(name, true) || !this.covers(name, false)) return;
     latest.get(client)?.delete(name);
     guarded((raw) => raw.setCipher(name, NO_KEYS), client);
-  }
-
-  /** Displaces the shared keys that come from these keyrings, and so cannot be newer than this vault's. */
-  #displaceDerived(client: RawClient, keyrings: readonly Keyring[]): void {
-    for (const [name, other] of latest.get(client) ?? []) {
-      const id = other.covers(name, true) ? undefined : other.keyring.keyId(name);
-      if (id !== undefined && keyrings.some((keyring) => keyring.hasKey(name, id))) this.displaceShared(client, name);
-    }
   }
 
   #install(client: RawClient, previous: Keyring | undefined): void {

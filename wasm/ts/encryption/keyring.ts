@@ -1,6 +1,6 @@
 /** The format of keys, the derivation of each document's keys, and the cipher that the WebAssembly module calls. */
 import { xchacha20poly1305 } from "@noble/ciphers/chacha.js";
-import { equalBytes, managedNonce, randomBytes } from "@noble/ciphers/utils.js";
+import { concatBytes, equalBytes, managedNonce, randomBytes } from "@noble/ciphers/utils.js";
 import { hkdf } from "@noble/hashes/hkdf.js";
 import { sha256 } from "@noble/hashes/sha2.js";
 
@@ -35,7 +35,7 @@ export function generateKey(): string {
   return VAULT_KEY + encode(randomBytes(KEY_BYTES));
 }
 
-export function derive(secret: Uint8Array, label: "document" | "keys" | "wrap" | HashLabel, name: string, length: number): Uint8Array {
+export function derive(secret: Uint8Array, label: "document" | "history" | "keys" | "wrap" | HashLabel, name: string, length: number): Uint8Array {
   return hkdf(sha256, secret, undefined, encoder.encode(`driftwood e2ee 1 ${label}\0${name}`), length);
 }
 
@@ -78,6 +78,10 @@ export class Keyring implements Cipher {
   keyedHash(name: string, label: HashLabel, hash: string): Uint8Array | undefined {
     const key = this.#keys.find((other) => this.#keyCovers(other, name));
     return key && derive(documentKey(key, name), label, hash, KEY_BYTES);
+  }
+
+  fingerprints(): Uint8Array {
+    return concatBytes(...this.#keys.filter((key) => !key.isShared).map(({ bytes }) => derive(bytes, "history", "", KEY_ID_BYTES)));
   }
 
   keyId(name: string): Uint8Array | undefined {

@@ -1,5 +1,6 @@
 /**
  * Keeps a tab with outdated keys from sealing, because it also uploads the edits of the tabs that have rotated.
+ * The stored key history does the same, but only for keys that the device has written with and that their successors can read.
  *
  * The tabs of one storage share a list of rotations, each as "OLD NEW". Both are key IDs for the scope, which reveal no key.
  * A third field orders the rotations: it is one more than the highest that the announcing tab knew.
@@ -38,6 +39,7 @@ export function coordinate(client: RawClient, keyring: Keyring, previous: Keyrin
 
   let [checked, isSuperseded] = [0, false];
   return {
+    fingerprints: () => keyring.fingerprints(),
     keyId: (name) => keyring.keyId(name),
     hasKey: (name, id) => keyring.hasKey(name, id),
     open: (...parts) => keyring.open(...parts),

@@ -28,7 +28,7 @@ const UPDATE_INTERVAL_MS = 200;
 const IDLE_INTERVAL_MS = 5_000;
 /** How long a tab waits for a leader that stores nothing. */
 const TAKEOVER_MS = 10_000;
-/** The refusals that concern some documents, while the others keep syncing. */
+/** The refusals that concern single documents, and do not stop the workspace. */
 const DECRYPTION_CODES = new Set<string | undefined>(["KEY_MISSING", "DECRYPTION_FAILED"]);
 
 export function unreadableError(): DriftwoodError {

@@ -85,7 +85,7 @@ impl App {
             return Ok(());
         };
         match self.show(&name).await {
-            // An encrypted note must not keep the user from the others.
+            // An encrypted note must not block the plain notes.
             Err(error) if matches!(error.downcast_ref(), Some(Error::Encryption(_))) => {
                 self.show_error(Err(error));
                 Ok(())

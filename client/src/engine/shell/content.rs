@@ -123,6 +123,7 @@ impl io::Content<Shell> for Content {
     fn export(&self, since: &VersionVector, anchors: &[Dot]) -> (VersionVector, Vec<Arc<[u8]>>) {
         let mut cache = self.client.cache.borrow_mut();
         let exported = cache.export(&self.name, since, anchors);
+        let exported = (self.client.read_key_history(self.name.as_str())).and(exported);
         let exported = exported.map_err(|error| cache.failed(&self.name, error));
         drop(cache);
         self.client.update_keys();

@@ -98,6 +98,7 @@ impl io::Storage for Shell {
             records: (entry.stored.clone(), entry.version.clone()),
             ..StoredCopy::default()
         });
+        let own = own.and_then(|it| self.read_key_history(name.as_str()).map(|()| it));
         let own = own.inspect_err(|error| _ = cache.failed(name, error.clone()))?;
         Ok(Found {
             own,
@@ -148,6 +149,7 @@ impl io::Storage for Shell {
     }
 
     async fn read_listing(&self, prefix: &str, _: Owner) -> Result<Option<Vec<WorkspaceEntry>>> {
+        self.read_key_history(prefix)?;
         Ok(self.cache.borrow().disk.storage.read_index(prefix))
     }
 

@@ -1,5 +1,6 @@
 //! Passes the keys of a repo's vaults to the driver.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use driftwood_client_core::vault::Keys;
@@ -8,17 +9,23 @@ use super::Shell;
 use crate::coverage::Coverage;
 use crate::engine::cache::Report;
 use crate::error::{Error, Result};
+use crate::storage::Storage;
 use crate::vault::{KeySignal, Vault};
 
 pub(in crate::engine) struct Vaults {
     pub(in crate::engine) coverage: Coverage,
     pub(in crate::engine) signal: Arc<KeySignal>,
+    storage: Storage,
+    /// The number of entries of the key history that the storage has been given.
+    recorded: Cell<usize>,
 }
 
 impl Vaults {
-    pub(super) fn new(coverage: Coverage) -> Self {
+    pub(super) fn new(storage: &Storage) -> Self {
         Self {
-            coverage,
+            coverage: storage.coverage.clone(),
+            storage: storage.clone(),
+            recorded: Cell::new(0),
             signal: Arc::default(),
         }
     }
@@ -49,6 +56,31 @@ impl Shell {
         for keys in self.vaults.signal.take() {
             self.vaults.coverage.set_keys(&keys);
             self.install(keys);
+        }
+        self.store_key_history();
+    }
+
+    /// Merges the key history of earlier and other processes. Call it after reading a document or a listing.
+    pub(super) fn read_key_history(&self, name: &str) -> Result<()> {
+        if self.vaults.coverage.is_in_scope(name) {
+            self.merge_key_history(&self.vaults.storage.read_key_history()?, true);
+            self.store_key_history();
+        }
+        Ok(())
+    }
+
+    fn store_key_history(&self) {
+        let (
+            node,
+            Vaults {
+                storage, recorded, ..
+            },
+        ) = (self.node(), &self.vaults);
+        let history = node.key_history();
+        let new = &history[recorded.replace(history.len())..];
+        if !new.is_empty() {
+            storage.coverage.pending_history().extend(new);
+            let _retried_by_the_next_write = storage.store_key_history();
         }
     }
 

@@ -293,3 +293,53 @@ fn a_passphrase_unlocks_all_notes_on_a_new_device_and_fails_for_another_scope() 
         Ok(())
     })
 }
+
+#[test]
+fn a_share_link_does_not_outlive_a_rotation() -> Result<()> {
+    run(async |dir| {
+        let (relay, vault) = (Relay::start(dir).await?, new_vault());
+        let repo = device(&relay, "a", &vault).await?;
+        repo.add_vault(&Vault::new(PLAN, vault.share(PLAN)?)?)
+            .await?;
+        let newest = rotate(&vault)?;
+        upload(&repo, PLAN, "after").await?;
+        assert_eq!(
+            download(&device(&relay, "b", &newest).await?, PLAN).await?,
+            "after"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_later_process_with_an_outer_or_older_vault_uploads_nothing() -> Result<()> {
+    let (outer, key) = (new_vault(), generate_key());
+    let inner = Vault::new(PLAN, [&key])?;
+    let rotated = Vault::new(SCOPE, [vec![key], outer.keys()].concat())?;
+    for vault in [&inner, &rotated] {
+        run(async |dir| {
+            for (vault, text) in [(&outer, ""), (vault, "secret")] {
+                let repo = offline_device(dir, "a", vault)?;
+                prepend(&repo.doc(PLAN).await?, text)?;
+                repo.close().await?;
+            }
+            std::fs::write(dir.join("a/keys/.DS_Store"), "")?;
+            let relay = Relay::start(dir).await?;
+            let repo = device(&relay, "a", &outer).await?;
+            assert_eq!(code(repo.synced().await), "KEY_MISSING");
+            assert_eq!(
+                download(&device(&relay, "b", &outer).await?, PLAN).await?,
+                ""
+            );
+
+            repo.add_vault(vault).await?;
+            repo.synced().await?;
+            assert_eq!(
+                download(&device(&relay, "c", &inner).await?, PLAN).await?,
+                "secret"
+            );
+            Ok(())
+        })?;
+    }
+    Ok(())
+}

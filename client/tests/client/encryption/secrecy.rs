@@ -1,4 +1,4 @@
-//! What the network and the relay see of a document.
+//! Searches the network traffic and the relay's data for a document's content.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -142,6 +142,7 @@ impl io::Storage for Client {
         self.sleep_until(due, true).await;
         self.end_read()?;
         self.replaced.take();
+        self.exchange_key_history();
         let (user, host) = (self.user_of(&owner), self.host());
         let stored = host.disk.own_copy(user, name);
         let has_guest_copy = user != User::Guest && host.disk.own_copy(User::Guest, name).is_some();

@@ -14,7 +14,7 @@ use wasm_bindgen::JsValue;
 use crate::net::tabs::Notice;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::Client;
+use crate::runtime::client::{key_history, Client};
 use crate::runtime::document::sink::Event;
 use crate::runtime::document::Document;
 use crate::storage::record::Format;
@@ -63,7 +63,8 @@ pub(crate) fn check(
 pub(crate) fn declare(document: &Document) {
     let (client, name) = (&document.client, document.name.as_str());
     // An empty document without a key may be a plain one whose setting the app has yet to pass.
-    let is_certain = || !document.version().is_empty() || client.node().has_key(&document.name);
+    let is_certain =
+        || !document.version().is_empty() || client.node().key_id(&document.name).is_some();
     if document.format == Format::Encrypted && is_certain() {
         on_declared(client, name);
         if let Some(tabs) = client.tabs().filter(|it| it.has_links()) {
@@ -97,7 +98,9 @@ pub(crate) fn set_cipher(client: &Client, scope: String, cipher: Arc<dyn Cipher>
             evict(document);
         }
     }
+    let known = client.node().key_history().to_vec();
     client.set_cipher(&scope, cipher.clone());
+    key_history::publish(client, &known);
     let mut ciphers = client.ciphers.borrow_mut();
     match ciphers.iter_mut().find(|(other, _)| *other == scope) {
         Some(entry) => entry.1 = cipher,
@@ -127,7 +130,7 @@ pub(crate) fn allow_plain(client: &Client, scope: Scope) {
         let name = &document.name;
         if document.format == Format::Encrypted
             && scope.includes(name)
-            && !client.node().has_key(name)
+            && client.node().key_id(name).is_none()
         {
             evict(document);
         }
@@ -140,7 +143,11 @@ pub(super) fn inherit(client: &Client, document: &Document) {
     if document.format == Format::Plain {
         client.allow_plain(Scope::Name(document.name.as_str().into()));
     }
+    // The document's client may have dropped shared keys of a longer scope.
+    let key = document.client.node().key_id(&document.name);
     for (scope, cipher) in &*document.client.ciphers.borrow() {
-        client.set_cipher(scope, cipher.clone());
+        if cipher.key_id(&document.name) == key {
+            client.set_cipher(scope, cipher.clone());
+        }
     }
 }

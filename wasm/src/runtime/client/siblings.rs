@@ -4,14 +4,14 @@ use std::rc::Rc;
 
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::driver::Removal as _;
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, KeyUse};
 use js_sys::Uint8Array;
 
 use crate::net::tabs::{self, Notice, Tabs};
 use crate::platform::host;
 use crate::runtime::client::inbox::Message;
 use crate::runtime::client::links::Endpoint;
-use crate::runtime::client::{connections, early_changes, encryption, Client};
+use crate::runtime::client::{connections, early_changes, encryption, key_history, Client};
 use crate::storage::record::Format;
 use crate::storage::removal::Removal;
 
@@ -90,6 +90,7 @@ fn tab_event(client: &Client, event: tabs::Event) {
     match event {
         tabs::Event::Joined(tab) => {
             encryption::announce_rotations(client);
+            key_history::publish(client, &[]);
             for document in client.documents() {
                 document.declare_owner();
             }
@@ -132,6 +133,7 @@ fn on_notice(client: &Client, notice: Notice) {
     match notice {
         Notice::Encrypted(name) => encryption::on_declared(client, &name),
         Notice::Rotation(rotation) => encryption::add_rotation(client, &rotation),
+        Notice::KeyUse(text) => client.merge_key_history(KeyUse::parse(&text).as_slice(), false),
         Notice::Written(names) => names.iter().for_each(|name| client.on_copy_written(name)),
         Notice::Journal(change) => {
             if let Some(document) = open(&change.document) {

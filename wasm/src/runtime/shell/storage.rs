@@ -10,12 +10,13 @@ use driftwood_client_core::driver::StorageEvent;
 use driftwood_client_core::identity::Trust;
 use driftwood_client_core::ComparisonState;
 use driftwood_crdt::ReplicaId;
+use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
 use crate::platform::error::Failure;
 use crate::platform::local_storage;
 use crate::platform::locks::Lock;
-use crate::runtime::client::{encryption, stashing, Client};
+use crate::runtime::client::{encryption, key_history, stashing, Client};
 use crate::runtime::document::{Decoded, Records, Stored};
 use crate::setup::Owner;
 use crate::storage::database::{has_backend, Database};
@@ -47,6 +48,7 @@ fn on_store_event(client: &Client, event: StoreEvent) {
     if matches!(event, StoreEvent::Recovered | StoreEvent::Emptied) {
         // This also subscribes WebKit to `storage` events again, after it has lost its storage process.
         stashing::take_over(client, Vec::new());
+        key_history::publish(client, &[]);
     }
     let removal;
     client.on_storage_event(match event {
@@ -146,6 +148,9 @@ impl Storage for Client {
 
     async fn find(&self, name: &DocumentName, owner: Owner) -> Result<Found<Records>, Failure> {
         let rows = copy_reads::read(&self.connected_store()?, name, owner.clone()).await?;
+        if is_reserved(name.as_str()) {
+            key_history::on_read(self, &rows);
+        }
         Ok(Found {
             has_guest_copy: owner.is_some() && StoredCopy::from_rows(None, &rows).exists(),
             last_user: layout::last_user(&rows, &self.setup.borrow().relays),
@@ -161,6 +166,9 @@ impl Storage for Client {
     }
 
     fn read_memory(&self, name: &DocumentName) -> Copy {
+        if is_reserved(name.as_str()) {
+            key_history::on_read(self, &Vec::new());
+        }
         let copy = self.memory_copies.borrow().get(name).cloned();
         for_driver(name, *copy.unwrap_or_default())
     }
@@ -282,6 +290,10 @@ impl Storage for Client {
         prefix: &str,
         user: Owner,
     ) -> Result<Option<Vec<WorkspaceEntry>>, Failure> {
+        if is_reserved(prefix) {
+            let range = layout::key_history_range()?;
+            key_history::on_read(self, &self.connected_store()?.read_rows(vec![range]).await?);
+        }
         let key = layout::listing_key(user.as_deref(), prefix, &self.setup.borrow().relays);
         listing::read(&*self.connected_store()?, &key).await
     }
