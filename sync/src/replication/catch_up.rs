@@ -273,6 +273,7 @@ pub(crate) fn on_gap(cx: &mut Context, link: LinkId, channel: Channel, version: 
     if let Some(peer) = document.peers.get_mut(&link) {
         peer.theirs = Some(version.into());
         peer.undeliverable = false;
+        peer.loading = peer.loading.and(Some(Loading::Outdated));
         peer.headers_sent = HeaderTable::default();
         transfer::end_transfer(cx, link, key);
         sealing::repeat_key_check(cx, link, key);

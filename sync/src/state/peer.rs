@@ -175,7 +175,7 @@ impl Peer {
 pub(crate) enum Loading {
     /// The storage read covers the current durable version.
     Fresh,
-    /// More changes became durable after the storage read started.
+    /// After the storage read started, more changes became durable or the peer asked for earlier ones.
     Outdated,
 }
 
