@@ -93,7 +93,8 @@ impl<S: Shell> Document<S> {
     /// Marks the document as unsent. Its remaining acknowledgements are stored with the next batch, when the relay has usually
     /// renewed them.
     pub(super) fn on_acks_withdrawn(&self) {
-        if self.has_unsent() && !self.has_outbox_entry() {
+        // Another tab may have deleted this tab's entry when it got the acknowledgement.
+        if self.has_unsent() {
             self.store_outbox_entry();
         }
         self.has_withdrawal.set(true);

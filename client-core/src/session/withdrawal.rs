@@ -36,7 +36,15 @@ impl Session {
             return false;
         };
         let progress = &mut document.progress;
-        if progress.is_purged() || progress.abandoned.is_some() || progress.queued.is_empty() {
+        if progress.is_purged() || progress.abandoned.is_some() {
+            return false;
+        }
+        if progress.queued.is_empty() {
+            // The acknowledgements of a failed download would otherwise cover those changes when they arrive.
+            if !take(&mut progress.acks).relay.is_empty() {
+                document.expected = VersionVector::new();
+                self.call(Call::WithdrawAcks(name.clone()));
+            }
             return false;
         }
         document.withdrawn.merge(&take(&mut progress.acks).relay);
