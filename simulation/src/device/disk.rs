@@ -11,6 +11,7 @@ use driftwood_client_core::driver::{self, RemovalKind};
 use driftwood_client_core::gc::Scan;
 use driftwood_client_core::{journal, Acks, ComparisonState};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
+use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, DocumentState, KeyUse, WorkspaceEntry};
 
 use super::LocalFile;
@@ -20,6 +21,8 @@ use crate::story::{DiskFault, User};
 #[derive(Clone, Default)]
 pub(crate) struct StoredCopy {
     snapshot: Option<Vec<u8>>,
+    /// Such a copy keeps the tombstones of erased content when it loads its snapshot.
+    is_encrypted: bool,
     deltas: Vec<Arc<[u8]>>,
     pub(crate) version: VersionVector,
     pub(crate) acks: Acks,
@@ -38,8 +41,9 @@ pub(crate) struct StoredCopy {
 
 impl StoredCopy {
     /// Returns a copy that has only a document's content.
-    pub(super) fn of(doc: &Doc) -> Self {
+    pub(super) fn of(name: &DocumentName, doc: &Doc) -> Self {
         Self {
+            is_encrypted: is_reserved(name.as_str()),
             snapshot: Some(doc.save()),
             version: doc.version().clone(),
             ..Self::default()
@@ -75,7 +79,8 @@ impl StoredCopy {
 
     pub(crate) fn load(&self, replica: ReplicaId) -> Doc {
         let mut doc = match &self.snapshot {
-            Some(snapshot) => Doc::load(replica, snapshot).expect("a stored snapshot loads"),
+            Some(snapshot) => Doc::load_with(replica, snapshot, self.is_encrypted)
+                .expect("a stored snapshot loads"),
             None => Doc::new(replica),
         };
         doc.keep_tombstones(true);
@@ -392,6 +397,7 @@ impl Disk {
         let mut flushed = Flushed::new();
         for (user, name, write) in self.queue.drain(..) {
             let copy = shared.copies.entry((user, name.clone())).or_default();
+            copy.is_encrypted = is_reserved(name.as_str());
             match write {
                 Write::Delta(delta, to) => {
                     copy.deltas.push(delta);

@@ -4,6 +4,7 @@
 //! chooses the latencies and replica IDs. A change to the protocol shifts those, so each story runs with several seeds.
 //! Adjust the pauses until most seeds fail without the fix.
 
+mod encryption;
 mod files;
 mod limits;
 mod listings;

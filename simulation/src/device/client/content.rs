@@ -158,7 +158,11 @@ impl io::Content<Client> for Content {
         let Some(delta) = make(&self.doc.borrow())? else {
             return Ok(false);
         };
-        let mark = if deletion::reseals(delta.to()) {
+        // One in 65,536 deletions has a marker that starts like that of a reseal.
+        let mut after = self.version().clone();
+        after.merge(delta.to());
+        let state = |it: &VersionVector| (deletion::is_deleted(it), deletion::is_discarded(it));
+        let mark = if deletion::reseals(delta.to()) && state(&after) == state(&self.version()) {
             Edit::Reseal
         } else {
             self.client.marks.borrow()[&self.name]
@@ -187,7 +191,7 @@ impl io::Content<Client> for Content {
     }
 
     fn copy_for_upload(&self) -> Option<StoredCopy> {
-        Some(StoredCopy::of(&self.doc.borrow()))
+        Some(StoredCopy::of(&self.name, &self.doc.borrow()))
     }
 
     fn store(&self, write: DriverWrite<'_>) {

@@ -1,0 +1,100 @@
+//! Stories with encrypted documents.
+
+use super::check;
+
+/// A `Gap` request for earlier changes makes the relay repeat a running storage read.
+#[test]
+fn key_check_crosses_a_read_of_the_relay() {
+    check(
+        "seed 1003: a shared workspace, tokens for 40 s, encrypted
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace, guest at first
+        device 2: Native, ann, relay 0, workspace
+        1. eight days pass; wait 49 ms
+        4. device 0 writes in note 3; wait 13089 ms
+        6. eight days pass; wait 7 ms
+        31. device 1 switches to the other user; wait 9 ms
+        10. eight days pass; wait 296 ms
+        11. eight days pass; wait 1999 ms
+        13. eight days pass; wait 8 ms
+        14. device 0 opens note 1; wait 8316 ms
+        15. device 0 writes in note 0; wait 235 ms
+        16. device 1 writes in note 3; wait 29 ms
+        17. eight days pass; wait 10 ms
+        41. device 1 reloads the page; wait 290 ms
+        18. eight days pass; wait 82 ms
+        19. device 0 writes in note 1; wait 274 ms
+        32. ann's right becomes Some(Read); wait 0 ms
+        33. ann's share of note 0 becomes Some(Read); wait 40000 ms
+        47. device 2 imports copy 0 into note 0; wait 600 ms
+        48. device 2 writes secret 2 with 0 bytes in note 0; wait 600 ms
+        49. device 2 reseals note 0; wait 0 ms
+        36. device 0 closes note 1; wait 27 ms
+        50. device 0 writes secret 2 with 0 bytes in note 0; wait 60 ms
+        52. device 0 is offline for 4108 ms; wait 3000 ms
+        43. device 1 writes in note 1; wait 866 ms",
+    );
+}
+
+/// A device without the key has acknowledgements, but none of their changes.
+#[test]
+fn empty_copy_forgets_the_acknowledgements_of_a_wiped_relay() {
+    check(
+        "seed 5635: a shared workspace, tokens for 3600 s, encrypted
+        device 0: Native, ann, relay 0, workspace
+        device 1: Browser, bob, relay 0
+        device 2: Browser, ann, relay 0, workspace
+        30. device 0 rotates the key; wait 60 ms
+        31. device 0 writes in note 0; wait 60 ms
+        21. device 1 opens note 0; wait 1682 ms
+        23. relay 0 has a full disk for 1500 ms; wait 0 ms
+        24. relay 0 is wiped; wait 620 ms",
+    );
+}
+
+/// The tab with the old key cannot upload, so only its outbox entry shows the loss.
+#[test]
+fn withdrawal_renews_an_outbox_entry_that_a_sibling_has_deleted() {
+    check(
+        "seed 3665: a workspace for each user, tokens for 40 s, encrypted
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Native, ann, relay 0, workspace
+        device 2: Native, ann, relay 0
+        device 3: Browser, ann, relay 0, workspace, narrow window, tab of device 0
+        0. device 1 writes in note 0; wait 6653 ms
+        1. device 3 opens note 1; wait 20 ms
+        3. device 0 erases a letter in note 0; wait 2 ms
+        55. device 0 imports copy 2 into note 0; wait 3000 ms
+        56. device 3 writes secret 2 with 0 bytes in note 0; wait 0 ms
+        39. device 0 rotates the key; wait 3000 ms
+        40. device 0 writes in note 0; wait 0 ms
+        18. device 3 writes in note 1; wait 300 ms
+        23. device 0 deletes note 1; wait 300 ms
+        26. device 3 restores note 1; wait 300 ms
+        28. device 0 restores note 1; wait 300 ms
+        29. device 0 deletes note 1; wait 300 ms
+        31. device 0 deletes note 1; wait 300 ms
+        33. device 0 deletes note 1; wait 300 ms
+        34. device 3 restores note 1; wait 300 ms
+        6. device 2 is offline without notice for 16134 ms; wait 23 ms
+        7. relay 0 is restored from its last backup; wait 646 ms
+        9. relay 0 is restored from its last backup; wait 1021 ms
+        11. device 1 is offline for 76 ms; wait 9345 ms",
+    );
+}
+
+/// The state keeps the erased text's tombstones, because a live edit comes without its anchors.
+#[test]
+fn live_edit_follows_the_state_of_an_erasure() {
+    check(
+        "seed 2096: a workspace for each user, tokens for 3600 s, expiry, encrypted
+        device 0: Native, ann, relay 0
+        device 1: Browser, ann, relay 0, workspace, narrow window
+        device 2: Browser, ann, relay 0, workspace
+        2. device 0 has a full disk for 60000 ms; wait 243 ms
+        4. device 0 writes in note 0; wait 0 ms
+        40. device 2 writes secret 2 with 0 bytes in note 0; wait 3000 ms
+        43. device 0 writes secret 2 with 0 bytes in note 0; wait 600 ms
+        44. device 2 erases secret 2 in note 0; wait 600 ms",
+    );
+}
