@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 import { serveSite } from "./app/site.mjs";
+import { measureTyping } from "./app/typing.mjs";
 import { findChromium } from "./browser.mjs";
 import { bundle, entryOf } from "./bundle.mjs";
 import { textOf } from "./first-sync/notes.mjs";
@@ -151,19 +152,22 @@ async function measureFirstCalls(profile, engines, scratch, rounds) {
   }));
 }
 
-/** Shows each table as soon as it is measured. @param {{ engines: string[], quick: boolean, show: (made: object) => void }} options */
-export async function runApp({ engines, quick, show }) {
+/** Shows each table as soon as it is measured. @param {{ engines: string[], trace: string, seconds: number, quick: boolean, show: (made: object) => void, wants: (title: string) => boolean }} options */
+export async function runApp({ engines, trace, seconds, quick, show, wants }) {
   // The system's temporary folder may be in memory.
   mkdirSync(here("../../target/bench"), { recursive: true });
   const scratch = mkdtempSync(here("../../target/bench/app-"));
   // A profile on disk has the HTTP cache, the code cache and the IndexedDB of a real browser.
   const profile = await chromium.launchPersistentContext(join(scratch, "profile"), { executablePath: findChromium() });
   try {
-    const stacks = [];
-    for (const name of ["driftwood", "yjs"].filter((stack) => engines.includes(stack))) stacks.push(await startStack(name, scratch));
-    await measureStacks(profile, stacks, quick, show);
+    if (wants("web-app: visits and tabs")) {
+      const stacks = [];
+      for (const name of ["driftwood", "yjs"].filter((stack) => engines.includes(stack))) stacks.push(await startStack(name, scratch));
+      await measureStacks(profile, stacks, quick, show);
+    }
+    if (wants("web-app: typing")) show(await measureTyping(profile, { engines, scratch, trace, seconds, quick }));
     // ywasm's package is for Node only.
-    show(await measureFirstCalls(profile, engines.filter((engine) => engine !== "ywasm"), scratch, quick ? 3 : 7));
+    if (wants("web-app: a small document")) show(await measureFirstCalls(profile, engines.filter((engine) => engine !== "ywasm"), scratch, quick ? 3 : 7));
   } finally {
     await profile.close();
     stopServers();

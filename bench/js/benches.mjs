@@ -2,6 +2,7 @@
  * The benches, free of any host: each takes an engine and what it needs, and gives numbers by row. The less the better.
  * B1 to B4 are those of dmonad/crdt-benchmarks; in B1 a second copy merges each delta at once.
  */
+import { textAfter, typeInTurns } from "./typing.mjs";
 
 /** Numbers that are random enough, and the same in every run (mulberry32). */
 function random(seed) {
@@ -195,6 +196,24 @@ async function trace(host, engine, { times, only }) {
   return { ...found, "save (ms)": save.ms, "saved (bytes)": save.made.length, "load + text (ms)": load.ms };
 }
 
+/** The number of edits that get a task each. With more, Yjs would come close to the time limit. */
+const TURNS = 100_000;
+
+/** The start of the recorded session, with each edit in its own task. */
+async function typing(host, engine) {
+  const patches = host.trace.patches.slice(0, TURNS);
+  await engine.prepare?.(1);
+  const cap = host.cap();
+  let deltas = 0;
+  const writer = engine.create(client(1), () => (deltas += 1), { hasTurns: true });
+  const time = await host.timed(() => typeInTurns(writer, patches, cap.isOver));
+  const row = "local session with its deltas (ms)";
+  if (time.made < patches.length) return { [row]: unfinished(cap, time.made / patches.length) };
+  if (writer.read()[0] !== textAfter(patches)) throw new Error("another text at the end");
+  if (deltas < patches.length) throw new Error("an edit had no delta");
+  return { [row]: time.ms };
+}
+
 /** How many further copies are held, unless they take so many bytes, or too long. */
 const COPIES = 50;
 const GROWN_MAX = 500e6;
@@ -204,12 +223,13 @@ const GROWN_MAX = 500e6;
  * the code that is compiled, and is spared what the heap has free; the further ones show what a document takes.
  */
 async function held(host, engine) {
+  const { end } = host.trace;
   await engine.prepare?.(1);
   const before = host.memory();
   const loaded = engine.load(client(5), host.saved);
   const text = loaded.read()[0].length;
   const after = host.memory();
-  if (text !== host.trace.end.length) throw new Error("another text after loading");
+  if (text !== end.length) throw new Error("another text after loading");
   const [copies, cap] = [[loaded], host.cap()];
   let grown = 0;
   while (copies.length <= COPIES && grown < GROWN_MAX && !cap.isOver()) {
@@ -269,8 +289,9 @@ export const benches = {
   "B3.1 20√N clients set one key": { run: crowd, edit: (copy, number) => copy.set("key", number) },
   "B3.5 20√N clients insert text": { run: crowd, edit: (copy, number) => copy.insert(0, word5(number)) },
   "B4 a recorded session": { run: trace, times: 1 },
+  "B4 with a turn for each edit": { run: typing },
   "B4 without deltas": { run: trace, times: 1, only: "local session without deltas (ms)" },
-  "B4 ten times over": { run: trace, times: 10 },
+  "B4 ten times over": { run: trace, times: 10, includes: "B4 a recorded session" },
   "a page of N blocks": { run: page },
   "B4 held": { run: held, needsSaved: true },
 };

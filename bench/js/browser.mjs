@@ -6,9 +6,9 @@ import { extname, join } from "node:path";
 import { chromium } from "playwright-core";
 import { benches } from "./benches.mjs";
 import { bundle, entryOf } from "./bundle.mjs";
+import { benchRunner } from "./rounds.mjs";
 import { table } from "./table.mjs";
 import { readTrace } from "./trace.mjs";
-import { inTurns } from "./turns.mjs";
 
 const here = (file) => new URL(file, import.meta.url).pathname;
 
@@ -17,11 +17,11 @@ import { benches } from ${JSON.stringify(here("benches.mjs"))};
 import { load } from "./engine.js";
 
 globalThis.runBench = async (name, n, seconds) => {
-  const trace = await (await fetch("trace.json")).json();
+  const trace = name.startsWith("B4") ? await (await fetch("trace.json")).json() : undefined;
   const now = () => performance.now();
   const timed = async (work) => {
     const started = now();
-    const made = work();
+    const made = await work();
     await new Promise((resolve) => setTimeout(resolve));
     return { ms: now() - started, made };
   };
@@ -68,10 +68,10 @@ async function once(browser, address, bench, n, seconds) {
 }
 
 /** Shows a table of each bench that a page can run, as soon as it is there. */
-export async function runInBrowser({ engines, folder, trace: traceFile, n, seconds, rounds, quick, show }) {
+export async function runInBrowser({ engines, folder, trace: traceFile, n, seconds, rounds, quick, show, wants }) {
   // The page asks for it: as an argument it would take 15 s each time.
   const trace = JSON.stringify(readTrace(traceFile));
-  const chosen = Object.keys(benches).filter((name) => !benches[name].needsSaved && !(quick && name.includes("ten times")));
+  const chosen = Object.keys(benches).filter((name) => wants(`Chromium: ${name}`) && !benches[name].needsSaved && !(quick && name.includes("ten times")));
   // ywasm's package is for Node only.
   const inPage = engines.filter((engine) => engine !== "ywasm");
   const args = ["--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-sync"];
@@ -86,8 +86,9 @@ export async function runInBrowser({ engines, folder, trace: traceFile, n, secon
       servers.push(server);
       addresses[engine] = `http://127.0.0.1:${server.address().port}/`;
     }
+    const measure = benchRunner(inPage, rounds, (engine, bench) => once(browser, addresses[engine], bench, n, seconds));
     for (const bench of chosen) {
-      const results = await inTurns(inPage, rounds, (engine) => once(browser, addresses[engine], bench, n, seconds));
+      const results = await measure(bench);
       show(table(`Chromium: ${bench}`, inPage, results));
     }
   } finally {

@@ -13,16 +13,17 @@ const cpu = () => {
 async function timed(work) {
   globalThis.gc();
   const started = cpu();
-  const made = work();
+  const made = await work();
   // What an engine has put off until the task is over belongs to it.
   await new Promise((resolve) => setImmediate(resolve));
   return { ms: cpu() - started, made };
 }
 
+let trace;
 const host = {
   n: Number(n),
   timed,
-  trace: readTrace(traceFile),
+  get trace() { return (trace ??= readTrace(traceFile)); },
   cap: () => {
     const until = cpu() + Number(seconds) * 1000;
     return { seconds: Number(seconds), isOver: () => cpu() > until };

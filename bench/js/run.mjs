@@ -11,8 +11,8 @@ import { runApp } from "./app.mjs";
 import { benches } from "./benches.mjs";
 import { runInBrowser } from "./browser.mjs";
 import { bundles } from "./bundles.mjs";
+import { benchRunner } from "./rounds.mjs";
 import { summary, table } from "./table.mjs";
-import { inTurns } from "./turns.mjs";
 
 const run = promisify(execFile);
 const here = (file) => new URL(file, import.meta.url).pathname;
@@ -30,6 +30,7 @@ const named = all.filter((engine) => args.only.some((part) => engine.includes(pa
 const engines = named.length > 0 ? named : all;
 const filters = args.only.filter((part) => !all.some((engine) => engine.includes(part)));
 const wants = (bench) => filters.length === 0 || filters.some((part) => bench.includes(part));
+const wantsSome = (group) => wants(group) || filters.some((part) => part.startsWith(group));
 
 const rounds = args.quick ? 1 : 2;
 const n = args.quick ? 600 : 6000;
@@ -72,13 +73,14 @@ const show = (made) => {
 };
 
 try {
+  const measure = benchRunner(engines, rounds, once);
   for (const bench of ["start-up", ...Object.keys(benches)].filter(wants)) {
     if (benches[bench]?.needsSaved) for (const engine of engines) await once(engine, "make-saved");
-    show(table(bench, engines, await inTurns(engines, rounds, (engine) => once(engine, bench))));
+    show(table(bench, engines, await measure(bench)));
   }
   if (wants("bundle")) show(table("bundle for a browser", engines, await bundles(engines, folder)));
-  if (wants("Chromium")) await runInBrowser({ engines, folder, trace, n, seconds, rounds, quick: args.quick, show });
-  if (wants("web-app")) await runApp({ engines, quick: args.quick, show });
+  if (wantsSome("Chromium")) await runInBrowser({ engines, folder, trace, n, seconds, rounds, quick: args.quick, show, wants });
+  if (wantsSome("web-app")) await runApp({ engines, trace, seconds, quick: args.quick, show, wants });
 } finally {
   rmSync(folder, { recursive: true });
 }

@@ -12,6 +12,7 @@ export function table(title, engines, results) {
   ];
   const behind = [];
   let compared = 0;
+  const hasStopped = engines.includes(OURS) && (results[OURS] === undefined || Object.values(results[OURS]).flat().some(isUnfinished));
   for (const row of rows) {
     const cells = engines.map((engine) => cellOf(results[engine]?.[row]));
     const peers = engines.map((engine, index) => [engine, cells[index]]);
@@ -19,16 +20,24 @@ export function table(title, engines, results) {
     const best = numbers.sort((a, b) => a[1] - b[1])[0];
     const ours = cells[engines.indexOf(OURS)];
     const ratio = best && typeof ours === "number" && best[1] > 0 ? ours / best[1] : undefined;
-    if (ratio !== undefined) compared += 1;
+    // An engine that exceeds the time limit loses that row, and the later rows that it did not reach.
+    const isLost = isUnfinished(ours) || (ours === "" && hasStopped && best !== undefined);
+    const isWon = typeof ours === "number" && best === undefined && cells.some(isUnfinished);
+    if (ratio !== undefined || isLost || isWon) compared += 1;
+    if (isLost) behind.push(`${row.split(" (")[0]} not finished`);
     if (ratio >= 1) behind.push(`${row.split(" (")[0]} ${ratio.toFixed(2)}x ${best[0]}`);
     const shown = cells.map((cell) => (typeof cell === "number" ? numberShown(cell, row) : cell));
-    lines.push(`| ${row} | ${shown.join(" | ")} | ${best?.[0] ?? ""} | ${ratioShown(ratio)} |`);
+    lines.push(`| ${row} | ${shown.join(" | ")} | ${best?.[0] ?? ""} | ${isLost ? "**lost**" : isWon ? "ahead" : ratioShown(ratio)} |`);
   }
   return { title, markdown: `${lines.join("\n")}\n`, behind, compared };
 }
 
+/** @param {number | string | undefined} sample */
+export const isUnfinished = (sample) => typeof sample === "string" && sample.startsWith("not finished");
+
 function cellOf(samples) {
   if (samples === undefined) return "";
+  if (samples.some(isUnfinished)) return samples.find(isUnfinished);
   const numbers = samples.filter((sample) => typeof sample === "number").sort((a, b) => a - b);
   if (numbers.length === 0) return samples[0];
   const middle = numbers.length >> 1;

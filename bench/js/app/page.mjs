@@ -2,9 +2,12 @@
  * The part of the notes page that is the same for each stack. It opens the note in its URL and shows it.
  *
  * @typedef {object} Note
+ * @property {string} name With which another device opens the note.
  * @property {() => { title: unknown, body: string }} read
  * @property {(title: string) => void} setTitle
  * @property {(characters: string) => void} append
+ * @property {(at: number, characters: string) => void} insert
+ * @property {(at: number, count: number) => void} delete
  * @property {(listener: () => void) => void} onChange
  * @property {() => Promise<void>} synced
  * @property {() => Promise<void>} stored

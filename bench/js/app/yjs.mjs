@@ -10,9 +10,12 @@ export async function openNote(name, server) {
   const persistence = await new IndexeddbPersistence(name, doc).whenSynced;
   const [text, fields] = [doc.getText("body"), doc.getMap("fields")];
   return {
+    name,
     read: () => ({ title: fields.get("title"), body: text.toJSON() }),
     setTitle: (title) => void fields.set("title", title),
     append: (characters) => text.insert(text.length, characters),
+    insert: (at, characters) => text.insert(at, characters),
+    delete: (at, count) => text.delete(at, count),
     onChange: (listener) => text.observe(listener),
     synced: () => new Promise((resolve) => { if (provider.synced) resolve(); else provider.once("sync", resolve); }),
     // A later transaction waits for the writes.

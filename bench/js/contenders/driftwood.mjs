@@ -10,14 +10,14 @@ export async function prepare(copies) {
 }
 
 class Copy {
-  constructor(onDelta) {
+  constructor(onDelta, { hasTurns = false } = {}) {
     this.doc = opened.pop();
     if (!this.doc) throw new Error("too few documents were prepared");
     this.text = this.doc.text("text");
     this.list = this.doc.list("list");
     this.map = this.doc.map("map");
     // Without a transaction there would be one delta for all that a task writes.
-    this.write = onDelta ? (edit) => this.doc.transact(edit) : (edit) => edit();
+    this.write = onDelta && !hasTurns ? (edit) => this.doc.transact(edit) : (edit) => edit();
     if (onDelta) this.doc.on("delta", onDelta);
   }
   insert(at, text) { this.write(() => this.text.insert(at, text)); }
@@ -41,7 +41,7 @@ class Copy {
   read() { return [this.text.toJSON(), this.list.toJSON(), this.map.toJSON()]; }
 }
 
-export const create = (_client, onDelta) => new Copy(onDelta);
+export const create = (_client, onDelta, options) => new Copy(onDelta, options);
 
 export function load(_client, saved) {
   const copy = new Copy();
