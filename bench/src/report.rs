@@ -1,6 +1,6 @@
 //! The final summary, and the results file.
 
-use crate::table::Table;
+use crate::table::{Outcome, Table};
 use crate::Args;
 use anyhow::{Context, Result};
 use std::fmt::Write;
@@ -28,7 +28,8 @@ const NOTES: &str = "\
 Times are medians of process CPU time, with the libraries alternating in one process. The allocator counts memory. Every
 result is checked against the expected content. A star marks a plain data structure, which is a baseline and never the best peer.
 The column *driftwood is* divides Driftwood's figure by the best peer's: below 1 Driftwood is ahead, and losses are bold.
-Compare ratios within one run only.
+Compare ratios within one run only. A library that exceeds a time limit loses the row, and so does Driftwood. That includes the
+limit for preparing the row's input, so a library that edits slowly also loses rows for merging and loading.
 
 The libraries retain different data:
 
@@ -79,9 +80,12 @@ fn summary(tables: &[Table]) -> String {
     );
     for (table, rows) in behind.iter().filter(|(_, rows)| !rows.is_empty()) {
         let title = table.title.split(" (").next().unwrap_or_default();
-        let rows = rows.iter().map(|(name, holder, ratio)| {
+        let rows = rows.iter().map(|(name, outcome)| {
             let name = name.split(" (").next().unwrap_or_default();
-            format!("{name} {ratio:.2}x {holder}")
+            match outcome {
+                Outcome::Ratio(holder, ratio) => format!("{name} {ratio:.2}x {holder}"),
+                _ => format!("{name} over the time limit"),
+            }
         });
         let _ = writeln!(
             out,

@@ -33,7 +33,7 @@ pub enum Sample {
     Exact(f64),
     /// The time ran out: the steps done, and the total steps.
     Unfinished(usize, usize),
-    /// A text to show instead of a number.
+    /// The reason why there is no number. The contender loses the row.
     Because(&'static str),
     /// The row does not apply to this contender.
     Absent,
@@ -70,6 +70,10 @@ impl Turns {
                 break;
             }
             match measure()? {
+                // A single call, such as a load, cannot be interrupted at the limit.
+                Sample::Took(ms) if ms / 1e3 > budget.cap.as_secs_f64() => {
+                    self.verdict = Some(Cell::Unfinished(budget.cap.as_secs_f64(), 1.0));
+                }
                 Sample::Took(ms) => {
                     self.times.push(ms);
                     self.used_ms += ms;
@@ -173,6 +177,24 @@ pub fn take_turns(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sample_that_ends_after_the_time_limit_is_unfinished() -> Result<()> {
+        let budget = Budget {
+            rounds: 1,
+            row_ms: 0.0,
+            cap: Duration::from_secs(12),
+        };
+        for (ms, cell) in [
+            (11_999.0, Cell::Number(11_999.0)),
+            (12_001.0, Cell::Unfinished(12.0, 1.0)),
+        ] {
+            let mut turns = Turns::default();
+            turns.take(&budget, || Ok(Sample::Took(ms)))?;
+            assert_eq!(turns.cell(), cell);
+        }
+        Ok(())
+    }
 
     #[test]
     fn median_is_the_middle_value_or_none_without_samples() {

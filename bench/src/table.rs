@@ -21,10 +21,38 @@ pub enum Cell {
     Number(f64),
     /// The time ran out: the limit in seconds, and the fraction completed.
     Unfinished(f64, f64),
-    /// A text to show instead of a number.
+    /// The reason why there is no number: the contender failed, or ran out of time while it prepared the row's input.
     Because(&'static str),
     /// The row does not apply to this contender.
     Empty,
+}
+
+impl Cell {
+    /// Whether the contender loses the row because it exceeded a time limit or failed.
+    fn is_forfeit(&self) -> bool {
+        matches!(self, Self::Unfinished(..) | Self::Because(_))
+    }
+}
+
+/// How Driftwood compares with the third-party engines in one row.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum Outcome {
+    /// The best third-party engine, and Driftwood's result divided by that engine's.
+    Ratio(&'static str, f64),
+    /// Driftwood finished, and no third-party engine that took part did.
+    OnlyFinisher,
+    /// Driftwood exceeded a time limit. That is a loss even if no other engine finished.
+    OverLimit,
+}
+
+impl Outcome {
+    fn is_win(self) -> bool {
+        match self {
+            Self::Ratio(_, ratio) => ratio < 1.0,
+            Self::OnlyFinisher => true,
+            Self::OverLimit => false,
+        }
+    }
 }
 
 /// A contender's column.
@@ -59,44 +87,49 @@ impl Table {
             .filter(|(name, ..)| ![CACHED_ENCODE, CACHED_SAVE].contains(name))
     }
 
+    /// Iterates over the names and cells of the third-party engines in a table row.
+    fn peers<'a>(&'a self, cells: &'a [Cell]) -> impl Iterator<Item = (&'static str, &'a Cell)> {
+        let all = self.columns.iter().zip(cells);
+        all.filter(|(column, _)| !column.is_plain && column.name != OURS)
+            .map(|(column, cell)| (column.name, cell))
+    }
+
     /// Returns the name and result of the best third-party engine in a table row.
     fn record(&self, cells: &[Cell]) -> Option<(&'static str, f64)> {
-        let numbers = self
-            .columns
-            .iter()
-            .zip(cells)
-            .filter_map(|(column, cell)| match cell {
-                Cell::Number(number) if !column.is_plain && column.name != OURS => {
-                    Some((column.name, *number))
-                }
-                _ => None,
-            });
+        let numbers = self.peers(cells).filter_map(|(name, cell)| match cell {
+            Cell::Number(number) => Some((name, *number)),
+            _ => None,
+        });
         numbers.min_by(|a, b| a.1.total_cmp(&b.1))
     }
 
-    /// Driftwood's result divided by that of the best third-party engine.
-    fn ratio(&self, cells: &[Cell]) -> Option<f64> {
+    /// Returns the outcome of a row, or `None` if there is nothing to compare.
+    fn outcome(&self, cells: &[Cell]) -> Option<Outcome> {
         let ours = self.columns.iter().position(|column| column.name == OURS)?;
         match (&cells[ours], self.record(cells)) {
-            (Cell::Number(ours), Some((_, record))) if record > 0.0 => Some(ours / record),
-            _ => None,
+            (Cell::Number(ours), Some((holder, record))) => {
+                (record > 0.0).then(|| Outcome::Ratio(holder, ours / record))
+            }
+            (Cell::Number(_), None) => {
+                let has_forfeit = self.peers(cells).any(|(_, cell)| cell.is_forfeit());
+                has_forfeit.then_some(Outcome::OnlyFinisher)
+            }
+            (ours, _) => ours.is_forfeit().then_some(Outcome::OverLimit),
         }
     }
 
-    /// The rows in which another engine beats Driftwood: the row's name, that engine's name and the ratio.
-    pub fn behind(&self) -> Vec<(&'static str, &'static str, f64)> {
-        let rows = self.counted().filter_map(|(name, _, cells)| {
-            let (holder, _) = self.record(cells)?;
-            let ratio = self.ratio(cells)?;
-            (ratio >= 1.0).then_some((*name, holder, ratio))
-        });
-        rows.collect()
+    /// The names and outcomes of the rows that Driftwood loses.
+    pub fn behind(&self) -> Vec<(&'static str, Outcome)> {
+        let rows = self
+            .counted()
+            .filter_map(|(name, _, cells)| Some((*name, self.outcome(cells)?)));
+        rows.filter(|(_, outcome)| !outcome.is_win()).collect()
     }
 
-    /// The number of rows with results for both Driftwood and a third-party engine.
+    /// The number of rows that Driftwood wins or loses.
     pub fn compared(&self) -> usize {
         self.counted()
-            .filter(|(_, _, cells)| self.ratio(cells).is_some())
+            .filter(|(_, _, cells)| self.outcome(cells).is_some())
             .count()
     }
 
@@ -116,24 +149,25 @@ impl Table {
                 let _ = write!(out, " {} |", shown(cell, *unit));
             }
             let record = self.record(cells).map_or("", |(name, _)| name);
-            let ratio = self.ratio(cells).map(ratio_shown).unwrap_or_default();
-            let _ = writeln!(out, " {record} | {ratio} |");
+            let outcome = self.outcome(cells).map(outcome_shown).unwrap_or_default();
+            let _ = writeln!(out, " {record} | {outcome} |");
         }
         out
     }
 }
 
-fn ratio_shown(ratio: f64) -> String {
-    let figures = match ratio {
-        ratio if ratio >= 100.0 => format!("{ratio:.0}x"),
-        ratio if ratio >= 10.0 => format!("{ratio:.1}x"),
-        ratio => format!("{ratio:.2}x"),
+fn outcome_shown(outcome: Outcome) -> String {
+    let text = match outcome {
+        Outcome::Ratio(_, ratio) if ratio >= 100.0 => format!("{ratio:.0}x"),
+        Outcome::Ratio(_, ratio) if ratio >= 10.0 => format!("{ratio:.1}x"),
+        Outcome::Ratio(_, ratio) => format!("{ratio:.2}x"),
+        Outcome::OnlyFinisher => "alone in finishing".to_owned(),
+        Outcome::OverLimit => "over the time limit".to_owned(),
     };
-    // Show the ratio in bold unless Driftwood is ahead.
-    if ratio < 1.0 {
-        figures
+    if outcome.is_win() {
+        text
     } else {
-        format!("**{figures}**")
+        format!("**{text}**")
     }
 }
 
@@ -194,7 +228,7 @@ mod tests {
     fn non_crdt_baseline_is_never_ranked_as_best_competitor() {
         let cells = [1.0, 4.0, 8.0, 2.0].map(Cell::Number).to_vec();
         let table = table(cells);
-        assert_eq!(table.behind(), [("row", "b", 2.0)]);
+        assert_eq!(table.behind(), [("row", Outcome::Ratio("b", 2.0))]);
         let line = table.markdown().lines().last().map(str::to_owned);
         assert_eq!(
             line.as_deref(),
@@ -215,6 +249,27 @@ mod tests {
         assert!(table
             .markdown()
             .contains("not finished in 10 s (50 %) | 6.00 | b | 0.50x |"));
+    }
+
+    #[test]
+    fn driftwood_loses_a_row_in_which_it_exceeds_a_time_limit() {
+        for ours in [Cell::Unfinished(12.0, 0.5), Cell::Because("too slow")] {
+            for peer in [Cell::Number(6.0), Cell::Unfinished(12.0, 0.1)] {
+                let table = table(vec![Cell::Empty, ours.clone(), peer, Cell::Empty]);
+                assert_eq!(table.behind(), [("row", Outcome::OverLimit)]);
+                assert_eq!(table.compared(), 1);
+                assert!(table.markdown().ends_with("| **over the time limit** |\n"));
+            }
+        }
+    }
+
+    #[test]
+    fn driftwood_wins_a_row_in_which_every_peer_exceeds_a_time_limit() {
+        let late = Cell::Unfinished(12.0, 0.5);
+        for (peer, compared) in [(late.clone(), 1), (Cell::Empty, 0)] {
+            let table = table(vec![late.clone(), Cell::Number(3.0), peer, Cell::Empty]);
+            assert_eq!((table.behind().len(), table.compared()), (0, compared));
+        }
     }
 
     #[test]
