@@ -96,6 +96,9 @@ impl ColumnWriter {
     /// Writes the shared columns, each with a length prefix.
     pub(crate) fn finish(self, out: &mut Writer) {
         if self.shared {
+            // Grow the output only once. The spare room is for the length prefixes and the removals.
+            let len: usize = self.all.iter().map(Writer::len).sum();
+            out.bytes.reserve(len + len / 16 + 4 * COLUMNS);
             for mut column in self.all {
                 out.varint(column.len() as u64);
                 out.append(&mut column);

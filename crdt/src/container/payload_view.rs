@@ -83,18 +83,12 @@ impl<C: Content> RunsView<'_, C> {
         match self {
             Self::Lone(run) => run.map(|(run, _)| run.minute),
             Self::Many(runs, _) => runs.heads().iter().map(|head| head.minute).min(),
-            Self::Dense(runs, _) => {
-                let mut first: Option<Minute> = None;
-                runs.each(|run| {
-                    first = Some(first.map_or(run.minute, |first| first.min(run.minute)));
-                });
-                first
-            }
+            Self::Dense(runs, _) => runs.first_minute(),
             Self::Stored(sequence, _) => sequence.first_minute(),
         }
     }
 
-    /// Visits every replica that the runs reference, possibly more than once.
+    /// Visits at least the replicas that the runs reference and the delta's version lacks, possibly more than once.
     pub(crate) fn for_each_replica(&self, mut each: impl FnMut(ReplicaId)) {
         match self {
             Self::Lone(run) => {
@@ -110,9 +104,8 @@ impl<C: Content> RunsView<'_, C> {
                 let parents = heads.iter().filter_map(RunHeader::parent);
                 parents.for_each(|parent| each(parent.replica));
             }
-            // A whole sequence contains every run's parent, so visiting the runs' authors covers the parents too.
-            Self::Dense(runs, _) => runs.each(|run| each(run.dots.start.replica)),
-            Self::Stored(sequence, _) => sequence.replicas().for_each(each),
+            // A whole sequence contains every run's parent and lies in the delta's range.
+            Self::Dense(..) | Self::Stored(..) => {}
         }
     }
 

@@ -5,10 +5,10 @@ use super::content::Content;
 use super::payload::{Piece, RunSink, RunStructure, TableBuilder};
 use super::run::RunLink;
 use super::Sequence;
-use crate::bytes::{DecodeError, Reader, Writer};
+use crate::bytes::{RawReader, Writer};
 use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 
-/// A packed [`RunStructure`]. The layout is never sent or saved.
+/// A packed [`RunStructure`]. It starts with the earliest minute of insertion, in four bytes. The layout is never sent or saved.
 #[derive(Clone, Debug)]
 pub(crate) struct PackedRuns(Box<[u8]>);
 
@@ -35,7 +35,7 @@ const RIGHT: u64 = 0x0c;
 const PIECES: u32 = 4;
 
 /// The estimated size of the packed runs is `FIRST` bytes plus `EACH` bytes per run.
-const FIRST: usize = 16;
+const FIRST: usize = 17;
 
 const EACH: usize = 6;
 
@@ -48,10 +48,11 @@ struct PreviousRun {
 }
 
 impl PreviousRun {
-    const NOTHING: Self = Self {
-        last: Dot::new(ReplicaId::new(0), 0),
-        minute: Minute::new(0),
-    };
+    /// Returns the state before the first run.
+    fn start(minute: Minute) -> Self {
+        let last = Dot::new(ReplicaId::new(0), 0);
+        Self { last, minute }
+    }
 }
 
 impl From<&RunLink> for PreviousRun {
@@ -66,7 +67,11 @@ impl From<&RunLink> for PreviousRun {
 impl From<&RunStructure> for PackedRuns {
     fn from(frame: &RunStructure) -> Self {
         let mut out = Writer::after(Vec::with_capacity(FIRST + EACH * frame.heads().len()));
-        let mut before = PreviousRun::NOTHING;
+        let first = frame.heads().iter().map(|head| head.minute).min();
+        let mut before = PreviousRun::start(first.unwrap_or_default());
+        if let Some(first) = first {
+            out.raw(&first.get().to_le_bytes());
+        }
         for (number, head) in frame.heads().iter().enumerate() {
             let (run, pieces) = (head.link(), frame.pieces_of(number));
             write(&mut out, &run, pieces, before);
@@ -117,26 +122,27 @@ fn write(
     }
 }
 
-/// Reads the next run. Appends its live and deleted parts to `pieces` if that is `Some`.
+/// Reads the next run, and replaces `pieces` with its live and deleted parts.
 fn read(
-    input: &mut Reader<'_>,
-    mut pieces: Option<&mut Vec<Piece>>,
+    input: &mut RawReader<'_>,
+    pieces: &mut PieceBuffer,
     PreviousRun { last, minute }: PreviousRun,
-) -> Result<RunLink, DecodeError> {
+) -> Option<RunLink> {
     let flags = input.varint()?;
     let start = if flags & SAME > 0 {
         last.plus(input.varint()?)
     } else {
-        Dot::new(ReplicaId::new(input.u64_le()?), input.varint()?)
+        read_dot(input)?
     };
-    let later = i32::try_from(input.signed()?).unwrap_or_default();
-    let minute = minute.get().wrapping_add_signed(later);
+    let zigzag = input.varint()?;
+    let later = (zigzag >> 1) ^ (zigzag & 1).wrapping_neg();
+    let minute = minute.get().wrapping_add(later as u32);
     let place = flags & PLACE;
     let parent = match place {
         NEXT => Some(last),
         TOP => None,
         _ => Some(match input.varint()? {
-            0 => Dot::new(ReplicaId::new(input.u64_le()?), input.varint()?),
+            0 => read_dot(input)?,
             older => Dot::new(start.replica, start.seq - older),
         }),
     };
@@ -145,15 +151,14 @@ fn read(
         _ => Side::Right,
     };
     let (mut len, mut is_alive) = (0, flags & ALIVE > 0);
+    pieces.clear();
     for _ in 0..flags >> PIECES {
         let piece = Piece::new(input.varint()?, is_alive);
         len += piece.len();
         is_alive = !is_alive;
-        if let Some(pieces) = &mut pieces {
-            pieces.push(piece);
-        }
+        pieces.push(piece);
     }
-    Ok(RunLink {
+    Some(RunLink {
         dots: DotRun { start, len },
         parent,
         side,
@@ -161,19 +166,39 @@ fn read(
     })
 }
 
+#[inline]
+fn read_dot(input: &mut RawReader<'_>) -> Option<Dot> {
+    let replica = ReplicaId::new(u64::from_le_bytes(input.raw()?));
+    Some(Dot::new(replica, input.varint()?))
+}
+
+/// The pieces of one run. WebAssembly uses a vector to reduce code size.
+#[cfg(not(target_arch = "wasm32"))]
+type PieceBuffer = smallvec::SmallVec<[Piece; 8]>;
+#[cfg(target_arch = "wasm32")]
+type PieceBuffer = Vec<Piece>;
+
 impl PackedRuns {
-    /// Calls `each` with every run in dot order.
-    pub(crate) fn each(&self, mut each: impl FnMut(&RunLink)) {
-        self.each_with(None, &mut |run, _| each(run));
+    /// Returns the earliest minute of insertion. O(1).
+    pub(crate) fn first_minute(&self) -> Option<Minute> {
+        Some(Minute::new(u32::from_le_bytes(*self.0.first_chunk()?)))
     }
 
-    /// Like [`Self::each`], but also passes each run's pieces if `room` supplies a buffer for them.
-    fn each_with(&self, mut room: Option<Vec<Piece>>, each: &mut dyn FnMut(&RunLink, &[Piece])) {
-        let (mut input, mut before) = (Reader::new(&self.0), PreviousRun::NOTHING);
-        while input.remaining() > 0 {
-            let run = read(&mut input, room.as_mut(), before).expect("the packed runs are valid");
-            each(&run, room.as_deref().unwrap_or_default());
-            room.iter_mut().for_each(Vec::clear);
+    /// Calls `each` with every run in dot order.
+    pub(crate) fn each(&self, mut each: impl FnMut(&RunLink)) {
+        self.each_with_pieces(&mut |run, _| each(run));
+    }
+
+    /// Like [`Self::each`], but also passes each run's pieces.
+    fn each_with_pieces(&self, each: &mut dyn FnMut(&RunLink, &[Piece])) {
+        let Some(first) = self.first_minute() else {
+            return;
+        };
+        let mut input = RawReader(&self.0[size_of::<u32>()..]);
+        let (mut before, mut pieces) = (PreviousRun::start(first), PieceBuffer::new());
+        while !input.0.is_empty() {
+            let run = read(&mut input, &mut pieces, before).expect("the packed runs are valid");
+            each(&run, &pieces);
             before = PreviousRun::from(&run);
         }
     }
@@ -193,7 +218,7 @@ impl PackedRuns {
     /// Sends all runs and their live content to a sink.
     pub(crate) fn give<C: Content>(&self, content: &C, sink: &mut dyn RunSink<C>) {
         let mut at = 0;
-        self.each_with(Some(Vec::new()), &mut |run, pieces| {
+        self.each_with_pieces(&mut |run, pieces| {
             let living = pieces.iter().filter(|piece| piece.is_alive());
             let living = living.map(|piece| piece.len() as usize).sum();
             let raw = content.raw_len_from(at, living);
@@ -248,6 +273,7 @@ mod tests {
             };
             let dense = PackedRuns::from(many.frame());
             prop_assert_eq!(dense.len(), items.len());
+            prop_assert_eq!(dense.first_minute(), items.links().map(|run| run.minute).min());
             let mut table = TableBuilder::with_capacity(0);
             dense.give(many.content(), &mut table);
             prop_assert_eq!(RunItems::from(table.finish()), items);

@@ -136,6 +136,13 @@ impl Default for Children {
 }
 
 impl Children {
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Few { len, .. } => usize::from(*len),
+            Self::Many(many) => many.ids.len(),
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.get(Position::default()).is_none()
     }

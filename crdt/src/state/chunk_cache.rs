@@ -95,7 +95,7 @@ impl CachedChunks {
 }
 
 /// The maximum number of keys per chunk. Small in debug builds, for test coverage.
-const KEYS_MAX: usize = if cfg!(debug_assertions) { 12 } else { 2_048 };
+pub(super) const KEYS_MAX: usize = if cfg!(debug_assertions) { 12 } else { 2_048 };
 
 /// The chunks of a map, in key order.
 #[derive(Clone, Default, Debug)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::chunk_cache::MapChunks;
+use super::chunk_cache::{MapChunks, KEYS_MAX};
 use super::events::EventLog;
 use super::export::Tabulated;
 use super::{Container, ContainerId, DocState};
@@ -104,6 +104,10 @@ impl DocState {
     /// ancestors must be maps, because content inside a list or tree affects the visibility of elements.
     fn has_chunks(&self, id: ContainerId) -> bool {
         let container = self.get(id);
+        // The live count rules out most containers without the cache miss of reading their bodies.
+        if container.live < CHUNK_MIN.min(KEYS_MAX) {
+            return false;
+        }
         let is_large = match &container.body {
             Body::Text(text) => {
                 text.extent().chars >= CHUNK_MIN

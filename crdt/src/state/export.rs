@@ -121,7 +121,12 @@ impl DocState {
         let mut is_full_delta = ids.len() > limits::DEPTH_MAX;
         let mut copies: Vec<(ContainerId, BodyPayload)> = Vec::new();
         ids.retain(|&id| {
-            let body = &self.get(id).body;
+            let container = self.get(id);
+            // Reading a body is a cache miss. Each child adds at most 1 to the live count, so any excess is in the body.
+            if is_all && is_full_delta && container.live > container.children.len() {
+                return true;
+            }
+            let body = &container.body;
             let copy = (!is_all && !body.is_in(interval)).then(|| body.collect(interval));
             let payload = copy
                 .as_ref()
