@@ -180,19 +180,19 @@ impl Body {
         wanted: &[Dot],
         seen: &VersionVector,
     ) -> Result<Option<MergePlan>, MergeError> {
-        let wanted = wanted.iter().copied();
         match (self, items) {
             (Self::List(list), BodyPayload::List(runs)) => {
                 let built = list.cells.check_with(runs, wanted, seen)?;
                 Ok(built.map(MergePlan::Cells))
             }
             (Self::Tree(tree), BodyPayload::Tree(runs)) => {
-                let built = tree.cells.check_with(runs, [], seen)?;
+                let built = tree.cells.check_with(runs, &[], seen)?;
                 Ok(built.map(MergePlan::Cells))
             }
             (Self::Text(text), BodyPayload::Text(items)) if text.takes(items, seen) => Ok(None),
             (Self::Text(text), BodyPayload::Text(items)) => {
-                let built = text.chars.check_with(&items.runs, items.anchors(), seen)?;
+                let anchors: Vec<Dot> = items.anchors().collect();
+                let built = text.chars.check_with(&items.runs, &anchors, seen)?;
                 text.marks.check(&items.marks, seen)?;
                 Ok(built.map(MergePlan::Chars))
             }

@@ -144,7 +144,7 @@ pub(crate) fn read(
     if chunked.next().is_some() {
         return Err(input.error("unknown container"));
     }
-    if !order.used && !table.is_empty() {
+    if !order.used {
         return Err(input.error("container without items"));
     }
     let mut items = DeltaPayload {
@@ -209,23 +209,29 @@ fn read_place(
 }
 
 /// Checks that a delta's containers are in path order and that none is unused. O(depth) per container.
-#[derive(Default)]
 pub(crate) struct OrderCheck {
     /// The table indexes of the most recently added container and its ancestors, root first.
-    way: Vec<u32>,
+    way: [u32; limits::DEPTH_MAX + 1],
+    /// The position of the most recently added container in `way`.
+    depth: usize,
     /// Whether the most recently added container has content: a payload in the delta, or a snapshot chunk.
     used: bool,
+}
+
+impl Default for OrderCheck {
+    fn default() -> Self {
+        Self {
+            way: [0; limits::DEPTH_MAX + 1],
+            depth: 0,
+            used: true,
+        }
+    }
 }
 
 impl OrderCheck {
     /// Returns the table index of the ancestor that is `levels` levels above the most recently added container.
     fn around(&self, levels: u32) -> Option<u32> {
-        let way = if self.way.is_empty() {
-            &[0]
-        } else {
-            &self.way[..]
-        };
-        way.iter().rev().nth(levels as usize).copied()
+        Some(self.way[self.depth.checked_sub(levels as usize)?])
     }
 
     pub(super) fn add(
@@ -235,10 +241,8 @@ impl OrderCheck {
         place: &TableEntry,
         has_items: bool,
     ) -> Result<(), DecodeError> {
-        if self.way.is_empty() {
-            (self.way, self.used) = (vec![0], true);
-        }
-        let depth = self.way.iter().rposition(|&number| number == place.parent);
+        let way = &self.way[..=self.depth];
+        let depth = way.iter().rposition(|&number| number == place.parent);
         let depth = depth.ok_or_else(|| input.error("containers out of order"))?;
         let kind = match place.parent.checked_sub(1) {
             Some(at) => table[at as usize].segment.kind,
@@ -256,7 +260,7 @@ impl OrderCheck {
         if depth >= limits::DEPTH_MAX {
             return Err(input.exceeds(Limit::ContainerDepth));
         }
-        if let Some(&before) = self.way.get(depth + 1) {
+        if let Some(&before) = way.get(depth + 1) {
             if table[before as usize - 1].segment >= place.segment {
                 return Err(input.error("containers out of order"));
             }
@@ -264,8 +268,8 @@ impl OrderCheck {
                 return Err(input.error("container without items"));
             }
         }
-        self.way.truncate(depth + 1);
-        self.way.push(table.len() as u32 + 1);
+        self.depth = depth + 1;
+        self.way[self.depth] = table.len() as u32 + 1;
         self.used = has_items;
         Ok(())
     }

@@ -89,8 +89,9 @@ fn for_each_sorted_run(delta: &Delta, mut each: impl FnMut(DotRun)) {
 
 fn removes_what_is_there(delta: &Delta) -> bool {
     let removals = || delta.removals.values().flat_map(|removal| &removal.runs);
-    let mut removed = Vec::with_capacity(removals().count());
-    removed.extend(removals().copied());
+    let mut removed: Vec<DotRun> = Vec::with_capacity(removals().count());
+    // The caller has checked that every live dot is in the delta's range, so removals of other authors' dots cannot match.
+    removed.extend(removals().filter(|run| delta.to.contains(run.start)));
     ordered::sort(&mut removed);
     // Merge overlapping runs, so that their ends are sorted too.
     removed.dedup_by(|next, run| {
@@ -121,4 +122,38 @@ fn erasing(delta: &Delta) -> impl Iterator<Item = DotRun> + '_ {
 /// Returns the last dot of a run.
 fn end(run: &DotRun) -> Dot {
     run.start.plus(run.len - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causal::Removal;
+    use crate::testing::test;
+
+    #[test]
+    fn delta_must_not_remove_its_own_live_dot() {
+        let (author, other) = (ReplicaId::new(1), ReplicaId::new(2));
+        let run = |replica, seq, len| DotRun {
+            start: Dot::new(replica, seq),
+            len,
+        };
+        for (removed, is_live) in [
+            (run(author, 5, 1), true),
+            (run(author, 1, 9), true),
+            (run(author, 1, 4), false),
+            (run(other, 5, 1), false),
+        ] {
+            let mut delta: Delta = Delta::empty();
+            delta.from.advance(author, 3);
+            delta.to.advance(author, 5);
+            // The dot of an erasure is live.
+            delta.items.erasures = vec![(Dot::new(author, 5), vec![run(other, 1, 1)])];
+            let (minute, runs) = (Minute::default(), vec![removed]);
+            delta
+                .removals
+                .insert(Dot::new(author, 4), Removal { minute, runs });
+            let refusal = check(&delta, Some(minute), &[author, other]).err();
+            assert_eq!(refusal, is_live.then_some("item is both live and removed"));
+        }
+    }
 }

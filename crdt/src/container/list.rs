@@ -282,13 +282,8 @@ impl ListBody {
     ) -> Vec<ListPatch> {
         let was_empty = self.len() == 0;
         let mut patches = Vec::new();
-        self.cells.join_with(
-            items,
-            built,
-            wanted.iter().copied(),
-            seen,
-            Some(&mut patches),
-        );
+        self.cells
+            .join_with(items, built, wanted, seen, Some(&mut patches));
         let mut patches = patches.into_iter().map(ListPatch::from).collect();
         let moved = self.learn(items, wanted, seen);
         for element in moved {

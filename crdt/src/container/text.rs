@@ -104,9 +104,12 @@ impl TextPayload {
 
 impl From<Text> for TextBody {
     fn from(chars: Text) -> Self {
+        // `..Self::default()` would allocate and drop a second sequence.
         Self {
             chars,
-            ..Self::default()
+            marks: LwwMap::default(),
+            anchored: AnchorIndex::default(),
+            typed: 0,
         }
     }
 }
@@ -329,8 +332,9 @@ impl TextBody {
     ) -> Vec<TextPatch> {
         let mut patches = Vec::new();
         let event = emits_events.then_some(&mut patches);
+        let anchors: Vec<Dot> = items.anchors().collect();
         self.chars
-            .join_with(&items.runs, built, items.anchors(), seen, event);
+            .join_with(&items.runs, built, &anchors, seen, event);
         let new = items
             .marks
             .iter()

@@ -281,7 +281,7 @@ impl TreeBody {
         built: Option<Prebuilt<Cells>>,
         seen: &VersionVector,
     ) -> Touched<Dot> {
-        self.cells.join_with(items, built, [], seen, None);
+        self.cells.join_with(items, built, &[], seen, None);
         let mut touched = Touched::default();
         for (dot, cell) in items.living().filter(|&(dot, _)| !seen.contains(dot)) {
             self.live += 1;

@@ -23,17 +23,18 @@ impl<C: Content> Sequence<C> {
     pub(super) fn incoming(
         &self,
         items: &RunItems<C>,
-        wanted: impl IntoIterator<Item = Dot>,
+        wanted: &[Dot],
         seen: &VersionVector,
     ) -> Result<Incoming<C>, MergeError> {
         let new = |run: &RunLink| run.after(seen.get(run.dots.start.replica));
         let link = |run: u32| new(&items.link(run as usize));
         let known = |dot| self.runs.run_of(dot).is_some();
-        let mut needed: Vec<Dot> = wanted.into_iter().filter(|&dot| !known(dot)).collect();
-        if !needed.is_empty() {
-            let brought = items.links().filter_map(|run| new(&run));
-            let brought: DotSet = brought.map(|run| run.dots).collect();
-            needed.retain(|&dot| !brought.contains(dot));
+        let is_brought = |dot| !seen.contains(dot) && items.contains(dot);
+        let mut needed = Vec::new();
+        for &dot in wanted {
+            if !is_brought(dot) && !known(dot) {
+                needed.push(dot);
+            }
         }
         let count = items.len() as u32;
         let order = in_order(count, &link, &known);

@@ -49,7 +49,7 @@ impl<C: Content> DotStore for Sequence<C> {
     }
 
     fn check(&self, items: &Self::Items, seen: &VersionVector) -> Result<Self::Plan, MergeError> {
-        self.check_with(items, [], seen)
+        self.check_with(items, &[], seen)
     }
 
     fn join(
@@ -59,7 +59,7 @@ impl<C: Content> DotStore for Sequence<C> {
         seen: &VersionVector,
         patches: &mut Vec<Patch<C>>,
     ) {
-        self.join_with(items, plan, [], seen, Some(patches));
+        self.join_with(items, plan, &[], seen, Some(patches));
     }
 
     fn remove(&mut self, dots: &DotSet, patches: &mut Vec<Patch<C>>) {
@@ -112,12 +112,6 @@ impl<C: Content> Sequence<C> {
         self.runs.first_minute()
     }
 
-    /// Iterates over the authors in replica ID order.
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = ReplicaId> + '_ {
-        let agents = &self.runs.agents;
-        agents.in_order().map(|agent| agents.replica(agent))
-    }
-
     /// Iterates over the content, including hidden content, in any order.
     pub(crate) fn all_contents(&self) -> impl Iterator<Item = &C> {
         self.index.all_contents()
@@ -131,8 +125,8 @@ impl<C: Content> Sequence<C> {
         wanted: &[Dot],
         seen: &VersionVector,
     ) -> Result<(), MergeError> {
-        self.incoming(items, wanted.iter().copied(), seen)?;
-        self.join_with(items, None, wanted.iter().copied(), seen, None);
+        self.incoming(items, wanted, seen)?;
+        self.join_with(items, None, wanted, seen, None);
         Ok(())
     }
 
@@ -140,11 +134,10 @@ impl<C: Content> Sequence<C> {
     pub(crate) fn check_with(
         &self,
         items: &RunItems<C>,
-        wanted: impl IntoIterator<Item = Dot>,
+        wanted: &[Dot],
         seen: &VersionVector,
     ) -> Result<Option<Prebuilt<C>>, MergeError> {
-        let wanted: Vec<Dot> = wanted.into_iter().collect();
-        let built = self.built(items, &wanted, seen);
+        let built = self.built(items, wanted, seen);
         if built.is_none() {
             self.incoming(items, wanted, seen)?;
         }
@@ -174,12 +167,11 @@ impl<C: Content> Sequence<C> {
         &mut self,
         items: &RunItems<C>,
         built: Option<Prebuilt<C>>,
-        wanted: impl IntoIterator<Item = Dot>,
+        wanted: &[Dot],
         seen: &VersionVector,
         mut patches: Option<&mut Vec<Patch<C>>>,
     ) {
-        let wanted: Vec<Dot> = wanted.into_iter().collect();
-        if let Some(built) = built.or_else(|| self.built(items, &wanted, seen)) {
+        if let Some(built) = built.or_else(|| self.built(items, wanted, seen)) {
             *self = *built;
             if let Some(patches) = patches.filter(|_| self.extent() != Extent::default()) {
                 let mut all = C::Told::default();

@@ -416,6 +416,13 @@ impl<C: Content> RunItems<C> {
         }
     }
 
+    /// Whether one of the runs holds `dot`. O(log runs).
+    pub(super) fn contains(&self, dot: Dot) -> bool {
+        let heads = self.many().map_or(&[][..], |table| &table.frame.heads);
+        let after = heads.partition_point(|head| head.start <= dot);
+        !self.is_empty() && self.link(after.saturating_sub(1)).dots.contains(dot)
+    }
+
     /// Iterates over the dots, Fugue parent, side and time of each run.
     pub(crate) fn links(&self) -> impl Iterator<Item = RunLink> + '_ {
         let lone = self.lone().iter().map(RunItem::link);

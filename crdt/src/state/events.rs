@@ -11,7 +11,7 @@ use crate::util::ChunkedVec;
 #[derive(Debug)]
 pub(crate) struct EventLog {
     /// The events by container ID, or `None` if events are off.
-    containers: Option<ChunkedVec<(ContainerId, Box<ChangeKind>)>>,
+    containers: Option<ChunkedVec<(ContainerId, ChangeKind)>>,
     /// The containers that became empty during the merge and lie inside a deleted element, which must now be
     /// hidden. Hiding is deferred, because a merge usually adds a replacement for what it removes. `None` if hiding
     /// is immediate.
@@ -63,7 +63,7 @@ impl EventLog {
         let place = containers.seek(|&(other, _)| other < id);
         match containers.get_mut(place) {
             Some((other, earlier)) if *other == id => earlier.extend(change),
-            _ => _ = containers.insert(place, (id, Box::new(change))),
+            _ => _ = containers.insert(place, (id, change)),
         }
     }
 }
@@ -135,6 +135,8 @@ impl ContainerTree {
             parent = node.parent;
             entries.push(node);
         }
+        // A parent usually has a lower ID than its child, so this leaves nothing to sort.
+        entries.reverse();
         Changes::new(entries)
     }
 
@@ -169,7 +171,7 @@ impl ContainerTree {
         }
         let mut entries = Vec::with_capacity(containers.len() + above.len());
         let changed = containers.into_entries();
-        let changed = changed.map(|(id, change)| (id, Some(*change)));
+        let changed = changed.map(|(id, change)| (id, Some(change)));
         let all = changed.chain(above.into_iter().map(|id| (id, None)));
         entries.extend(all.filter_map(|(id, change)| self.event_node(id, change)));
         Changes::new(entries)

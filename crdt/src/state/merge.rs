@@ -134,9 +134,10 @@ impl DocState {
             let container = self.get(id);
             let before = container.body.live_len();
             let counted = container.body.counted(&items);
-            // A non-empty container needs change events even if events are off: the changed map keys show which
-            // children to garbage-collect.
-            let emits_events = !events.is_silent() || container.live > 0;
+            // Even if events are off, the changed keys of a map show which children to garbage-collect, and the patches of a
+            // text shift its cached mark positions.
+            let uses_events = items.kind() == Kind::Map || self.mark_cache.contains(id);
+            let emits_events = !events.is_silent() || uses_events && self.get(id).live > 0;
             if !are_indexed {
                 items.for_each_sorted_run(&mut |run| self.dot_index.insert(id, new_of(run, seen)));
             }

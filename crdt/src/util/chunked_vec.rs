@@ -105,7 +105,12 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
                 index: last.len(),
             };
         }
-        let after = self.chunks.partition_point(|chunk| is_before(&chunk[0]));
+        // Most others are near the end. WebAssembly omits this test to reduce code size.
+        let after = if !cfg!(target_arch = "wasm32") && is_before(&last[0]) {
+            self.chunks.len()
+        } else {
+            self.chunks.partition_point(|chunk| is_before(&chunk[0]))
+        };
         let chunk = after.saturating_sub(1);
         let index = self.chunks[chunk].partition_point(is_before);
         Position { chunk, index }
