@@ -227,6 +227,8 @@ impl DotMap {
                 };
                 if plain > 0 {
                     let entry = |run: &DotRun| PackedRun::short(key(run), number, run.len);
+                    // Leave room for the old entries, or reinserting one would copy the whole vector.
+                    entries.reserve(plain + REINSERT_MAX);
                     entries.extend(runs[..plain].iter().map(entry));
                 } else {
                     for entry in Self::entries_of(key(first), number, first.len) {

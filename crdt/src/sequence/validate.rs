@@ -27,12 +27,17 @@ impl KnownElements {
     /// Adds the next run.
     #[inline(always)]
     pub(crate) fn add(&mut self, run: DotRun) {
-        if self.open.start.plus(self.open.len) == run.start {
-            self.open.len += run.len;
-        } else {
-            self.close();
-            self.open = run;
-        }
+        // This avoids a branch, because adjacent and separate runs alternate unpredictably.
+        let open = self.open;
+        let is_apart = (open.start.replica != run.start.replica) | (open.end() != run.start.seq);
+        let count = self.closed.len() + usize::from(open.len > 0 && is_apart);
+        self.closed.push(open);
+        self.closed.truncate(count);
+        let seq = std::hint::select_unpredictable(is_apart, run.start.seq, open.start.seq);
+        self.open = DotRun {
+            start: Dot { seq, ..run.start },
+            len: run.end() - seq,
+        };
     }
 
     #[inline(always)]
