@@ -28,23 +28,38 @@ struct EntryPos {
     index: usize,
 }
 
-/// Returns the partition point of `0..len`. The predicate is `dyn`, so that all key types share one
-/// instantiation.
-fn count(len: usize, before: &mut dyn FnMut(usize) -> bool) -> usize {
-    let (mut from, mut to) = (0, len);
-    // Most insertions and lookups are at the end.
-    if len > 0 && before(len - 1) {
-        return len;
-    }
+/// Compares the key at a position with the one that is sought. It is `dyn`, so that all key types
+/// share one instantiation of the search.
+type Compare<'a> = &'a dyn Fn(EntryPos) -> Ordering;
+
+/// A binary search that starts with the last item, because most insertions and lookups are at the
+/// end.
+fn search(len: usize, compare: impl Fn(usize) -> Ordering) -> Result<usize, usize> {
+    let (mut from, mut to, mut at) = (0, len, len.saturating_sub(1));
     while from < to {
-        let middle = from + (to - from) / 2;
-        if before(middle) {
-            from = middle + 1;
-        } else {
-            to = middle;
+        match compare(at) {
+            Ordering::Less => from = at + 1,
+            Ordering::Equal => return Ok(at),
+            Ordering::Greater => to = at,
         }
+        at = from + (to - from) / 2;
     }
-    from
+    Err(from)
+}
+
+/// Returns the last chunk that does not start after the key, or else the first.
+fn find_chunk(chunks: usize, compare: Compare<'_>) -> usize {
+    let start_of = |chunk| EntryPos { chunk, index: 0 };
+    match search(chunks.saturating_sub(1), |at| compare(start_of(at + 1))) {
+        Ok(at) => at + 1,
+        Err(at) => at,
+    }
+}
+
+fn find_in_chunk(chunk: usize, len: usize, compare: Compare<'_>) -> Result<EntryPos, EntryPos> {
+    let place = |index| EntryPos { chunk, index };
+    let found = search(len, |index| compare(place(index)));
+    found.map(place).map_err(place)
 }
 
 impl<K, V> Map<K, V> {
@@ -143,30 +158,24 @@ impl<K, V> Map<K, V> {
         }
     }
 
-    fn put(&mut self, EntryPos { chunk, index }: EntryPos, entry: (K, V)) -> EntryPos {
+    fn put(&mut self, mut place: EntryPos, entry: (K, V)) -> EntryPos {
         self.len += 1;
-        let Some(entries) = self.chunks.get_mut(chunk) else {
-            self.chunks.push(vec![entry]);
-            return EntryPos { chunk, index };
-        };
-        if entries.len() < CHUNK {
-            entries.insert(index, entry);
-            return EntryPos { chunk, index };
-        }
-        // Split a full chunk in half, except when inserting at its end, so that ascending inserts fill chunks completely.
-        let half = if index == CHUNK { CHUNK } else { CHUNK / 2 };
-        let mut right = entries.split_off(half);
-        let place = if let Some(index) = index.checked_sub(half) {
-            right.insert(index, entry);
-            EntryPos {
-                chunk: chunk + 1,
-                index,
+        let EntryPos { chunk, index } = place;
+        match self.chunks.get_mut(chunk) {
+            None => self.chunks.insert(chunk, Vec::with_capacity(1)),
+            Some(entries) if entries.len() < CHUNK => {}
+            Some(entries) => {
+                // Split a full chunk in half, except when inserting at its end, so that ascending inserts fill chunks completely.
+                let half = if index == CHUNK { CHUNK } else { CHUNK / 2 };
+                let right = entries.split_off(half);
+                self.chunks.insert(chunk + 1, right);
+                if index >= half {
+                    place.chunk += 1;
+                    place.index -= half;
+                }
             }
-        } else {
-            entries.insert(index, entry);
-            EntryPos { chunk, index }
-        };
-        self.chunks.insert(chunk + 1, right);
+        }
+        self.chunks[place.chunk].insert(place.index, entry);
         place
     }
 
@@ -192,17 +201,9 @@ impl<K: Ord, V> Map<K, V> {
         K: Borrow<Q>,
     {
         let chunks = &self.chunks;
-        let after = count(chunks.len(), &mut |at| chunks[at][0].0.borrow() <= key);
-        let chunk = after.saturating_sub(1);
-        let Some(entries) = chunks.get(chunk) else {
-            return Err(self.end());
-        };
-        let index = count(entries.len(), &mut |at| entries[at].0.borrow() < key);
-        let place = EntryPos { chunk, index };
-        match entries.get(index) {
-            Some((found, _)) if found.borrow() == key => Ok(place),
-            _ => Err(place),
-        }
+        let compare = |at: EntryPos| chunks[at.chunk][at.index].0.borrow().cmp(key);
+        let chunk = find_chunk(chunks.len(), &compare);
+        find_in_chunk(chunk, chunks.get(chunk).map_or(0, Vec::len), &compare)
     }
 
     /// Returns the position of the first entry at or after `key`, or strictly after it if `past` is
