@@ -309,6 +309,11 @@ impl Core {
         self.session.applied(name, version);
     }
 
+    /// Returns the number of inputs and commands that wait for [`Self::poll`].
+    pub(crate) fn backlog(&self) -> usize {
+        self.session.backlog()
+    }
+
     /// Answers [`Command::Export`]. The deltas are sent once `version` is durable.
     pub fn exported(
         &mut self,

@@ -123,7 +123,12 @@ impl Session {
 
     /// Returns whether the next poll has anything to do.
     pub(crate) fn has_work(&self) -> bool {
-        !(self.calls.is_empty() && self.commands.is_empty())
+        self.backlog() > 0
+    }
+
+    /// Returns the number of queued calls and commands.
+    pub(crate) fn backlog(&self) -> usize {
+        self.calls.len() + self.commands.len()
     }
 
     pub(crate) fn poll(&mut self, now: Time) -> Option<Command> {

@@ -10,6 +10,7 @@ import { IMPORTS } from "./hidden-roots.js";
 import { JournalFace } from "./journal.js";
 import { guardedAsync } from "./load.js";
 import { parseToken, requestLogin } from "./login.js";
+import { microtask } from "./microtask.js";
 import { type AnyNode, ContainerNode, KINDS } from "./node.js";
 import { opaque } from "./opaque.js";
 import { watchPersistence } from "./persistence.js";
@@ -109,7 +110,7 @@ export class DocumentFace implements Doc {
   }
 
   /** Takes what the module says. It is called from inside the module: what is told is told later. */
-  hear(...[event, a, b]: News): void {
+  hear(event: News[0], a: unknown, b: unknown): void {
     if (event === "changes") this.#session.receive(a as Changes, b === true ? "local" : "remote");
     else if (event === "status") this.#statusMoved();
     else if (event === "presence") this.#presenceMoved(a as string, b as Uint8Array | undefined);
@@ -187,7 +188,7 @@ export class DocumentFace implements Doc {
 
   /** It is told later: it may come from inside the module. */
   #deltaNews(delta: Uint8Array): void {
-    if (this.#deltas.push(delta) === 1) queueMicrotask(() => this.#tellDeltas());
+    if (this.#deltas.push(delta) === 1) microtask(() => this.#tellDeltas());
   }
 
   /** Tells those that wait, and then the newest; mostly none waits. */
@@ -259,7 +260,7 @@ export class DocumentFace implements Doc {
   #statusMoved(): void {
     if (this.#statusDue) return;
     this.#statusDue = true;
-    queueMicrotask(() => {
+    microtask(() => {
       this.#statusDue = false;
       if (this.#hasFailed) return;
       this.#view?.schedule();

@@ -151,11 +151,11 @@ async function begin(holding: Holding, setup: Setup): Promise<DocumentFace> {
   let document: DocumentFace | undefined;
   let open: Holding | undefined = holding;
   const sink: Sink = {
-    tell(...news) {
-      if (news[0] === "identity") return rename(open, news[1] as string);
-      if (news[0] === "evicted") void closeForAll(open).catch(() => undefined);
-      if (document === undefined) early.push(news);
-      else document.hear(...news);
+    tell(event, a, b) {
+      if (event === "identity") return rename(open, a as string);
+      if (event === "evicted") void closeForAll(open).catch(() => undefined);
+      if (document === undefined) early.push([event, a, b]);
+      else document.hear(event, a, b);
     },
     // Nothing was described yet as long as the document is not there.
     changed(handle) { document?.changed(handle); },

@@ -51,6 +51,7 @@ export class Saving {
 
   /** Something was saved: resolves those who waited for it. */
   look(): void {
+    if (this.#waiting.size === 0) return;
     // Away from the relays there may be one for every keystroke of a day: the module is not asked about each.
     const unsaved = new Map<string, number>();
     for (const waiting of this.#waiting) {

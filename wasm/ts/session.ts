@@ -8,6 +8,7 @@ import { putBytes, takeBytes } from "./hatch.js";
 import { ListNode } from "./list.js";
 import { guarded } from "./load.js";
 import { MapNode } from "./map.js";
+import { microtask } from "./microtask.js";
 import { type AnyNode, type Detail, kindNumber, type Part } from "./node.js";
 import { Observers } from "./observers.js";
 import { Saving } from "./saving.js";
@@ -315,7 +316,7 @@ export class Session {
   #deliverLater(): void {
     if (this.#deliveryDue) return;
     this.#deliveryDue = true;
-    queueMicrotask(() => {
+    microtask(() => {
       this.#deliveryDue = false;
       callBack(() => this.settle());
     });

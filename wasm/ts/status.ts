@@ -39,7 +39,8 @@ export class StatusTracker {
     if (evictable !== this.#status?.evictable) {
       const fields = this.#amend?.(ofChanges) ?? ofChanges;
       for (const part of [fields.saved, fields.progress, fields.refusal]) Object.freeze(part);
-      this.#status = Object.freeze({ ...fields, evictable });
+      // V8 builds a new hidden class each time that it extends and freezes the result of a leading spread.
+      this.#status = Object.freeze({ evictable, ...fields });
     }
     return this.#status;
   }

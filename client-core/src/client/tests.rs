@@ -35,6 +35,10 @@ impl Client {
             ..LocalCopy::default()
         };
         core.open(&name(), &copy, None);
+        Self::connect_core(core, protocol, held)
+    }
+
+    fn connect_core(mut core: Core, protocol: u64, held: u64) -> Self {
         let kind = LinkKind::Up;
         core.handle(Input::Connected { link: LINK, kind });
         let (sent, channel) = (Vec::new(), 0);
@@ -147,4 +151,23 @@ fn the_client_states_its_time_only_to_a_relay_of_protocol_5() {
         };
         assert_eq!(client.sent.contains(&statement), protocol == 5);
     }
+}
+
+#[test]
+fn unpolled_versions_share_one_call_and_reach_a_later_link() {
+    let mut core = Core::new(Config::new(Role::Client, NodeId(1)), Settings::NATIVE);
+    let copy = LocalCopy {
+        is_volatile: true,
+        ..LocalCopy::default()
+    };
+    core.open(&name(), &copy, None);
+    while core.poll(NOW).is_some() {}
+    for seq in 1..=3 {
+        core.applied(&name(), &version(seq));
+    }
+    assert_eq!(core.backlog(), 1);
+    let client = Client::connect_core(core, 5, 0);
+    let is_current =
+        |it: &Message| matches!(it, Message::Open { version: sent, .. } if *sent == version(3));
+    assert!(client.sent.iter().any(is_current));
 }

@@ -170,7 +170,12 @@ impl<S: Shell> Document<S> {
         client.core_mut().applied(&self.name, &content.version());
         content.emit(Event::Status);
         client.note_written(&self.name);
-        client.pump();
+        // Only uploads and workspaces act on the version. Otherwise the report stays queued, ahead of the next input.
+        let is_awaited =
+            client.options.settings.has_relay || !client.workspaces.borrow().is_empty();
+        if is_awaited || client.is_suspended() || client.core().backlog() > 1 {
+            client.pump();
+        }
     }
 
     /// Returns whether nothing counts as saved at a level, because the stored copy may have been deleted, or the relay has purged its own.

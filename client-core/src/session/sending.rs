@@ -9,7 +9,7 @@ use std::sync::Arc;
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Input, LinkId, LinkKind, Time};
 
-use super::{deferral, Session};
+use super::{deferral, Call, Session};
 
 /// The changes that a peer lacks. They are encoded once and then wait, because a busy document may never be durable as a whole.
 #[derive(Debug)]
@@ -46,14 +46,24 @@ impl Session {
         }
     }
 
-    /// Records changes of a document in memory that were never encoded as deltas.
+    /// Records changes of a document in memory that were never encoded as deltas. Consecutive reports share one call of the node.
     pub(crate) fn applied(&mut self, name: &DocumentName, version: &VersionVector) {
         if let Some(progress) = self.update(name) {
             progress.queued.merge(version);
             progress.reconsider_upload();
-            self.mark_unsent(name, version);
-            let (document, version) = (name.clone(), version.clone());
-            self.input(Input::Flushed { document, version });
+            if self.settings.has_relay {
+                self.mark_unsent(name, version);
+            }
+            match self.calls.back_mut() {
+                Some(Call::Input(Input::Flushed {
+                    document,
+                    version: queued,
+                })) if document == name => queued.merge(version),
+                _ => self.input(Input::Flushed {
+                    document: name.clone(),
+                    version: version.clone(),
+                }),
+            }
         }
     }
 
@@ -96,7 +106,7 @@ impl Session {
         };
         for export in take(&mut document.exports) {
             if sends_unstored || document.progress.local.includes(&export.version) {
-                self.calls.push_back(super::Call::Input(Input::Loaded {
+                self.calls.push_back(Call::Input(Input::Loaded {
                     link: export.link,
                     document: name.clone(),
                     deltas: export.deltas,

@@ -18,8 +18,10 @@ extern "C" {
     fn set_timeout(callback: &Function, ms: f64) -> JsValue;
     #[wasm_bindgen(catch, js_name = clearTimeout)]
     fn clear_timeout(handle: &JsValue) -> Result<(), JsValue>;
-    #[wasm_bindgen(js_name = queueMicrotask)]
-    fn queue_microtask(callback: &Function);
+    /// A promise whose `then` takes a callback without an argument.
+    type Resolved;
+    #[wasm_bindgen(method)]
+    fn then(this: &Resolved, callback: &Function);
     #[wasm_bindgen(js_namespace = crypto, js_name = getRandomValues)]
     fn get_random_values(array: &Uint8Array);
     /// Monotonic milliseconds since the page or process started.
@@ -97,9 +99,12 @@ fn settle(future: Pin<Box<dyn Future<Output = Result<JsValue, Failure>>>>) -> Pr
     wasm_bindgen_futures::future_to_promise(async move { future.await.map_err(JsValue::from) })
 }
 
-/// Queues `callback` as a microtask.
+/// Queues `callback` as a microtask. `queueMicrotask` takes several times as long as a promise.
 pub(crate) fn microtask(callback: &Closure<dyn FnMut()>) {
-    queue_microtask(callback.as_ref().unchecked_ref());
+    thread_local! {
+        static RESOLVED: Resolved = Promise::resolve(&JsValue::UNDEFINED).unchecked_into();
+    }
+    RESOLVED.with(|resolved| resolved.then(callback.as_ref().unchecked_ref()));
 }
 
 /// A timer with one callback, which can be set again and again. Dropping it cancels it.

@@ -53,6 +53,8 @@ use crate::util::sorted_map::SortedMap;
 const RECEIPT_SEQ: f64 = (1u64 << 42) as f64;
 /// Added to the receipt of an edit that changed nothing.
 const RECEIPT_UNCHANGED: f64 = 0.5;
+/// Enough for the delta of a keystroke.
+const KEYSTROKE_BYTES: usize = 64;
 
 thread_local! {
     /// The documents to commit at the end of the current task.
@@ -399,7 +401,7 @@ impl Document {
 
     /// Commits the pending edits and submits their delta.
     pub(crate) fn commit_edits(&self) {
-        self.edited_at.set(0);
+        let edited_at = self.edited_at.take();
         self.release_savepoint();
         if !self.commit_due.replace(false) {
             return;
@@ -410,10 +412,10 @@ impl Document {
         if (is_alone || is_behind) && !is_emitted && self.journal.borrow().is_none() {
             self.doc.borrow_mut().commit_without_delta();
         }
-        let mut delta = Vec::new();
+        let mut delta = Vec::with_capacity(KEYSTROKE_BYTES);
         let is_edited = self.encode_edits(&mut delta);
         if is_edited && is_emitted {
-            self.tell(Event::Delta(delta.clone()));
+            self.tell(Event::Delta(delta[..].into()));
         }
         if is_alone {
             self.submit_version();
@@ -429,7 +431,10 @@ impl Document {
                 self.submit_encoded(delta.into());
             }
         }
-        self.collect_garbage_if_due();
+        // The time of the edits spares a second reading of the clock.
+        if edited_at == 0 || edited_at >= self.collector.due_ms.get() {
+            self.collect_garbage_if_due();
+        }
     }
 
     /// Encodes the uncommitted edits for the app. They are still stored and sent at the end of the task.
@@ -495,7 +500,7 @@ impl Document {
 
     fn emit_delta(&self, delta: &Delta) {
         if self.emits_deltas.get() && !delta.is_empty() {
-            self.tell(Event::Delta(delta.encode()));
+            self.tell(Event::Delta(delta.encode()[..].into()));
         }
     }
 

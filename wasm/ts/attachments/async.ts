@@ -14,6 +14,10 @@ export function abortable<T>(promise: Promise<T>, signal: AbortSignal | undefine
 export class Notifier {
   readonly #waiters = new Set<() => void>();
 
+  get hasWaiters(): boolean {
+    return this.#waiters.size > 0;
+  }
+
   /** Resolves to true at the next {@link notify}, or to false after the timeout. */
   wait(timeoutMs?: number): Promise<boolean> {
     return new Promise((resolve) => {

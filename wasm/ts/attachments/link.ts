@@ -10,9 +10,7 @@ export class Link {
   readonly #stateChanged = new Notifier();
   #state: string | undefined;
 
-  constructor(private readonly client: RawClient, private readonly session: Session, private readonly document: string) {
-    this.update();
-  }
+  constructor(private readonly client: RawClient, private readonly session: Session, private readonly document: string) {}
 
   /** `undefined` once the document is closed. */
   info(): ClientInfo | undefined {
@@ -27,6 +25,11 @@ export class Link {
 
   /** Ends all pauses if the connection state has changed. */
   update(): void {
+    // This runs after every edit, and reading the status costs more than the edit.
+    if (this.#stateChanged.hasWaiters) this.#readState();
+  }
+
+  #readState(): void {
     const state = this.session.closed ? undefined : this.session.status.current.state;
     if (state !== this.#state) this.#stateChanged.notify();
     this.#state = state;
@@ -34,6 +37,7 @@ export class Link {
 
   async pause(ms: number, signal?: AbortSignal): Promise<void> {
     this.checkOpen();
+    this.#readState();
     await abortable(this.#stateChanged.wait(ms), signal);
   }
 

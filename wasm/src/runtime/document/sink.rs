@@ -33,7 +33,7 @@ pub(crate) enum Event {
     /// An error that does not concern storage.
     Error(Failure),
     /// The encoded delta of local changes.
-    Delta(Vec<u8>),
+    Delta(Uint8Array),
     /// The document is close to a limit.
     Warning(Failure),
     /// The document was closed without the app asking for it.
@@ -61,7 +61,7 @@ impl Sink {
             Event::Presence(peer, state) => (2, peer.into(), state),
             Event::Storage(failure) => of(3, failure),
             Event::Error(failure) => of(4, failure),
-            Event::Delta(delta) => (5, Uint8Array::from(&*delta).into(), none),
+            Event::Delta(delta) => (5, delta.into(), none),
             Event::Warning(failure) => of(6, failure),
             Event::Evicted(failure) => of(7, failure),
             Event::Resetting => (8, JsValue::UNDEFINED, none),
