@@ -7,17 +7,19 @@ import { gzipSync } from "node:zlib";
 import { build } from "rolldown";
 import { decodeShortStrings } from "./decode-short-strings.mjs";
 import { guardGlue } from "./guard-glue.mjs";
+import { shortenImports } from "./shorten-imports.mjs";
 
 const at = (path) => new URL(`../${path}`, import.meta.url);
 const module = at("pkg/driftwood_wasm_bg.wasm");
 await stat(module).catch(() => {
   throw new Error("wasm/pkg is missing: run `cargo xtask build`, which builds it first");
 });
-await copyFile(module, at("dist/core.wasm"));
 const glue = await Promise.all(["driftwood_wasm.js", "driftwood_wasm_bg.wasm.d.ts"].map((name) => readFile(at(`pkg/${name}`), "utf8")));
 // The package makes no deprecated calls, and only a panic's message formats a JavaScript value.
 const trimmed = guardGlue(...glue).replaceAll(/console\.warn\('using deprecated.*/g, "").replaceAll("= debugString(arg1);", "= String(arg1);");
-await writeFile(at("dist/core.js"), decodeShortStrings(trimmed));
+const shortened = shortenImports(await readFile(module), decodeShortStrings(trimmed));
+await writeFile(at("dist/core.wasm"), shortened.module);
+await writeFile(at("dist/core.js"), shortened.glue);
 for (const types of ["core.d.ts", "core.wasm.d.ts"]) await copyFile(at(`ts/${types}`), at(`dist/${types}`));
 
 // Editors and frameworks are those of the app.

@@ -2,7 +2,7 @@
 
 use crate::setup::{self, WASM_TARGET};
 use crate::workspace::Workspace;
-use crate::{order, process, rustflags, size, wasm};
+use crate::{normalise, order, process, rustflags, size, wasm};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -94,6 +94,7 @@ pub(crate) fn module(workspace: &Workspace) -> Result<()> {
 pub(crate) fn package_from_module(workspace: &Workspace) -> Result<()> {
     let (cache, bindings) = (cache(workspace), workspace.path(BINDINGS));
     let named = fs::read(cache.join(OPTIMISED)).context("the module has not been built")?;
+    let named = normalise::code(&named)?;
     let bare = wasm::bare(&named)?;
     let install = || {
         fs::create_dir_all(&bindings)?;

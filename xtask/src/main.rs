@@ -17,6 +17,7 @@ mod hygiene;
 mod layers;
 mod mutants;
 mod native;
+mod normalise;
 mod order;
 mod process;
 mod program;

@@ -2,6 +2,7 @@
 //!
 //! gzip finds repetitions only within 32 KiB. Instances of one generic function are similar, but the linker places them far apart.
 
+use crate::normalise;
 use crate::wasm::{self, Function};
 use anyhow::Result;
 use std::collections::BTreeSet;
@@ -32,7 +33,8 @@ const OF_LEFT: f32 = 0.7;
 /// # Errors
 /// The input is not a valid module.
 pub(crate) fn by_names(module: &[u8]) -> Result<Vec<u8>> {
-    let functions = wasm::functions(module)?;
+    let normalised = normalise::code(module)?;
+    let functions = wasm::functions(&normalised)?;
     let mut names = vec![String::new(); functions.len()];
     for (place, function) in by_likeness(&functions).into_iter().enumerate() {
         names[function] = format!("{place:06} {}", functions[function].name);

@@ -10,6 +10,31 @@ pub(crate) fn bare(module: &[u8]) -> Result<Vec<u8>> {
 }
 
 fn without(module: &[u8], unwanted: &[&str]) -> Result<Vec<u8>> {
+    map_sections(module, |payload, bytes| match payload {
+        Payload::CustomSection(section) if unwanted.contains(&section.name()) => None,
+        _ => Some(bytes),
+    })
+}
+
+/// Returns the module with other function bodies.
+pub(crate) fn with_code(module: &[u8], bodies: &[Vec<u8>]) -> Result<Vec<u8>> {
+    let mut code = Vec::new();
+    leb128(&mut code, bodies.len());
+    for body in bodies {
+        leb128(&mut code, body.len());
+        code.extend_from_slice(body);
+    }
+    map_sections(module, |payload, bytes| match payload {
+        Payload::CodeSectionStart { .. } => Some(&code),
+        _ => Some(bytes),
+    })
+}
+
+/// Replaces the content of each section, or drops the section if `map` returns `None`.
+fn map_sections<'a>(
+    module: &'a [u8],
+    map: impl Fn(&Payload<'a>, &'a [u8]) -> Option<&'a [u8]>,
+) -> Result<Vec<u8>> {
     let mut new = module
         .get(..8)
         .context("invalid WebAssembly module")?
@@ -19,9 +44,7 @@ fn without(module: &[u8], unwanted: &[&str]) -> Result<Vec<u8>> {
         let Some((id, place)) = payload.as_section() else {
             continue;
         };
-        if !matches!(&payload, Payload::CustomSection(section) if unwanted.contains(&section.name()))
-        {
-            let bytes = &module[place];
+        if let Some(bytes) = map(&payload, &module[place]) {
             new.push(id);
             leb128(&mut new, bytes.len());
             new.extend_from_slice(bytes);
@@ -31,7 +54,7 @@ fn without(module: &[u8], unwanted: &[&str]) -> Result<Vec<u8>> {
 }
 
 /// Appends an unsigned LEB128 number.
-fn leb128(to: &mut Vec<u8>, mut number: usize) {
+pub(crate) fn leb128(to: &mut Vec<u8>, mut number: usize) {
     while number > 0x7f {
         to.push(number as u8 | 0x80);
         number >>= 7;

@@ -36,7 +36,8 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     for part in &args.only {
         node.args(["--only", part]);
     }
-    let names_app = |part: &String| "web-app".contains(part.as_str()) || part.starts_with("web-app");
+    let names_app =
+        |part: &String| "web-app".contains(part.as_str()) || part.starts_with("web-app");
     if args.only.is_empty() || args.only.iter().any(names_app) {
         build_relay(workspace, &mut node)?;
     }
