@@ -42,8 +42,9 @@ async function startStack(name, scratch) {
   const { url, bytes } = await site("");
   if (name === "yjs") return { name, bytes, site: url, preloadingSite: url, previewingSite: url, server: await startServer(process.execPath, [here("app/y-websocket.mjs")]) };
   const wasm = relative(here(`node_modules/.pages/${name}`), here("../../wasm/dist/core.wasm"));
-  const preloading = await site(`<link rel="preload" href="${wasm}" as="fetch" crossorigin>`);
-  const previewing = await site("", "driftwood-preview");
+  const link = `<link rel="preload" href="${wasm}" as="fetch" crossorigin>`;
+  const preloading = await site(link);
+  const previewing = await site(link, "driftwood-preview");
   return { name, bytes, site: url, preloadingSite: preloading.url, previewingSite: previewing.url, server: await startRelay(scratch) };
 }
 
