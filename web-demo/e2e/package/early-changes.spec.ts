@@ -42,12 +42,15 @@ async function block(tab: Tab): Promise<() => Promise<void>> {
   return () => route.fulfill();
 }
 
-/** Makes the writes of one tab fail. */
-function failWrites(): void {
-  const transaction = Object.getOwnPropertyDescriptor(IDBDatabase.prototype, "transaction").value;
-  IDBDatabase.prototype.transaction = function (stores, mode, ...rest) {
-    if (mode === "readwrite") throw new DOMException("the disk is gone", "UnknownError");
-    return transaction.call(this, stores, mode, ...rest);
+/** Makes the writes of one tab fail from its next change on. After an earlier failure, it would refuse early changes. */
+async function failWrites(): Promise<void> {
+  await doc.saved("local");
+  const put = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "put").value;
+  let isFailing = false;
+  IDBObjectStore.prototype.put = function (value, key) {
+    isFailing ||= key[0] === "rec";
+    if (isFailing) throw new DOMException("the disk is gone", "UnknownError");
+    return put.call(this, value, key);
   };
 }
 
