@@ -271,9 +271,13 @@ pub(crate) fn on_gap(cx: &mut Context, link: LinkId, channel: Channel, version: 
         return;
     };
     if let Some(peer) = document.peers.get_mut(&link) {
+        if let Some((loading, theirs)) = peer.loading.as_mut().zip(peer.theirs.as_ref()) {
+            if !version.includes(&theirs.version()) {
+                *loading = Loading::Outdated;
+            }
+        }
         peer.theirs = Some(version.into());
         peer.undeliverable = false;
-        peer.loading = peer.loading.and(Some(Loading::Outdated));
         peer.headers_sent = HeaderTable::default();
         transfer::end_transfer(cx, link, key);
         sealing::repeat_key_check(cx, link, key);
