@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::base::encryption::{Cipher, KeyId};
 use crate::base::hash::fnv1a;
-use crate::DocumentName;
+use crate::base::ids::DocumentName;
 
 // Of two concurrent entries for one key, the higher kind applies.
 const RETIRED: u16 = 0;

@@ -431,7 +431,7 @@ impl Document {
                 self.submit_encoded(delta.into());
             }
         }
-        // The time of the edits spares a second reading of the clock.
+        // Using the edits' timestamp avoids a second call of the clock.
         if edited_at == 0 || edited_at >= self.collector.due_ms.get() {
             self.collect_garbage_if_due();
         }

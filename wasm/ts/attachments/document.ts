@@ -1,4 +1,5 @@
 /** The attachments of one open document. */
+import { referenceKey, secretOf } from "../attachment-keys.js";
 import { checkedFunction, checkOptions } from "../check.js";
 import { DriftwoodError } from "../error.js";
 import { guarded } from "../load.js";
@@ -9,7 +10,7 @@ import { hashOf, readerOf, type ReadRange } from "./hash.js";
 import { isReachable } from "./http.js";
 import { Link } from "./link.js";
 import { MemoryTable } from "./memory-table.js";
-import { fileCipher, type FileContent, referenceKey, secretOf, plainFileError, SEALED_FORMAT } from "./sealing.js";
+import { fileCipher, type FileContent, plainFileError, SEALED_FORMAT } from "./sealing.js";
 import { AttachmentStore, type FileId, isComplete, isCopyRecord, isUnsent, PART_BYTES, type StoredFile } from "./store.js";
 import type { Owner } from "./table.js";
 import { finishCopies, SaveTracker } from "./tracker.js";

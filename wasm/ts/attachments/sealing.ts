@@ -24,15 +24,6 @@ export function fileCipher(): FileCipher {
   throw new DriftwoodError("ENCRYPTION_NOT_IMPORTED", 'the attachment is encrypted; to read it, add: import "driftwood-sync/encryption"');
 }
 
-/** The `key` of a reference ends with the start of the file's hash, because a partial update can leave it beside the hash of a plain file. */
-export const referenceKey = (secret: string, sha256: string): string => secret + sha256.slice(0, 16);
-
-/** The secret in a reference's `key`: 32 bytes in base64url. Apps may use a field of this name for other values. */
-export function secretOf({ key, sha256 }: { readonly key?: unknown; readonly sha256: string }): string | undefined {
-  const secret = typeof key === "string" ? /^[\w-]{43}/.exec(key)?.[0] : undefined;
-  return secret !== undefined && key === referenceKey(secret, sha256) ? secret : undefined;
-}
-
 export function plainFileError(document: string, sha256: string): DriftwoodError {
   return new DriftwoodError("ATTACHMENT_MISSING", `attachment ${sha256} is not encrypted, so the encrypted document "${document}" cannot hold it; attach the file to that document, and store the new reference`);
 }

@@ -5,7 +5,7 @@ import { Decoration, DecorationSet, type EditorView } from "prosemirror-view";
 
 import { attachmentHooks } from "../attachment-hooks.js";
 import type { DocumentAttachments } from "../attachments/document.js";
-import { secretOf } from "../attachments/sealing.js";
+import { secretOf } from "../attachment-keys.js";
 import type { DocumentFace } from "../document.js";
 import { report } from "../editors/report.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";

@@ -1,6 +1,6 @@
 /** Converts between `data:` URLs and attachments. */
 import { attachmentHooks } from "../attachment-hooks.js";
-import { referenceKey, secretOf } from "../attachments/sealing.js";
+import { referenceKey, secretOf } from "../attachment-keys.js";
 import { hashOf, readerOf } from "../attachments/hash.js";
 import { encode } from "../encryption/base64.js";
 import { pictureSource } from "../prosemirror/picture-source.js";
