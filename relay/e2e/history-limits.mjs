@@ -44,7 +44,8 @@ export async function stopsAloudAndStillErases(t, { flags, start, holds }) {
   doc.map("m").set("title", "Plan");
   await doc.map("m").set("secret", secret).saved("relay");
   const named = await history.name("Outline");
-  for (let picture = 0; picture < 8; picture++) doc.map("pictures").set(`${picture}`, noise(470_000));
+  // One delta of this size would block the process for seconds, and relays would close the connections of concurrent tests.
+  for (let picture = 0; picture < 8; picture++) await doc.map("pictures").set(`${picture}`, noise(470_000)).saved("relay");
   await doc.text("body").insert(0, chapter).saved("relay");
   const versions = await history.list();
   await doc.text("body").insert(0, noise(600_000)).saved("relay");

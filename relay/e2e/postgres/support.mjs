@@ -354,11 +354,7 @@ export async function prints(args, expected, ok = true) {
 }
 
 /** Waits for a status. @param {Relay} relay @param {string} path @param {number} status @param {string} [token] */
-export const responds = (relay, path, status, token) => until(`${path} responds with ${status}`, async () => {
-  // A relay closes a connection that sends nothing for five seconds, and a concurrent test can block this process for that long.
-  const response = await relay.request(path, token).catch((error) => (error.cause?.code === "UND_ERR_SOCKET" ? undefined : Promise.reject(error)));
-  return response?.status === status;
-});
+export const responds = (relay, path, status, token) => until(`${path} responds with ${status}`, async () => (await relay.request(path, token)).status === status);
 
 /** A document's content through the HTTP API. @param {Relay} relay @param {string} name @param {string} [token] */
 export async function content(relay, name, token) {
