@@ -40,6 +40,7 @@ pub(crate) enum Call {
     CloseWorkspace(Arc<str>),
     WorkspaceStored(DocumentName, VersionVector),
     JobDone(DocumentName, bool),
+    RequeueJobs(Vec<DocumentName>),
     WithdrawAcks(DocumentName),
     StateTime(LinkId, Time),
     CheckLinks,
@@ -177,6 +178,7 @@ impl Session {
                 keep(&mut node.workspace_stored(now, &name, &version));
             }
             Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
+            Call::RequeueJobs(names) => keep(&mut node.requeue_workspace_jobs(now, &names)),
             Call::WithdrawAcks(name) => keep(&mut node.withdraw_acks(now, &name)),
             Call::StateTime(link, time) => keep(&mut node.state_time(now, link, time)),
             Call::SetCipher(scope, cipher) => keep(&mut node.set_cipher(now, &scope, cipher)),

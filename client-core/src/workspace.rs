@@ -42,6 +42,8 @@ pub(crate) struct Workspaces {
     open: Vec<Workspace>,
     /// The documents that the node wants synced, and that have not been passed to the scheduler.
     pub(crate) to_refresh: Vec<DocumentName>,
+    /// Those that wait until the leading tab has updated their copy, or until this tab leads.
+    left_to_leader: Vec<DocumentName>,
     /// The documents that arrived whole, until the shell takes them.
     fetched: VecDeque<FetchedDocument>,
     pub(crate) updates: Updates,
@@ -73,6 +75,13 @@ impl Workspaces {
         for workspace in self.open.iter_mut().filter(|it| &*it.prefix == prefix) {
             workspace.takes_updates = takes;
             session.call(Call::FetchUpdates(Arc::clone(&workspace.prefix), takes));
+            if takes {
+                // The listing may have arrived before this tab was elected. Its jobs can now run in batches.
+                let names =
+                    (self.left_to_leader).extract_if(.., |it| workspace.covers(&session.node, it));
+                let call = Call::RequeueJobs(names.collect());
+                session.call(call);
+            }
         }
     }
 
@@ -177,7 +186,9 @@ impl Workspaces {
             let served = served.map(|it| Arc::clone(&it.prefix)).collect();
             scheduler.set_subscribed(session, served);
         }
-        for name in take(&mut self.to_refresh) {
+        let mut names = take(&mut self.left_to_leader);
+        names.append(&mut self.to_refresh);
+        for name in names {
             let is_stale = |it: &Workspace| {
                 it.entry(session, &name)
                     .is_some_and(|entry| entry.is_stale(Keep::All))
@@ -192,8 +203,7 @@ impl Workspaces {
             } else if self.open.iter().any(is_ours) {
                 scheduler.refresh(session, &name);
             } else {
-                // The job waits until the leading tab has updated the copy, or until this tab leads.
-                self.to_refresh.push(name);
+                self.left_to_leader.push(name);
             }
         }
     }

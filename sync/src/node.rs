@@ -654,6 +654,19 @@ impl Node {
         self.finish_call()
     }
 
+    /// Takes back jobs of [`Event::Refresh`] that the I/O layer has not started, and plans their downloads again.
+    pub fn requeue_workspace_jobs(
+        &mut self,
+        now: Time,
+        documents: &[DocumentName],
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        for name in documents {
+            self.workspaces.requeue_job(&self.cx, name);
+        }
+        self.finish_call()
+    }
+
     /// Stops following a prefix, and drops its index and any changes that were not taken.
     pub fn close_workspace(
         &mut self,

@@ -145,6 +145,12 @@ impl Workspaces {
         }
     }
 
+    pub(crate) fn requeue_job(&mut self, cx: &Context, name: &DocumentName) {
+        for workspace in self.containing(cx, name) {
+            workspace.requeue_job(name);
+        }
+    }
+
     pub(crate) fn receive(&mut self, cx: &mut Context, link: LinkId, message: WorkspaceMessage) {
         let (WorkspaceMessage::Listing { request, .. }
         | WorkspaceMessage::Documents { request, .. }) = message

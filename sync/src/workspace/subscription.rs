@@ -452,6 +452,11 @@ impl Workspace {
         }
     }
 
+    pub(super) fn requeue_job(&mut self, name: &DocumentName) {
+        self.downloads.end_job(name);
+        self.schedule(name);
+    }
+
     /// Whether a deleted document exists only on this device. It has nothing to download, and the I/O layer decides about its upload.
     fn is_unlisted_deletion(&self, name: &DocumentName) -> bool {
         self.index

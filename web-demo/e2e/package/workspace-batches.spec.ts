@@ -76,6 +76,24 @@ test("a device that was away catches up in batches, and opens only the documents
   expect(await status(reader)).toMatchObject({ unsent: 0 });
 });
 
+test("a tab that is elected after the listing has arrived still catches up in batches", async ({ newTab, relay }) => {
+  const [writer, reader] = await twoDevices(newTab, relay, NAMES);
+  await reader.reload();
+  await appendToAll(writer, NAMES, "?");
+  await watchOpens(reader);
+  await reader.run(() => {
+    const election = new Promise((resolve) => (window.elect = resolve));
+    const request = navigator.locks.request.bind(navigator.locks);
+    navigator.locks.request = (name, ...rest) =>
+      name.startsWith("dw-workspace:") ? election.then(() => request(name, ...rest)) : request(name, ...rest);
+  });
+  await openWorkspace(reader, { relay: relay.url });
+  await expect.poll(() => status(reader)).toMatchObject({ leader: false, progress: { total: NAMES.length } });
+  await reader.run(() => window.elect());
+  await synced(reader);
+  expect([await titles(reader), await opened(reader)]).toEqual([titled("Old?"), []]);
+});
+
 test("a sibling tab sees the copies that a batch has changed", async ({ newTab, relay }) => {
   const [writer, reader] = await twoDevices(newTab, relay, NAMES);
   const sibling = await newTab(reader);
