@@ -1,7 +1,7 @@
 /** A later session on the same storage, which is given fewer keys than an earlier one. */
 import { describe, expect, test } from "vitest";
 
-import { unsent, workspace } from "driftwood-sync";
+import { unsent, wipe, workspace } from "driftwood-sync";
 import { generateKey, Vault } from "driftwood-sync/encryption";
 import { fileStorage } from "driftwood-sync/node";
 
@@ -51,6 +51,16 @@ describe.each(["a folder", "memory"])("in %s", (kind) => {
     outdated.setKeys([key]);
     const reader = await openDoc(name, { ...device(relay), vault: outdated });
     await eventually(() => expect(body(reader)).toBe("after, before"));
+  });
+
+  test("a wipe forgets the inner scopes", async () => {
+    const { options, write, vault: team } = await setUp();
+    const vault = new Vault(`${team.scope}private/`, [generateKey()]);
+    const name = `${vault.scope}diary`;
+    await write(name, vault, "private");
+    await wipe({ namespace: options.namespace, storage: options.storage });
+    await append(await syncedDoc(name, { ...options, vault: team }), "shared");
+    expect(body(await syncedDoc(name, { ...device(relay), vault: team }))).toBe("shared");
   });
 
   test("a wrong key, a staged key and a narrower scope with the same keys block nothing", async () => {

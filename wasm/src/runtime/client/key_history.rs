@@ -8,6 +8,7 @@ use crate::net::tabs::Notice;
 use crate::runtime::client::Client;
 use crate::storage::database::Rows;
 use crate::storage::layout::{part, Key, KEY_HISTORY};
+use crate::storage::removal::Removal;
 
 thread_local! {
     /// The entries of clients without storage, by database. Their copies stay in the page's memory too.
@@ -55,5 +56,12 @@ pub(crate) fn publish(client: &Client, known: &[KeyUse]) {
         if let Some(tabs) = client.tabs() {
             tabs.notify(&Notice::KeyUse(text));
         }
+    }
+}
+
+/// Forgets the entries that the page keeps for a database, if the removal wipes it.
+pub(crate) fn on_removal(database: &str, removal: &Removal) {
+    if removal.is_wipe() {
+        UNSTORED.with_borrow_mut(|all| all.retain(|(other, _)| other != database));
     }
 }

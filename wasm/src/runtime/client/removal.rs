@@ -5,7 +5,7 @@ use js_sys::Uint8Array;
 
 use crate::net::tabs::{self, Notice};
 use crate::platform::error::Failure;
-use crate::runtime::client::{encryption, registry, siblings};
+use crate::runtime::client::{encryption, key_history, registry, siblings};
 use crate::runtime::document::Document;
 use crate::setup::Setup;
 use crate::storage::record::Format;
@@ -84,6 +84,7 @@ async fn replace(document: &Document) -> Result<(), Failure> {
 pub(crate) fn announce(database: &str, removal: &Removal) {
     registry::process().remove(database, removal);
     stash::remove(database, removal);
+    key_history::on_removal(database, removal);
     tabs::broadcast(database, &Notice::Removed(removal.clone()));
     for client in registry::clients_of(database) {
         siblings::on_removal(&client, removal);

@@ -123,6 +123,7 @@ fn tab_event(client: &Client, event: tabs::Event) {
 /// Handles the announcement that a tab has deleted stored copies.
 pub(super) fn on_removal(client: &Client, removal: &Removal) {
     client.forget_copies(&|name, owner| removal.covers(name, owner));
+    key_history::on_removal(&client.database(), removal);
     client.on_removal_announced(removal);
 }
 
