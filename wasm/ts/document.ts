@@ -15,6 +15,7 @@ import { type AnyNode, ContainerNode, KINDS } from "./node.js";
 import { opaque } from "./opaque.js";
 import { watchPersistence } from "./persistence.js";
 import { PresenceState } from "./presence.js";
+import { checkTransactions } from "./schema-hooks.js";
 import { type Batch, Session } from "./session.js";
 import { put } from "./snapshot.js";
 import { onPoison, untilPoisoned } from "./trap.js";
@@ -423,13 +424,13 @@ export class DocumentFace implements Doc {
   }
 
   offline(off: boolean): void {
-    this.#session.guard?.checkpoint();
+    checkTransactions();
     this.#session.demand((raw) => raw.setOffline(off));
   }
 
   setToken(token: string): void {
     const login = parseToken(token);
-    this.#session.guard?.checkpoint();
+    checkTransactions();
     this.#session.demand((raw) => raw.setLogin(login, false));
   }
 

@@ -9,6 +9,7 @@ import type { DocumentFace } from "../document.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { AnyNode } from "../node.js";
 import { isSameValue } from "../same-value.js";
+import { transactingGuards } from "../schema-hooks.js";
 import type { Schema, SchemaOptions, SchemaStatus } from "../schema-types.js";
 import type { Session } from "../session.js";
 import type { DocSet, DocSnapshot, TextPatch } from "../types.js";
@@ -125,6 +126,7 @@ export class Guard {
   /** Runs the callback of an outermost transaction. If it throws, its writes are checked too, but its own error is passed on. */
   transact<T>(callback: () => T): T {
     let result: T;
+    transactingGuards.push(this);
     try {
       result = callback();
     } catch (error) {
@@ -134,6 +136,8 @@ export class Guard {
         // The writes have been rolled back.
       }
       throw error;
+    } finally {
+      transactingGuards.pop();
     }
     this.checkpoint();
     return result;

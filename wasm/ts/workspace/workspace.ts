@@ -8,7 +8,7 @@ import { DriftwoodError } from "../error.js";
 import { guardedAsync, load, type Locate } from "../load.js";
 import { firstLogin, fixedLogin, parseToken, requestLogin } from "../login.js";
 import { afterRemovals, openAt, relayAddresses } from "../open.js";
-import { prepareSchema } from "../schema-hooks.js";
+import { checkTransactions, prepareSchema } from "../schema-hooks.js";
 import type { SchemaOptions } from "../schema-types.js";
 import { storageSetup } from "../storage/setup.js";
 import { warmUpStorage } from "../storage/warm-up.js";
@@ -176,10 +176,12 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     synced: () => synchronizer.synced(),
     offline(off) {
       synchronizer.checkOpen();
+      checkTransactions();
       raw.setOffline(off);
     },
     setToken(token) {
       synchronizer.checkOpen();
+      checkTransactions();
       raw.setLogin(parseToken(token));
     },
     close: () => synchronizer.close(),
