@@ -67,7 +67,7 @@ impl Coverage {
         Err(Error::no_vault(name))
     }
 
-    fn is_plain(&self, name: &str) -> bool {
+    pub(crate) fn is_plain(&self, name: &str) -> bool {
         let is_declared = self.plain_prefixes.iter().any(|it| name.starts_with(it));
         !is_reserved(name) || (is_declared && !self.is_in_scope(name))
     }

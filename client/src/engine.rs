@@ -12,6 +12,7 @@ mod journals;
 mod queries;
 mod references;
 mod reports;
+mod scrubbing;
 mod shell;
 mod task;
 mod uplink;
@@ -24,6 +25,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Instant;
 
 use driftwood_client_core::driver::io::{Content as _, Storage as _};
 use driftwood_client_core::LocalCopy;
@@ -72,6 +74,8 @@ pub(crate) struct Engine {
     reported_connection: Connection,
     reported_failure: Option<String>,
     refresh_failure: Option<Error>,
+    next_scrub: Instant,
+    reported_scrub_failure: Option<String>,
 }
 
 /// Completes an operation of the driver that waits only for storage.
@@ -107,6 +111,8 @@ impl Engine {
             reported_connection: Connection::Local,
             reported_failure: None,
             refresh_failure: None,
+            next_scrub: Instant::now(),
+            reported_scrub_failure: None,
         };
         (engine, incoming)
     }
@@ -297,6 +303,7 @@ impl Engine {
     /// `turn` reports any failure.
     fn tick(&mut self) {
         self.refresh_failure = None;
+        self.scrub_if_due();
         self.shell.commit_unless_failing();
         self.store_listings();
         self.documents.evict(&self.shell);
@@ -383,6 +390,8 @@ impl Engine {
         }
         let result = self.shell.write_back().and(self.close_journals());
         self.turn();
+        self.scrub();
+        self.shell.cache.borrow_mut().disk.close();
         self.store_listings();
         result
     }

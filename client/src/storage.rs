@@ -11,6 +11,7 @@
 //! tombstones/   the age of each document's unreferenced tombstones
 //! journals/     the history of each document whose journal was opened
 //! expired/      the copy of each document that a relay expired while it had unseen edits
+//! erased/       a marker for each document whose erased content may still be in the log's files
 //! plain/        a marker for each document that is plain although its name contains `.e2ee/`
 //! workspaces/   the last known listing of each workspace
 //! running       a shared lock, held by every `Storage`
@@ -22,6 +23,7 @@
 
 pub(crate) mod attachments;
 mod encryption;
+mod erased;
 mod expired;
 mod gc;
 mod journal;

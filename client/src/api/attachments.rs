@@ -6,7 +6,7 @@ use std::io::{self, Cursor, Read};
 use std::path::Path;
 
 use driftwood_client_core::attachments;
-use driftwood_client_core::transfers::Task;
+use driftwood_client_core::transfers::{Answer, Task, Wait};
 use driftwood_sync::{DocumentName, Level};
 use tokio::runtime::Handle;
 
@@ -122,6 +122,18 @@ impl Document {
             transfers.prefetch(name, files, adds_listed, &options).await
         })
         .await
+    }
+
+    /// Asks the relay whether it has an attachment of this document. Without a relay, the answer is `false`.
+    ///
+    /// # Errors
+    /// If the relay is unreachable, refuses or fails to answer.
+    pub async fn relay_has_attachment(&self, reference: &AttachmentRef) -> Result<bool> {
+        let answer = self.transfer(|transfers, name| async move {
+            transfers.run(Task::List(name, Wait::Never), drop).await
+        });
+        let sha256 = reference.sha256();
+        Ok(matches!(answer.await?, Answer::Listing(files) if files.contains_key(sha256)))
     }
 
     /// Frees space on this device: deletes unfinished downloads, and the attachments that the relay confirms it has.

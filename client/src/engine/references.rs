@@ -49,6 +49,15 @@ impl Engine {
 
     /// Offers the stored files to a relay that has lost data, without the erased ones.
     pub(super) fn refill_attachments(&mut self) {
+        let renewed = self
+            .transaction()
+            .map(|mut it| it.sync_state.renew_refill_id());
+        if let Err(error) = renewed.and_then(|()| self.shell.cache.borrow_mut().disk.flush()) {
+            self.events.send(&Event::Error {
+                document: None,
+                error,
+            });
+        }
         let stored = self.transaction().and_then(|it| it.documents());
         for name in stored.into_iter().flatten().map(|it| it.name) {
             if self.attachments.has_files(&name) {

@@ -19,6 +19,11 @@ const FOLDER: &str = "plain";
 const FORMAT: &str = "driftwood client plain documents 1\n";
 
 impl Transaction {
+    /// Returns whether a name stands for an encrypted document: it contains `.e2ee/`, and no plain prefix covers it.
+    pub fn is_encrypted_name(&self, name: &str) -> bool {
+        !self.storage.coverage.is_plain(name)
+    }
+
     /// Checks that [`append`](Self::append) accepts a name. That matters only if the name contains `.e2ee/`.
     ///
     /// # Errors

@@ -27,6 +27,8 @@ pub(crate) struct SyncState {
     /// The relay stores that the acknowledgements refer to. Earlier releases drop this field, which costs one comparison.
     #[serde(skip_serializing_if = "Option::is_none")]
     comparison: Option<Comparison>,
+    /// See [`Transaction::refill_id`](super::Transaction::refill_id).
+    pub(super) refill_id: u64,
     /// The inode, creation time and boot ID of the file when it was written. `None` if they no longer match, as in a copied
     /// folder.
     file: Option<String>,
@@ -96,7 +98,15 @@ impl SyncState {
         })
     }
 
+    pub(crate) fn renew_refill_id(&mut self) {
+        (self.refill_id, self.dirty) = (driftwood_net::random(), true);
+    }
+
     pub(crate) fn set_comparison(&mut self, state: &ComparisonState) {
+        // A new folder cannot tell what the relay lost before.
+        if self.comparison.is_none() {
+            self.renew_refill_id();
+        }
         let ComparisonState { epochs, resume_at } = state.clone();
         (self.comparison, self.dirty) = (Some(Comparison { epochs, resume_at }), true);
     }

@@ -151,6 +151,14 @@ impl Transaction {
         self.sync_state.relay.as_deref()
     }
 
+    /// Returns an opaque number that changes whenever a repo on this folder finds that the relay may have lost data.
+    ///
+    /// The repo then uploads the stored documents and attachments again. An app that keeps evicted attachments elsewhere should
+    /// check them with [`Document::relay_has_attachment`](crate::Document::relay_has_attachment).
+    pub fn refill_id(&self) -> u64 {
+        self.sync_state.refill_id
+    }
+
     /// Loads a document for reading. An unknown document is empty. To edit, use [`load`](Self::load).
     ///
     /// # Errors
@@ -277,10 +285,14 @@ impl Transaction {
         to: &VersionVector,
     ) -> Result<()> {
         self.record_encryption(name)?;
+        let is_erasing = Delta::is_erasing(delta);
+        if is_erasing {
+            self.mark_erased(name)?;
+        }
         self.storage.check(self.store.append(name, delta, to))?;
         self.sync_state.touch(name, now().as_millis());
         self.appended = true;
-        if Delta::is_erasing(delta) {
+        if is_erasing {
             self.rewrites.erased.insert(name.clone());
         }
         if deletion::may_change_state(to) {
@@ -322,12 +334,15 @@ impl Transaction {
         Ok(())
     }
 
-    /// Rewrites the log files that still contain bytes of removed documents.
+    /// Rewrites the log files that still contain bytes of removed documents or erased content. A repo does this for
+    /// erased content by itself.
     ///
     /// # Errors
     /// If the files cannot be rewritten.
     pub fn scrub(&mut self) -> Result<()> {
-        self.storage.check(self.store.scrub()).map(drop)
+        self.storage.check(self.store.scrub())?;
+        self.flush()?;
+        self.scrub_erased()
     }
 
     /// Makes the appended deltas durable with one fsync, and releases the lock.

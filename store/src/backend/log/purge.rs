@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 
-use driftwood_sync::{PurgeId, PurgeRecord};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
 
 use super::compaction::Index;
 use super::frame::{Payload, PurgeEntry, Record};
@@ -145,15 +145,28 @@ impl LogStore {
         }
     }
 
-    /// Compacts every segment that may hold records of the purged documents in `gone`. Returns `false` if a segment
+    /// Removes from the disk the records of these documents that checkpoints have replaced. Returns `false` if a corrupt segment
+    /// had to be skipped. O(size of the log).
+    ///
+    /// # Errors
+    /// After [`StoreError::Full`], the call can be repeated; other errors are fatal.
+    pub fn scrub_replaced(&self, documents: &[DocumentName]) -> Result<bool, StoreError> {
+        let _alone = lock(&self.index);
+        let entries = documents.iter().filter_map(|name| self.entry(name));
+        let is_complete = self.rewrite(&entries.map(|it| it.number).collect())?;
+        self.log.disk().sync_names()?;
+        Ok(is_complete)
+    }
+
+    /// Compacts every segment that may hold records of the documents with these `numbers`. Returns `false` if a segment
     /// could not be deleted.
-    fn rewrite(&self, gone: &BTreeSet<u32>) -> Result<bool, StoreError> {
+    fn rewrite(&self, numbers: &BTreeSet<u32>) -> Result<bool, StoreError> {
         let (mut all, mut result) = (true, Ok(()));
         self.reserve_to_free(0)?;
         for start in self.log.force_rotation()? {
             let bytes = self.log.segment_bytes(start)?;
             let touched = scan(start, &bytes).any(|step| match step {
-                ScanItem::Record { record, .. } => gone.contains(&record.document),
+                ScanItem::Record { record, .. } => numbers.contains(&record.document),
                 ScanItem::Hole { .. } => true,
             });
             if !touched {
