@@ -1,11 +1,12 @@
 //! Collects edits to several notes and to the notebook (the document that lists them), and stores them with one fsync.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, Result};
+use anyhow::{ensure, Context as _, Result};
 use driftwood_client::storage::{Lease, Storage, Transaction};
 use driftwood_client::{now, DocumentName};
 use driftwood_crdt::{Delta, Doc, Edit, EditError, ReplicaId, VersionVector};
+use driftwood_sync::deletion;
 
 use crate::markdown::Markdown;
 use crate::names::Names;
@@ -27,6 +28,14 @@ pub(crate) trait Store {
     /// See [`Transaction::check_name`].
     fn check_name(&self, _: &DocumentName) -> Result<()> {
         Ok(())
+    }
+    /// See [`Transaction::is_encrypted_name`].
+    fn is_encrypted_name(&self, _: &str) -> bool {
+        false
+    }
+    /// See [`Transaction::refill_id`].
+    fn refill_id(&self) -> u64 {
+        0
     }
     fn flush(&mut self) -> Result<()>;
     /// See [`Lease::set_reusable`].
@@ -60,6 +69,14 @@ impl Store for DataFolder {
         Ok(self.transaction.check_name(document)?)
     }
 
+    fn is_encrypted_name(&self, name: &str) -> bool {
+        self.transaction.is_encrypted_name(name)
+    }
+
+    fn refill_id(&self) -> u64 {
+        self.transaction.refill_id()
+    }
+
     fn flush(&mut self) -> Result<()> {
         Ok(self.transaction.flush()?)
     }
@@ -77,6 +94,8 @@ pub(crate) struct Batch {
     has_new_names: bool,
     notebook: Doc,
     deltas: BTreeMap<DocumentName, Delta>,
+    /// The documents that a workspace has deleted, and that this batch lists again.
+    restored: BTreeSet<DocumentName>,
 }
 
 impl Batch {
@@ -91,19 +110,40 @@ impl Batch {
 
     pub(crate) fn on(store: Box<dyn Store>, now_ms: u64) -> Result<Self> {
         let notebook = store.load(&note::notebook())?;
-        Ok(Self {
+        let mut batch = Self {
             store,
             now_ms,
-            names: Names::of(&notebook),
-            has_new_names: false,
+            names: Names::default(),
+            has_new_names: true,
             notebook,
             deltas: BTreeMap::new(),
-        })
+            restored: BTreeSet::new(),
+        };
+        batch.refresh_names();
+        Ok(batch)
     }
 
     /// Returns a document's stored version, without this batch's edits.
     pub(crate) fn version(&self, document: &DocumentName) -> Result<VersionVector> {
         self.store.version(document)
+    }
+
+    /// Returns whether a workspace has deleted a document.
+    pub(crate) fn is_deleted(&self, document: &DocumentName) -> bool {
+        !self.restored.contains(document)
+            && self
+                .version(document)
+                .is_ok_and(|it| deletion::is_deleted(&it))
+    }
+
+    /// Returns whether a document is deleted, and a workspace or an expiry has removed its content.
+    pub(crate) fn is_discarded(&self, document: &DocumentName) -> bool {
+        self.version(document)
+            .is_ok_and(|it| deletion::is_discarded(&it))
+    }
+
+    pub(crate) fn refill_id(&self) -> u64 {
+        self.store.refill_id()
     }
 
     /// Loads a stored document, without this batch's edits.
@@ -122,13 +162,22 @@ impl Batch {
 
     pub(crate) fn refresh_names(&mut self) {
         if std::mem::take(&mut self.has_new_names) {
-            self.names = Names::of(&self.notebook);
+            self.names = Names::of(&self.notebook, |it| self.is_deleted(it));
         }
     }
 
     /// Fails if a new document would be encrypted. Storing it would fail the whole batch.
     pub(crate) fn check_name(&self, document: &DocumentName) -> Result<()> {
         self.store.check_name(document)
+    }
+
+    /// Fails if a note's name or path promises encryption, but its document would sync as plain text.
+    pub(crate) fn check_alias(&self, document: &DocumentName, name: &str) -> Result<()> {
+        ensure!(
+            !self.store.is_encrypted_name(name) || self.store.is_encrypted_name(document.as_str()),
+            "a name that contains `.e2ee/` marks an encrypted document, and the CLI has no keys; use another name, or pass --plain-prefix to sync it as plain text"
+        );
+        Ok(())
     }
 
     /// Chooses an unused document name for a new note.
@@ -213,6 +262,9 @@ impl Batch {
     /// Adds a note to the note list, in a way that wins over a concurrent deletion.
     pub(crate) fn list(&mut self, document: &DocumentName) -> Result<()> {
         self.has_new_names |= !self.names.contains(document);
+        if self.is_deleted(document) {
+            self.restored.insert(document.clone());
+        }
         Ok(note::relist(&mut self.notebook, document, self.now_ms)?)
     }
 
@@ -266,6 +318,12 @@ impl Batch {
     pub(crate) fn store(&mut self) -> Result<()> {
         for (document, delta) in std::mem::take(&mut self.deltas) {
             self.store.append(&document, &delta)?;
+        }
+        for document in std::mem::take(&mut self.restored) {
+            // An edit may already have restored the document.
+            if let Some(restoration) = deletion::restore(&self.version(&document)?) {
+                self.store.append(&document, &restoration)?;
+            }
         }
         if self.notebook.has_uncommitted() {
             let delta = self.notebook.edit(self.now_ms).commit();

@@ -94,13 +94,34 @@ impl Markdown {
         }
     }
 
-    pub(crate) fn render(&self) -> Vec<u8> {
-        let block = front_matter::render(
+    fn current_front_matter(&self) -> String {
+        front_matter::render(
             &self.front_matter,
             &self.concurrent_front_matter,
             &self.metadata,
-        );
-        let text = front_matter::prepend(block, &self.body);
+        )
+    }
+
+    /// Returns whether the original front matter may repeat values that the note no longer has.
+    pub(crate) fn has_stale_front_matter(&self) -> bool {
+        !self.concurrent_front_matter.is_empty()
+            || (!self.front_matter.is_empty() && self.current_front_matter() != self.front_matter)
+    }
+
+    /// Erases stale front matter, also from the note's history, and stores the current one. The note renders as before.
+    pub(crate) fn erase_stale_front_matter(doc: &mut Doc, now_ms: u64) -> Result<(), EditError> {
+        let file = Self::of(doc);
+        if file.has_stale_front_matter() {
+            let mut edit = doc.edit(now_ms);
+            edit.map(FILE).erase(FRONT_MATTER)?;
+            edit.map(FILE)
+                .set(FRONT_MATTER, file.current_front_matter().as_str())?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn render(&self) -> Vec<u8> {
+        let text = front_matter::prepend(self.current_front_matter(), &self.body);
         encoding::encode(
             &self.encoding,
             &encoding::restore_newlines(&self.newline, text),

@@ -20,6 +20,7 @@ mod identity;
 mod inbound;
 mod log;
 mod outbound;
+mod refill;
 mod scanner;
 #[cfg(test)]
 mod simulation;
@@ -28,7 +29,7 @@ mod trash;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{anyhow, Result};
+use anyhow::{anyhow, ensure, Result};
 use driftwood_client::{AttachmentRef, DocumentName};
 
 pub(crate) use self::files::{hash, Files};
@@ -60,24 +61,34 @@ impl Relay {
     }
 }
 
-/// A request to copy an attachment from its file into the data folder, or to download it to its [`incoming_path`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TransferKind {
+    /// Copies an attachment from its file into the data folder.
+    Upload,
+    /// Downloads an attachment to its [`incoming_path`].
+    Download,
+    /// Like `Upload`, but only if the relay lacks the attachment. The result holds for this [`Batch::refill_id`].
+    Refill(u64),
+}
+
+/// A request to transfer an attachment.
 #[derive(Clone)]
 pub(crate) struct Transfer {
     pub(crate) document: DocumentName,
     pub(crate) path: String,
     pub(crate) reference: AttachmentRef,
-    pub(crate) is_download: bool,
+    pub(crate) kind: TransferKind,
 }
 
-/// A document, the hash of an attachment, and whether it is downloaded.
-pub(crate) type TransferKey = (DocumentName, String, bool);
+/// A document, the hash of an attachment, and the kind of its transfer.
+pub(crate) type TransferKey = (DocumentName, String, TransferKind);
 
 impl Transfer {
     pub(crate) fn key(&self) -> TransferKey {
         (
             self.document.clone(),
             self.reference.sha256().to_owned(),
-            self.is_download,
+            self.kind,
         )
     }
 }
@@ -88,6 +99,8 @@ pub(crate) type TransferResults = BTreeMap<TransferKey, Result<(), String>>;
 /// The circumstances of one pass.
 pub(crate) struct Pass<'a> {
     pub(crate) relay: &'a Relay,
+    /// The documents that the relay has purged.
+    pub(crate) purged: &'a BTreeSet<DocumentName>,
     pub(crate) transfers: &'a TransferResults,
     /// A name for this mirror that no other mirror has.
     pub(crate) claimant: &'a str,
@@ -99,10 +112,18 @@ pub(crate) struct Pass<'a> {
 }
 
 impl Pass<'_> {
+    fn check_not_purged(&self, document: &DocumentName) -> Result<()> {
+        ensure!(
+!self.purged.contains(document),
+"its document was purged on the relay; copy the file to a new name, and delete it once the copy has synced (PURGED)"
+);
+        Ok(())
+    }
+
     /// Returns whether a transfer has finished, and requests it otherwise.
     fn request(&mut self, transfer: Transfer) -> Result<bool> {
         let result = self.transfers.get(&transfer.key());
-        if result != Some(&Ok(())) || transfer.is_download {
+        if result != Some(&Ok(())) || transfer.kind == TransferKind::Download {
             self.outcome.transfers.push(transfer);
         }
         result
@@ -135,6 +156,10 @@ pub(crate) struct Mirror {
     layouts: LayoutCache,
     /// When the replaced files were last checked for late writes.
     checked_ms: u64,
+    /// Whether the relay may still lack attachments that this folder has.
+    is_refilling: bool,
+    /// The purged documents that the user has been warned about.
+    reported_purges: BTreeSet<DocumentName>,
 }
 
 impl Mirror {
@@ -151,6 +176,8 @@ impl Mirror {
             outbound: Outbound::default(),
             layouts: LayoutCache::default(),
             checked_ms: 0,
+            is_refilling: false,
+            reported_purges: BTreeSet::new(),
         })
     }
 
@@ -175,7 +202,8 @@ impl Mirror {
             self.checked_ms = now_ms;
             displaced::check(&self.state, log, now_ms)?;
         }
-        Ok(self.scanner.scan(&mut self.state, is_quiet, log, now_ms)? && self.outbound.is_blocked)
+        Ok(self.scanner.scan(&mut self.state, is_quiet, log, now_ms)?
+            && (self.outbound.is_blocked || self.is_refilling))
     }
 
     /// Returns whether the last scan found a file created, changed or removed since the scan before it.
@@ -210,6 +238,16 @@ impl Mirror {
         } = self;
         let (entries, messages) = (state.entries().len(), log.messages.len());
         log.begin_pass();
+        for document in pass.purged {
+            let entry = state.entries().get(document);
+            if let Some(entry) = entry.filter(|_| self.reported_purges.insert(document.clone())) {
+                log.warn(
+                    &entry.path,
+                    "its document was purged on the relay, so the file no longer syncs",
+                );
+            }
+        }
+        self.is_refilling = !refill::run(&mut pass, &batch, state, scanner, log);
         let crossed = std::mem::take(&mut outbound.crossed);
         let has_work =
             !scanner.changes.is_empty() || !state.unconfirmed().is_empty() || !crossed.is_empty();

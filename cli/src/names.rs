@@ -12,6 +12,7 @@ use anyhow::{bail, Result};
 use driftwood_client::storage::{Storage, Transaction};
 use driftwood_client::DocumentName;
 use driftwood_crdt::Doc;
+use driftwood_sync::deletion;
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::note::{self, notebook};
@@ -64,9 +65,11 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    pub(crate) fn of(notebook: &Doc) -> Self {
+    /// A workspace's deletion is recorded in the document and not in the notebook. Such a document counts as unlisted.
+    pub(crate) fn of(notebook: &Doc, is_deleted: impl Fn(&DocumentName) -> bool) -> Self {
         let recorded = note::recorded_names(notebook);
         let mut documents = note::listed(notebook).into_keys().collect::<Vec<_>>();
+        documents.retain(|it| !is_deleted(it));
         // Concurrent renames can give two notes the same name, and the later note in this order then gets a suffix such as
         // `~2`. The order is the same on every device. Notes that were not renamed come first, so they keep their names.
         documents.sort_by_key(|document| recorded.contains_key(document));
@@ -79,6 +82,7 @@ impl Names {
             listed.insert(document, name);
         }
         let attachments = note::listed_attachments(notebook)
+            .filter(|it| !is_deleted(it))
             .filter_map(|document| Some((document.clone(), recorded.get(&document)?.clone())));
         Self {
             listed,
@@ -92,12 +96,18 @@ impl Names {
         self.listed.contains_key(document) || self.attachments.contains_key(document)
     }
 
+    pub(crate) fn load(transaction: &Transaction) -> Result<Self> {
+        let is_deleted = |it: &DocumentName| {
+            transaction
+                .version(it)
+                .is_ok_and(|it| deletion::is_deleted(&it))
+        };
+        Ok(Self::of(&transaction.read(&notebook())?, is_deleted))
+    }
+
     /// Treats a damaged notebook as empty, so that it does not block access to the notes.
     pub(crate) fn read(transaction: &Transaction) -> Self {
-        transaction
-            .read(&notebook())
-            .map(|doc| Self::of(&doc))
-            .unwrap_or_default()
+        Self::load(transaction).unwrap_or_default()
     }
 
     pub(crate) fn name<'a>(&'a self, document: &'a DocumentName) -> &'a str {

@@ -34,7 +34,7 @@ struct Here {
 pub(super) fn run(storage: &Storage, all: bool, as_json: bool) -> Result<Outcome> {
     let store = storage.transaction()?;
     let notebook = note::notebook();
-    let index = Names::of(&store.read(&notebook)?);
+    let index = Names::load(&store)?;
     let stored = store.documents()?.into_iter();
     let stored: BTreeMap<_, _> = stored.map(|it| (it.name.clone(), it)).collect();
     let mut names: Vec<DocumentName> = index.listed.keys().cloned().collect();

@@ -326,6 +326,7 @@ impl Session<'_> {
         let relay = self.link.view(mirror.has_changes()).await?;
         let pass = Pass {
             relay: &relay,
+            purged: &self.link.purged,
             transfers: &self.transfers.results,
             claimant: &self.claimant,
             allows_mass_deletion: self.options.allow_mass_deletion,

@@ -29,6 +29,7 @@ pub(super) fn run(
     {
         bail!("note `{new_name}` already exists; choose another name");
     }
+    batch.check_alias(name, new_name.as_str())?;
     batch.list_as(name, new_name.as_str())?;
     batch.store()?;
     drop(batch);

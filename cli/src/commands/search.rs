@@ -37,8 +37,7 @@ pub(super) fn run(
         .case_insensitive(true)
         .build()
         .context("invalid regular expression")?;
-    let mut notes =
-        Vec::from_iter(Names::of(&storage.transaction()?.read(&note::notebook())?).listed);
+    let mut notes = Vec::from_iter(Names::load(&storage.transaction()?)?.listed);
     notes.sort_by(|a, b| a.1.cmp(&b.1));
 
     let (mut matches, mut absent) = (Vec::new(), 0);

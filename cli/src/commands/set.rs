@@ -3,6 +3,7 @@
 use anyhow::{bail, Context as _, Result};
 use driftwood_client::storage::Storage;
 use driftwood_crdt::Doc;
+use driftwood_sync::deletion;
 use serde_json::json;
 
 use super::{check_is_note, load_existing, now_ms, Outcome};
@@ -102,6 +103,11 @@ fn set_listed(storage: &Storage, name: &NoteName, value: &str, as_json: bool) ->
     let notebook = note::notebook();
     let mut list = store.load(&notebook, &lease)?;
     let was_listed = note::listed(&list).contains_key(&name.document);
+    if listed {
+        if let Some(restoration) = deletion::restore(&store.version(name)?) {
+            store.append(name, &restoration)?;
+        }
+    }
     if listed != was_listed {
         let now = now_ms();
         let mut edit = list.edit(now);
@@ -112,10 +118,10 @@ fn set_listed(storage: &Storage, name: &NoteName, value: &str, as_json: bool) ->
             note::unlist(&mut edit, name)?;
         }
         store.append(&notebook, &edit.commit())?;
-        store.commit()?;
     } else if !listed {
         bail!("`{name}` is not on the list; see `driftwood list`");
     }
+    store.commit()?;
     let said = if listed { "on" } else { "no longer on" };
     confirm(
         as_json,

@@ -181,7 +181,7 @@ pub(super) fn export(
     as_json: bool,
 ) -> Result<Outcome> {
     let folder = Folder::create(root)?;
-    let names = Names::of(&storage.transaction()?.read(&note::notebook())?);
+    let names = Names::load(&storage.transaction()?)?;
     let notes = Vec::from_iter(export_paths(&folder, &Layout::of(&names))?);
     let mut totals = Totals {
         ignored: (names.listed.len() + names.attachments.len() - notes.len()) as u64,

@@ -38,6 +38,22 @@ pub(super) fn watch(
     files.install(path, &target)
 }
 
+/// Deletes a note's watched files early, except those that have changed.
+pub(super) fn forget(files: &dyn Files, document: &DocumentName) -> Result<()> {
+    let owner = hash(document.as_str().as_bytes());
+    for name in files
+        .children(DISPLACED)
+        .iter()
+        .filter(|it| it.ends_with(&owner))
+    {
+        let path = format!("{DISPLACED}/{name}");
+        if files.hash(&path)?.as_deref() == name.split('-').nth(1) {
+            files.remove(&path)?;
+        }
+    }
+    Ok(())
+}
+
 /// Makes a conflict copy of each watched file that has changed, and deletes the expired ones.
 pub(super) fn check(state: &State, log: &mut Log, now_ms: u64) -> Result<()> {
     for name in state.files.children(DISPLACED) {

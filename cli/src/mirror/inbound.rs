@@ -14,7 +14,7 @@ use super::files::hash;
 use super::log::Log;
 use super::scanner::{Changes, Saved};
 use super::state::{Entries, Entry, Receipt, State, Unconfirmed};
-use super::{trash, Pass, Relay, Transfer};
+use super::{trash, Pass, Relay, Transfer, TransferKind};
 use crate::batch::{Batch, Claims, BATCH_NOTES};
 use crate::diff::{loses_text, skips_update};
 use crate::folder::paths::{self, is_markdown, to_name, Layout, LayoutCache};
@@ -104,8 +104,13 @@ pub(super) fn run(
     for document in crossed {
         let path = inbound.entry(document).map(|it| &it.path);
         let path = path.or(inbound.layout.paths.get(document)).cloned();
-        if let Some(path) = path.filter(|_| inbound.is_editable(document)) {
-            inbound.is_resolved(document, &path);
+        if let Some(path) =
+            path.filter(|_| inbound.is_editable(document) && !inbound.batch.is_deleted(document))
+        {
+            if inbound.is_resolved(document, &path) {
+                let result = inbound.erase_front_matter(document);
+                inbound.log.check(&path, result);
+            }
         }
     }
     for document in &changes.deleted {
@@ -214,6 +219,8 @@ impl Inbound<'_, '_> {
     /// Checks a change that the relay now has against the edits that it crossed on its way there.
     fn confirm(&mut self, document: DocumentName, change: &Unconfirmed) {
         let is_confirmed = match &change.edit {
+            // A workspace's deletion holds only if it has seen every edit, and a repair would undo it.
+            _ if self.batch.is_deleted(&document) => Ok(true),
             Some(receipt) => self.confirm_edit(&document, change, receipt),
             None => self.confirm_deletion(&document, change),
         };
@@ -267,6 +274,21 @@ impl Inbound<'_, '_> {
             self.repaired.insert(document.clone());
         }
         is_resolved
+    }
+
+    /// Extends an app's erasure of fields or tags to the original front matter, which repeats them.
+    fn erase_front_matter(&mut self, document: &DocumentName) -> Result<()> {
+        let mut doc = self.batch.load(document)?;
+        if self
+            .entry(document)
+            .is_some_and(|it| it.predates_erasure(&doc))
+        {
+            Markdown::erase_stale_front_matter(&mut doc, self.pass.now_ms)?;
+            self.batch.commit(document, &mut doc);
+            self.repaired.insert(document.clone());
+            self.pass.outcome.has_progressed = true;
+        }
+        Ok(())
     }
 
     /// Returns whether the note needed a repair.
@@ -333,7 +355,7 @@ impl Inbound<'_, '_> {
         let Some(entry) = self.syncable_entry(document) else {
             return Ok(());
         };
-        if !self.is_resolved(document, &entry.path) {
+        if !self.batch.is_deleted(document) && !self.is_resolved(document, &entry.path) {
             return Ok(());
         }
         let path = self.layout.paths.get(document);
@@ -355,7 +377,13 @@ impl Inbound<'_, '_> {
         let Some(mut entry) = self.syncable_entry(document) else {
             return Ok(());
         };
-        if self.layout.paths.get(document) != Some(&entry.path) {
+        let check = self.batch.check_alias(document, &entry.path);
+        if self.log.check(&entry.path, check).is_none() {
+            return Ok(());
+        }
+        if self.layout.paths.get(document) != Some(&entry.path)
+            && !self.batch.is_discarded(document)
+        {
             self.batch.list_as(document, to_name(&entry.path))?;
             let (from, to) = (entry.name.clone(), entry.path.clone());
             self.actions.push(("renamed", from, Some(to)));
@@ -400,6 +428,13 @@ impl Inbound<'_, '_> {
         }
         let mut entry = Entry::new(path, saved.hash.clone(), doc.version());
         (entry.id, entry.metadata) = (saved.metadata.id, Some(saved.metadata));
+        let old = self.entry(&document);
+        entry.has_erased_text = old.is_some_and(|it| it.predates_erasure(&doc));
+        entry.is_author = old.is_some_and(|it| it.is_author)
+            || self
+                .batch
+                .version(&document)
+                .is_ok_and(|it| it != *doc.version());
         self.merges.insert(document.clone(), entry.clone());
         self.updates.insert(document, Some(entry));
         Ok(())
@@ -412,6 +447,13 @@ impl Inbound<'_, '_> {
         saved: &Saved,
         bytes: &[u8],
     ) -> Result<Synced> {
+        self.batch.check_alias(document, &entry.path)?;
+        self.pass.check_not_purged(document)?;
+        if self.batch.is_discarded(document) {
+            // No content is left to merge with, so the next scan finds a new file.
+            self.updates.insert(document.clone(), None);
+            return Ok(None);
+        }
         if !self.is_resolved(document, &entry.path) {
             return Ok(None);
         }
@@ -475,6 +517,9 @@ impl Inbound<'_, '_> {
                 self.log.warn(&entry.path, warning);
             }
             self.state.remember_edit(document, doc, [&note, &merged])?;
+            if entry.predates_erasure(doc) {
+                Markdown::erase_stale_front_matter(doc, self.pass.now_ms)?;
+            }
             crossing::save(doc, &file, self.pass.now_ms)?;
             self.await_relay(document, &entry.path, hash(bytes), Some(doc));
         }
@@ -592,11 +637,18 @@ impl Inbound<'_, '_> {
         if was_here || !self.pass.relay.is_current(&document) {
             return Ok(None);
         }
+        self.pass.check_not_purged(&document)?;
         let doc = self.batch.load(&document)?;
         ensure!(
             !doc.version().is_empty(),
             "waiting for the note of this name to download"
         );
+        if !is_markdown(path) && note::attachment(&doc).is_none() {
+            // The attachment was removed from its document, which therefore gives up the path.
+            self.batch.unlist(&document)?;
+            self.pass.outcome.has_progressed = true;
+            return Ok(None);
+        }
         let is_equal = if is_markdown(path) {
             let resolution = Resolution::of(self.batch, self.state, &document, &doc)?;
             let note = resolution.map_or_else(|| Markdown::of(&doc).render(), |it| it.content);
@@ -628,17 +680,18 @@ impl Inbound<'_, '_> {
     fn import_note(&mut self, path: &str, saved: &Saved, bytes: &[u8]) -> Result<Synced> {
         let (name, file) = (to_name(path), Markdown::parse(bytes)?);
         let deleted = self.batch.find_deleted(name, &file);
-        let (document, doc) =
-            if let Some(found) = deleted.filter(|(it, _)| self.entry(it).is_none()) {
-                found
-            } else if let Some(document) = self.reserve(name, &saved.hash)? {
-                let doc = self
-                    .batch
-                    .seed(&document, |edit| file.write(edit, &Markdown::default()))?;
-                (document, doc)
-            } else {
-                return Ok(None);
-            };
+        let (document, doc) = if let Some(found) =
+            deleted.filter(|(it, _)| self.entry(it).is_none() && !self.pass.purged.contains(it))
+        {
+            found
+        } else if let Some(document) = self.reserve(name, &saved.hash)? {
+            let doc = self
+                .batch
+                .seed(&document, |edit| file.write(edit, &Markdown::default()))?;
+            (document, doc)
+        } else {
+            return Ok(None);
+        };
         self.batch.list_as(&document, name)?;
         if let Some(warning) = &file.warning {
             self.log.warn(path, warning);
@@ -654,6 +707,8 @@ impl Inbound<'_, '_> {
         let document = self.batch.allocate(name);
         // A claim would publish the hash of the content.
         self.batch.check_name(&document)?;
+        self.batch.check_alias(&document, name)?;
+        self.pass.check_not_purged(&document)?;
         if matches!(self.pass.relay, Relay::None) {
             return Ok(Some(document));
         }
@@ -695,6 +750,8 @@ impl Inbound<'_, '_> {
             .find(|it| !self.batch.names.recorded.contains_key(it) && self.entry(it).is_none())
             .expect("only finitely many names are taken");
         self.batch.check_name(&document)?;
+        self.batch.check_alias(&document, path)?;
+        self.pass.check_not_purged(&document)?;
         let Some(reference) = self.attached(&document, path, saved)? else {
             return Ok(None);
         };
@@ -717,7 +774,7 @@ impl Inbound<'_, '_> {
             document: document.clone(),
             path: path.to_owned(),
             reference: reference.clone(),
-            is_download: false,
+            kind: TransferKind::Upload,
         };
         Ok(self.pass.request(transfer)?.then_some(reference))
     }

@@ -66,7 +66,9 @@ impl Log {
 
     pub(super) fn problem(&mut self, path: &str, reason: impl Display) {
         let reason = format!("{reason:#}");
-        if self.previous_problems.get(path) != Some(&reason) {
+        if self.previous_problems.get(path) != Some(&reason)
+            && self.problems.get(path) != Some(&reason)
+        {
             self.skipped(path, &reason);
         }
         self.problems.insert(path.to_owned(), reason);

@@ -3,7 +3,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{bail, ensure, Context as _, Result};
+use anyhow::{bail, ensure, Result};
 use driftwood_client::DocumentName;
 use driftwood_crdt::VersionVector;
 use unicode_normalization::UnicodeNormalization as _;
@@ -13,7 +13,7 @@ use super::files::hash;
 use super::log::Log;
 use super::scanner::Scanner;
 use super::state::{incoming_path, staged_path, Entry, State};
-use super::{trash, Pass, Transfer};
+use super::{displaced, trash, Pass, Transfer, TransferKind};
 use crate::batch::{Batch, BATCH_NOTES};
 use crate::folder::paths::{self, is_markdown, FileSystem, Layout};
 use crate::folder::{Listing, FILE_BYTES_MAX};
@@ -29,7 +29,8 @@ pub(super) struct Outbound {
     rendered: BTreeMap<DocumentName, (VersionVector, String)>,
     /// Whether the last plan left out a note because of the state of a file.
     pub(super) is_blocked: bool,
-    /// The notes in which a save of this mirror has crossed another edit. Their files wait until the next pass has repaired them.
+    /// The notes that the next pass must repair: a save of this mirror has crossed another edit, or their original front matter
+    /// repeats erased values.
     pub(super) crossed: BTreeSet<DocumentName>,
 }
 
@@ -40,7 +41,18 @@ pub(super) struct Plan {
     removals: Vec<DocumentName>,
     moves: Vec<(DocumentName, String)>,
     writes: Vec<Write>,
+    /// The notes whose files are up to date after an erasure, each with its version.
+    erased: Vec<(DocumentName, VersionVector)>,
     loads: usize,
+}
+
+/// What a changed note requires.
+enum Update {
+    Write(Box<Write>),
+    /// The document no longer has an attachment.
+    Remove,
+    /// See [`Plan::erased`].
+    ForgetErased(VersionVector),
 }
 
 struct Write {
@@ -175,13 +187,23 @@ impl Outbound {
                     continue;
                 }
             }
-            let write = self.plan_write(pass, batch, state, log, document, path);
-            plan.writes.extend(log.check(path, write).flatten());
+            let update = self.plan_update(pass, batch, state, log, document, path);
+            match log.check(path, update).flatten() {
+                Some(Update::Write(write)) => plan.writes.push(*write),
+                Some(Update::Remove) => plan.removals.push(document.clone()),
+                Some(Update::ForgetErased(version)) => {
+                    plan.erased.push((document.clone(), version));
+                }
+                None => {}
+            }
         }
         plan
     }
 
     fn is_rendered(&self, document: &DocumentName, entry: &Entry, version: &VersionVector) -> bool {
+        if entry.has_erased_text {
+            return false;
+        }
         entry.shows(version)
             || self
                 .rendered
@@ -189,7 +211,7 @@ impl Outbound {
                 .is_some_and(|(at, hash)| at == version && *hash == entry.base)
     }
 
-    fn plan_write(
+    fn plan_update(
         &mut self,
         pass: &mut Pass<'_>,
         batch: &Batch,
@@ -197,7 +219,7 @@ impl Outbound {
         log: &mut Log,
         document: &DocumentName,
         path: &str,
-    ) -> Result<Option<Write>> {
+    ) -> Result<Option<Update>> {
         let (doc, old) = (batch.load(document)?, state.entries().get(document));
         let (content, bytes, reference) = if is_markdown(path) {
             let file = Markdown::of(&doc);
@@ -225,13 +247,27 @@ impl Outbound {
             );
             (hash(&bytes), Some(bytes), None)
         } else {
-            let reference = note::attachment(&doc).context("its document has no attachment")?;
+            let Some(reference) = note::attachment(&doc) else {
+                return Ok(old.map(|_| Update::Remove));
+            };
             (reference.sha256().to_owned(), None, Some(reference))
         };
         self.rendered
             .insert(document.clone(), (doc.version().clone(), content.clone()));
+        let has_erased_text = old.is_some_and(|it| it.predates_erasure(&doc));
+        let is_author = old.is_some_and(|it| it.is_author);
         if old.is_some_and(|old| old.base == content) {
-            return Ok(None);
+            if !has_erased_text {
+                return Ok(None);
+            }
+            // The next pass must look at the note again, even if it stays unchanged.
+            self.rendered.remove(document);
+            if is_author && Markdown::of(&doc).has_stale_front_matter() {
+                self.crossed.insert(document.clone());
+                return Ok(None);
+            }
+            let is_confirmed = !state.unconfirmed().contains_key(document);
+            return Ok(is_confirmed.then(|| Update::ForgetErased(doc.version().clone())));
         }
         if let Some(reference) = reference.filter(|_| {
             state
@@ -243,12 +279,13 @@ impl Outbound {
                 document: document.clone(),
                 path: path.to_owned(),
                 reference,
-                is_download: true,
+                kind: TransferKind::Download,
             })?;
             return Ok(None);
         }
         let mut entry = Entry::new(path, content, doc.version());
         entry.is_from_note = true;
+        (entry.is_author, entry.has_erased_text) = (is_author, has_erased_text);
         entry.is_conflict = old.is_some_and(|old| note::has_concurrent_attachment(&doc, &old.base));
         if let Some(old) = old.filter(|_| bytes.is_some()) {
             let kept = old.earlier.len().saturating_sub(EARLIER_BASES_MAX - 1);
@@ -258,11 +295,11 @@ impl Outbound {
                 .cloned()
                 .collect();
         }
-        Ok(Some(Write {
+        Ok(Some(Update::Write(Box::new(Write {
             document: document.clone(),
             entry,
             bytes,
-        }))
+        }))))
     }
 }
 
@@ -270,6 +307,13 @@ pub(super) fn apply(plan: Plan, state: &mut State, log: &mut Log, now_ms: u64) -
     // The user may have renamed or saved a file since the scan. The next scan then reports it.
     let is_untouched =
         |state: &State, entry: &Entry| state.files.metadata(&entry.path) == entry.metadata;
+    for (document, version) in &plan.erased {
+        displaced::forget(&*state.files, document)?;
+        state.forget_earlier_texts(document, version);
+    }
+    if !plan.erased.is_empty() {
+        state.remove_unused()?;
+    }
     for document in plan.outdated {
         state.set(document, None);
     }

@@ -39,13 +39,15 @@ const BASES: &str = ".driftwood/bases";
 const STAGED: &str = ".driftwood/staged";
 const INCOMING: &str = ".driftwood/incoming";
 /// Format 2 adds attachments, and most fields that have defaults. Format 3 adds guessed renames. Format 4 adds `edits` and
-/// [`RECENT`].
-const FORMAT: u32 = 4;
+/// [`RECENT`]. Format 5 adds `refill_id`, `is_author` and `has_erased_text`.
+const FORMAT: u32 = 5;
+const FORMAT_WITH_RECENT: u32 = 4;
 
 pub(super) type Entries = BTreeMap<DocumentName, Entry>;
 
 /// A mirrored file.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Entry {
     /// Where the file was last seen.
     pub(super) path: String,
@@ -73,6 +75,12 @@ pub(super) struct Entry {
     /// Whether this write replaces a version that lost against a concurrent one, and that must become a conflict copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_conflict: bool,
+    /// Whether this mirror has imported or edited the note. Any other mirror may lack write access.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_author: bool,
+    /// Whether `version` includes an erasure whose text may still be in the mirror's copies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_erased_text: bool,
     /// The note's version vector at a point when the note contained the file's last synced content.
     version: Vec<(u64, u64)>,
 }
@@ -124,6 +132,18 @@ impl Entry {
             .all(|&(replica, seq)| version.get(ReplicaId::new(replica)) >= seq)
     }
 
+    /// Returns whether the file or the mirror's copies of it may hold text that `doc` has erased.
+    pub(super) fn predates_erasure(&self, doc: &Doc) -> bool {
+        let version = self
+            .version
+            .iter()
+            .map(|&(id, seq)| (ReplicaId::new(id), seq));
+        self.has_erased_text
+            || (is_markdown(&self.path)
+                && doc.has_erasures()
+                && doc.delta_since(&version.collect()).erases())
+    }
+
     /// Returns whether the base was rendered from exactly this version of the note.
     pub(super) fn shows(&self, version: &VersionVector) -> bool {
         let version = version.iter().map(|(replica, seq)| (replica.get(), seq));
@@ -166,6 +186,9 @@ struct StateFile<M> {
     /// When this folder's trash began to expire. Format 1 kept the trash forever.
     #[serde(default)]
     expiring_since_ms: Option<u64>,
+    /// The [`Batch::refill_id`] for which all attachments were last offered to the relay.
+    #[serde(default)]
+    refill_id: Option<u64>,
     entries: M,
     merges: M,
     writes: M,
@@ -193,12 +216,13 @@ impl SavedState {
             "a newer version of driftwood wrote it"
         );
         let latest = recent.as_ref().map_or(0, |it| it.generation);
-        if state.format < FORMAT || latest > state.generation {
+        let is_outdated = state.format < FORMAT;
+        if state.format < FORMAT_WITH_RECENT || latest > state.generation {
             state.generation = state.generation.max(latest);
             return Ok((state, true));
         }
         let Some(mut recent) = recent.filter(|it| it.generation == state.generation) else {
-            return Ok((state, false));
+            return Ok((state, is_outdated));
         };
         for name in &recent.changed {
             state.entries.remove(name);
@@ -206,7 +230,7 @@ impl SavedState {
         }
         recent.entries.append(&mut state.entries);
         recent.edits.append(&mut state.edits);
-        Ok((recent, false))
+        Ok((recent, is_outdated))
     }
 }
 
@@ -214,6 +238,7 @@ pub(super) struct State {
     pub(super) files: Box<dyn Files>,
     pub(super) file_system: FileSystem,
     pub(super) expiring_since_ms: u64,
+    refill_id: Option<u64>,
     entries: Entries,
     /// Files whose edits are merged into their note but not yet stored. Recorded for crash recovery.
     merges: Entries,
@@ -308,13 +333,19 @@ impl State {
             });
             entries.collect()
         }
-        let (saved, needs_rewrite) = SavedState::read(&*files)?;
+        let (mut saved, needs_rewrite) = SavedState::read(&*files)?;
+        if saved.format <= FORMAT_WITH_RECENT {
+            for (name, entry) in &mut saved.entries {
+                entry.is_author = !entry.is_from_note || saved.edits.contains_key(name);
+            }
+        }
         Ok(Self {
             file_system: FileSystem {
                 ignores_case: files.metadata(&LOCK.replace("lock", "LOCK")).is_some(),
             },
             files,
             expiring_since_ms: saved.expiring_since_ms.unwrap_or(now_ms),
+            refill_id: saved.refill_id,
             entries: parse(saved.entries)?,
             merges: parse(saved.merges)?,
             writes: parse(saved.writes)?,
@@ -332,6 +363,15 @@ impl State {
 
     pub(super) fn entries(&self) -> &Entries {
         &self.entries
+    }
+
+    pub(super) fn refill_id(&self) -> Option<u64> {
+        self.refill_id
+    }
+
+    pub(super) fn set_refill_id(&mut self, id: u64) {
+        self.refill_id = Some(id);
+        self.revision += 1;
     }
 
     pub(super) fn writes(&self) -> &Entries {
@@ -365,6 +405,29 @@ impl State {
         self.changed.insert(document.to_string());
         self.revision += 1;
         Ok(())
+    }
+
+    /// Forgets all texts of a note but its base, which equals the note at `version`. [`Self::remove_unused`] then deletes them.
+    pub(super) fn forget_earlier_texts(
+        &mut self,
+        document: &DocumentName,
+        version: &VersionVector,
+    ) {
+        let old = &self.entries[document];
+        let entry = Entry {
+            earlier: Vec::new(),
+            has_erased_text: false,
+            version: version.iter().map(|(id, seq)| (id.get(), seq)).collect(),
+            ..old.clone()
+        };
+        if let Some(edits) = self.edits.get_mut(document.as_str()) {
+            // An edit that resulted in the base may still cross another, so its result stays.
+            edits.retain(|[_, after]| *after == entry.base);
+            for [before, after] in edits {
+                before.clone_from(after);
+            }
+        }
+        self.set(document.clone(), Some(entry));
     }
 
     pub(super) fn remembers_edits(&self, document: &DocumentName) -> bool {
@@ -447,6 +510,7 @@ impl State {
             generation: self.generation,
             changed: self.changed.clone(),
             expiring_since_ms: Some(self.expiring_since_ms),
+            refill_id: self.refill_id,
             entries,
             merges: by_name(&self.merges),
             writes: by_name(&self.writes),
@@ -544,7 +608,9 @@ impl State {
                 (Ok(Some(hash)), _) if hash == entry.base => continue,
                 (Ok(Some(hash)), Some(old)) if hash == old.base && !is_conflict => {
                     let in_trash = || trash::free_path(&*self.files, &entry.path, now_ms);
-                    if is_markdown(&entry.path) {
+                    if entry.has_erased_text {
+                        self.files.remove(&staged)?;
+                    } else if is_markdown(&entry.path) {
                         let texts = self.base_text(&hash).zip(self.base_text(&entry.base));
                         if texts.is_none_or(|(old, new)| loses_text(&old, &new)) {
                             let target = in_trash();

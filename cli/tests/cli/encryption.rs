@@ -5,6 +5,7 @@ use std::fs;
 use anyhow::Result;
 use driftwood_client::{generate_key, Options, Repo, Vault};
 
+use crate::folders::Files;
 use crate::support::{Device, Relay};
 
 const SCOPE: &str = "team.e2ee/";
@@ -86,5 +87,24 @@ fn import_and_mirror_skip_the_files_of_a_reserved_folder_and_take_the_others() -
         device.run(&[&args[..], &[FLAG, SCOPE]].concat());
         assert_eq!(device.body(NOTE), "text");
     }
+    Ok(())
+}
+
+#[test]
+fn a_plain_note_cannot_move_into_a_reserved_folder() -> Result<()> {
+    let (device, files) = (Device::new(), Files::new());
+    let mirror = ["mirror", files.root(), "--once"];
+    files.write("plan.md", "public\n");
+    device.run(&mirror);
+    assert_refused(&device, &["rename", "plan", NOTE], FLAG);
+    fs::create_dir(files.path(SCOPE))?;
+    files.rename("plan.md", "team.e2ee/plan.md");
+    assert_refused(&device, &mirror, FLAG);
+    files.write("team.e2ee/plan.md", "public\nprivate\n");
+    assert_refused(&device, &mirror, FLAG);
+    assert_eq!(device.body("plan"), "public\n");
+    assert!(!device.run(&["list"]).contains(SCOPE));
+    device.run(&[&mirror[..], &[FLAG, SCOPE]].concat());
+    assert_eq!(device.body(NOTE), "public\nprivate\n");
     Ok(())
 }

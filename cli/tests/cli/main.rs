@@ -16,6 +16,7 @@ mod mirror;
 mod naming;
 mod notes;
 mod proxy;
+mod removal;
 mod replay;
 mod sessions;
 mod support;

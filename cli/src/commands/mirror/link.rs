@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use driftwood_client::storage::Storage;
-use driftwood_client::{Connection, Document, DocumentName, Event, Level, Repo, Subscription};
+use driftwood_client::{
+    Connection, Document, DocumentName, Error, ErrorCode, Event, Level, Repo, Subscription,
+};
 use tokio::time::timeout;
 
 use crate::access::Access;
@@ -23,6 +25,8 @@ pub(super) struct Link {
     events: Subscription<Event>,
     notebook: Document,
     tracked: BTreeSet<DocumentName>,
+    /// The documents that the last view found purged.
+    pub(super) purged: BTreeSet<DocumentName>,
     connection: Connection,
     /// Whether the last view found the relay answering and every document settled.
     is_settled: bool,
@@ -42,6 +46,7 @@ impl Link {
             events: repo.events(),
             notebook: repo.doc(note::notebook()).await?,
             tracked: BTreeSet::new(),
+            purged: BTreeSet::new(),
             connection: if url.is_some() {
                 Connection::Connecting
             } else {
@@ -115,6 +120,10 @@ impl Link {
         if !matches!(status.connection, Connection::Online(_)) {
             return Ok(Relay::Unreachable);
         }
+        let purged = status.documents.iter().filter(|(_, it)| {
+matches!(&it.error, Some(Error::Protocol(error)) if error.code == ErrorCode::Purged)
+});
+        self.purged = purged.map(|(name, _)| name.clone()).collect();
         let current = status
             .documents
             .into_iter()

@@ -11,7 +11,8 @@ use tokio::task::{spawn_blocking, JoinSet};
 use tokio::time::Instant;
 
 use crate::folder::Folder;
-use crate::mirror::{incoming_path, Transfer, TransferKey, TransferResults};
+use crate::mirror::{incoming_path, Transfer, TransferKey, TransferKind, TransferResults};
+use crate::note;
 
 const CONCURRENT_MAX: usize = 8;
 /// The pause before the first retry. It doubles with each attempt, at most eight times.
@@ -49,7 +50,7 @@ impl Transfers {
         for transfer in transfers {
             let key = transfer.key();
             let mut attempts = previous.remove(&key).unwrap_or((0, Instant::now()));
-            if transfer.is_download && !is_online {
+            if transfer.kind != TransferKind::Upload && !is_online {
                 continue;
             }
             if attempts.1 <= Instant::now() && self.running.insert(key.clone()) {
@@ -118,10 +119,10 @@ async fn run(repo: Repo, folder: Folder, transfer: Transfer) -> Result<()> {
         document,
         path,
         reference,
-        is_download,
+        kind,
     } = transfer;
     let doc = repo.doc(&document).await?;
-    if is_download {
+    if kind == TransferKind::Download {
         let content = doc
             .attachment_with(&reference, DownloadOptions::default().wait(false))
             .await?;
@@ -129,6 +130,15 @@ async fn run(repo: Repo, folder: Folder, transfer: Transfer) -> Result<()> {
         spawn_blocking(move || folder.write_from(&target, content)).await??;
         // The mirrored folder has the content now, so the data folder needs no copy.
         return Ok(doc.evict_attachments().await?);
+    }
+    if matches!(kind, TransferKind::Refill(_)) {
+        // A version that was replaced or erased meanwhile must not return to the relay.
+        let is_current = doc
+            .read(note::attachment)
+            .is_some_and(|it| it.sha256() == reference.sha256());
+        if !is_current || doc.relay_has_attachment(&reference).await? {
+            return Ok(());
+        }
     }
     let attached = doc.attach_file(folder.resolve(&path)?).await?;
     ensure!(

@@ -15,7 +15,7 @@ use ratatui::crossterm::event::Event as TerminalEvent;
 use super::notes::NoteList;
 use super::presence::Presence;
 use crate::commands::now_ms;
-use crate::names::{first_free, slug, Names};
+use crate::names::{first_free, slug};
 use crate::note;
 use crate::problem::{describe, explain, warning};
 use crate::tui::{
@@ -198,7 +198,7 @@ impl App {
 
     async fn create(&mut self, title: &str) -> Result<()> {
         let number = getrandom::u32().context("the system random number generator failed")?;
-        let names = self.notes.notebook.read(Names::of);
+        let names = self.notes.names();
         let slug = first_free(&slug(title), |it| {
             it != note::notebook().as_str() && names.find(it).is_none()
         });

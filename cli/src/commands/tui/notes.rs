@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use driftwood_client::{Document, DocumentName, Level, Repo};
+use driftwood_sync::deletion;
 
 use crate::names::Names;
 use crate::note;
@@ -14,6 +15,8 @@ pub(super) struct NoteList {
     repo: Repo,
     pub(super) notebook: Document,
     titles: BTreeMap<DocumentName, String>,
+    /// The notes that a workspace has deleted.
+    deleted: BTreeSet<DocumentName>,
     /// Documents that changed since the last call of `rows`.
     pub(super) stale: BTreeSet<DocumentName>,
     /// The search results, during a search.
@@ -26,9 +29,15 @@ impl NoteList {
             repo: repo.clone(),
             notebook: repo.doc(note::notebook()).await?,
             titles: BTreeMap::new(),
+            deleted: BTreeSet::new(),
             stale: BTreeSet::new(),
             matches: None,
         })
+    }
+
+    pub(super) fn names(&self) -> Names {
+        self.notebook
+            .read(|it| Names::of(it, |name| self.deleted.contains(name)))
     }
 
     /// Returns the rows to show, newest first, and starts syncing newly listed notes.
@@ -37,6 +46,7 @@ impl NoteList {
         listed.sort_by_key(|(_, created_ms)| Reverse(*created_ms));
         for name in std::mem::take(&mut self.stale) {
             self.titles.remove(&name);
+            self.deleted.remove(&name);
         }
         let names = listed.iter().map(|(name, _)| name);
         let mut unread = names
@@ -47,19 +57,32 @@ impl NoteList {
             .track(unread.iter().copied().cloned(), Level::Relay);
         if let Some(open) = open {
             unread.remove(&open.name);
+            if deletion::is_deleted(open.doc.version()) {
+                self.deleted.insert(open.name.clone());
+            } else {
+                self.deleted.remove(&open.name);
+            }
             self.titles
                 .insert(open.name.clone(), note::title(&open.doc));
         }
         if !unread.is_empty() {
             let transaction = self.repo.storage().transaction()?;
             for name in unread {
+                if transaction
+                    .version(name)
+                    .is_ok_and(|it| deletion::is_deleted(&it))
+                {
+                    self.deleted.insert(name.clone());
+                }
                 // A damaged note reports its error when it is opened.
                 let title = transaction.read(name).map(|doc| note::title(&doc));
                 self.titles.insert(name.clone(), title.unwrap_or_default());
             }
         }
-        let shown = names.filter(|name| self.matches.as_ref().is_none_or(|it| it.contains(*name)));
-        let index = self.notebook.read(Names::of);
+        let shown = names
+            .filter(|name| !self.deleted.contains(*name))
+            .filter(|name| self.matches.as_ref().is_none_or(|it| it.contains(*name)));
+        let index = self.names();
         let row = |name: &DocumentName| Listed {
             name: name.clone(),
             title: match self.titles[name].as_str() {

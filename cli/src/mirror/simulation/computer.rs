@@ -9,7 +9,7 @@ use super::memory::{Logs, MemoryFolder, MemoryStore};
 use crate::batch::Batch;
 use crate::mirror::{
     hash, incoming_path, Files as _, Log, Message, Mirror, Outcome, Pass, Relay, Transfer,
-    TransferResults,
+    TransferKind, TransferResults,
 };
 
 /// The content of all attachments, by hash.
@@ -91,6 +91,7 @@ impl Computer {
         let view = self.download(relay);
         let pass = Pass {
             relay: &view,
+            purged: &BTreeSet::new(),
             transfers: &self.transfers,
             claimant: &self.name,
             allows_mass_deletion: true,
@@ -136,7 +137,7 @@ impl Computer {
 
     fn transfer(&mut self, transfer: &Transfer, blobs: &mut Blobs) -> Result<()> {
         let wanted = transfer.reference.sha256();
-        if transfer.is_download {
+        if transfer.kind == TransferKind::Download {
             return self
                 .folder
                 .write(&incoming_path(&transfer.document, wanted), &blobs[wanted]);
