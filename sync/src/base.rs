@@ -16,5 +16,6 @@ pub(crate) mod purge_record;
 pub mod restore;
 pub(crate) mod revocation;
 pub(crate) mod rights;
+pub mod serial;
 pub(crate) mod shares;
 pub(crate) mod time;

@@ -113,6 +113,7 @@ pub use base::purge_record::{PurgeId, PurgeRecord, RelayId};
 pub use base::restore;
 pub use base::revocation::RevocationEntry;
 pub use base::rights::{Grant, Right, Rights, Scope, Token};
+pub use base::serial;
 pub use base::shares::Shares;
 pub use base::time::Time;
 pub use node::{AnchorCheck, LinkInfo, Node, PeerLink};

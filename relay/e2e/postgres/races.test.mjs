@@ -126,6 +126,30 @@ await suite("races between two relays", 4, (test) => {
     t.diagnostic(`${3 * ROUNDS} races: the relays won ${wins.join(" and ")}`);
   });
 
+  test("concurrent requests take effect one after another, while clients type", async (t, server) => {
+    const relays = await readyRelays(t, 2, (await server.createDatabase()).flags);
+    const typists = await Promise.all(relays.map((relay) => client(t, relay, "invoice")));
+    const typing = setInterval(() => typists.forEach(({ doc }) => doc.text("body").insert(0, "x")), 5);
+    try {
+      for (let round = 1; round <= ROUNDS; round++) {
+        const changes = [
+          { op: "assign", at: ["state"], kind: "text", value: `paid ${round}` },
+          { op: "assign", at: ["sum"], kind: "counter", value: 5 * round },
+          { op: "count", at: ["requests"], by: 1 },
+        ];
+        const responses = await Promise.all(relays.map((relay) => relay.request("/api/documents/invoice", undefined, { changes })));
+        assert.deepEqual(responses.map(({ status }) => status), [200, 200]);
+        const { state, sum, requests } = await content(relays[0], "invoice");
+        assert.deepEqual([state, sum, requests], [`paid ${round}`, 5 * round, 2 * round]);
+      }
+    } finally {
+      clearInterval(typing);
+    }
+    await Promise.all(typists.map((each) => each.save("done", true)));
+    const stored = await content(relays[0], "invoice");
+    await until("all copies are equal", () => typists.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), stored)));
+  });
+
   test("concurrent erasures both take effect, and keep concurrent writes", async (t, server) => {
     const database = await server.createDatabase();
     const relays = await readyRelays(t, 2, database.flags);

@@ -428,6 +428,7 @@ impl Sweeper {
             principal: None,
             last: Dot::new(replica, seq),
             only_at: Some(at),
+            serial_base: None,
         };
         match self.handle.commit(commit).await {
             Some(Ok(())) => tracing::info!(document = name.as_str(), "freed a deleted document"),

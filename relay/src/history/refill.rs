@@ -90,6 +90,7 @@ impl History {
             principal: None,
             last: Dot::new(replica, seq),
             only_at: None,
+            serial_base: None,
         }))
     }
 }

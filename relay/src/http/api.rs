@@ -3,6 +3,7 @@
 //! Each request loads its document from the store. Changes use a random replica ID per process and document, so a dot
 //! is never reused after data loss or a purge. A change is answered once it is durable.
 
+mod apply;
 pub(crate) mod attachments;
 mod caller;
 mod change;
@@ -25,28 +26,27 @@ use axum::extract::{Extension, Path, Query};
 use axum::http::{header, HeaderMap, HeaderValue, Request, Response, StatusCode};
 use axum::middleware::map_response;
 use axum::routing::{get, MethodRouter};
-use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
+use driftwood_crdt::{Doc, VersionVector};
+use driftwood_net::clock;
 use driftwood_net::connection::{BufferBudget, Charge};
-use driftwood_net::{clock, random};
 use driftwood_store::{empty_document, Store, StoreError, Stored};
-use driftwood_sync::{deletion, DocumentName, ErrorCode, Limits, RateLimiter, Right};
+use driftwood_sync::{deletion, DocumentName, Limits, RateLimiter, Right};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::time::timeout;
 
+use self::apply::Write;
 use self::caller::Caller;
-use self::change::Changes;
 use self::document_body::Format;
 use self::etag::EntityTags;
 use self::last_writes::LastWrites;
 use self::problem::Problem;
 use super::proxy::Remote;
 use super::HttpState;
-use crate::builds::{sealed_log, Builds, Needs, Reservation, BUILD_FACTOR};
+use crate::builds::{sealed_log, Builds, Needs, Reservation};
 use crate::history::History;
 use crate::pipeline::event_loop::Budgets;
-use crate::pipeline::handle::Commit;
 use crate::pipeline::purge_status::Lift;
 use crate::settings::memory::HTTP_CONNECTION_BYTES;
 use crate::util::json::{Shape, TextFormat, TreeFormat};
@@ -316,16 +316,17 @@ async fn write(
             .count((remote.address, principal), body.len(), &state.links.limits)?;
         let body =
             driftwood_net::text::decode(&body).map_err(|error| Problem::Bad(error.to_string()))?;
-        let request = Write {
+        let request = Arc::new(Write {
+            name,
             principal: principal.cloned(),
             body: body.to_string(),
-        };
-        let seen = EntityTags::read(&head.headers, &header::IF_MATCH);
-        let known = EntityTags::read(&head.headers, &header::IF_NONE_MATCH);
+            if_match: EntityTags::read(&head.headers, &header::IF_MATCH),
+            if_none_match: EntityTags::read(&head.headers, &header::IF_NONE_MATCH),
+        });
         // A separate task completes the change even if the client disconnects.
         let task = tokio::spawn(async move {
             let _charge = charge;
-            apply_changes(state, name, request, (seen, known)).await
+            request.apply(&state).await
         });
         task.await.map_err(|_| Problem::Busy)?
     };
@@ -357,101 +358,6 @@ async fn purge(
     purged
         .await
         .unwrap_or_else(|problem: Problem| problem.answer())
-}
-
-/// A write request.
-struct Write {
-    principal: Option<Arc<str>>,
-    /// The changes in JSON. They are decoded only after the memory for them is reserved.
-    body: String,
-}
-
-/// Applies a request's changes and waits until they are durable.
-async fn apply_changes(
-    state: HttpState,
-    name: DocumentName,
-    Write { principal, body }: Write,
-    (seen, known): (Option<EntityTags>, Option<EntityTags>),
-) -> Result<Answer, Problem> {
-    let api = Arc::clone(&state.api);
-    let _turn = api.lock_document(&name).await?;
-    let document = name.clone();
-    // With history, each user writes under a replica ID of their own, so that one credit covers all their changes.
-    let writer = principal
-        .as_ref()
-        .filter(|_| api.history.settings.covers(&name));
-    let id = LastWrites::key(&name, writer);
-    let before = api.last.get(id);
-    // Sync clients and other relays bypass the document lock, so the commit must check `If-Match` and `If-None-Match` again.
-    let is_exact = seen.as_ref().is_some_and(|seen| !seen.is_wildcard())
-        || known.as_ref().is_some_and(EntityTags::is_wildcard);
-    let (delta, last, only_at, tag) = api
-        .read(principal.clone(), move |store, builds| {
-            let extra = change_memory::estimate(&body);
-            let built = open(store, builds, &document, &|size| {
-                size * BUILD_FACTOR + extra
-            })?;
-            let changes = serde_json::from_str::<Changes>(&body);
-            let changes = changes.map_err(|error| Problem::Bad(error.to_string()))?;
-            let doc = built.doc;
-            let now = doc.as_ref().map(Doc::version).map(tag);
-            let now = now.as_ref();
-            if seen.is_some_and(|seen| !seen.name(now))
-                || known.is_some_and(|known| known.name(now))
-            {
-                return Err(Problem::Changed);
-            }
-            let mut doc = doc.unwrap_or_else(empty_document);
-            let only_at = is_exact.then(|| doc.version().clone());
-            // If the store lost our last change, peers may still have it, so the replica ID cannot be reused.
-            let before = before.filter(|&last| doc.version().contains(last));
-            let replica = before.map_or_else(|| ReplicaId::new(random()), |last| last.replica);
-            let _nothing = doc.set_replica(replica);
-            let delta: Delta = changes.apply(&mut doc, clock::system().as_millis())?;
-            let last = Dot::new(replica, doc.version().get(replica));
-            let delta = (!delta.is_empty()).then(|| delta.encode());
-            Ok((delta, last, only_at, tag(doc.version())))
-        })
-        .await?;
-    let changed = delta.is_some();
-    if let Some(delta) = delta {
-        // Forget the replica ID until the commit succeeds. A failed change may already have been forwarded to peers, so
-        // the next change must not reuse its dots.
-        api.last.set(id, None);
-        let commit = Commit {
-            document: name.clone(),
-            delta: delta.into(),
-            principal,
-            last,
-            only_at,
-        };
-        match state
-            .handle
-            .commit(commit)
-            .await
-            .ok_or(Problem::Unconfirmed)?
-        {
-            Ok(()) => api.last.set(id, Some(last)),
-            Err(error) if error.code == ErrorCode::Gap => {
-                // The change was not forwarded to any peer, so its replica ID can be reused.
-                api.last.set(id, before);
-                return Err(Problem::Changed);
-            }
-            Err(error) if error.code == ErrorCode::Timeout => return Err(Problem::Unconfirmed),
-            Err(error) if error.code == ErrorCode::Purged => return Err(Problem::Gone),
-            Err(error) => {
-                // A change that was refused for its size was not forwarded to any peer, so its replica ID can be reused.
-                if matches!(
-                    error.code,
-                    ErrorCode::LIMIT_DOCUMENT_SIZE | ErrorCode::QUOTA_BYTES
-                ) {
-                    api.last.set(id, before);
-                }
-                return Err(Problem::NotStored(error));
-            }
-        };
-    }
-    Ok(written(&api, name, changed, tag).await)
 }
 
 /// The response to a write that is durable, or has changed nothing.

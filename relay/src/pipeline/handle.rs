@@ -57,6 +57,8 @@ pub(crate) struct Commit {
     pub(crate) last: Dot,
     /// The commit fails with `GAP` if the document has advanced beyond this version.
     pub(crate) only_at: Option<VersionVector>,
+    /// The version at which a [serial](driftwood_sync::serial) change was made. On a shared database, it replaces `only_at`.
+    pub(crate) serial_base: Option<Box<VersionVector>>,
 }
 
 /// Sends requests to the event loop. Every method returns `None` once the relay is shutting down, and

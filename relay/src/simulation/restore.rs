@@ -33,6 +33,7 @@ impl Relay {
                 principal: Some(user.into()),
                 last: restore::last_dot(edit).expect("the edit is a restore"),
                 only_at: None,
+                serial_base: None,
             };
             let (answer, _waiting) = oneshot::channel();
             self.step(Step::Request(Request::Commit { commit, answer }));

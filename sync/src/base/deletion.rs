@@ -15,6 +15,7 @@ use driftwood_crdt::{Delta, Doc, EditError, MapEdit, Path, ReplicaId, VersionVec
 
 use crate::base::hash::mix;
 
+pub(super) const SERIAL_TAG: u64 = 0x00de_1e78;
 pub(super) const RESTORER_TAG: u64 = 0x00de_1e79;
 pub(super) const NOTE_TAG: u64 = 0x00de_1e7a;
 pub(super) const RECOVERER_TAG: u64 = 0x00de_1e7b;

@@ -12,6 +12,7 @@ use crate::base::config::Role;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::rights::Scope;
+use crate::base::serial;
 use crate::base::time::Time;
 use crate::node::Node;
 use crate::protocol::event::Event;
@@ -23,6 +24,7 @@ use crate::relay::exchanges::{self, POLL_INTERVAL};
 use crate::replication::{catch_up, presence};
 use crate::state::document::Document;
 use crate::state::link_access::ParkedOpen;
+use crate::state::shared::Condition;
 
 impl Node {
     /// Makes this relay one of several that [share a store](crate::shared). Call it before any input.
@@ -144,10 +146,28 @@ impl Node {
         only_at: Option<VersionVector>,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        self.note_own_state(document, delta);
-        let span = (delta.from(), delta.to());
-        self.commit_own(document, span, delta.encode().into(), only_at.map(Box::new));
+        self.commit_if(document, delta, only_at.map(Condition::Exact));
         self.finish_call()
+    }
+
+    /// Like [`commit`](Self::commit), for a [`serial`] change that was made at the version `base`. It is rejected with
+    /// [`ErrorCode::Gap`] if any relay has committed another serial change beyond that version.
+    pub fn commit_serial(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+        delta: &Delta,
+        base: VersionVector,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.commit_if(document, delta, Some(Condition::Serial(base)));
+        self.finish_call()
+    }
+
+    fn commit_if(&mut self, name: &DocumentName, delta: &Delta, condition: Option<Condition>) {
+        self.note_own_state(name, delta);
+        let span = (delta.from(), delta.to());
+        self.commit_own(name, span, delta.encode().into(), condition.map(Box::new));
     }
 
     /// Handles another relay's [`Event::Broadcast`].
@@ -254,12 +274,16 @@ impl Node {
         name: &DocumentName,
         (from, to): (&VersionVector, &VersionVector),
         delta: Arc<[u8]>,
-        only_at: Option<Box<VersionVector>>,
+        condition: Option<Box<Condition>>,
     ) {
         let document = self.cx.documents.by_name(name).filter(|it| it.open);
         let has_advanced = |it: &Document| {
             let is_writing = it.tracking.as_ref().is_some_and(|it| !it.queue.is_empty());
-            (only_at.as_ref()).is_some_and(|at| is_writing || !at.includes(&it.version))
+            match condition.as_deref() {
+                Some(Condition::Exact(at)) => is_writing || !at.includes(&it.version),
+                Some(Condition::Serial(base)) => serial::is_between(base, &it.version),
+                None => false,
+            }
         };
         let code = match (document, self.cx.documents.key(name)) {
             _ if self.is_purged(name) => ErrorCode::Purged,
@@ -275,7 +299,7 @@ impl Node {
                 self.accept_delta(key, (from, to), delta, None);
                 return exchanges::update(&mut self.cx, key, |tracking| {
                     if let Some(queued) = tracking.queue.back_mut() {
-                        queued.only_at = only_at;
+                        queued.condition = condition;
                     }
                 });
             }

@@ -49,6 +49,7 @@ pub struct Exchange {
 /// - The cursor is not in the log, because of a purge, a checkpoint or lost records.
 /// - A record after the cursor erases content or binds an owner. The relay must check its deltas again.
 /// - `exact` is set, and any record follows the cursor.
+/// - It has a [serial](crate::serial) change, and so has a record after the cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
     /// A value that is unique to this record.

@@ -76,7 +76,7 @@ pub(crate) fn enqueue(
         claim: None,
         credits,
         local_user,
-        only_at: None,
+        condition: None,
         accepted: cx.now,
     };
     if let Some(store) = &mut cx.shared {
@@ -146,7 +146,7 @@ pub(crate) fn take_reads(cx: &mut Context, admission: &mut Admission) -> Vec<Exc
 /// Builds the next log record from the pending recovery notes and the deltas at the front of the queue.
 fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<Append> {
     let Tracking { queue, notes, .. } = document.tracking().filter(|it| it.wants_write())?;
-    let is_conditional = queue.front().is_some_and(|it| it.only_at.is_some());
+    let is_conditional = queue.front().is_some_and(Queued::is_exact);
     let (mut deltas, mut owners, mut raises) = (Vec::new(), Vec::new(), VersionVector::new());
     let mut bytes = 0;
     for queued in queue {

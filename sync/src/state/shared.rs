@@ -7,6 +7,7 @@ use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::base::ids::{DocumentKey, LinkId};
+use crate::base::serial;
 use crate::base::time::Time;
 use crate::protocol::shared::Cursor;
 use crate::state::catalog::Catalog;
@@ -112,6 +113,15 @@ pub(crate) struct QueuedNote {
 /// A replica ID, and the text that is stored as its owner.
 pub(crate) type Binding = (ReplicaId, Arc<str>);
 
+/// What must hold when a delta is committed.
+#[derive(Debug)]
+pub(crate) enum Condition {
+    /// The document has no change beyond this version.
+    Exact(VersionVector),
+    /// The document has no [`serial`] change beyond this version.
+    Serial(VersionVector),
+}
+
 /// An accepted delta that waits for its commit.
 #[derive(Debug)]
 pub(crate) struct Queued {
@@ -125,13 +135,21 @@ pub(crate) struct Queued {
     pub(crate) credits: Vec<Binding>,
     /// The user for whom the relay wrote the delta.
     pub(crate) local_user: Option<Arc<str>>,
-    /// Makes the commit conditional: the delta is committed only if the document has not advanced beyond this version. Set
-    /// only for deltas that the relay wrote itself.
-    pub(crate) only_at: Option<Box<VersionVector>>,
+    /// Set only for deltas that the relay wrote itself.
+    pub(crate) condition: Option<Box<Condition>>,
     pub(crate) accepted: Time,
 }
 
 impl Queued {
+    /// Whether other relays' records, which raise these entries, may fail the delta's condition.
+    pub(crate) fn may_be_overtaken_by(&self, raised: &VersionVector) -> bool {
+        self.is_exact() || self.condition.is_some() && serial::is_in(raised)
+    }
+
+    pub(crate) fn is_exact(&self) -> bool {
+        matches!(self.condition.as_deref(), Some(Condition::Exact(_)))
+    }
+
     pub(crate) fn cost(&self) -> usize {
         self.delta.len() + QUEUED_OVERHEAD_BYTES
     }

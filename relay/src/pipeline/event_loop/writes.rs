@@ -179,10 +179,11 @@ impl EventLoop {
         self.commits.wait(document.clone(), commit.last, answer);
         self.node.set_local_user(commit.principal);
         if self.storage.shared().is_some() {
-            let outputs = self
-                .node
-                .commit(clock::now(), &document, &delta, commit.only_at);
-            self.outputs.extend(outputs);
+            let (node, outputs, now) = (&mut self.node, &mut self.outputs, clock::now());
+            match commit.serial_base {
+                Some(base) => outputs.extend(node.commit_serial(now, &document, &delta, *base)),
+                None => outputs.extend(node.commit(now, &document, &delta, commit.only_at)),
+            }
             return self.drain();
         }
         drop(delta);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use driftwood_crdt::codec::sealed;
 use driftwood_crdt::ReplicaId;
 use driftwood_sync::shared::{Append, Cursor, Exchange, Outcome};
-use driftwood_sync::PurgeId;
+use driftwood_sync::{serial, PurgeId};
 use tokio_postgres::types::Type;
 use tokio_postgres::Row;
 
@@ -20,6 +20,19 @@ const READ: &str = "select o.*, (select driftwood.durably()) as replicated
 
 const APPEND: &str = "select o.*, (select driftwood.durably()) as replicated from driftwood.append(
     $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18) o";
+
+/// Replaces [`APPEND`] if the batch has [`serial`] changes, which `$19` flags. The first call takes their records as exact, and keeps the
+/// rows of the refused ones locked. The second appends such a record after all, unless a missed record has the tag `$20`. If those bytes
+/// occur by chance, the relay only repeats the append. `offset 0` keeps the planner from repeating the call for each column.
+const APPEND_SERIAL: &str = "select (r.o).*, (select driftwood.durably()) as replicated from (
+    select n, case when $19[n] and not (o).appended and position($20 in (o).raises) = 0 then (
+        select again from driftwood.append(
+            $1[n:n], $2[n:n], $3[n:n], $4[n:n], $5[n:n], $6[n:n], $7[n:n], $8[n:n], $9[n:n], $10[n:n],
+            $11[n:n], $12[n:n], array[false], $14[n:n], $15[n:n], $16, $17, $18) again
+    ) else o end as o
+    from (select o, (row_number() over ())::int as n from driftwood.append(
+        $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18) o) tried
+    offset 0) r order by r.n";
 
 /// The result of one `Exchange`: a read of a document's new records, with an optional append.
 #[derive(Debug)]
@@ -146,6 +159,7 @@ impl Database {
                 principals.push(principal.as_bytes());
             }
         }
+        let exact = flags(|it| it.exact || serial::is_in(&it.raises));
         let records: [Param<'_>; 14] = [
             (&names, Type::BYTEA_ARRAY),
             (&numbers(|it| it.stamp), Type::INT8_ARRAY),
@@ -155,7 +169,7 @@ impl Database {
             (&numbers(size), Type::INT8_ARRAY),
             (&flags(|it| it.erases), Type::BOOL_ARRAY),
             (&flags(|it| !it.owners.is_empty()), Type::BOOL_ARRAY),
-            (&flags(|it| it.exact), Type::BOOL_ARRAY),
+            (&exact, Type::BOOL_ARRAY),
             (&numbers(|it| it.digest), Type::INT8_ARRAY),
             (&flags(|it| it.deleted), Type::BOOL_ARRAY),
             (&owner_ids, Type::BYTEA_ARRAY),
@@ -164,8 +178,15 @@ impl Database {
         ];
         let mebibytes = appends.iter().map(|it| size(it)).sum::<u64>() >> 20;
         let limit = SHORT + Duration::from_secs(mebibytes);
-        self.query(APPEND, &[cursors, &records].concat(), limit)
-            .await
+        let only_serial = flags(|it| !it.exact && serial::is_in(&it.raises));
+        let tag: &[u8] = &serial::ENCODED_TAG;
+        let (mut sql, mut params) = (APPEND, [cursors, &records].concat());
+        if only_serial.contains(&true) {
+            sql = APPEND_SERIAL;
+            params.push((&only_serial, Type::BOOL_ARRAY));
+            params.push((&tag, Type::BYTEA));
+        }
+        self.query(sql, &params, limit).await
     }
 }
 

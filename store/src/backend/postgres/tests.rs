@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::shared::{Append, Cursor, Exchange, Outcome};
-use driftwood_sync::{DocumentName, Scope, Summary, Time};
+use driftwood_sync::{serial, DocumentName, Scope, Summary, Time};
 
 use super::{Database, SHORT};
 use crate::checkpoint::job::Compaction;
@@ -141,6 +141,7 @@ async fn racing_appends_checkpoints_and_purges_keep_logs_consistent_needs_postgr
     Box::pin(two_exact_appends(log(&database, "exact"))).await;
     two_writers(log(&database, "concurrent")).await;
     lost_records(log(&database, "lost")).await;
+    a_serial_change_conflicts_only_with_another(&database).await;
 }
 
 async fn two_checkpoints_and_an_erasure(log: Log<'_>, stale_first: bool) {
@@ -269,4 +270,32 @@ async fn lost_records(log: Log<'_>) {
     let dependent = log.append(lost.cursor, &set(&mut ann, "a", "2")).await;
     assert!(!dependent.appended && dependent.reset);
     assert_eq!(dependent.version, *other.to());
+}
+
+/// Appends one batch in which every record has missed an earlier one.
+async fn a_serial_change_conflicts_only_with_another(database: &Database) {
+    let delta = |is_serial: bool, id: u64| {
+        let tagged = serial::replica_id(&VersionVector::new(), id).get();
+        set(&mut author(if is_serial { tagged } else { id }), "k", "v")
+    };
+    let cases = [(false, false), (false, true), (true, false), (true, true)];
+    let mut batch = Vec::new();
+    for (first, second) in cases {
+        let log = log(database, &format!("serial/{first}/{second}"));
+        log.append(Cursor::default(), &delta(first, 1)).await;
+        batch.push(Exchange {
+            document: log.1,
+            cursor: Some(Cursor::default()),
+            append: Some(record(&delta(second, 2))),
+            quotas: Vec::new(),
+        });
+    }
+    let results = database.exchange(&batch).await.unwrap();
+    assert_eq!(results.len(), cases.len());
+    for (result, (first, second)) in results.into_iter().zip(cases) {
+        let outcome = result.outcome.unwrap();
+        assert_eq!(outcome.appended, !(first && second));
+        assert_eq!(outcome.cursor.seq, 1 + u64::from(outcome.appended));
+        assert_eq!(&outcome.version, delta(first, 1).to());
+    }
 }

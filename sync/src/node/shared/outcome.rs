@@ -131,7 +131,8 @@ impl Node {
         };
         let mut queue = document.tracking.iter().flat_map(|it| &it.queue);
         document.replicas_with(&outcome.version) > self.cx.config.limits.replicas
-            || queue.any(|queued| queued.only_at.is_some() || queued.to.iter().all(is_stored))
+            || queue
+                .any(|it| it.may_be_overtaken_by(&outcome.version) || it.to.iter().all(is_stored))
     }
 
     /// Undoes the acceptance of all queued deltas, and returns them.
@@ -288,7 +289,7 @@ impl Node {
         } else {
             let span = (&queued.from, &queued.to);
             self.cx.local_user = queued.local_user;
-            self.commit_own(name, span, Arc::clone(&queued.delta), queued.only_at);
+            self.commit_own(name, span, Arc::clone(&queued.delta), queued.condition);
         }
         None
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 use driftwood_sync::shared::{Broadcast, Exchange, Outcome};
 use driftwood_sync::{
-    Config, DocumentLog, DocumentName, ErrorCode, Event, Input, Level, LinkId, LinkKind, Role,
-    Scope, Summary,
+    serial, Config, DocumentLog, DocumentName, ErrorCode, Event, Input, Level, LinkId, LinkKind,
+    Role, Scope, Summary,
 };
 
 use super::store::{Log, Store};
@@ -35,7 +35,8 @@ pub(super) struct Commit {
     pub(super) document: DocumentName,
     pub(super) replica: ReplicaId,
     delta: Delta,
-    pub(super) only_at: Option<VersionVector>,
+    pub(super) base: VersionVector,
+    pub(super) is_conditional: bool,
     pub(super) result: Option<Result<(), ErrorCode>>,
 }
 
@@ -159,9 +160,9 @@ impl Cluster {
     /// Starts an edit that the relay makes itself, as for an HTTP API request. Returns the edit's index in `commits`.
     pub(super) fn commit(&mut self, relay: usize, document: &str, is_conditional: bool) -> usize {
         let (document, ticket) = (name(document), self.commits.len());
-        let replica = ReplicaId::new(1_000_000 + ticket as u64);
+        let replica = serial::replica_id(&VersionVector::new(), ticket as u64);
         let mut doc = self.store.log(&document).document(replica);
-        let only_at = is_conditional.then(|| doc.version().clone());
+        let base = doc.version().clone();
         let mut edit = doc.edit(self.world.now.as_millis());
         edit.text("body").insert(0, "h").unwrap();
         let node = &mut self.world.hosts[relay].node;
@@ -170,7 +171,8 @@ impl Cluster {
             document,
             replica,
             delta: edit.commit(),
-            only_at,
+            base,
+            is_conditional,
             result: None,
         });
         ticket
@@ -220,8 +222,12 @@ impl Cluster {
             Event::Refreshed { ticket } => {
                 let it = &self.commits[ticket as usize];
                 self.world.call(relay, |node, now| {
-                    node.commit(now, &it.document, &it.delta, it.only_at.clone())
-                        .collect()
+                    let (name, base) = (&it.document, it.base.clone());
+                    if it.is_conditional {
+                        node.commit(now, name, &it.delta, Some(base)).collect()
+                    } else {
+                        node.commit_serial(now, name, &it.delta, base).collect()
+                    }
                 });
             }
             Event::Committed {

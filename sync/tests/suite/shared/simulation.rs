@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::deletion::{delete, is_deleted, restore};
-use driftwood_sync::{DocumentName, ErrorCode, Keep, Level, LinkId};
+use driftwood_sync::{serial, DocumentName, ErrorCode, Keep, Level, LinkId};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -219,7 +219,7 @@ impl Simulation {
     }
 
     /// Asserts that each commit reported success exactly if it was stored, and that a conditional commit was stored
-    /// only at its expected version.
+    /// only at its expected version. No commit may have missed another.
     fn check_commits(&self) {
         for (commit, committer) in self.cluster.commits.iter().zip(&self.committers) {
             assert!(commit.result.is_some() || committer.is_none(), "no result");
@@ -229,8 +229,10 @@ impl Simulation {
             let log = self.cluster.store.logs.get(&commit.document).unwrap();
             let is_stored = log.version.get(commit.replica) > 0;
             assert!(commit.result.is_none_or(|it| it.is_ok() == is_stored));
-            if let Some(at) = commit.only_at.as_ref().filter(|_| is_stored) {
-                assert_eq!(&log.first_written_at[&commit.replica], at);
+            if is_stored {
+                let at = &log.first_written_at[&commit.replica];
+                assert!(!commit.is_conditional || *at == commit.base);
+                assert!(!serial::is_between(&commit.base, at));
             }
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 use driftwood_sync::deletion::is_deleted;
 use driftwood_sync::shared::{Append, Cursor, Exchange, Outcome, QuotaUsage};
-use driftwood_sync::{DocumentName, Scope, Summary};
+use driftwood_sync::{serial, DocumentName, Scope, Summary};
 
 /// The records of one document.
 #[derive(Default)]
@@ -186,7 +186,10 @@ impl Store {
             },
         };
         if let (Some(record), Some(unread)) = (&exchange.append, unread) {
-            let conflicts = |it: &Append| record.exact || it.erases || !it.owners.is_empty();
+            let conflicts = |it: &Append| {
+                let are_serial = serial::is_in(&record.raises) && serial::is_in(&it.raises);
+                record.exact || are_serial || it.erases || !it.owners.is_empty()
+            };
             outcome.appended = !log.end().is_purged() && !unread.iter().any(conflicts);
             if outcome.appended {
                 log.append(record, unread.is_empty());

@@ -208,6 +208,7 @@ impl Restore {
                 principal: self.principal.clone(),
                 last,
                 only_at: handle.uses_database().then_some(version),
+                serial_base: None,
             };
             let Err(error) = handle.commit(commit).await.ok_or(Problem::Unconfirmed)? else {
                 break;
