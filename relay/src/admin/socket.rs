@@ -132,16 +132,18 @@ fn purge(
     out: &mut dyn Write,
 ) -> anyhow::Result<bool> {
     let document = DocumentName::new(document)?;
+    let ask = |what, wait| {
+        let status = handle.purge(document.clone(), what, wait);
+        let status = tokio::runtime::Handle::current().block_on(status);
+        let status = status.context("the relay is shutting down")?;
+        status.with_context(|| format!("`{document}` was not purged"))
+    };
     if !what.0 {
         warn_if_unknown(store, &document, out)?;
+    } else if ask(None, Duration::ZERO)?.check_lift(gone).is_err() {
+        ask(None, wait)?.check_lift(gone)?;
     }
-    let done = tokio::runtime::Handle::current().block_on(handle.purge(
-        document.clone(),
-        Some(what),
-        wait,
-    ));
-    let done = done.context("the relay is shutting down")?;
-    let mut done = done.with_context(|| format!("`{document}` was not purged"))?;
+    let mut done = ask(Some(what), wait)?;
     done.exclude(gone);
     done.print(out)?;
     Ok(done.is_done())

@@ -21,13 +21,13 @@ use crate::settings::{Config, Options};
 pub struct Args {
     /// The document
     document: String,
-    /// Lift an earlier purge, so that the name can be used again
+    /// Lift a purge that all relays have confirmed, so that the name can be used again
     #[arg(long)]
     lift: bool,
     /// How long to wait for other relays to confirm
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     wait: u64,
-    /// ID of a decommissioned relay, whose data is deleted, not to wait for; repeatable
+    /// ID or peer address of a decommissioned relay, whose data is deleted, not to wait for; repeatable
     #[arg(long, value_name = "RELAY")]
     gone: Vec<String>,
 }
@@ -71,7 +71,7 @@ pub(super) fn run(
             own,
             &name,
             lift,
-            &config.peers,
+            (&config.peers, &args.gone),
         )?;
         purge.exclude(&args.gone);
         purge.print(out)?;
@@ -99,10 +99,13 @@ fn offline(
     own: RelayId,
     name: &DocumentName,
     lift: bool,
-    peers: &[String],
+    (peers, gone): (&[String], &[String]),
 ) -> anyhow::Result<PurgeStatus> {
     let id = PurgeId::of(name);
     let known = store.marks()?.into_iter().find(|mark| mark.id == id);
+    if let Some(mark) = known.as_ref().filter(|_| lift) {
+        PurgeStatus::offline(mark, own, peers).check_lift(gone)?;
+    }
     let count = known.as_ref().map_or(0, |mark| mark.count);
     let time = driftwood_net::clock::now();
     let mut mark = match known {

@@ -76,7 +76,10 @@ impl PeerStates {
 
     fn away(&self) -> Vec<String> {
         let peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let away = peers.iter().filter(|(_, away)| away.is_some());
+        let own = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        let away = peers
+            .iter()
+            .filter(|(peer, away)| away.is_some() && !own.contains(*peer));
         away.map(|(peer, _)| peer.clone()).collect()
     }
 }
@@ -129,10 +132,27 @@ impl PurgeStatus {
         }
     }
 
-    /// Stops waiting for decommissioned relays.
+    /// Stops waiting for decommissioned relays, given by ID or peer address.
     pub(crate) fn exclude(&mut self, gone: &[String]) {
         let is_gone = |relay: &Relay| gone.contains(&relay.id.to_string());
         self.relays.retain(|relay| relay.done || !is_gone(relay));
+        self.unreached.retain(|peer| !gone.contains(peer));
+    }
+
+    /// Fails while a relay that is not `gone` has yet to confirm the purge. A lift replaces the purge record, so that relay would keep
+    /// the document and replicate it again.
+    pub(crate) fn check_lift(mut self, gone: &[String]) -> anyhow::Result<()> {
+        self.exclude(gone);
+        let pending = self.relays.iter().filter(|relay| !relay.done);
+        let pending = pending.map(|relay| relay.id.to_string());
+        let pending: Vec<_> = pending.chain(self.unreached).collect();
+        anyhow::ensure!(
+            !self.purged || pending.is_empty(),
+            "the purge was not lifted, because these relays may still have the document: {}; \
+             run this command again when all relays are online, or exclude each with --gone",
+            pending.join(", ")
+        );
+        Ok(())
     }
 
     /// Whether all known relays have confirmed.

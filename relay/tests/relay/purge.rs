@@ -210,6 +210,11 @@ async fn a_purge_reaches_every_relay_in_a_chain_including_an_offline_one() {
     })
     .await;
 
+    // A lift would cancel the purge on the relay that is down.
+    let lift = || command(&a, &["purge", NAME, "--lift", "--wait", "0"]);
+    let said = tokio::task::block_in_place(lift).expect_err("the purge is pending");
+    assert!(said.contains("was not lifted"), "{said}");
+
     // The third relay returns with its old data and must not spread it. The largest `--wait` value must not overflow.
     let third = start(&c, &away.to_string(), Some(second.address));
     let (done, said) = run(&a, &["purge", NAME, "--wait", "18446744073709551615"]).await;
@@ -369,4 +374,10 @@ fn purge_does_not_wait_for_a_decommissioned_relay() {
     let gone = ["purge", NAME, "--gone", LOST];
     let (done, said) = command(folder.path(), &gone).expect("the command runs");
     assert!(done && !said.contains(LOST), "{said}");
+
+    let lift = ["purge", NAME, "--lift", "--gone", LOST];
+    let said = command(folder.path(), &lift[..3]).expect_err("the purge is pending");
+    assert!(said.contains(LOST), "{said}");
+    let (done, said) = command(folder.path(), &lift).expect("the command runs");
+    assert!(done && said.contains("lifted"), "{said}");
 }
