@@ -54,7 +54,8 @@ pub fn precaution(doc: &Doc, to: &VersionVector) -> Option<Precaution> {
         to.difference(before)
             .any(|it| deletion::tag_of(it.0) == tag)
     };
-    if deletion::is_discarded(&after) {
+    let may_have_copy = before.iter().any(|it| deletion::tag_of(it.0) == EXPIRY_TAG);
+    if deletion::is_discarded(&after) || may_have_copy && has_user_discard(before, &after) {
         Some(Precaution::DropCopy)
     } else if is_new(EXPIRY_TAG) && !missing(doc, &after).is_empty() {
         Some(Precaution::KeepCopy)
@@ -170,8 +171,24 @@ pub fn remove_duplicates(doc: &Doc) -> Option<Delta> {
     Some(cleaned.delta_since(version))
 }
 
+/// Whether `after` has a discard that `before` lacks and that is no expiry, even if an edit has listed the document again. Each expiry
+/// adds one pair of markers, and is never counted.
+fn has_user_discard(before: &VersionVector, after: &VersionVector) -> bool {
+    let pairs = |version: &VersionVector| {
+        let markers = version.iter().filter(|&it| deletion::is_marker(it));
+        let twins = markers.map(|(id, _)| ReplicaId::new(id.get() ^ 1));
+        twins.filter(|&it| version.get(it) == 1).count() / 2
+    };
+    let counted = after.get(deletion::COUNTED);
+    counted > before.get(deletion::COUNTED) && counted.is_multiple_of(2)
+        || pairs(after) > pairs(before) + recoveries::expiries(before, after).len()
+}
+
 /// Returns the live dots of `copy` that an expiry up to the version `after` may have removed, and that no recovery has brought back.
 fn missing(copy: &Doc, after: &VersionVector) -> DotSet {
+    if has_user_discard(copy.version(), after) {
+        return DotSet::new();
+    }
     if !unrecovered(copy.version(), after).is_empty() {
         return copy.live_dots(false);
     }

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use driftwood_crdt::{Doc, Edit, Kind, MapEdit, Path, ReplicaId};
-use driftwood_sync::deletion;
+use driftwood_sync::deletion::{self, Content};
 use driftwood_sync::expiry::{self, Precaution};
 
 #[cfg(target_arch = "wasm32")]
@@ -95,6 +95,57 @@ fn assert_has_content_of(doc: &Doc, expected: &Doc) {
     for root in ["body", "likes", "steps", "meta"] {
         let value = |doc: &Doc| doc.to_value().as_map().unwrap().get(root).cloned();
         assert_eq!(value(doc), value(expected), "{root}");
+    }
+}
+
+/// Discards the document as a user does. Earlier deletions make it a counted discard.
+fn discard(doc: &mut Doc, earlier_deletions: usize) {
+    for _ in 0..earlier_deletions {
+        for action in [deletion::delete, deletion::restore] {
+            doc.merge(&action(doc.version()).unwrap()).unwrap();
+        }
+    }
+    deletion::clear(doc, 2_000).unwrap();
+    doc.commit_without_delta();
+    let markers = deletion::delete_with(doc.version(), Content::Discarded, true);
+    doc.merge(&markers.unwrap()).unwrap();
+}
+
+#[test]
+fn a_discard_after_an_expiry_leaves_nothing_to_recover() {
+    for (earlier_deletions, meets_expiry_first) in [(0, false), (0, true), (8, false), (8, true)] {
+        let mut relay = first_draft();
+        let [mut first, mut late] = [2, 3].map(|id| Device::offline(id, &relay));
+        let copy = late.doc.clone();
+        expire(&mut relay);
+        if meets_expiry_first {
+            late.sync(&mut relay.clone());
+            assert!(late.copy.is_some());
+        }
+        first.sync(&mut relay);
+        discard(&mut first.doc, earlier_deletions);
+        first.sync(&mut relay);
+        late.sync(&mut relay);
+        assert!(!deletion::is_deleted(late.doc.version()));
+        assert!(late.copy.is_none() && expiry::is_spent(&late.doc, &copy));
+    }
+}
+
+#[test]
+fn only_a_copy_from_after_a_discard_is_recovered_however_often_it_expires() {
+    for earlier_deletions in [0, 8] {
+        let mut relay = first_draft();
+        let mut older = Device::offline(2, &relay);
+        discard(&mut relay, earlier_deletions);
+        edit(&mut relay, |it| it.text("body").insert(0, "Tea").unwrap());
+        let mut newer = Device::offline(3, &relay);
+        expire(&mut relay);
+        older.sync(&mut relay);
+        assert!(older.copy.is_none());
+        expire(&mut relay);
+        newer.sync(&mut relay);
+        newer.recover();
+        assert_eq!(newer.doc.text("body").to_string(), "Tea");
     }
 }
 
