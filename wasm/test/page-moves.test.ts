@@ -108,6 +108,55 @@ test.each<[string, Edit, Edit]>([
   }
 });
 
+describe("two users who repair a page at once", () => {
+  const filledLines = (user: Editor): string[] => linesOf(read(user)).split("|").filter(Boolean);
+
+  test.each(["new ", "a "])("keep %j once if they take it out of the middle of a block", async (word) => {
+    for await (const [ada, bob] of inBothOrders([p("top"), p("aaa bbb "), p("ccc "), p("end")])) {
+      all(remove("aaa "), move("bbb", 3), typeBefore("bbb", "one two "), typeAfter("ccc ", "ddd "), move("bbb", 1))(ada);
+      all(move("ccc", 0), typeAfter("aaa ", word))(bob);
+      await sync(ada, bob);
+      const before = filledLines(ada);
+      for (const user of [ada, bob]) all(typeAfter("top", "!"), remove("!"))(user);
+      await sync(ada, bob);
+      expect(filledLines(ada)).toEqual(before);
+    }
+  });
+
+  test.each(["new ", "a "])("keep %j once if their typing has displaced it", async (word) => {
+    for await (const [ada, bob] of inBothOrders([p("one two "), p("end")])) {
+      all(typeBefore("two", "and "), move("one"))(ada);
+      all(split("two"), typeAfter("one ", word), remove("one "))(bob);
+      await sync(ada, bob);
+      const before = filledLines(ada);
+      for (const user of [ada, bob]) typeBefore(word, "!")(user);
+      await sync(ada, bob);
+      expect(filledLines(ada)).toEqual(before.map((line) => line.replace(word, `!!${word}`)));
+    }
+  });
+
+  test("keep a word with its space if their pages differ", async () => {
+    for (const seed of [1, 2, 3, 4, 5, 6, 7, 8]) {
+      seedRandomness(seed);
+      const [ada, bob, cy] = (await editors([p("top"), p("pay"), p("aaa bbb "), p("end")], [current, current, current])) as [Editor, Editor, Editor];
+      split("bbb")(ada);
+      removeBlock("aaa")(cy);
+      await sync(cy, ada);
+      all(typeAfter("aaa ", "one "), move("end", 1))(bob);
+      await sync(bob, ada);
+      move("end", 2)(cy);
+      move("pay")(bob);
+      await sync(ada, cy);
+      typeBefore("one", "two ")(cy);
+      await sync(cy, bob);
+      move("pay")(cy);
+      move("end", 2)(bob);
+      await sync(ada, bob, cy);
+      expect(linesOf(read(ada)).match(/one |two /g)?.sort(), `seed ${seed}: ${linesOf(read(ada))}`).toEqual(["one ", "two "]);
+    }
+  });
+});
+
 test("a new last item follows its moved list", async () => {
   const [ada, bob] = await editors([p("top"), list("tea", "milk"), p("end")]);
   move("tea", 0)(ada);

@@ -43,6 +43,12 @@ export function diffText(a: string, b: string, withinWords = false): Hunk[] {
   return hunks.map((hunk) => trim(a, b, hunk)).filter(({ fromA, toA, fromB, toB }) => fromA < toA || fromB < toB);
 }
 
+/** Like {@link diffText}, but each hunk consists of whole matches of `token`, which must match every character. */
+export function diffTokens(a: string, b: string, token: RegExp): Hunk[] {
+  const budget = { left: COMPARISONS_MAX + a.length };
+  return refine(a, b, { fromA: 0, toA: a.length, fromB: 0, toB: b.length }, LINES, budget).flatMap((hunk) => refine(a, b, hunk, token, budget));
+}
+
 /**
  * Splits a long hunk at common runs that cover at least a quarter of it, so that these need not be tokenized. With `byLines`, a run must be
  * unambiguous and consist of whole lines.

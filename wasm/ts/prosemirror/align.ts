@@ -22,8 +22,11 @@ export function changedRange(a: Node, b: Node, from = 0, same = (x: Node, y: Nod
   return { fromA: from, toA, fromB: from, toB };
 }
 
+const diffWords = (a: string, b: string): Hunk[] => wholeWords(a, b, diffText(a, b), true);
+const diffCharacters = (a: string, b: string): Hunk[] => keystroke(a, b) ?? diffText(a, b, true);
+
 /** Narrows replaced ranges to what differs. Nodes are paired by type and attributes first, and the rest by type alone. */
-export function narrow(a: Node, b: Node, hunks: readonly Hunk[], withinWords = false): Hunk[] {
+export function narrow(a: Node, b: Node, hunks: readonly Hunk[], diff = diffWords): Hunk[] {
   // Nodes are spelled with private-use characters. A collision only makes the pairing worse, because its users check each pair.
   const symbols = new Map<string, string>();
   const symbol = (key: string): string => {
@@ -35,8 +38,7 @@ export function narrow(a: Node, b: Node, hunks: readonly Hunk[], withinWords = f
     if (fromA === toA || fromB === toB) return [hunk];
     const open = (node: Node): string => symbol(key(node));
     const [x, y] = [spell(a, fromA, toA, open), spell(b, fromB, toB, open)];
-    const found = withinWords ? (keystroke(x, y) ?? diffText(x, y, true)) : wholeWords(x, y, diffText(x, y), true);
-    return found.map((part) => ({ fromA: fromA + part.fromA, toA: fromA + part.toA, fromB: fromB + part.fromB, toB: fromB + part.toB }));
+    return diff(x, y).map((part) => ({ fromA: fromA + part.fromA, toA: fromA + part.toA, fromB: fromB + part.fromB, toB: fromB + part.toB }));
   };
   return hunks.flatMap(by(({ type, attrs }) => type.name + attrsKey(attrs))).flatMap(by(({ type }) => type.name));
 }
@@ -137,7 +139,7 @@ export function oldPosition(hunks: readonly Hunk[], position: number): number | 
 
 /** Maps the positions of one document to another by comparing their content. */
 export function mapBetween(a: Node, b: Node, range = changedRange(a, b)): StepMap {
-  return mapPlaceholder(a, b) ?? new StepMap(narrow(a, b, [range], true).flatMap(({ fromA, toA, fromB, toB }) => [fromA, toA - fromA, toB - fromB]));
+  return mapPlaceholder(a, b) ?? new StepMap(narrow(a, b, [range], diffCharacters).flatMap(({ fromA, toA, fromB, toB }) => [fromA, toA - fromA, toB - fromB]));
 }
 
 /** The only paragraph of a new editor stands for the start of the page, not for whichever block resembles it most. */

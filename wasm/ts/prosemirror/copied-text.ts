@@ -1,4 +1,6 @@
 /** Finds the text that an edit deletes in one block and inserts in another. It is written as a linked copy, so two such edits do not double it. */
+import { diffTokens } from "../text-diff.js";
+import type { Hunk } from "../text-diff.js";
 import type { Block } from "./blocks.js";
 import type { Matching } from "./match.js";
 import { droppedParts } from "./runs.js";
@@ -9,6 +11,13 @@ const LENGTH_MIN = 3;
 /** The search is quadratic, so a larger edit is stored without links. */
 const COMPARISONS_MAX = 10_000;
 
+/** A word with the spaces after it, or any other character. */
+const SPACED_WORDS = /[\p{Lu}\p{Ll}\p{N}\p{M}]+ *|[^]/gu;
+const CHARACTERS = /[^]/gu;
+
+/** A repair moves each word with its spaces. A finer diff can delete " word" and insert "word ", which is no copy of it. */
+export const diffForRepair = (a: string, b: string): Hunk[] => diffTokens(a, b, SPACED_WORDS);
+
 type Source = NonNullable<Run["copied"]>;
 
 /** Consecutive characters of one inline node that the edit deletes. */
@@ -18,6 +27,7 @@ interface Dropped {
   readonly parts: (Source & { readonly text: string })[];
 }
 
+const isLong = ({ text }: Pick<Run, "text">): boolean => text.trim().length >= LENGTH_MIN;
 const copiesOf = (run: Run, { parts }: Dropped): Run[] => parts.map(({ source, at, text }) => ({ ...run, text, copied: { source, at } }));
 
 /** The part `from..to` of a dropped text. */
@@ -33,10 +43,10 @@ function slice({ line, text, parts }: Dropped, from: number, to: number): Droppe
 
 /**
  * Sets `copied` in the runs of the edited lines. A repair only puts text back where it was displayed, so it also links a part of a deleted
- * text, and text that stays in its block.
+ * text, text that stays in its block, and text of any length.
  */
 export function findCopiedText({ old, edited, replaced, moved }: Matching, isRepair: boolean): void {
-  const isNew = ({ kept, copied, text }: Run): boolean => !kept && !copied && text.length >= LENGTH_MIN;
+  const isNew = ({ kept, copied, text }: Run): boolean => !kept && !copied && text.length >= (isRepair ? 1 : LENGTH_MIN);
   const lines = [...edited].filter(([line, runs]) => !moved.has(line) && runs.some(isNew));
   if (lines.length === 0) return;
   const partsOf = droppedParts([...edited.values()].flat().map((run) => ({ ...run, kept: run.kept ?? run.copied })));
@@ -54,22 +64,45 @@ export function findCopiedText({ old, edited, replaced, moved }: Matching, isRep
       }
     }
   }
-  const dropped = new Set(all.filter(({ text }) => text.trim().length >= LENGTH_MIN).sort((a, b) => b.text.length - a.text.length));
+  const dropped = new Set(all.filter((one) => isRepair || isLong(one)).sort((a, b) => b.text.length - a.text.length));
   if (dropped.size * lines.length > COMPARISONS_MAX) return;
-  const divide = (line: Block, run: Run): Run[] => {
-    const whole = isRepair && isNew(run) && [...dropped].find((one) => one.text.includes(run.text));
-    if (whole) {
-      const from = whole.text.indexOf(run.text);
-      const to = from + run.text.length;
-      dropped.delete(whole);
-      for (const rest of [slice(whole, 0, from), slice(whole, to, Infinity)]) if (rest.text.length >= LENGTH_MIN) dropped.add(rest);
-      return copiesOf(run, slice(whole, from, to));
-    }
-    const found = isNew(run) ? [...dropped].find((one) => (isRepair || one.line !== old.get(line)) && run.text.includes(one.text)) : undefined;
+  /** Links the deleted texts that a run contains. */
+  const divide = (run: Run, line: Block): Run[] => {
+    const mayLink = (one: Dropped): boolean => isLong(one) && (isRepair || one.line !== old.get(line));
+    const found = isNew(run) ? [...dropped].find((one) => mayLink(one) && run.text.includes(one.text)) : undefined;
     if (!found) return run.node.isText && run.text === "" ? [] : [run];
     dropped.delete(found);
     const index = run.text.indexOf(found.text);
-    return [...divide(line, { ...run, text: run.text.slice(0, index) }), ...copiesOf(run, found), ...divide(line, { ...run, text: run.text.slice(index + found.text.length) })];
+    return [...divide({ ...run, text: run.text.slice(0, index) }, line), ...copiesOf(run, found), ...divide({ ...run, text: run.text.slice(index + found.text.length) }, line)];
   };
-  for (const [line, runs] of lines) edited.set(line, runs.flatMap((run) => divide(line, run)));
+  /** Links a run that a deleted text contains. */
+  const cutOut = (run: Run): Run[] => {
+    const whole = isLong(run) && [...dropped].find((one) => one.text.includes(run.text));
+    if (!whole) return [run];
+    const from = whole.text.indexOf(run.text);
+    const to = from + run.text.length;
+    dropped.delete(whole);
+    dropped.add(slice(whole, 0, from)).add(slice(whole, to, Infinity));
+    return copiesOf(run, slice(whole, from, to));
+  };
+  const linkAll = (link: (run: Run, line: Block) => Run[]): void => {
+    for (const [line] of lines) edited.set(line, edited.get(line)!.flatMap((run) => (isNew(run) ? link(run, line) : run)));
+  };
+  if (!isRepair) return linkAll(divide);
+  // Longer matches come first, because a single word or character may occur several times.
+  for (const link of [cutOut, divide, cutOut]) linkAll(link);
+  for (const token of [SPACED_WORDS, CHARACTERS]) linkAll(tokenLinker(dropped, token));
+}
+
+/** Cuts the `dropped` texts into tokens. Returns a function that links each token of a run to the first equal one, which leaves the set. */
+function tokenLinker(dropped: Set<Dropped>, token: RegExp): (run: Run) => Run[] {
+  const tokens = [...dropped].flatMap((one) => [...one.text.matchAll(token)].map(({ index, 0: text }) => slice(one, index, index + text.length)));
+  dropped.clear();
+  for (const one of tokens) dropped.add(one);
+  const byText = new Map<string, Dropped[]>();
+  for (const one of tokens.reverse()) if (!byText.get(one.text)?.push(one)) byText.set(one.text, [one]);
+  return (run) => run.text.match(token)!.flatMap((text) => {
+    const found = byText.get(text)?.pop();
+    return found && dropped.delete(found) ? copiesOf(run, found) : { ...run, text };
+  });
 }

@@ -9,7 +9,7 @@ import { changedRange, narrow } from "./align.js";
 import { endOffset, pathOf, startOffset } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
 import { encodeBlock } from "./codec.js";
-import { findCopiedText } from "./copied-text.js";
+import { diffForRepair, findCopiedText } from "./copied-text.js";
 import { isLinked, storedText } from "./copies.js";
 import { Edits } from "./edits.js";
 import { DELETED_IDS_MAX, MOVE, ROOT, decodeDescriptor, encodeDescriptor, idOf, moveOf, parseRegisterName, registerName } from "./format.js";
@@ -64,7 +64,7 @@ function repair(page: Page, doc: Node, newId: NewId): boolean {
     tidy(page);
     const range = changedRange(page.doc, doc);
     const [first, last] = [doc.resolve(range.fromB).index(0) - margin, doc.resolve(range.toB).index(0) + margin];
-    new Writer(page, wholePage(page, doc), narrow(page.doc, doc, [range]), newId, [first, doc.childCount - last]).write();
+    new Writer(page, wholePage(page, doc), narrow(page.doc, doc, [range], diffForRepair), newId, [first, doc.childCount - last]).write();
     page.refresh();
   }
   return hasSameBlocks(page.doc, doc);
