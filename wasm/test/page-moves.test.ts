@@ -76,6 +76,7 @@ test.each<[string, Edit, Edit, string]>([
   ["typing, after the block was deleted and restored", all(removeBlock("pay"), undo), typeAfter("10", "0"), "top|pay 100 euros|end"],
   ["a deletion and an undo of the same block", all(removeBlock("pay"), undo), all(removeBlock("pay"), undo), "top|pay 10 euros|end"],
   ["a split", move("pay"), all(split("euros"), typeBefore("euros", "in ")), "top|end|pay 10 |in euros"],
+  ["a split whose first half is then replaced", move("pay"), all(split("10"), typeAfter("pay ", "1"), remove("pay ")), "top|end|1|10 euros"],
   ["a split in a copy that loses", move("pay", 0), all(move("pay"), split("euros")), "pay 10 |euros|top|end"],
   ["a join of a copy that loses", all(move("pay"), move("pay", 0)), all(move("pay"), join("pay")), "pay 10 euros|top|end"],
   ["a drag of the same words into another block", drag("euros", "top"), drag("euros", "top"), "topeuros|pay 10 |end"],

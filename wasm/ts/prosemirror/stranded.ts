@@ -158,8 +158,10 @@ export class Stranded {
       } else if (!continues) {
         // Text that starts a line belongs to that line, wherever it was inserted.
         const end = terminators.get(atom.line);
-        const leaves = end && ((end.copy && this.losing.has(end.copy.link)) || (this.placeInLine(end) && this.ancestorOf(end).key !== key));
         const home = this.homes.get(id)?.[0];
+        // A terminator that is older than its line's move is from a split. It leaves even if the first half has none of the moved text.
+        const isSplit = home && (moveOf(atom.line.descriptor.path.at(-1)!.props)?.[0] ?? 0) < home.copy.link.clock;
+        const leaves = end && ((end.copy && this.losing.has(end.copy.link)) || (this.placeInLine(end) && (isSplit || this.ancestorOf(end).key !== key)));
         if (idOf(atom.line.descriptor) === id && !leaves) place = undefined;
         else if (home) place = home.line === atom.line ? undefined : before(home);
         else if (idOf(atom.line.descriptor) !== id && (ids ??= new Set(this.lines.map(({ descriptor }) => idOf(descriptor)))).has(id)) place = undefined;
