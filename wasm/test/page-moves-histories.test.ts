@@ -6,7 +6,7 @@ import { open } from "driftwood-sync";
 import * as current from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
 import { p, schema } from "./intent/commands.js";
-import { editors, join, linesOf, move, redo, remove, removeBlock, split, sync, typeAfter, typeBefore, undo, type Editor } from "./page-moves/editor.js";
+import { editor, editors, join, linesOf, move, redo, remove, removeBlock, split, sync, typeAfter, typeBefore, undo, type Editor } from "./page-moves/editor.js";
 import { openPage } from "./pages.js";
 import { RELEASES, hasHistory, releasedBinding } from "./released-bindings.js";
 import { seedRandomness } from "./seeded.js";
@@ -17,6 +17,7 @@ const STEPS = 30;
 const MONTH_MS = 31 * 86_400_000;
 
 const wordsOf = (doc: Node): string[] => linesOf(doc).match(/w\d+x /g) ?? [];
+const countOf = (word: string, words: readonly string[]): number => words.filter((one) => one === word).length;
 
 /** Makes a random edit, and describes it. */
 function act(user: Editor, random: (n: number) => number, fresh: () => string): string {
@@ -85,6 +86,7 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
   const users = await editors([1, 2, 3, 4].map(() => p(fresh() + fresh())), [current, current, third]);
   const [written, deleted, restored, log] = [new Map<string, Editor | undefined>(), new Set<string>(), new Set<string>(), [] as string[]];
   for (const word of wordsOf(users[0].view.state.doc)) written.set(word, undefined);
+  const deletedCopies: string[] = [];
   for (let step = 0; step < STEPS; step += 1) {
     const [who, other] = [random(3), random(9)];
     const user = users[who]!;
@@ -93,6 +95,12 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
     const after = wordsOf(user.view.state.doc);
     // An undo must not remove the words of other users.
     for (const word of before) if (!after.includes(word) && (action.startsWith("delete") || written.get(word) === user || user.binding !== current)) deleted.add(word);
+    // An older client's move can double a word. Two users may then delete one copy each, and each still sees the other copy.
+    for (const word of third !== current && action.startsWith("delete") ? new Set(after) : []) {
+      if (countOf(word, after) === countOf(word, before)) continue;
+      deletedCopies.push(word);
+      if (countOf(word, deletedCopies) >= countOf(word, before)) deleted.add(word);
+    }
     for (const word of after.filter((one) => !before.includes(one))) {
       if (written.has(word)) restored.add(word);
       else written.set(word, user);
@@ -116,8 +124,10 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
 
 function problemsOf(users: readonly Editor[], written: ReadonlyMap<string, unknown>, deleted: ReadonlySet<string>, restored: ReadonlySet<string>): string[] {
   const [page, third] = [current.nodeOf(schema, users[0]!.text), users[2]!.binding];
+  // An older client's word can land after the first letter of a moved block; see "Format 1" in docs/internals/page-format.md.
+  const lines = linesOf(page).replace(/(?<=^|\|)w(w\d+x )/g, (found, word: string) => (written.get(word) === users[2] ? `${word}w` : found));
   // An older client can carry a word to the other side of its space.
-  const shown = third === current ? wordsOf(page) : (linesOf(page).match(/w\d+x/g) ?? []).map((word) => `${word} `);
+  const shown = third === current ? wordsOf(page) : (lines.match(/w\d+x/g) ?? []).map((word) => `${word} `);
   return [
     ...users.slice(0, 2).flatMap(({ errors, view }) => (view.state.doc.eq(page) ? errors : "an editor differs from the stored page")),
     ...[...written.keys()].flatMap((word) => (shown.includes(word) || deleted.has(word) ? [] : `${word}is lost`)),
@@ -128,6 +138,8 @@ function problemsOf(users: readonly Editor[], written: ReadonlyMap<string, unkno
 
 async function expectNoProblems(third: typeof current): Promise<void> {
   const failures: string[] = [];
+  // The first open document draws the client's ID from the seeded numbers. Without this one, a seed would differ when it is replayed alone.
+  await editor();
   for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS; seed += 1) {
     const [problems, log] = await runHistory(third, seed).catch((error: Error): [string[], string[]] => [[error.stack!], []]);
     if (problems.length > 0) failures.push(`seed ${seed}: ${problems.join(", ")}\n${log.join("\n")}`);
