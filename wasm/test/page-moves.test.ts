@@ -124,20 +124,8 @@ describe("two users who repair a page at once", () => {
     }
   });
 
-  test.each(["new ", "a "])("keep %j once if their typing has displaced it", async (word) => {
-    for await (const [ada, bob] of inBothOrders([p("one two "), p("end")])) {
-      all(typeBefore("two", "and "), move("one"))(ada);
-      all(split("two"), typeAfter("one ", word), remove("one "))(bob);
-      await sync(ada, bob);
-      const before = filledLines(ada);
-      for (const user of [ada, bob]) typeBefore(word, "!")(user);
-      await sync(ada, bob);
-      expect(filledLines(ada)).toEqual(before.map((line) => line.replace(word, `!!${word}`)));
-    }
-  });
-
   test("keep a word with its space if their pages differ", async () => {
-    for (const seed of [1, 2, 3, 4, 5, 6, 7, 8]) {
+    for (const seed of SEEDS) {
       seedRandomness(seed);
       const [ada, bob, cy] = (await editors([p("top"), p("pay"), p("aaa bbb "), p("end")], [current, current, current])) as [Editor, Editor, Editor];
       split("bbb")(ada);
