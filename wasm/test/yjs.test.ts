@@ -1,8 +1,9 @@
 /** `importYjs` and `exportYjs` without pages: edge cases, reports and refusals. */
 import { readFileSync } from "node:fs";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import * as Y from "yjs";
 
+import { open } from "driftwood-sync";
 import { pictureRef } from "driftwood-sync/prosemirror";
 import { exportYjs, importYjs } from "driftwood-sync/yjs";
 
@@ -71,6 +72,25 @@ test("erased content is neither in the import records nor brought back", async (
   expect([records.length, Buffer.concat(records).includes("secret")]).toEqual([2, false]);
   doc.erase(doc.map("driftwood:yjs"));
   await expect(importYjs(doc, ydoc)).rejects.toMatchObject({ code: "IMPORT_CLOSED" });
+});
+
+test("after a revert, an import brings back neither erased nor reverted text", async () => {
+  const [ydoc, doc] = [new Y.Doc(), await open("reverted", { storage: "memory", journal: true })];
+  onTestFinished(() => doc.close());
+  const type = (text: string) => {
+    ydoc.getText("t").insert(0, text);
+    return importYjs(doc, ydoc);
+  };
+  const empty = doc.version();
+  await type("one");
+  const version = doc.version();
+  await type("secret two ");
+  doc.text("t").erase(0, 7);
+  doc.revert(version);
+  await type("late ");
+  expect(doc.toJSON()).toEqual({ t: "late one" });
+  doc.revert(empty);
+  await expect(type("later")).rejects.toMatchObject({ code: "IMPORT_CLOSED" });
 });
 
 test("a late import that is concurrent with the erasure of the records does not reopen the document", async () => {

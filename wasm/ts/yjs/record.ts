@@ -182,5 +182,5 @@ function internOnRead<T>(number: () => number, read: () => T): () => T {
 }
 
 export function damaged(): never {
-  throw new DriftwoodError("BAD_BYTES", 'the root "driftwood:yjs" holds a damaged import record; restore a version from before it was overwritten');
+  throw new DriftwoodError("BAD_BYTES", 'the root "driftwood:yjs" holds a damaged import record; restore only that root from a version before it was overwritten');
 }

@@ -29,6 +29,7 @@ impl Doc {
     ///
     /// Deleted list elements and tree nodes return under their original IDs. The call traverses
     /// both documents but writes only the differences. The root `driftwood:schema`, which holds an app's schema versions, stays as it is.
+    /// So does `driftwood:yjs`, unless the earlier state lacks it.
     ///
     /// # Errors
     /// [`EditError::Limit`] if a counter would exceed its limit. Writes made before the error
@@ -85,6 +86,9 @@ impl Edit<'_> {
 /// The root set in which clients record their schema versions. Reverting it would let outdated clients write again.
 const SCHEMA_VERSIONS: &str = "driftwood:schema";
 
+/// The root map that records what was imported from Yjs. With earlier records, the next import would bring back deleted content.
+const YJS_IMPORTS: &str = "driftwood:yjs";
+
 /// How many candidates to compare when looking for an equal element or node with a different ID.
 const LOOK_AHEAD: usize = 16;
 
@@ -110,6 +114,15 @@ impl<'a> PastContainer<'a> {
             state: old.inner.store(),
             at: Some(ROOT),
             purpose,
+        }
+    }
+
+    /// Whether the revert leaves a root as it is. Removing all import records is safe, because that ends the imports.
+    fn leaves_root(self, name: &str) -> bool {
+        match name {
+            SCHEMA_VERSIONS => true,
+            YJS_IMPORTS => self.purpose != Purpose::Recover && self.visible_at(name).is_some(),
+            _ => false,
         }
     }
 
@@ -179,7 +192,7 @@ impl NodeEdit<'_> {
     }
 
     fn restore_key(&mut self, key: &str, then: PastContainer<'_>) -> Result<(), EditError> {
-        if then.at == Some(ROOT) && key == SCHEMA_VERSIONS {
+        if then.at == Some(ROOT) && then.leaves_root(key) {
             return Ok(());
         }
         let wanted = match then.visible_at(key) {
