@@ -1,9 +1,12 @@
 /** Resealing a whole workspace. */
 import { expect, test } from "vitest";
 
+import { list, wipe } from "driftwood-sync";
 import { generateKey, reseal, Vault } from "driftwood-sync/encryption";
+import { fileStorage } from "driftwood-sync/node";
 
 import { append, body, device, newVault, openDoc, openWorkspace, startRelay, syncedDoc } from "./encryption-support.js";
+import { released, temporaryFolder } from "./folders.js";
 
 const relay = await startRelay();
 
@@ -40,4 +43,18 @@ test("reseal refuses a plain, local or closed workspace", async () => {
   await expect(reseal(local)).rejects.toMatchObject({ code: "NO_RELAY" });
   await local.close();
   await expect(reseal(local)).rejects.toMatchObject({ code: "CLOSED" });
+});
+
+test.each(["reseal", "open"])("a pending %s stores nothing after a wipe", async (call) => {
+  const [{ vault }, folder] = [newVault(), temporaryFolder()];
+  const local = { namespace: call, storage: fileStorage(folder) };
+  const notes = await openWorkspace(vault.scope, { ...local, relay: relay.url, vault });
+  const names = Array.from({ length: 30 }, (_, index) => `${vault.scope}${index}`);
+  await notes.update(names, (doc) => doc.text("body").insert(0, "secret"));
+  await notes.synced();
+  const pending = Promise.allSettled(call === "reseal" ? [reseal(notes)] : names.map((name) => notes.open(name)));
+  await wipe(local);
+  await pending;
+  await released(folder);
+  expect(await list(local)).toEqual([]);
 });

@@ -38,6 +38,12 @@ interface Removal {
   readonly done: Promise<void>;
 }
 
+/** The workspace through which a document is opened. */
+interface Opener extends Pick<Setup, "provider" | "scope"> {
+  /** Throws if a `wipe` or another user has ended the workspace. */
+  readonly checkAccount: () => void;
+}
+
 /** The keys of {@link OpenOptions} and {@link SchemaOptions}. */
 export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "view", "wasm", "schema", "schemaVersion", "vault", "plain"];
 
@@ -59,7 +65,7 @@ const databaseOf = ({ namespace, adapter }: Setup): string => JSON.stringify([na
 const allHoldings = (): Holding[] => [...holdings.values()].flat();
 
 /** Opens a document; see `open` in the package's entry. A workspace passes its own token function and scope. */
-export async function openAt(locate: Locate, name: string, given?: OpenOptions & SchemaOptions, workspace?: Pick<Setup, "provider" | "scope">): Promise<Doc> {
+export async function openAt(locate: Locate, name: string, given?: OpenOptions & SchemaOptions, workspace?: Opener): Promise<Doc> {
   checkedCharacters(name, "the document name");
   checkOptions("open", given, OPTIONS);
   const options = given ?? {};
@@ -88,6 +94,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   const removal = () => [...removals].find((other) => other.database === database && (other.name ?? name) === name);
   // It is being closed or deleted: what is stored last must be there before it is read again.
   for (let busy; (busy = held()?.ending ?? removal()?.done) !== undefined;) await busy.catch(() => undefined);
+  workspace?.checkAccount();
   const shared = held();
   const holding: Holding = shared ?? {
     name, database, route, identity, holders: 0, unanswered: login === undefined ? provider : undefined,
@@ -102,6 +109,13 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   try {
     const document = await holding.document;
     checkSound();
+    try {
+      workspace?.checkAccount();
+    } catch (error) {
+      // Reading the copy has revealed a wipe. The relay's answer must not store the document again.
+      if (holding.holders === 1 && asDriftwoodError(error).code === "DESTROYED") DocumentFace.sessionOf(document).isDestroyed = true;
+      throw error;
+    }
     if (shared !== undefined && options.vault !== undefined) {
       const session = DocumentFace.sessionOf(document);
       if (!session.isEncrypted) throw new DriftwoodError("INVALID_ARGUMENT", `"${name}" is open with { plain: true }; import its content under a new name to encrypt it`);

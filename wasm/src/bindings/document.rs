@@ -434,9 +434,9 @@ impl RawDocument {
         })
     }
 
-    /// Stops syncing a document that is only in memory and about to be removed, so that closing it uploads nothing.
+    /// Stops syncing a removed document that has nothing to store, so that it neither uploads nor downloads while it closes.
     pub fn abandon(&self) {
-        if !self.0.is_stored() {
+        if !self.0.is_stored() || self.0.doc.borrow().version().is_empty() {
             self.0.detach();
         }
     }

@@ -62,7 +62,7 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
     const current = synchronizer.raw.token();
     // Another call may have declared the name plain on this connection, and the workspace then lists it.
     const plain = connection.vault === undefined && (connection.plain === true || !synchronizer.raw.client().isEncrypted(name));
-    return openAt(locate, name, { ...connection, ...extra, plain, ...(current !== undefined && { token: current }) }, { provider: login.provider, scope });
+    return openAt(locate, name, { ...connection, ...extra, plain, ...(current !== undefined && { token: current }) }, { provider: login.provider, scope, checkAccount: () => synchronizer.checkAccount() });
   });
   internals.set(workspace, { synchronizer, isEncrypted: connection.vault !== undefined, summarize, summary: (name) => synchronizer.currentCatalog.summary(name) });
   return workspace;
