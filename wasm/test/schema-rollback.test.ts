@@ -155,6 +155,22 @@ describe.each(Object.entries(validators))("with %s", (_name, schema) => {
     expectRefusal(doc, () => doc.revert("invalid"));
   });
 
+  test("an invalid value leaves a transaction's earlier valid writes, as in 0.1.2", async () => {
+    const doc = await device({ schema });
+    expect(() => doc.transact(() => [doc.map("meta").set("title", "Trip"), doc.map("meta").set("notes", "Far too long")])).toThrow("the schema refuses");
+    expectRefusal(doc, () => doc.map("meta").assign({ title: "Tour", notes: "Far too long" }));
+    expect(doc.toJSON()).toEqual({ meta: { title: "Trip" } });
+  });
+
+  test("an undo does not excuse the deletion of a required key in the same transaction", async () => {
+    const doc = await device({ schema });
+    doc.map("meta").set("title", "Trip");
+    const undo = doc.undoManager();
+    doc.map("meta").set("notes", "Tent");
+    expectRefusal(doc, () => doc.transact(() => [undo.undo(), doc.map("meta").delete("title")]));
+    expectRefusal(doc, () => doc.transact(() => [doc.map("meta").delete("title"), undo.redo()]));
+  });
+
   test("invalid content blocks no transaction and no move", async () => {
     const [doc, other] = [await device({ schema }), await device()];
     const top = other.tree("outline").create();

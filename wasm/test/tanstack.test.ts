@@ -297,3 +297,12 @@ test("invalid options name their cause", async () => {
   expect(() => mapCollectionOptions({ map: doc.map("issues"), containers: { steps: "list" } })).toThrow('the container of "steps"');
   expect(() => workspaceCollectionOptions({ workspace: Promise.resolve(), map: "meta" })).toThrow("await workspace()");
 });
+
+test("a mutation rejects if the schema rolls back the transaction around it", async () => {
+  const { doc, fields, rows } = await mapDevice({ isChecked: true });
+  await done(rows.insert(issue));
+  let mutation;
+  expect(() => doc.transact(() => [mutation = rows.insert({ ...issue, id: "b" }), fields.delete("title")])).toThrow("the schema refuses");
+  await expect(done(mutation)).rejects.toMatchObject({ code: "INVALID_EDIT" });
+  expect(contentOf(rows)).toEqual([issue]);
+});

@@ -60,6 +60,7 @@ export function mapCollectionOptions<M, T = AsMap<M[keyof M]>>(options: MapColle
       writeRecords(map, mutations, kinds, rowOf);
       for (const mutation of mutations) written(mutation);
     },
+    enclosing: () => map.session.guard?.pending,
   }, toRow);
 }
 

@@ -26,7 +26,10 @@ interface Pending {
   readonly before: DocSnapshot;
   readonly hadWritten: boolean;
   readonly rollBack: () => boolean;
-  keepsFields: boolean;
+  hasReversal: boolean;
+  hasDeletion: boolean;
+  /** The error with which they were rolled back. */
+  refusal?: unknown;
 }
 
 export class Guard {
@@ -93,7 +96,7 @@ export class Guard {
   beginWrite(): void {
     if (this.#isOutdated) throw tooNew(this.document.name);
     if (this.#schema === undefined || this.#isPrechecked || !this.session.inTransaction) return;
-    this.#pending ??= { before: this.document.toJSON(), hadWritten: this.hasWritten, rollBack: this.session.savepoint(), keepsFields: true };
+    this.#pending ??= { before: this.document.toJSON(), hadWritten: this.hasWritten, rollBack: this.session.savepoint(), hasReversal: false, hasDeletion: false };
   }
 
   /** An outdated client may still apply its seeds, and its validator does not describe the content. */
@@ -104,7 +107,7 @@ export class Guard {
   /** Call it before an undo, a redo or a revert. Those may return to a record that was still being written. */
   beginReversal(): void {
     this.beginWrite();
-    if (this.#pending !== undefined) this.#pending.keepsFields = false;
+    if (this.#pending !== undefined) this.#pending.hasReversal = true;
   }
 
   /** Throws if the schema refuses the result of `reverse`, which is rolled back in any case. */
@@ -153,14 +156,19 @@ export class Guard {
     } catch (error) {
       // If the writes have been committed, they stay and the review reports them.
       if (!pending.rollBack()) return;
-      this.hasWritten = pending.hadWritten;
+      [this.hasWritten, pending.refusal] = [pending.hadWritten, error];
       throw error;
     }
     this.session.ask((raw) => raw.releaseSavepoint());
   }
 
-  #checkResult({ before, keepsFields }: Pending): void {
-    const after = this.document.toJSON();
+  /** The writes of the running transaction. They have a `refusal` once they are rolled back. */
+  get pending(): Pick<Pending, "refusal"> | undefined {
+    return this.#pending;
+  }
+
+  #checkResult({ before, hasReversal, hasDeletion }: Pending): void {
+    const [after, keepsFields] = [this.document.toJSON(), hasDeletion || !hasReversal];
     if (this.#schema === undefined || after === before) return;
     const issues = findIssues(this.#schema, after);
     if (issues.length > 0) refuse(addedIssues(this.#schema, { before, after, paths: changedPaths(before, after), keepsFields }, issues));
@@ -171,8 +179,13 @@ export class Guard {
   }
 
   checkDelete(map: AnyNode, key: string): void {
-    // A transaction may write the key again.
-    if (this.session.inTransaction || !Object.hasOwn(map.toJSON(), key)) return;
+    if (this.session.inTransaction) {
+      // A transaction may write the key again.
+      this.beginWrite();
+      if (this.#pending !== undefined) this.#pending.hasDeletion = true;
+      return;
+    }
+    if (!Object.hasOwn(map.toJSON(), key)) return;
     this.#check(map, ({ [key]: _deleted, ...entries }: Record<string, unknown>) => entries, ([step]) => step === key);
   }
 

@@ -39,6 +39,8 @@ export interface Source {
   subscribe(changed: (ids: Iterable<string>) => void): Unsubscribe;
   /** Reports each mutation that it has written. A source that returns a promise gets the next transaction only after it has settled. */
   write(mutations: readonly Mutation[], written: (mutation: Mutation) => void): void | Promise<void>;
+  /** The document transaction around the last write, if a schema may still roll it back. */
+  enclosing?(): { readonly refusal?: unknown } | undefined;
 }
 
 export function collectionOptions<R extends object>(source: Source, toRow: (record: never, id: string) => unknown = (record) => record): CollectionOptions<R> {
@@ -99,7 +101,9 @@ export function collectionOptions<R extends object>(source: Source, toRow: (reco
     try {
       const written = previous === undefined ? write() : previous.then(write);
       previous = settled = written?.catch(() => undefined);
+      const enclosing = source.enclosing?.();
       await written;
+      if (enclosing?.refusal !== undefined) throw enclosing.refusal;
     } finally {
       if (previous === settled) previous = undefined;
       // TanStack DB drops its optimistic rows when the handler ends, so the real ones must have arrived by then.
