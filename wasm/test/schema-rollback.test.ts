@@ -253,7 +253,7 @@ test("a refused first transaction creates no document, and later edits are store
 test("a workspace or another document does not commit an invalid transaction when it changes the connection", async () => {
   const all = await workspace("", { namespace: `device ${devices++}`, storage: "memory", schema: validators.Zod });
   const [doc, other] = [await all.open("a"), await all.open("b")];
-  onTestFinished(async () => void (await Promise.all([doc.close(), other.close(), all.close()])));
+  onTestFinished(() => Promise.all([doc.close(), other.close(), all.close()]));
   for (const change of [() => all.offline(true), () => all.setToken("other"), () => other.offline(true), () => other.setToken("other")]) {
     expectRefusal(doc, () => doc.transact(() => [doc.map("shelves").counter("back").add(-5), change()]));
   }
