@@ -70,6 +70,7 @@ test.each<[string, Edit, Edit, string]>([
   ["typing and a deletion among surrogate pairs", all(typeAfter("10", "😀😀"), move("pay")), all(typeAfter("euros", "🙂!?"), remove("!"), remove("pay ")), "top|end|10😀😀 euros🙂?"],
   ["a correction, after three moves", all(move("pay"), move("pay", 0), move("pay")), replace("10", "25"), "top|end|pay 25 euros"],
   ["a correction, after the block above was moved too", all(move("pay"), move("top")), replace("10", "25"), "end|pay 25 euros|top"],
+  ["typing in the last block, after the block above was moved too", all(move("end", 0), move("pay", 0)), typeAfter("en", "-"), "pay 10 euros|en-d|top"],
   ["a correction, after an undo", all(move("pay"), undo), replace("10", "25"), "top|pay 25 euros|end"],
   ["a correction, after an undo and a redo", all(move("pay"), undo, redo), replace("10", "25"), "top|end|pay 25 euros"],
   ["typing at both ends, after an undo and another move", all(move("pay"), undo, move("pay", 0)), all(typeBefore("pay", "do "), typeAfter("euros", " now")), "do pay 10 euros now|top|end"],

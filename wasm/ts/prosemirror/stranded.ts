@@ -91,7 +91,7 @@ export class Stranded {
       // Text that is typed at the start of a line precedes the deletion mark if other lines were inserted there too.
       const isStray = (this.homes.get(id)?.[0]!.line ?? line) !== line && idOf(line.descriptor) !== id;
       if (atom.copy && (losers.has(atom) || this.losing.has(atom.copy.link))) continue;
-      if (idOf(line.descriptor) === id) this.inOwnLine.add(atom);
+      if (line.terminator && idOf(line.descriptor) === id) this.inOwnLine.add(atom);
       // Another mark of the same name may hide the move's mark from the end of a word.
       const isContinued = last !== undefined && !last.isTerminator && last.at + last.length === atom.at && formatDot(plus(last, last.count)) === formatDot(atom);
       if (isContinued || isUnderMark || ((isStray || nearLosers.has(line)) && !atom.copy?.link.line)) this.candidates.add((last = atom));
