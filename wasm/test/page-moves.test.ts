@@ -110,6 +110,52 @@ test.each<[string, Edit, Edit]>([
   }
 });
 
+describe("typing follows a move whose deletion mark has lost its live characters", () => {
+  test.each<[string, Edit]>([["a new block", all()], ["a block that was moved before", all(move("buy"), move("buy", 0))]])("to another move, in %s", async (_, prepare) => {
+    for await (const [ada, bob] of inBothOrders([p("buy milk"), p("call"), p("top of it"), p("end")])) {
+      prepare(ada);
+      await sync(ada, bob);
+      move("buy", 3)(ada);
+      move("call")(bob);
+      ada.doc.import(bob.doc.export());
+      await Promise.resolve();
+      typeAfter("buy", " oat")(bob);
+      remove(" of")(ada);
+      expect(linesOf(await merged(ada, bob))).toBe("top it|buy oat milk|end|call");
+    }
+  });
+
+  test("to a deletion, also if the typing continues after the page was edited", async () => {
+    for await (const [ada, bob] of inBothOrders([p("buy milk"), p("on top"), p("end")])) {
+      all(move("buy"), remove("on "))(ada);
+      typeAfter("buy", " oat")(bob);
+      ada.doc.import(bob.doc.export());
+      await Promise.resolve();
+      typeAfter("end", ".")(ada);
+      typeAfter("oat", "y")(bob);
+      expect(linesOf(await merged(ada, bob))).toBe("top|end.|buy oaty milk");
+    }
+  });
+
+  test("but plain text that is inserted at the old place stays", async () => {
+    const [ada, bob] = await editors([p("buy milk"), p("on top"), p("end")]);
+    all(move("buy"), remove("on "))(ada);
+    await sync(ada, bob);
+    bob.text.insert(0, "at ");
+    expect(linesOf(await merged(ada, bob))).toBe("at top|end|buy milk");
+  });
+
+  test("but typing in the other half of a split stays", async () => {
+    for await (const [ada, bob] of inBothOrders([p("buy milk on top"), p("end")])) {
+      split("milk")(ada);
+      await sync(ada, bob);
+      all(move("buy"), remove("milk on "))(ada);
+      typeAfter("milk ", "at ")(bob);
+      expect(linesOf(await merged(ada, bob))).toBe("at top|end|buy ");
+    }
+  });
+});
+
 describe("two users who repair a page at once", () => {
   const filledLines = (user: Editor): string[] => linesOf(read(user)).split("|").filter(Boolean);
 

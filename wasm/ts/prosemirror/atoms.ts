@@ -44,7 +44,7 @@ export class Atoms {
   readonly losers = new Map<Atom, Copy>();
 
   /** `lines` are all lines of the text. Their offsets may be outdated. Those that `isWanted` accepts get atoms. */
-  constructor(text: DocText, lines: readonly StoredLine[], isWanted = (line: StoredLine): boolean => line.links !== undefined || line.segments.length > 1 || hasMoveMark(line)) {
+  constructor(text: DocText, lines: readonly StoredLine[], isWanted = (line: StoredLine): boolean => line.links !== undefined || line.segments.length > 1 || !line.terminator || hasMoveMark(line)) {
     const stretches: { at: number; length: number; lines: StoredLine[] }[] = [];
     let at = 0;
     for (const line of lines) {

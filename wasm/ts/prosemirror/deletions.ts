@@ -53,6 +53,8 @@ export function deleteLines(text: DocText, at: number, length: number, [deletion
     const [own, inherited] = linksIn(delta);
     const fields = followed(text, at > 0 ? from : end, at > 0 ? at : to, [...own, ...inherited.slice(0, INHERITED_LINKS_MAX)]);
     text.mark(from, to, name!, { ...deletion, ...fields }, { expand: at > 0 ? "none" : "before" });
+    // Any deletion drops an empty mark that is anchored to the text's start. Only an adjacent one drops this duplicate, which keeps the links.
+    if (at === 0 && own.length > 0) text.mark(from, to, name!, { ...deletion, ...fields }, { expand: "none" });
   } else text.mark(from, to, name!, deletion);
   if (gap && second) text.mark(from, boundary(text, at + 1, 1), second, gap);
   text.delete(at, length);

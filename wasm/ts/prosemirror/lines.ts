@@ -42,6 +42,10 @@ export const startOf = ({ line, from }: Segment): number => line.at + from;
 /** Whether a line touches the deletion mark of a move that has links. */
 export const hasMoveMark = ({ deletions }: StoredLine): boolean => deletions.some(({ keeps }) => keeps !== undefined);
 
+/** The length of the text at a line's start that is outside its block: it precedes the block's start marker, or the line has no terminator. */
+export const looseLength = ({ segments, terminator, descriptor, length }: StoredLine): number =>
+  terminator ? (segments.find(({ id }) => id === idOf(descriptor))?.from ?? 0) : length;
+
 /** The delta of a line, with its terminator. */
 export const piecesOf = ({ segments, terminator }: StoredLine): DeltaInsert[] =>
   [...segments.flatMap(({ pieces }) => pieces), ...(terminator ? [{ insert: "\n", attributes: terminator }] : [])];

@@ -14,7 +14,7 @@ import { edgeOfCursor, lineageOf } from "./dots.js";
 import { ROOT, withPrefix } from "./format.js";
 import { resolveLeaves } from "./leaves.js";
 import type { Hidden, Leaf } from "./leaves.js";
-import { characterId, hasMoveMark, joinPieces, parseLines, slicePieces, startOf } from "./lines.js";
+import { characterId, hasMoveMark, joinPieces, looseLength, parseLines, slicePieces, startOf } from "./lines.js";
 import type { StoredLine } from "./lines.js";
 import { linkKey } from "./links.js";
 import type { Links } from "./links.js";
@@ -139,6 +139,7 @@ export class Page {
   /** Whether the replacement of some lines may have stranded text or marks, or repeated a copy. */
   private mayNeedArranging(previous: StoredLine | undefined, old: readonly StoredLine[], fresh: readonly StoredLine[], patches: readonly TextPatch[]): boolean {
     if (old.some(hasMoveMark) || fresh.some(hasMoveMark) || (previous && hasMoveMark(previous) && patches.some(isMarks))) return true;
+    if (this.links && fresh.some((line) => looseLength(line) > 0)) return true;
     if (!fresh.some(({ links }) => links)) return false;
     const known = new Set(linksOf(old).map(linkKey));
     return linksOf(fresh).some((link) => !known.has(linkKey(link)));

@@ -3,6 +3,8 @@
  *
  * Text is *stranded* if it lies under the deletion mark of a move, or in a copy that lost to another. Its place is beside the winning copy of
  * its nearest linked Fugue ancestor. The ancestors of a live character are never collected, so all replicas find the same place.
+ *
+ * The engine drops a deletion mark that covers no live character. Text that arrives later is *loose*: it lies outside every block.
  */
 import type { DocText } from "../types.js";
 import type { Atom, Atoms, Copy } from "./atoms.js";
@@ -11,6 +13,7 @@ import { formatDot, lineageOf, parseRuns, plus } from "./dots.js";
 import type { Dot, Edge } from "./dots.js";
 import { deletionsIn, idOf, markerIdOf, moveOf } from "./format.js";
 import type { Deletion } from "./format.js";
+import { looseLength } from "./lines.js";
 import type { StoredLine } from "./lines.js";
 import { Links } from "./links.js";
 import type { Link } from "./links.js";
@@ -38,6 +41,8 @@ interface Ancestor {
   /** Whether the character was inserted between lines. It then follows only by its start marker. */
   readonly isBetweenLines?: boolean;
   readonly isInLoser?: boolean;
+  /** Whether the ancestry shows, without a deletion mark, that the character was inserted in the moved text. */
+  readonly isInside?: boolean;
 }
 
 function beside({ at, length, count }: Atom, index: number, isAfter: boolean): Place {
@@ -61,6 +66,7 @@ export class Stranded {
   private readonly candidates = new Set<Atom>();
   /** The atoms between the start marker and the terminator of one block. */
   private readonly inOwnLine = new Set<Atom>();
+  private readonly loose = new Set<Atom>();
   private readonly ancestors = new Map<Atom, Ancestor>();
   /** By the ID of a moved line, the copies of its winning link. */
   private readonly homes = new Map<string, Copy[]>();
@@ -83,7 +89,9 @@ export class Stranded {
     const nearLosers = new Set([...this.losing].flatMap((link) => byLink.get(link)!.map(({ line }) => line)));
     let [line, id, last]: [StoredLine?, string?, Atom?] = [];
     let wasUnderMark = false;
+    let looseEnd = 0;
     for (const atom of all) {
+      if (atom.line !== line) looseEnd = atom.at + looseLength(atom.line);
       const isUnderMark = movesOver(atom).length > 0;
       // Text that follows the deletion mark in the same line is from a later block, which the mover has joined to an earlier one.
       const continuesBlock: boolean = atom.line === line && (isUnderMark || !wasUnderMark || idOf(line.descriptor) === id);
@@ -92,9 +100,11 @@ export class Stranded {
       const isStray = (this.homes.get(id)?.[0]!.line ?? line) !== line && idOf(line.descriptor) !== id;
       if (atom.copy && (losers.has(atom) || this.losing.has(atom.copy.link))) continue;
       if (line.terminator && idOf(line.descriptor) === id) this.inOwnLine.add(atom);
+      const isLoose = atom.at < looseEnd && (id === "" || isStray) && !atom.copy;
+      if (isLoose) this.loose.add(atom);
       // Another mark of the same name may hide the move's mark from the end of a word.
       const isContinued = last !== undefined && !last.isTerminator && last.at + last.length === atom.at && formatDot(plus(last, last.count)) === formatDot(atom);
-      if (isContinued || isUnderMark || ((isStray || nearLosers.has(line)) && !atom.copy?.link.line)) this.candidates.add((last = atom));
+      if (isContinued || isUnderMark || isLoose || ((isStray || nearLosers.has(line)) && !atom.copy?.link.line)) this.candidates.add((last = atom));
     }
     this.placeCandidates();
   }
@@ -171,11 +181,12 @@ export class Stranded {
     }
   }
 
-  /** The place of a candidate that was inserted inside a line. Outside a deletion mark, only a losing copy can have stranded it. */
+  /** The place of a candidate that was inserted inside a line. Outside a deletion mark, it must be loose or in a losing copy. */
   private placeInLine(atom: Atom): Place | undefined {
     if (!this.candidates.has(atom)) return undefined;
-    const { place, host, isBetweenLines, isInLoser } = this.ancestorOf(atom);
+    const { place, host, isBetweenLines, isInLoser, isInside } = this.ancestorOf(atom);
     if (!place || isBetweenLines || isInLoser) return isBetweenLines ? undefined : place;
+    if (isInside && this.loose.has(atom) && this.homes.has(idOf(host!.line.descriptor))) return place;
     // Text that is typed in a line can descend from the tombstones of a line that left earlier. It leaves only under the mark of that move.
     const id = host!.copy.link.line;
     const names = ({ ids, links }: Deletion): boolean => ids.includes(id!) || new Links(Array.isArray(links) ? links : []).all.some(({ line }) => line === id);
@@ -192,11 +203,13 @@ export class Stranded {
     const { links, kept, byDot, losers } = this.atoms;
     const [passed, descended] = [[] as Atom[], new Set<Link | undefined>()];
     let found: Ancestor | undefined;
+    let hasPassedTombstone = false;
     for (let [dot, lineage] = [start, lineageOf(this.text, start)!]; !found; ) {
       descended.add(links.byCopy.find(dot)[0]?.[0].link);
       const seq = Math.max(links.byCopy.lastBefore(dot), links.byOriginal.lastBefore(dot), kept.lastBefore(dot));
       const edge = seq >= lineage.first ? { dot: { replica: dot.replica, seq }, isRight: true } : lineage.parent;
       if (!edge) break;
+      hasPassedTombstone ||= Math.max(seq + 1, lineage.first) < dot.seq;
       const key = formatDot(edge.dot) + String(edge.isRight);
       const [atom, index = 0] = byDot.find(edge.dot)[0] ?? [];
       dot = atom ?? edge.dot;
@@ -205,8 +218,13 @@ export class Stranded {
         passed.push(atom);
       } else if (atom?.copy && (losers.has(atom) || this.losing.has(atom.copy.link))) {
         found = { ...this.follow(edge)!, ...(this.places.has(atom) && { place: beside(atom, index, edge.isRight) }) };
-      } else found = atom ? { key } : this.follow(edge);
+      } else {
+        found = atom ? { key } : this.follow(edge);
+        // The deleted start of the next block can be a right child of moved text, because a split leaves the Fugue tree as it is.
+        if (found?.host) found = { ...found, isInside: edge.isRight ? !hasPassedTombstone : Boolean(found.host.copy.link.line) };
+      }
       if (found) break;
+      hasPassedTombstone ||= !atom;
       lineage = lineageOf(this.text, dot)!;
       if (!atom && (lineage.isAlive || kept.find(dot).length > 0)) found = { key };
     }
