@@ -193,6 +193,16 @@ describe("two users who repair a page at once", () => {
   });
 });
 
+test("a block whose move is undone survives a concurrent join with similar text", async () => {
+  for await (const [ada, bob] of inBothOrders([p("top"), p("pay "), p("middle"), p("pays well")])) {
+    move("pay ", 3)(ada);
+    await sync(ada, bob);
+    undo(ada);
+    join("pays")(bob);
+    expect(linesOf(await merged(ada, bob))).toBe("top|pay |middle|pays well");
+  }
+});
+
 test("a new last item follows its moved list", async () => {
   const [ada, bob] = await editors([p("top"), list("tea", "milk"), p("end")]);
   move("tea", 0)(ada);

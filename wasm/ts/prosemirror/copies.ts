@@ -32,8 +32,11 @@ export function rankCopies(first: Leaf, second: Leaf): [winner: Leaf, loser: Lea
 /** Divides the losing copy into what the winner also displays, and the rest. */
 export function divideCopy(winner: Leaf, loser: Leaf, id: string): { repeated: Segment[]; extra: Segment[] } {
   const [shown, text] = [storedText(winner), storedText(loser)];
+  const hasStart = ({ segments }: Leaf): boolean => segments.some((segment) => segment.id === id);
+  // A join puts the moved block's descriptor on the next terminator. After an undo of the move, that line holds only the next block's text.
+  const isRestOfJoin = winner.descriptor.joined !== undefined && !hasStart(winner);
   // A line without its own start marker or terminator is text that was typed in the block, and not a copy of it.
-  if (!loser.end || !loser.segments.some((segment) => segment.id === id)) return { repeated: [], extra: loser.segments.filter(({ length }) => length > 0) };
+  if (!loser.end || !hasStart(loser) || isRestOfJoin) return { repeated: [], extra: loser.segments.filter(({ length }) => length > 0) };
   const move = moveOfLeaf(winner);
   const clock = moveOfLeaf(loser)?.[0];
   const [isOlder, wasCopied] = [move?.[0] !== clock, move?.[2] === digest(text)];
