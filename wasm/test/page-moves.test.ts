@@ -230,6 +230,18 @@ test("the typist can undo typing and a deletion that have followed a move", asyn
   expect(linesOf(await merged(ada, bob))).toBe("top|end|pay 10 euros");
 });
 
+test("the old link of a restored block does not hide the link of a block that is moved beside it", async () => {
+  for await (const [ada, bob] of inBothOrders([p("pay 10 euros"), p("tea"), p("top"), p("end")])) {
+    // The first undo gives the link priority over a new mark, and the deletion makes the second undo restore two pieces.
+    all(move("pay"), move("pay", 0), undo, remove("10 "))(ada);
+    await sync(ada, bob);
+    move("tea", 3)(bob);
+    all(move("pay", 0), undo, typeAfter("te", "-"))(ada);
+    await sync(ada, bob);
+    expect(linesOf(read(ada)).split("|").sort()).toEqual(["end", "pay euros", "te-a", "top"]);
+  }
+});
+
 test("a word that an undo restores is not deleted again by a replica that has seen only its deletion", async () => {
   const [ada, bob] = await editors(THREE);
   remove("10 ")(ada);

@@ -9,7 +9,7 @@ import type { Atom } from "./atoms.js";
 import { coverTombstones } from "./deletions.js";
 import { DotMap, lineageOf, plus, restoredBy } from "./dots.js";
 import type { Dot, DotRun } from "./dots.js";
-import { idOf, moveOf } from "./format.js";
+import { COPY, idOf, moveOf } from "./format.js";
 import type { StoredLine } from "./lines.js";
 import { Links, writeLink } from "./links.js";
 import type { Link } from "./links.js";
@@ -88,6 +88,9 @@ function linkLine(text: DocText, atoms: readonly Restored[], links: Links, befor
   const [line, rank] = isWhole ? [idOf(descriptor), moveOf(descriptor.path.at(-1)!.props)?.[0] ?? 0] : [last.isTerminator ? "" : undefined];
   // Lines that others have inserted among the tombstones must not be covered, because that could hide their own links.
   const pieces = groups(atoms, (a, b) => a.at + a.length === b.at && lineageOf(text, lastDot(a.old))?.offset !== b.at);
+  // The undo has restored the line's old link as one mark, which does cover them.
+  const isContiguous = first.at + atoms.reduce((sum, { length }) => sum + length, 0) === last.at + last.length;
+  if (isWhole && isContiguous && pieces.length > 1 && atoms.every(({ attributes }) => attributes[COPY])) text.unmark(first.at, last.at + last.length, COPY);
   writeLink(text, pieces.map((piece) => [piece[0]!.at, piece.at(-1)!.at + piece.at(-1)!.length]), atoms, { originals, clock, revivals: undos }, line, rank);
 }
 
