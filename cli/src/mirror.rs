@@ -272,6 +272,7 @@ impl Mirror {
         drop(batch);
         (pass.on_stored)();
         outbound::apply(plan, state, log, pass.now_ms)?;
+        state.remove_dropped()?;
         let has_acted = log.messages[messages..]
             .iter()
             .any(|it| matches!(it, Message::Action { .. }));

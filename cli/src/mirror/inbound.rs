@@ -450,6 +450,10 @@ impl Inbound<'_, '_> {
         self.batch.check_alias(document, &entry.path)?;
         self.pass.check_not_purged(document)?;
         if self.batch.is_discarded(document) {
+            ensure!(
+!entry.predates_erasure(&self.batch.load(document)?),
+"its note was discarded, and the file may hold erased text; copy what you need to a new file, and delete this one"
+);
             // No content is left to merge with, so the next scan finds a new file.
             self.updates.insert(document.clone(), None);
             return Ok(None);

@@ -38,7 +38,8 @@ pub(super) struct Outbound {
 pub(super) struct Plan {
     /// Notes that lack changes of their file even after syncing. Their files count as new, or the notes would overwrite them.
     outdated: Vec<DocumentName>,
-    removals: Vec<DocumentName>,
+    /// Each with whether its file may hold erased text.
+    removals: Vec<(DocumentName, bool)>,
     moves: Vec<(DocumentName, String)>,
     writes: Vec<Write>,
     /// The notes whose files are up to date after an erasure, each with its version.
@@ -129,7 +130,10 @@ impl Outbound {
             match target {
                 _ if is_in_place || !has_notebook => {}
                 None => {
-                    plan.removals.push(document.clone());
+                    let has_erased_text = batch
+                        .load(document)
+                        .is_ok_and(|it| entry.predates_erasure(&it));
+                    plan.removals.push((document.clone(), has_erased_text));
                     continue;
                 }
                 Some(path) if listing.rules.excludes(path) => {}
@@ -190,7 +194,7 @@ impl Outbound {
             let update = self.plan_update(pass, batch, state, log, document, path);
             match log.check(path, update).flatten() {
                 Some(Update::Write(write)) => plan.writes.push(*write),
-                Some(Update::Remove) => plan.removals.push(document.clone()),
+                Some(Update::Remove) => plan.removals.push((document.clone(), false)),
                 Some(Update::ForgetErased(version)) => {
                     plan.erased.push((document.clone(), version));
                 }
@@ -317,7 +321,7 @@ pub(super) fn apply(plan: Plan, state: &mut State, log: &mut Log, now_ms: u64) -
     for document in plan.outdated {
         state.set(document, None);
     }
-    for document in plan.removals {
+    for (document, has_erased_text) in plan.removals {
         let entry = state.entries()[&document].clone();
         let target = trash::free_path(&*state.files, &entry.path, now_ms);
         if is_untouched(state, &entry)
@@ -325,8 +329,15 @@ pub(super) fn apply(plan: Plan, state: &mut State, log: &mut Log, now_ms: u64) -
                 .check(&entry.path, state.files.relocate(&entry.path, &target))
                 .is_some()
         {
+            // A save just before the move stays in the trash.
+            if has_erased_text && state.files.hash(&target)?.as_ref() == Some(&entry.base) {
+                state.files.remove(&target)?;
+                displaced::forget(&*state.files, &document)?;
+                log.action("removed", &entry.path, None);
+            } else {
+                log.action("trashed", &entry.path, Some(&target));
+            }
             state.set(document, None);
-            log.action("trashed", &entry.path, Some(&target));
         }
     }
     for (document, path) in &plan.moves {

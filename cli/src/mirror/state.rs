@@ -240,6 +240,8 @@ pub(super) struct State {
     pub(super) expiring_since_ms: u64,
     refill_id: Option<u64>,
     entries: Entries,
+    /// Whether the texts of a note without an entry may still be stored.
+    has_dropped_entry: bool,
     /// Files whose edits are merged into their note but not yet stored. Recorded for crash recovery.
     merges: Entries,
     /// File writes in progress. After a crash, each may or may not have happened.
@@ -346,6 +348,7 @@ impl State {
             files,
             expiring_since_ms: saved.expiring_since_ms.unwrap_or(now_ms),
             refill_id: saved.refill_id,
+            has_dropped_entry: false,
             entries: parse(saved.entries)?,
             merges: parse(saved.merges)?,
             writes: parse(saved.writes)?,
@@ -459,6 +462,7 @@ impl State {
         }
         self.revision += 1;
         self.changed.insert(document.to_string());
+        self.has_dropped_entry |= entry.is_none();
         match entry {
             Some(entry) => self.entries.insert(document, entry),
             None => self.entries.remove(&document),
@@ -555,6 +559,20 @@ impl State {
                     self.files.remove(&path)?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Deletes the texts of notes that are no longer mirrored, because a later erasure would not reach them.
+    pub(super) fn remove_dropped(&mut self) -> Result<()> {
+        if self.has_dropped_entry
+            && self
+                .unconfirmed
+                .keys()
+                .all(|it| self.entries.contains_key(it))
+        {
+            self.remove_unused()?;
+            self.has_dropped_entry = false;
         }
         Ok(())
     }

@@ -201,3 +201,43 @@ fn an_erased_field_leaves_the_original_front_matter() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn erased_text_of_a_removed_note_is_neither_trashed_nor_uploaded() -> Result<()> {
+    let relay = Relay::start();
+    let here = Computer::new(
+        &relay,
+        &["n/a.md", "n/b.md", "n/c.md"].map(|it| (it, SECRET)),
+    );
+    in_app(&relay, async |notes| {
+        for name in notes.names().await? {
+            let note = notes.open(name).await?;
+            note.edit(|edit| edit.text("body").erase(1..SECRET.len()))?;
+        }
+        notes.delete("n/a").await?;
+        notes.discard("n/b").await?;
+        Ok(notes.discard("n/c").await?)
+    })?;
+    here.files.write("n/c.md", format!("{SECRET}\nmine\n"));
+    let mirror = ["mirror", here.files.root(), "--once"];
+    assert!(here.device.fails(1, &mirror).contains("erased text"));
+    assert_eq!(here.paths(), ["n/c.md"]);
+    assert!(Computer::new(&relay, &[]).paths().is_empty());
+    here.files.remove("n/c.md");
+    here.mirror();
+    assert_eq!(here.secrets(), [] as [PathBuf; 0]);
+    Ok(())
+}
+
+#[test]
+fn a_running_mirror_drops_its_copy_of_a_deleted_file() {
+    let relay = Relay::start();
+    let here = Computer::new(&relay, &[("a.md", SECRET)]);
+    here.files.write("b.md", "other");
+    let running = here.device.start(&["mirror", here.files.root()]);
+    running.prints("b.md");
+    here.files.remove("a.md");
+    until("the copy is gone", || {
+        files_with_secret(&here.files.path("")).is_empty()
+    });
+}
