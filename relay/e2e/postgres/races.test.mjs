@@ -150,6 +150,26 @@ await suite("races between two relays", 4, (test) => {
     await until("all copies are equal", () => typists.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), stored)));
   });
 
+  test("a restore and a write take effect one after another, while clients type", async (t, server) => {
+    const relays = await readyRelays(t, 2, [...(await server.createDatabase()).flags, "--history", "*"]);
+    const assign = (value) => relays[1].request("/api/documents/memo", undefined, { changes: [{ op: "assign", at: ["state"], kind: "text", value }] });
+    await assign("AAAA");
+    const { versions: [{ id }] } = JSON.parse((await relays[0].request("/api/history?document=memo")).text);
+    const typists = await Promise.all(relays.map((relay) => client(t, relay, "memo")));
+    const typing = setInterval(() => typists.forEach(({ doc }) => doc.text("body").insert(0, "x")), 15);
+    try {
+      for (let round = 0; round < 8; round++) {
+        await assign("zzzz");
+        const restore = relays[0].request(`/api/history/versions/${id}/restore?document=memo`, undefined, { only: ["state"] });
+        const responses = await Promise.all([restore, assign("BBBB")]);
+        assert.deepEqual(responses.map(({ status }) => status), [200, 200]);
+        assert.match((await content(relays[0], "memo")).state, /^(AAAA|BBBB)$/);
+      }
+    } finally {
+      clearInterval(typing);
+    }
+  });
+
   test("concurrent erasures both take effect, and keep concurrent writes", async (t, server) => {
     const database = await server.createDatabase();
     const relays = await readyRelays(t, 2, database.flags);

@@ -2,17 +2,19 @@
 //!
 //! A write over HTTP is computed from the stored document, so two concurrent ones could both insert the same text. Such a write uses a
 //! replica ID with a fixed tag, and is stored only if it has seen every earlier change with that tag. The edits of sync clients merge
-//! with it as usual, so a document in which users keep typing still accepts it.
+//! with it as usual, so a document in which users keep typing still accepts it. A [restore](crate::restore) is a serial change too.
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-use crate::base::deletion::{tag_of, DIGEST_BITS, SERIAL_TAG};
+use crate::base::deletion::{tag_of, DIGEST_BITS, RESTORER_TAG, SERIAL_TAG};
 
-/// Bytes that occur in every [encoded](VersionVector::encode) version with a serial change, and rarely in another.
-pub const ENCODED_TAG: [u8; 3] = {
-    let [low, middle, high, ..] = SERIAL_TAG.to_le_bytes();
+/// Every [encoded](VersionVector::encode) version with a serial change contains one of these. Another version rarely does.
+pub const ENCODED_TAGS: [[u8; 3]; 2] = [encoded(SERIAL_TAG), encoded(RESTORER_TAG)];
+
+const fn encoded(tag: u64) -> [u8; 3] {
+    let [low, middle, high, ..] = tag.to_le_bytes();
     [low, middle, high]
-};
+}
 
 /// Returns a replica ID for serial changes that a document at this version has not used.
 pub fn replica_id(version: &VersionVector, mut random: u64) -> ReplicaId {
@@ -33,5 +35,5 @@ pub fn is_in(version: &VersionVector) -> bool {
 /// Whether `after` has a serial change that `before` lacks.
 pub fn is_between(before: &VersionVector, after: &VersionVector) -> bool {
     let mut new = after.difference(before);
-    new.any(|(replica, _)| tag_of(replica) == SERIAL_TAG)
+    new.any(|(replica, _)| matches!(tag_of(replica), SERIAL_TAG | RESTORER_TAG))
 }

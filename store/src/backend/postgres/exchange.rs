@@ -22,10 +22,10 @@ const APPEND: &str = "select o.*, (select driftwood.durably()) as replicated fro
     $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18) o";
 
 /// Replaces [`APPEND`] if the batch has [`serial`] changes, which `$19` flags. The first call takes their records as exact, and keeps the
-/// rows of the refused ones locked. The second appends such a record after all, unless a missed record has the tag `$20`. If those bytes
+/// rows of the refused ones locked. The second appends such a record after all, unless a missed record has the tag `$20` or `$21`. If those bytes
 /// occur by chance, the relay only repeats the append. `offset 0` keeps the planner from repeating the call for each column.
 const APPEND_SERIAL: &str = "select (r.o).*, (select driftwood.durably()) as replicated from (
-    select n, case when $19[n] and not (o).appended and position($20 in (o).raises) = 0 then (
+    select n, case when $19[n] and not (o).appended and position($20 in (o).raises) + position($21 in (o).raises) = 0 then (
         select again from driftwood.append(
             $1[n:n], $2[n:n], $3[n:n], $4[n:n], $5[n:n], $6[n:n], $7[n:n], $8[n:n], $9[n:n], $10[n:n],
             $11[n:n], $12[n:n], array[false], $14[n:n], $15[n:n], $16, $17, $18) again
@@ -179,12 +179,14 @@ impl Database {
         let mebibytes = appends.iter().map(|it| size(it)).sum::<u64>() >> 20;
         let limit = SHORT + Duration::from_secs(mebibytes);
         let only_serial = flags(|it| !it.exact && serial::is_in(&it.raises));
-        let tag: &[u8] = &serial::ENCODED_TAG;
+        let tags = serial::ENCODED_TAGS.map(Vec::from);
         let (mut sql, mut params) = (APPEND, [cursors, &records].concat());
         if only_serial.contains(&true) {
             sql = APPEND_SERIAL;
             params.push((&only_serial, Type::BOOL_ARRAY));
-            params.push((&tag, Type::BYTEA));
+            for tag in &tags {
+                params.push((tag, Type::BYTEA));
+            }
         }
         self.query(sql, &params, limit).await
     }

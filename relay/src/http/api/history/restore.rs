@@ -1,7 +1,7 @@
 //! The routes that restore a version. With `POST` the relay makes the edit, and with `PUT` the client has made it.
 //!
 //! Either edit is stored only if it has seen every earlier restore and erasure; see [`driftwood_sync::restore`]. One relay decides that
-//! under the document's lock. In a mesh that is the keeper, and on a shared database the commit checks the version again.
+//! under the document's lock. In a mesh that is the keeper, and on a shared database the commit is [`serial`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use driftwood_crdt::{Delta, Dot, Kind, Path, Timestamp, VersionVector};
 use driftwood_net::{clock, random};
 use driftwood_store::{empty_document, Store};
 use driftwood_sync::restore::{self, Admission};
-use driftwood_sync::{DocumentName, ErrorCode};
+use driftwood_sync::{serial, DocumentName, ErrorCode};
 use serde_json::json;
 use tokio::time::{sleep, Instant};
 
@@ -78,7 +78,7 @@ impl Restore {
                 // A failed change may have been forwarded, so its dots must not be reused.
                 api.last.set(key, None);
                 let bytes = delta.encode().into();
-                match self.store(&delta, bytes, last, checksum).await {
+                match self.store(&delta, bytes, last, checksum, true).await {
                     Err(Rejection::Overtaken) if Instant::now() < deadline => continue,
                     result => result?,
                 }
@@ -138,7 +138,7 @@ impl Restore {
         if self.wait_for_base(&span).await?.is_some() {
             self.check(Arc::clone(&bytes)).await?;
             let _turn = api.lock_document(&self.name).await?;
-            self.store(&span, bytes, last, checksum).await?;
+            self.store(&span, bytes, last, checksum, false).await?;
         }
         Ok(json_response(&json!({ "changed": true }), None))
     }
@@ -181,13 +181,15 @@ impl Restore {
         }
     }
 
-    /// Keeps the present as a version, and commits the edit. The caller holds the document's lock.
+    /// Keeps the present as a version, and commits the edit. The caller holds the document's lock. The relay's own edit
+    /// must also have seen every write over HTTP.
     async fn store(
         &self,
         edit: &Delta,
         bytes: Arc<[u8]>,
         last: Dot,
         checksum: u32,
+        is_own: bool,
     ) -> Result<(), Rejection> {
         let (api, handle) = (&self.state.api, &self.state.handle);
         let (history, name, id) = (Arc::clone(&api.history), self.name.clone(), self.id.clone());
@@ -202,13 +204,16 @@ impl Restore {
         }
         let deadline = Instant::now() + ADMISSION_TIME;
         while let Some(version) = self.wait_for_base(edit).await? {
+            if is_own && serial::is_between(edit.from(), &version) {
+                return Err(Rejection::Overtaken);
+            }
             let commit = Commit {
                 document: self.name.clone(),
                 delta: Arc::clone(&bytes),
                 principal: self.principal.clone(),
                 last,
-                only_at: handle.uses_database().then_some(version),
-                serial_base: None,
+                only_at: None,
+                serial_base: handle.uses_database().then(|| Box::new(version)),
             };
             let Err(error) = handle.commit(commit).await.ok_or(Problem::Unconfirmed)? else {
                 break;
