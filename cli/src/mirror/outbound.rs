@@ -47,7 +47,7 @@ pub(super) struct Plan {
     loads: usize,
 }
 
-/// What a changed note requires.
+/// The planned action for the file of a changed note.
 enum Update {
     Write(Box<Write>),
     /// The document no longer has an attachment.
