@@ -139,9 +139,7 @@ impl Entry {
             .iter()
             .map(|&(id, seq)| (ReplicaId::new(id), seq));
         self.has_erased_text
-            || (is_markdown(&self.path)
-                && doc.has_erasures()
-                && doc.delta_since(&version.collect()).erases())
+            || (is_markdown(&self.path) && doc.has_erasures_since(&version.collect()))
     }
 
     /// Returns whether the base was rendered from exactly this version of the note.

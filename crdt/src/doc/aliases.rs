@@ -13,6 +13,12 @@ impl Doc {
         self.inner.store().has_erasures()
     }
 
+    /// Whether anything was erased after version `from`.
+    #[doc(hidden)]
+    pub fn has_erasures_since(&self, from: &VersionVector) -> bool {
+        !self.erased_since(from).is_empty()
+    }
+
     /// Returns the dots erased after version `from`, and the earlier dots that they are known to have overwritten or restored.
     pub(crate) fn erased_since(&self, from: &VersionVector) -> DotSet {
         let (mut erased, to) = (DotSet::new(), self.version());
