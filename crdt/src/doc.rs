@@ -23,6 +23,7 @@ use crate::replica::{Delta, Replicated};
 use crate::state::{DocState, EventLog};
 pub use cursor::Cursor;
 pub use diff::{ChangesSince, Difference};
+pub use edit::late_edits::LateEdits;
 pub use edit::list::ListEdit;
 pub use edit::text::TextEdit;
 pub use edit::tree::TreeEdit;

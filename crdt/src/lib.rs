@@ -85,7 +85,7 @@ pub use doc::serde;
 pub use doc::{ChangesSince, CounterEdit, CounterRef, Cursor, DeltaError, DeltaOp, Difference};
 pub use doc::{Doc, Edit, Item, ItemRef, ListEdit, ListRef, MapEdit, MapRef, NodeEdit, NodeRef};
 #[doc(hidden)]
-pub use doc::{GapMark, Lineage};
+pub use doc::{GapMark, LateEdits, Lineage};
 pub use doc::{SeedError, SetEdit, SetRef, TextDelta, TextEdit, TextRef, TreeEdit, TreeRef};
 pub use doc::{UndoManager, UndoOptions, Undone};
 pub use history::{Author, Comparison, Journal, JournalError, NamedVersion, PathStep};

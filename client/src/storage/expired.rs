@@ -37,7 +37,7 @@ impl Transaction {
             make_folder(&folder)?;
             sync_folder(&self.storage.folder)?;
             let mut file = tempfile::NamedTempFile::new_in(&folder)?;
-            file.write_all(&doc.save())?;
+            file.write_all(&expiry::snapshot(doc))?;
             file.write_all(file_name(name).as_bytes())?;
             file.as_file().sync_all()?;
             file.persist(&path)?;

@@ -89,6 +89,38 @@ fn two_devices_that_recover_offline_end_with_the_content_once() -> Result<()> {
 }
 
 #[test]
+fn offline_edits_join_the_recovery_of_another_device() -> Result<()> {
+    run(async |dir| {
+        let mut relay = Relay::start(dir).await?;
+        relay.restart_with(&["--expire", ":deleted=1s"]).await?;
+        let ada = relay.repo("ada").await?;
+        let trip = ada.doc("trip").await?;
+        prepend(&trip, "Pay 10 euros. PIN 1234")?;
+        trip.saved(Level::Relay).await?;
+        let (bob, first) = relay.offline_copy("bob").await?;
+        let (cy, late) = relay.offline_copy("cy").await?;
+        first.edit(|edit| edit.counter("visits").add(1))?;
+        late.edit(|edit| edit.text("body").erase(13..22))?;
+        late.edit(|edit| edit.text("body").insert(6, "00"))?;
+        let mut changes = trip.changes();
+        ada.workspace("").await?.delete("trip").await?;
+        receive(&mut changes, |_| body(&trip).is_empty()).await;
+
+        bob.connect(&relay.url()).await?;
+        first.synced().await?;
+        assert!(bob.workspace("").await?.recover("trip").await?);
+        receive(&mut changes, |_| body(&trip).contains("PIN")).await;
+        cy.connect(&relay.url()).await?;
+        receive(&mut changes, |_| !body(&trip).contains("PIN")).await;
+        let notes = cy.workspace("").await?;
+        assert!(notes.recover("trip").await?);
+        receive(&mut changes, |_| body(&trip) == "Pay 1000 euros.").await;
+        assert!(notes.expired().await?.is_empty());
+        Ok(())
+    })
+}
+
+#[test]
 fn a_new_device_downloads_a_deleted_document_only_when_it_restores_it() -> Result<()> {
     run(async |dir| {
         let relay = Relay::start(dir).await?;

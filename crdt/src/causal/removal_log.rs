@@ -399,14 +399,21 @@ impl RemovalLog {
     /// Returns the removals after `since`, or `None` if the log does not reach back that far. Dots that one merged
     /// delta both created and removed may be missing. O(replicas + result).
     pub(crate) fn since(&self, since: &VersionVector, now: &VersionVector) -> Option<Removals> {
-        if !self.reaches(since) {
-            return None;
-        }
+        self.reaches(since).then(|| self.kept_since(since, now))
+    }
+
+    /// The version up to which removals may be missing.
+    pub(crate) fn floor(&self) -> &VersionVector {
+        &self.floor
+    }
+
+    /// Returns those removals after `since` that the log still has.
+    pub(crate) fn kept_since(&self, since: &VersionVector, now: &VersionVector) -> Removals {
         let mut removals = Removals::new();
         for (replica, last) in now.iter() {
             self.add_between(replica, since.get(replica), last, &mut removals);
         }
-        Some(removals)
+        removals
     }
 }
 

@@ -5,6 +5,7 @@ pub(super) mod effect;
 mod erase;
 mod fragments;
 mod inverse;
+pub(crate) mod late_edits;
 pub(super) mod list;
 mod recovery;
 mod revert;

@@ -45,6 +45,18 @@ impl Doc {
         })
     }
 
+    /// Like [`Self::save`], with the whole removal log.
+    #[doc(hidden)]
+    pub fn save_with_removals(&self) -> Vec<u8> {
+        let (log, version) = (self.inner.removals(), self.version());
+        let to = version.difference(log.floor()).collect();
+        let mut head = Delta::without_content(log.floor().clone(), to);
+        (head.removals, head.complete) = (log.kept_since(log.floor(), version), false);
+        codec::save((!head.removals.is_empty()).then_some(&head), |out| {
+            self.encode_all(self.whole_head(), true, out);
+        })
+    }
+
     /// Appends the encoding of the whole state. Large texts are written as separate, lazily decoded chunks. If
     /// `all_kinds` is set, so are large lists and maps.
     pub(super) fn encode_all(&self, mut head: Delta, all_kinds: bool, out: &mut Vec<u8>) {

@@ -17,6 +17,11 @@ pub(crate) struct RestorePoint {
 pub(crate) type LastRestored = Option<(Dot, Dot)>;
 
 impl<C: Content> Sequence<C> {
+    /// Iterates over all elements and tombstones in document order.
+    pub(crate) fn ordered_runs(&self) -> impl Iterator<Item = DotRun> + '_ {
+        self.index.pieces().map(|it| self.run_of_span(it.span))
+    }
+
     /// Returns the last element before `dot` that is not a tombstone. O(log n + skipped spans).
     pub(crate) fn needed_before(&self, dot: Dot) -> Option<Dot> {
         let (place, within) = self.locate(self.id(dot)?)?;

@@ -307,7 +307,7 @@ impl Host {
         to: &VersionVector,
     ) {
         if let Some(precaution) = expiry::precaution(doc, to) {
-            let saved = (precaution == Precaution::KeepCopy).then(|| doc.save());
+            let saved = (precaution == Precaution::KeepCopy).then(|| expiry::snapshot(doc));
             self.disk.put(user, name, Write::Expired(saved));
         }
     }

@@ -9,11 +9,13 @@
 //! A recovery needs no relay, so two devices can recover at once. Each recovery records what it has brought back. A newer copy then adds
 //! only the rest, and a device that merges two recoveries of the same content deletes one of them.
 
+mod late_edits;
 mod recoveries;
 
 use driftwood_crdt::limits::REPLICAS_MAX;
 use driftwood_crdt::{Delta, Doc, DotSet, EditError, MergeError, ReplicaId, VersionVector};
 
+pub use self::late_edits::repeat_removals;
 use self::recoveries::Recovery;
 use crate::base::deletion::{self, Content, DIGEST_BITS, EXPIRY_TAG};
 use crate::base::deletion::{NOTE_TAG, RECOVERER_TAG, RECOVERY_TAG};
@@ -21,7 +23,7 @@ use crate::base::deletion::{NOTE_TAG, RECOVERER_TAG, RECOVERY_TAG};
 /// A client's action on the copy for [`recover`], before it merges a delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precaution {
-    /// It stores its current state as that copy.
+    /// It stores a [`snapshot`] of its current state as that copy.
     KeepCopy,
     /// It removes the copy, if it has one.
     DropCopy,
@@ -57,7 +59,9 @@ pub fn precaution(doc: &Doc, to: &VersionVector) -> Option<Precaution> {
     let may_have_copy = before.iter().any(|it| deletion::tag_of(it.0) == EXPIRY_TAG);
     if deletion::is_discarded(&after) || may_have_copy && has_user_discard(before, &after) {
         Some(Precaution::DropCopy)
-    } else if is_new(EXPIRY_TAG) && !missing(doc, &after).is_empty() {
+    } else if is_new(EXPIRY_TAG)
+        && (!missing(doc, &after).is_empty() || late_edits::exist(before, &after))
+    {
         Some(Precaution::KeepCopy)
     } else {
         // The recovery of a released client does not say what it has brought back.
@@ -65,21 +69,26 @@ pub fn precaution(doc: &Doc, to: &VersionVector) -> Option<Precaution> {
     }
 }
 
+/// Saves the copy for [`recover`], with the record of its recent deletions. [`Doc::load`] reads it.
+pub fn snapshot(doc: &Doc) -> Vec<u8> {
+    doc.save_with_removals()
+}
+
 /// Whether a delta that raises the entries in `to` brings a recovery to a document at this version. After merging it, a client applies
-/// [`remove_duplicates`] if it may write, and removes its copy if that [is spent](is_spent).
+/// [`remove_duplicates`] and [`repeat_removals`] if it may write, and removes its copy if that [is spent](is_spent).
 pub fn brings_recovery(version: &VersionVector, to: &VersionVector) -> bool {
     let mut new = to.difference(version);
     new.any(|it| deletion::tag_of(it.0) == RECOVERER_TAG)
 }
 
-/// Whether `copy` holds no expired content that `doc` still lacks. O(document).
+/// Whether `copy` holds no expired content that `doc` still lacks, and no edit that a recovery has missed. O(document).
 pub fn is_spent(doc: &Doc, copy: &Doc) -> bool {
-    lost(doc, copy).is_empty()
+    lost(doc, copy).is_empty() && !late_edits::are_pending(doc, copy)
 }
 
 /// Returns the delta that brings back the content which expiries have removed since `copy`, and keeps all later content. After another
-/// device's recovery, it adds only what that device's copy lacked. `doc` must have no uncommitted edits. Returns `None` if there is
-/// nothing to recover.
+/// device's recovery, it adds only what that device's copy lacked, and repeats this copy's edits in the recovered content. `doc` must have
+/// no uncommitted edits. Returns `None` if there is nothing to recover.
 ///
 /// # Errors
 /// If the document cannot take the change, or `copy` is no earlier state of it.
@@ -104,9 +113,11 @@ where
     E: From<EditError> + From<MergeError>,
 {
     let (version, dots) = (doc.version(), lost(doc, &copy));
-    if dots.is_empty() {
+    let late = late_edits::exist(copy.version(), version).then(|| copy.clone());
+    if dots.is_empty() && late.is_none() {
         return Ok(None);
     }
+    let base = (!doc.has_partly_collected(&copy)).then(|| copy.version().clone());
     let markers = unrecovered(copy.version(), version);
     let mut recovery = Recovery::new(doc.replica(), (copy.version(), version), &dots, offline_ms);
     let mut replaced = DotSet::new();
@@ -125,12 +136,22 @@ where
     }
     // The content is old, so it must lose against the edits of a device that is still offline.
     recovered.rewind_clock();
-    recovered.edit(0).recover(&copy)?;
+    if !dots.is_empty() {
+        recovered.edit(0).recover(&copy)?;
+    }
+    if let Some(copy) = late {
+        late_edits::repeat(&mut recovered, &copy, true)?;
+    }
     recovered.commit_without_delta();
     if recovered.version() == version {
         return Ok(None);
     }
     recovery.note_replaced(&doc.live_dots(false).difference(&recovered.live_dots(false)));
+    if let Some(base) =
+        base.filter(|it| version.len() + entries.len() + it.len() < REPLICAS_MAX / 2)
+    {
+        recovery.note_base(&base);
+    }
     recovery.write(&mut entries);
     let entries = if has_room { entries } else { markers };
     // At the limit of replica IDs, other devices do not learn of the recovery.

@@ -1,5 +1,7 @@
 //! Tests of several devices that recover one expired document.
 
+mod late_edits;
+
 use std::error::Error;
 
 use driftwood_crdt::{Doc, Edit, Kind, MapEdit, Path, ReplicaId};
@@ -30,7 +32,10 @@ impl Device {
     fn sync(&mut self, relay: &mut Doc) {
         let arriving = relay.delta_since(self.doc.version());
         match expiry::precaution(&self.doc, arriving.to()) {
-            Some(Precaution::KeepCopy) => self.copy = Some(self.doc.clone()),
+            Some(Precaution::KeepCopy) => {
+                self.copy =
+                    Some(Doc::load(self.doc.replica(), &expiry::snapshot(&self.doc)).unwrap());
+            }
             Some(Precaution::DropCopy) => self.copy = None,
             None => {}
         }
@@ -38,6 +43,10 @@ impl Device {
         self.doc.merge(&arriving).unwrap();
         if brings_recovery {
             if let Some(delta) = expiry::remove_duplicates(&self.doc) {
+                self.doc.merge(&delta).unwrap();
+            }
+            let copy = self.copy.as_ref();
+            if let Some(delta) = copy.and_then(|it| expiry::repeat_removals(&self.doc, it)) {
                 self.doc.merge(&delta).unwrap();
             }
             self.copy.take_if(|copy| expiry::is_spent(&self.doc, copy));

@@ -247,13 +247,19 @@ impl<S: Shell> Document<S> {
         })
     }
 
-    /// Deletes duplicate recoveries, and removes a copy from before the expiry that has nothing left to recover.
+    /// Deletes duplicate recoveries, and recovered content that the copy from before the expiry had removed. It then removes that copy if
+    /// nothing is left to recover.
     async fn settle_recoveries(&self) -> Result<(), S::Error> {
         let (content, workspace) = (self.content(), self.client.workspace_for(&self.name));
         let prefix = workspace.as_ref().map_or("", |it| &it.prefix);
         if !self.client.core().is_read_only(prefix, &self.name) {
             content.commit();
             content.change(&mut |doc| Ok(expiry::remove_duplicates(doc)))?;
+            let Some(copy) = content.read_expired().await?.filter(|_| self.is_open()) else {
+                return Ok(());
+            };
+            content.commit();
+            content.change(&mut |doc| Ok(expiry::repeat_removals(doc, &copy)))?;
         }
         content.read_expired().await.map(drop)
     }

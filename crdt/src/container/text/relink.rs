@@ -6,7 +6,7 @@
 use super::link::{parse_runs, COPY, DELETED};
 use super::TextBody;
 use crate::causal::{Change, Sibling};
-use crate::model::{Anchor, Dot, DotRun, MarkSpan, Side, Value};
+use crate::model::{Anchor, Dot, DotRun, MarkSpan, Side, Value, VersionVector};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
 /// The index of a link's copies, and of its revivals.
@@ -178,6 +178,28 @@ impl TextBody {
             }
         }
         (!(unwanted.is_empty() && wanted.is_empty())).then_some(MarkChanges { unwanted, wanted })
+    }
+
+    /// Returns the changes that anchor marks to `renamed` characters. They cover the marks that `then` has too, and `base` lacks.
+    pub(crate) fn reanchored(
+        &self,
+        then: &Self,
+        base: &VersionVector,
+        renamed: &BTreeMap<Dot, Dot>,
+    ) -> Option<MarkChanges> {
+        let (mut unwanted, mut wanted) = (BTreeSet::new(), BTreeMap::new());
+        let is_late = |it: &Sibling<Value>| !base.contains(it.dot) && then.marks.has_dot(it.dot);
+        for (span, register) in self.marks.iter() {
+            let mut new = span.clone();
+            for anchor in [&mut new.start, &mut new.end] {
+                anchor.at = anchor.at.map(|dot| *renamed.get(&dot).unwrap_or(&dot));
+            }
+            if new != *span && !names_dots(&span.name) && register.siblings().iter().any(is_late) {
+                unwanted.insert(span.clone());
+                wanted.insert(new, register.siblings().to_vec());
+            }
+        }
+        (!unwanted.is_empty()).then_some(MarkChanges { unwanted, wanted })
     }
 
     pub(crate) fn change_marks(&mut self, changes: MarkChanges, change: &mut Change) {

@@ -90,7 +90,7 @@ impl Edit<'_> {
 impl NodeEdit<'_> {
     /// Records an erasure of `dots` and of everything that this edit removed after sequence number `first`.
     /// Returns `false` if there is nothing to erase.
-    fn erased(&mut self, first: u64, mut dots: DotSet) -> Result<bool, EditError> {
+    pub(super) fn erased(&mut self, first: u64, mut dots: DotSet) -> Result<bool, EditError> {
         let removed = self.change.removed_after(0, first);
         removed.for_each(|run| dots.insert_run(run));
         if dots.is_empty() {

@@ -18,6 +18,8 @@ enum Note {
     Last,
     /// The first of its dots that the recovered copy lacked.
     Lacked,
+    /// The last of its dots that the recovered copy had.
+    Base = 8,
 }
 
 /// The kinds of the notes that hold the four bytes of [`Recovery::offline_s`], each plus 1. Clients add up sequence numbers to count
@@ -32,6 +34,8 @@ pub(super) struct Recovery {
     round: u64,
     last: VersionVector,
     lacked: VersionVector,
+    /// The version of the recovered copy. It is empty if late edits cannot be traced into this recovery.
+    pub(super) base: VersionVector,
     /// The Unix time in seconds, if its author was not in sync with a relay.
     offline_s: Option<u32>,
 }
@@ -81,6 +85,7 @@ pub(super) fn all(version: &VersionVector) -> Vec<Recovery> {
                 round,
                 last: read(Note::Last),
                 lacked: read(Note::Lacked),
+                base: read(Note::Base),
                 offline_s: (notes[0] > 0).then(|| u32::from_le_bytes(bytes)),
             });
         }
@@ -120,6 +125,7 @@ impl Recovery {
             expiries,
             last,
             lacked,
+            base: VersionVector::new(),
             offline_s: offline_ms.map(|it| u32::try_from(it / 1_000).unwrap_or(u32::MAX)),
         }
     }
@@ -132,6 +138,24 @@ impl Recovery {
         }
     }
 
+    /// Notes the version of the recovered copy, unless the edit has rewritten later content, which would pass for recovered content.
+    pub(super) fn note_base(&mut self, copy: &VersionVector) {
+        if self.last.get(self.id) == 0 {
+            self.base = copy
+                .iter()
+                .filter(|it| !deletion::has_no_content(it.0))
+                .collect();
+        }
+    }
+
+    /// Whether a copy at this version has edits that the recovered copy lacked, and that can be traced into the recovery.
+    pub(super) fn lacks_edits_of(&self, copy: &VersionVector) -> bool {
+        let mut late = copy.difference(&self.base);
+        self.follows(copy)
+            && !self.base.is_empty()
+            && late.any(|it| !deletion::has_no_content(it.0))
+    }
+
     /// Adds the recovery's notes to a version.
     pub(super) fn write(&self, version: &mut VersionVector) {
         for &expiry in &self.expiries {
@@ -141,16 +165,25 @@ impl Recovery {
                 version.advance(note_id(self.id, kind, expiry), u64::from(byte) + 1);
             }
         }
-        for (note, values) in [(Note::Last, &self.last), (Note::Lacked, &self.lacked)] {
+        for (note, values) in [
+            (Note::Last, &self.last),
+            (Note::Lacked, &self.lacked),
+            (Note::Base, &self.base),
+        ] {
             for (about, value) in values.iter() {
                 version.advance(note_id(self.id, note as u64, about), value);
             }
         }
     }
 
-    /// Whether a version has all dots that the recovery has brought back.
+    /// Whether a copy predates all expiries that the recovery reverses. Any other copy lacks content that no user has deleted.
+    fn follows(&self, copy: &VersionVector) -> bool {
+        self.expiries.iter().all(|&it| copy.get(it) == 0)
+    }
+
+    /// Whether a copy at this version has all dots that the recovery has brought back, unless a user has deleted them.
     pub(super) fn is_within(&self, version: &VersionVector) -> bool {
-        self.last.difference(version).all(|it| it.0 == self.id)
+        self.follows(version) && self.last.difference(version).all(|it| it.0 == self.id)
     }
 
     /// Returns those of `dots` that the recovered copy lacked.

@@ -27,7 +27,7 @@ impl Document {
         self.undo.borrow_mut().clear();
         client.expired.borrow_mut().remove(name);
         self.commit();
-        let mut snapshot = self.doc.borrow().save();
+        let mut snapshot = expiry::snapshot(&self.doc.borrow());
         if self.format == Format::Encrypted {
             // Releases without encryption expect a bare snapshot, so they cannot recover and upload this one.
             snapshot = self.format.encode(Kind::Snapshot, &snapshot);
