@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { WebSocket } from "ws";
-import { workspace } from "../../wasm/dist/index.node.js";
+import { open, workspace } from "../../wasm/dist/index.node.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { scratch, startRelay, until } from "./support.mjs";
 
@@ -57,4 +57,32 @@ await test("a note written ten years ahead is refused until the clock is correct
   await write("notes/diary", "right date, ");
   await notes.synced();
   assert.deepEqual(JSON.parse((await relay.read("notes/diary")).text), { body: "right date, wrong date" });
+});
+
+await test("an open note shows the refusal while the clock is ahead", async (t) => {
+  const [relay, now] = [await startRelay(t), Date.now];
+  const clock = t.mock.method(Date, "now", () => now() + 3 * DAY_MS);
+  const note = await open("notes/diary", { relay: relay.url });
+  t.after(() => note.close());
+  await note.synced();
+  const write = note.map("meta").set("title", "Diary");
+  await assert.rejects(write.saved("relay", { rejectOnRefusal: true }), { code: "CLOCK_AHEAD" });
+  assert.equal(note.status.refusal?.code, "CLOCK_AHEAD");
+  clock.mock.restore();
+  await write.saved("relay");
+  await until("the end of the refusal", () => note.status.state === "online" && !note.status.refusal);
+});
+
+await test("a token is renewed within its lifetime although the clock is slow", async (t) => {
+  const relay = await startRelay(t);
+  let calls = 0;
+  function token() {
+    const iat = Math.floor((Date.now() + DAY_MS) / 1_000);
+    return `e30.${Buffer.from(JSON.stringify({ sub: "ada", iat, exp: iat + 2, jti: ++calls })).toString("base64url")}.`;
+  }
+  const note = await open("notes/diary", { relay: relay.url, token });
+  t.after(() => note.close());
+  await note.synced();
+  const before = calls;
+  await until("a renewal", () => calls > before);
 });

@@ -1,5 +1,7 @@
 //! The options that select a client: namespace, relays, login and storage.
 
+use std::time::Duration;
+
 pub(crate) use driftwood_client_core::driver::{Login, Owner, Setup};
 use driftwood_sync::Time;
 use wasm_bindgen::JsValue;
@@ -22,11 +24,13 @@ impl FromJs for Login {
     )]
     fn from_js(login: &JsValue) -> Option<Self> {
         let expires_ms: Option<f64> = field(login, "expiresMs")?;
+        let lag_ms: Option<f64> = field(login, "clockLagMs")?;
         Some(Self {
             token: field(login, "token")?,
             user: field(login, "user")?,
             identity: field(login, "identity")?,
             expires: expires_ms.map(|ms| Time::from_millis(ms as u64)),
+            clock_lag: Duration::from_millis(lag_ms.unwrap_or(0.0) as u64),
         })
     }
 }

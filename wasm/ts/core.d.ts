@@ -65,6 +65,8 @@ export interface Login {
   /** Equal for tokens that can replace each other on one connection. */
   readonly identity: string;
   readonly expiresMs?: number;
+  /** How far the device's clock is behind the token's issue time. */
+  readonly clockLagMs?: number;
 }
 
 /** Selects the storage and the connection. */

@@ -27,7 +27,8 @@ export function parseToken(token: string): Login {
   const values = Object.entries(others).flatMap(([name, value]) => (VOLATILE_CLAIMS.has(name) ? [] : ruleValues(name, value)));
   // The identity is stored with unsent changes. Its first line is what version 0.1.1 stored, and the hash keeps other claims off the disk.
   const identity = JSON.stringify([sub, iss, aud, docs, role]) + (values.length > 0 ? `\n${hash(JSON.stringify(values.sort()))}` : "");
-  return { token, identity, user: sub, ...(typeof exp === "number" && { expiresMs: exp * 1000 }) };
+  const clockLagMs = typeof others["iat"] === "number" ? Math.max(0, others["iat"] * 1000 - Date.now()) : 0;
+  return { token, identity, user: sub, clockLagMs, ...(typeof exp === "number" && { expiresMs: exp * 1000 }) };
 }
 
 /** The strings and numbers in a claim, each with its path. These are the values that a rule can read. */

@@ -221,7 +221,11 @@ impl<S: Shell> Document<S> {
         let awaits_access = error.code == ErrorCode::ACCESS_UNAVAILABLE
             && self.client.has_relay_link()
             && !node.is_synced(&self.name);
-        (awaits_access || node.is_refused(&self.name)).then(|| error.into())
+        // The node keeps sending after this refusal.
+        let awaits_clock = error.code == ErrorCode::ClockAhead
+            && self.client.has_relay_link()
+            && self.progress().unsent() > 0;
+        (awaits_access || awaits_clock || node.is_refused(&self.name)).then(|| error.into())
     }
 
     /// Returns the status.

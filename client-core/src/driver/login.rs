@@ -28,8 +28,11 @@ type ReadCopy<S> = (
 );
 
 impl<S: Shell> Driver<S> {
+    /// Returns when the token expires by this device's clock.
     fn token_expiry(&self) -> Option<Time> {
-        self.setup.borrow().login.as_ref()?.expires
+        let setup = self.setup.borrow();
+        let login = setup.login.as_ref()?;
+        Some(Time::default() + login.expires?.since(Time::default() + login.clock_lag))
     }
 
     /// Connects to a relay once the token function has answered. A valid token is used if the answer is slow.
@@ -72,7 +75,8 @@ impl<S: Shell> Driver<S> {
     /// connection has no token or is being refused.
     pub fn offer_login(&self, login: Login) {
         let lacks_login = self.setup.borrow().lacks_login();
-        if lacks_login || login.expires > self.token_expiry() || self.refusal().is_some() {
+        let expires = self.setup.borrow().login.as_ref().and_then(|it| it.expires);
+        if lacks_login || login.expires > expires || self.refusal().is_some() {
             self.set_login(login);
         }
     }

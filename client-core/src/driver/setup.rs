@@ -1,6 +1,7 @@
 //! Where a client stores its documents, which relays it syncs with, and as whom.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use driftwood_sync::Time;
 
@@ -20,6 +21,8 @@ pub struct Login {
     pub identity: String,
     /// When it expires.
     pub expires: Option<Time>,
+    /// How far the device's clock was behind the token's issue time when the token arrived.
+    pub clock_lag: Duration,
 }
 
 impl Login {
@@ -30,6 +33,7 @@ impl Login {
             token,
             user: None,
             expires: None,
+            clock_lag: Duration::ZERO,
         }
     }
 }

@@ -89,10 +89,28 @@ impl TokenSource {
     }
 }
 
-/// Reads `exp` without verifying the token: only the relay needs to trust it.
+/// Reads `exp` without verifying the token: only the relay needs to trust it. The result is by this device's clock, which is slow
+/// if `iat` lies in its future.
 #[doc(hidden)]
 pub fn expiry(token: &str) -> Option<Time> {
     let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let claims: serde_json::Value = serde_json::from_slice(&payload).ok()?;
-    Some(Time::default() + Duration::try_from_secs_f64(claims.get("exp")?.as_f64()?).ok()?)
+    let time = |name| Duration::try_from_secs_f64(claims.get(name)?.as_f64()?).ok();
+    let issued = Time::default() + time("iat").unwrap_or_default();
+    Some(Time::default() + time("exp")?.saturating_sub(issued.since(crate::util::clock::system())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::util::clock::system;
+
+    #[test]
+    fn a_slow_clock_does_not_extend_a_token() {
+        let of = |claims| expiry(&format!("e30.{}.", URL_SAFE_NO_PAD.encode(claims))).unwrap();
+        assert_eq!(of(r#"{"iat":100,"exp":160}"#), Time::from_millis(160_000));
+        let (before, minute) = (system(), Duration::from_secs(60));
+        let expires = of(r#"{"iat":9000000000,"exp":9000000060}"#);
+        assert!((before + minute..=system() + minute).contains(&expires));
+    }
 }

@@ -333,6 +333,7 @@ pub(super) fn login(host: &mut Host) -> Login {
         user: is_browser.then(|| issued.user.name().to_owned()),
         identity: format!("{:?}", (issued.user, issued.right, issued.shares)),
         expires: Some(issued.expires),
+        clock_lag: std::time::Duration::ZERO,
     }
 }
 
