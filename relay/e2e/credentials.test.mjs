@@ -121,3 +121,19 @@ await test("the source can be set in the environment or the configuration file",
   await startRelay(t, ["--attachments", "s3://files", "--config", scratch('s3-credentials = "web-identity"')], env);
   for (const { headers } of bucket.calls) assert.match(headers.authorization, /Credential=key-1\//);
 });
+
+await test("a relay restarts while its bucket is down, but not with refused credentials or a new bucket", async (t) => {
+  const { bucket, env } = await cloud(t);
+  const [args, same] = [flags("container"), { ...env, DRIFTWOOD_DATA: scratch() }];
+  await (await startRelay(t, args, same)).stop();
+  bucket.before = () => 403;
+  await assert.rejects(startRelay(t, args, same), /cannot use s3:/);
+  bucket.before = () => 503;
+  await assert.rejects(startRelay(t, args, env), /cannot use s3:/);
+  const relay = await startRelay(t, args, same);
+  const list = async () => (await relay.request("/api/attachments?document=trip")).status;
+  assert.deepEqual([(await relay.write("trip", 1)).status < 300, await list()], [true, 503]);
+  assert.match(relay.log(), /the bucket is unreachable/);
+  bucket.before = () => undefined;
+  assert.equal(await list(), 200);
+});

@@ -6,6 +6,7 @@ pub(crate) mod backup;
 pub(crate) mod drop_privileges;
 pub(crate) mod histories;
 pub(crate) mod inspect;
+pub(crate) mod known_peers;
 pub(crate) mod last_backup;
 mod near_limits;
 pub(crate) mod revocations;

@@ -200,8 +200,7 @@ impl Server {
         let has_traces = collector.as_ref().is_some_and(Collector::wants_traces);
         let traces = has_traces.then(Traces::enabled).unwrap_or_default();
         let metrics = Arc::new(Metrics::traced(traces.clone()));
-        let token = peers.token()?;
-        let identity = setup::identity(config)?;
+        let (token, identity) = (peers.token()?, setup::identity(config)?);
         if sessions.is_some() && token.is_none() && has_peers(config, options) {
             return Err(ServeError::NoPeerToken);
         }
@@ -222,8 +221,7 @@ impl Server {
         let (handle, requests) = Handle::new(matches!(place, Place::Database(_)));
         let report = report_source(handle.clone());
         let exporter = collector.map(|it| Exporter::new(it, relay, Arc::clone(&metrics), report));
-        let mut node = Node::new(settings);
-        let encrypted = setup::encrypted_names(options)?;
+        let (mut node, encrypted) = (Node::new(settings), setup::encrypted_names(options)?);
         encrypted.apply_to(&mut node);
         let capacity = setup::capacity(options)?;
         let document_bytes = capacity.document_bytes();
@@ -236,12 +234,14 @@ impl Server {
         // The future is boxed. Otherwise its deeply nested type would exceed rustc's recursion limit in programs that
         // embed the relay.
         let opened = Box::pin(place.open(options, &mut node, access.as_deref())).await?;
+        peers::recall(data, config, &mut node);
         let budgets = opened.budgets(data, &memory, buffers).await?;
         let history = opened
             .history(data, &budgets.builds, history, document_bytes)
             .await?;
         let api = Api::new(opened.store(), document_bytes, &budgets, history.clone());
-        let attachments = setup::attachments(options, data, &mut node, &handle, &metrics).await?;
+        let attachments = setup::attachments(options, data, &opened, &mut node, &handle, &metrics);
+        let attachments = Box::pin(attachments).await?;
         let parts = opened.expiry(data, &budgets.builds, history).await?;
         let monitor = opened.monitor(data, &metrics);
         let (writer, done) =

@@ -48,6 +48,32 @@ pub(crate) fn open_for_writing(data: &Path, options: &Options) -> Result<Attachm
     Ok(store)
 }
 
+/// Opens the store of a starting relay, if it has one. `in_database` is the bucket that its database has recorded.
+///
+/// A recorded bucket may be unreachable, because documents sync without it. A new one must work, so that no typing error is recorded.
+pub(crate) fn open_for_serving(
+    data: Option<&Path>,
+    in_database: Option<String>,
+    options: &Options,
+) -> Result<Option<AttachmentStore>> {
+    let recorded = data.map_or(Ok(in_database), recorded_url)?;
+    let wanted = options.attachments.as_deref().map(normalize);
+    if let Some(url) = wanted.filter(|_| wanted == recorded.as_deref()) {
+        let bucket = s3::connect(url, options)?;
+        // A missing object and refused credentials have other kinds of error.
+        if let Err(error @ object_store::Error::Generic { .. }) =
+            block_on(bucket.head(&"probe".into()))
+        {
+            tracing::warn!(%error, url, "the bucket is unreachable; attachment requests fail until it returns");
+            return Ok(Some(AttachmentStore::in_bucket(bucket)));
+        }
+    }
+    match data {
+        Some(data) => open_for_writing(data, options).map(Some),
+        None => wanted.map(|url| open_bucket(url, options)).transpose(),
+    }
+}
+
 /// Opens the attachment store that the data folder has recorded. Ignores `--attachments`, which names the target during
 /// a migration.
 pub(crate) fn open_recorded(data: &Path, options: &Options) -> Result<AttachmentStore> {

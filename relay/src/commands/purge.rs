@@ -10,7 +10,7 @@ use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId};
 use super::database::OpenDatabase;
 use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
-use crate::admin::{self, Request};
+use crate::admin::{self, known_peers, Request};
 use crate::attachments::{location, AttachmentStore};
 use crate::history::shelf::Shelf;
 use crate::pipeline::purge_status::{self, PurgeStatus};
@@ -71,7 +71,7 @@ pub(super) fn run(
             own,
             &name,
             lift,
-            (&config.peers, &args.gone),
+            (config, &args.gone),
         )?;
         purge.exclude(&args.gone);
         purge.print(out)?;
@@ -99,12 +99,29 @@ fn offline(
     own: RelayId,
     name: &DocumentName,
     lift: bool,
-    (peers, gone): (&[String], &[String]),
+    (config, gone): (&Config, &[String]),
 ) -> anyhow::Result<PurgeStatus> {
+    let (callers, dialled) = (
+        known_peers::callers(&config.data)?,
+        known_peers::addresses(&config.data)?,
+    );
+    let status = |mark: &PurgeRecord| {
+        // The record has IDs and no addresses, so only their number shows whether it lists the dialled relays.
+        let listed = mark
+            .relays
+            .keys()
+            .filter(|it| **it != own && !callers.contains(it));
+        let is_unlisted = config.peers.is_empty() && listed.count() < dialled.len();
+        PurgeStatus::offline(
+            mark,
+            own,
+            if is_unlisted { &dialled } else { &config.peers },
+        )
+    };
     let id = PurgeId::of(name);
     let known = store.marks()?.into_iter().find(|mark| mark.id == id);
     if let Some(mark) = known.as_ref().filter(|_| lift) {
-        PurgeStatus::offline(mark, own, peers).check_lift(gone)?;
+        status(mark).check_lift(gone)?;
     }
     let count = known.as_ref().map_or(0, |mark| mark.count);
     let time = driftwood_net::clock::now();
@@ -125,6 +142,11 @@ fn offline(
             }),
         },
     };
+    if mark.count != count {
+        for &relay in &callers {
+            mark.note(relay, false);
+        }
+    }
     mark.note(own, false);
     store.mark(&mark)?;
     if mark.is_purged() {
@@ -142,5 +164,5 @@ fn offline(
     mark.note(own, true);
     store.mark(&mark)?;
     store.flush()?;
-    Ok(PurgeStatus::offline(&mark, own, peers))
+    Ok(status(&mark))
 }

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use driftwood_net::connection::SendQueues;
+use driftwood_net::dialer::Address;
 use driftwood_store::Store;
 use driftwood_sync::{DocumentName, LinkKind, Node, PurgeId, PurgeRecord, RelayId};
 use serde_json::json;
@@ -136,7 +137,10 @@ impl PurgeStatus {
     pub(crate) fn exclude(&mut self, gone: &[String]) {
         let is_gone = |relay: &Relay| gone.contains(&relay.id.to_string());
         self.relays.retain(|relay| relay.done || !is_gone(relay));
-        self.unreached.retain(|peer| !gone.contains(peer));
+        let normal =
+            |it: &String| Address::parse(it).map_or_else(|_| it.clone(), |it| it.to_string());
+        let gone: Vec<_> = gone.iter().map(normal).collect();
+        self.unreached.retain(|peer| !gone.contains(&normal(peer)));
     }
 
     /// Fails while a relay that is not `gone` has yet to confirm the purge. A lift replaces the purge record, so that relay would keep

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use driftwood_net::connection::{Close, Links, WeakLinks};
 use driftwood_net::dialer::{keep_connected, Address, DialOptions, LinkState, QUIC_RETRY_INTERVAL};
 use driftwood_net::tls::Trust;
-use driftwood_sync::{Input, LinkKind, RelayId, Token};
+use driftwood_sync::{Input, LinkKind, Node, RelayId, Token};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::{setup, ServeError};
+use crate::admin::known_peers;
 use crate::attachments::replication::{replicate, Replicator};
 use crate::history::keeper::Keeper;
 use crate::pipeline::purge_status::PeerStates;
@@ -105,6 +106,18 @@ impl Peers {
                 reload_token(&path, &links).await;
             }));
         }
+    }
+}
+
+/// Tells the node which relays the data folder knows, and records the present `--peer` addresses there.
+pub(super) fn recall(data: Option<&Path>, config: &Config, node: &mut Node) {
+    let Some(data) = data else { return };
+    let callers =
+        known_peers::callers(data).map(|all| all.into_iter().for_each(|it| node.remember_peer(it)));
+    // A relay must start on a full disk, and it replaces a damaged record.
+    if let Err(error) = callers.and(known_peers::set_addresses(data, &config.peers)) {
+        let error = format!("{error:#}");
+        tracing::warn!(error, "a purge may not wait for peers that are offline");
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use driftwood_net::tls::Identity;
 use driftwood_sync::{Capacity, Node, NodeId};
 
+use super::storage::Opened;
 use super::ServeError;
 use crate::access::{Access, Authorizer, Sessions};
 use crate::attachments::{location, Attachments};
@@ -127,18 +128,20 @@ pub(crate) fn attachment_limit(options: &Options) -> Result<u64, ServeError> {
 pub(super) async fn attachments(
     options: &Options,
     data: Option<&Path>,
+    opened: &Opened,
     node: &mut Node,
     handle: &Handle,
     metrics: &Arc<Metrics>,
 ) -> Result<Option<Arc<Attachments>>, ServeError> {
     let limit = attachment_limit(options)?;
+    let recorded = match opened {
+        Opened::Database(it) => it.database.attachments_url().await,
+        Opened::Store(..) => Ok(None),
+    };
+    let recorded = recorded.map_err(|error| ServeError::Attachments(error.to_string()))?;
     let (options, data) = (options.clone(), data.map(Path::to_owned));
-    let store = tokio::task::spawn_blocking(move || match data {
-        Some(data) => Some(location::open_for_writing(&data, &options)),
-        None => Some(location::open_bucket(
-            options.attachments.as_ref()?,
-            &options,
-        )),
+    let store = tokio::task::spawn_blocking(move || {
+        location::open_for_serving(data.as_deref(), recorded, &options).transpose()
     });
     let Some(store) = store.await.map_err(|_panic| ServeError::Opening)? else {
         return Ok(None);

@@ -57,6 +57,11 @@ impl Node {
         links.all(|link| link.heard > since)
     }
 
+    /// Names a relay that was linked before this process started. New purges wait for its confirmation.
+    pub fn remember_peer(&mut self, relay: RelayId) {
+        self.purges.meet(relay);
+    }
+
     /// Returns whether [`Self::take_callers`] has a result.
     pub fn has_callers(&self) -> bool {
         !self.cx.callers.is_empty()

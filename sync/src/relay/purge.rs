@@ -26,7 +26,7 @@ pub(crate) struct Purges {
     /// Purges that storage is still executing. Their names stay refused, because otherwise a late storage answer
     /// about the old document could be applied to a new one with the same name.
     removing: BTreeSet<PurgeId>,
-    /// The relays that have been connected since start-up.
+    /// The relays that have been connected since start-up, and those that the host remembers.
     met: BTreeSet<RelayId>,
 }
 
