@@ -1,11 +1,13 @@
 import type { TextNode } from "../text.js";
 import type { TextPatch } from "../types.js";
-import { tokenOf } from "./blocks.js";
+import { pathOf, tokenOf } from "./blocks.js";
 import type { Block } from "./blocks.js";
 import { Edits } from "./edits.js";
-import { BLOCK } from "./format.js";
+import { BLOCK, DELETED_IDS_MAX, ROOT } from "./format.js";
 import { startOf } from "./lines.js";
+import type { StoredLine } from "./lines.js";
 import type { Page } from "./page.js";
+import { roleOf } from "./tables.js";
 
 /** The lines of a page before an undo. */
 export interface FormerLines {
@@ -32,13 +34,22 @@ export function traceLines({ blocks: { lines }, text, arrangement }: Page, rever
 }
 
 /**
+ * Whether a redo has deleted a block again, with its table or from the top level. The text that is left in `line` is then displayed as after
+ * the first deletion. A terminator would hide it in a deleted cell, or bring back its deleted containers.
+ */
+function staysOrphan({ byId }: Page, old: Block, line: StoredLine): boolean {
+  const hasLostTable = pathOf(old).some(({ id, node }) => roleOf(node.type) === "table" && !byId.has(id));
+  return line.deletions.some(({ ids, parent, isMove }) => !isMove && (hasLostTable || parent === ROOT) && (ids.includes(old.id) || ids.length === DELETED_IDS_MAX));
+}
+
+/**
  * Undoing the creation of a block removes its terminator, but not the text that others, or the app, have put in it since. That text
  * would run into the next block, so it gets its terminator back.
  */
 export function keepSurvivors(page: Page, { lines: before, lineAt }: FormerLines): void {
   const indices = new Map(before.map(({ id }, index) => [id, index]));
   const edits = new Edits(page.schema, page.text);
-  for (const { extent } of page.blocks.lines) {
+  for (const { extent, source } of page.blocks.lines) {
     extent?.segments.forEach((segment, i) => {
       const next = extent.segments[i + 1];
       if (next ? next.line !== segment.line : extent.end) return;
@@ -47,6 +58,7 @@ export function keepSurvivors(page: Page, { lines: before, lineAt }: FormerLines
       const old = traced ?? before[indices.get(segment.id!) ?? (next ? (indices.get(next.id!) ?? 0) : before.length) - 1];
       const descriptor = old?.extent?.end?.terminator?.[BLOCK];
       if (!descriptor || (next && !indices.has(next.id!))) return;
+      if (source?.leaf?.isLeftover && staysOrphan(page, old, segment.line)) return;
       const present = page.byId.get(old.id);
       if (!present || tokenOf(present) !== tokenOf(old)) edits.insert(startOf(segment) + segment.length, "\n", { [BLOCK]: descriptor });
     });
