@@ -7,13 +7,14 @@ import type { DocText } from "../types.js";
 import { Atoms, linksOf } from "./atoms.js";
 import type { Atom } from "./atoms.js";
 import { coverTombstones } from "./deletions.js";
-import { DotMap, lineageOf, plus, restoredBy } from "./dots.js";
+import { DotMap, lineageOf, plus, restoredBy, runsIn } from "./dots.js";
 import type { Dot, DotRun } from "./dots.js";
 import { COPY, idOf, moveOf } from "./format.js";
 import type { StoredLine } from "./lines.js";
 import { Links, writeLink } from "./links.js";
 import type { Link } from "./links.js";
 import type { Page } from "./page.js";
+import { restoreMarks, traceRemovedMarks } from "./removed-marks.js";
 
 /** Restored characters, and the dots that they had before. */
 type Restored = Atom & { readonly old: DotRun };
@@ -24,13 +25,14 @@ const lastDot = (run: DotRun): Dot => plus(run, run.count - 1);
 export function traceRestored(page: Page, revert: () => boolean): [isDone: boolean, link: () => void] {
   const { text, random } = page;
   const before = new Atoms(text, page.storedLines);
+  const rememberMarks = traceRemovedMarks(text, page.storedLines);
   const [isDone, runs] = restoredBy(text, revert);
   const link = (): void => {
-    page.refresh();
-    const lines = page.storedLines;
-    const restored = restoredAtoms(text, lines, runs);
+    let restored = restoredAtoms(page, runs);
+    if (restoreMarks(text, restored)) restored = restoredAtoms(page, runs);
+    rememberMarks();
     const links = new Links([...before.links.all.map(({ value }) => value), ...linksOf([...new Set(restored.map(({ line }) => line))])]);
-    coverRemoved(page, lines, before);
+    coverRemoved(page, page.storedLines, before);
     // Undoing a join or the deletion of words restores no line.
     const hasLine = restored.some(({ isTerminator, line }) => isTerminator && (line.length === 1 || restored.length > 1));
     if (!hasLine && !restored.some(({ old }) => before.winners.find(links.originalOf(old)).length > 0)) return;
@@ -52,11 +54,15 @@ function groups<T>(items: readonly T[], belongTogether: (a: T, b: T) => boolean)
   return found;
 }
 
-function restoredAtoms(text: DocText, lines: readonly StoredLine[], runs: readonly { old: DotRun; now: DotRun }[]): Restored[] {
-  const offsets = runs.flatMap(({ now }) => [now, lastDot(now)].flatMap((dot) => lineageOf(text, dot)?.offset ?? []));
-  if (offsets.length === 0) return [];
-  const [from, to] = [offsets.reduce((a, b) => Math.min(a, b)), offsets.reduce((a, b) => Math.max(a, b))];
+function restoredAtoms(page: Page, runs: readonly { old: DotRun; now: DotRun }[]): Restored[] {
+  page.refresh();
+  if (runs.length === 0) return [];
+  const { text, storedLines: lines } = page;
   const byDot = new DotMap(runs, ({ now }) => now);
+  // A restored run can include the dots of marks, so its own ends do not tell where its characters are.
+  const live = runsIn(text, 0, text.length).filter((run) => byDot.lastBefore(plus(run, run.count)) >= run.seq);
+  if (live.length === 0) return [];
+  const [from, to] = [lineageOf(text, live[0]!)!.offset, lineageOf(text, lastDot(live.at(-1)!))!.offset];
   return new Atoms(text, lines, ({ at, length }) => at <= to && at + length > from).all.flatMap((atom) => {
     const parts: Restored[] = [];
     for (let done = 0, count = 0; done < atom.count; done += count) {
