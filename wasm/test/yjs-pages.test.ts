@@ -99,11 +99,20 @@ test.each<[string, Edit, Edit, string, string[]]>([
   expect([outline(current.view.state.doc), current.errors]).toEqual([expected.replace("a1", "a1!"), []]);
 });
 
+test("a late header toggle beside a new column keeps typing in its cell", async () => {
+  const { old, current, bring } = await tiptapPage(GRID);
+  typing("a2", "X")(current);
+  headerRow(old);
+  on(old, "a1").addColumnAfter().run();
+  expect([(await bring()).problems, outline(current.view.state.doc)]).toEqual([[], "a1,,a2X,|b1,,b2,b3"]);
+});
+
 test("a late header toggle whose cells cannot be paired is reported", async () => {
   const { old, current, bring } = await tiptapPage(GRID);
   typing("a2", "X")(current);
   headerRow(old);
   on(old, "a1").addColumnAfter().run();
+  on(old, "a2").insertContent("new").run();
   expect((await bring()).problems).toMatchObject([{ code: "CONFLICT", path: ["page", 0] }]);
 });
 

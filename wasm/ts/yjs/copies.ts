@@ -94,7 +94,7 @@ class CopyFinder {
     for (const { glyphs, successor } of lines) if (successor) this.#successors.set(glyphs, successor);
     for (const line of lines) this.#collectAdditions(line);
     for (const line of lines) this.#collectDeletions(line, (id) => run.removed.has(id));
-    for (const { glyphs, isRewritten } of lines) if (isRewritten) this.#deletions.push(glyphs.slots().map((slot) => ({ id: undefined, slot, before: [], after: [] })));
+    for (const { glyphs, isRewritten } of lines) if (isRewritten) this.#deletions.push(glyphs.slots().filter(({ value }) => !value.isDropped).map((slot) => ({ id: undefined, slot, before: [], after: [] })));
     if (run.ledger.copies.size > 0) for (const line of lines) this.#collectDeletions(line, (id) => this.#isTwin(id));
     this.#additions.forEach((_, index) => {
       const sample = sampleAt(this.#additions, index);
@@ -153,7 +153,7 @@ class CopyFinder {
     let originals: Original[] | undefined;
     let insertions: GlyphSlot[] = [];
     glyphs.slots().forEach((slot, index) => {
-      if (slot.isNew) return;
+      if (slot.isNew || slot.value.isDropped) return;
       if (isOriginal(slot.id)) {
         const original: Original = { id: slot.id, slot, before: !originals && insertions.length === index ? insertions : [], after: [] };
         if (!originals) this.#deletions.push((originals = this.#deletedBeside(slot, -1, isOriginal).reverse()));

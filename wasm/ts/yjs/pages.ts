@@ -8,7 +8,9 @@ import type { TextNode } from "../text.js";
 import type { DocText } from "../types.js";
 import { locateOriginals } from "./copies.js";
 import { followBlocks } from "./pages/copies.js";
+import { readGrid } from "./pages/grid.js";
 import { PageMerger } from "./pages/merge.js";
+import { Moves } from "./pages/moves.js";
 import { readOutline } from "./pages/outline.js";
 import { shapePage } from "./pages/shape.js";
 import { storePage } from "./pages/store.js";
@@ -25,11 +27,13 @@ export function mergePage(run: Run, fragment: Shared, text: DocText, schema: Pag
   tidy(page);
   const outline = readOutline(run, page);
   locateOriginals(run, outline.glyphs);
-  new PageMerger(run, outline).mergeFragment(fragment, path);
-  followBlocks(run, outline, path);
+  const merger = new PageMerger(run, outline);
+  merger.mergeFragment(fragment, path);
+  const grids = new Map([...merger.tables].map(([table, element]) => [table, readGrid(run, outline, table, element)]));
+  followBlocks(run, outline, new Moves(run, outline, grids, path), path);
   if (text.length === 0 && !outline.root.blocks.next && !outline.root.glyphs.next) return;
   try {
-    storePage(run, page, shapePage(run, outline.root, path), path);
+    storePage(run, page, shapePage(run, outline.root, grids, path), path);
   } catch (cause) {
     if (!(cause instanceof DriftwoodError) || cause.code === "PANIC") throw cause;
     throw new DriftwoodError(cause.code, `the page ${JSON.stringify(path)} could not be stored, so nothing was imported: ${cause.message}`, { cause });

@@ -2,21 +2,22 @@
 import { Fragment } from "prosemirror-model";
 
 import { roleOf } from "../../prosemirror/tables.js";
-import { carry, followCopies, type GlyphSlot, mayHaveCopies } from "../copies.js";
+import { followCopies, type GlyphSlot, mayHaveCopies } from "../copies.js";
 import { idsOf } from "../ids.js";
 import type { Run } from "../run.js";
 import { type Anchor, insertAfter, type Slot } from "../sequence.js";
 import type { YjsPath } from "../types.js";
 import { isBaseline, markupSums } from "./elements.js";
-import { type Branch, newBranch, type Outline, type PageGlyph, wasMoved } from "./outline.js";
+import { carryBlock, type Moves } from "./moves.js";
+import { type Branch, descendants, newBranch, type Outline, type PageGlyph, wasMoved } from "./outline.js";
 
 type BlockSlot = Slot<Branch>;
 
-const descendants = ({ blocks }: Branch): BlockSlot[] => blocks.slots().flatMap((slot) => [slot, ...descendants(slot.value)]);
 const glyphsIn = (block: BlockSlot): GlyphSlot[] => [block, ...descendants(block.value)].flatMap(({ value }) => value.glyphs.slots());
 
-export function followBlocks(run: Run, outline: Outline, path: YjsPath): void {
-  if (mayHaveCopies(run)) new BlockFollower(run, outline, path).follow();
+export function followBlocks(run: Run, outline: Outline, moves: Moves, path: YjsPath): void {
+  if (mayHaveCopies(run)) new BlockFollower(run, outline, path).follow(moves);
+  else moves.finish();
 }
 
 class BlockFollower {
@@ -38,7 +39,7 @@ class BlockFollower {
     for (const slot of this.#blocks) this.#owners.set(slot.value.blocks, slot).set(slot.value.glyphs, slot);
   }
 
-  follow(): void {
+  follow(moves: Moves): void {
     const { run, outline, path } = this;
     const successors = new Map(this.#blocks.flatMap(({ value }) => {
       const copies = value.successor ? descendants(value.successor) : [];
@@ -46,8 +47,10 @@ class BlockFollower {
       return originals.map((original, i) => [original.value, copies[i]?.value.glyphs] as const);
     }));
     const lines = [...this.#blocks, { id: undefined, value: outline.root }].map(({ id, value }) => (
-      { glyphs: value.glyphs, path: value.path ?? path, successor: successors.get(value), isRewritten: run.removed.has(id) && value.glyphs.slots().every((glyph) => glyph.id === undefined) }));
+      { glyphs: value.glyphs, path: value.path ?? path, successor: moves.targets.get(value)?.glyphs ?? successors.get(value),
+        isRewritten: run.removed.has(id) && value.glyphs.slots().every((glyph) => glyph.id === undefined) }));
     const origins = followCopies(run, lines, (id) => outline.glyphs.has(id) || outline.blocks.has(id));
+    moves.finish();
     if (this.#new.length + origins.size === 0) return;
     for (const block of this.#new) this.#pairLine(block, origins);
     for (const block of this.#blocks) {
@@ -148,20 +151,12 @@ class BlockFollower {
     for (const child of parent.value.blocks.slots()) {
       const isOwn = [child, ...descendants(child.value), ...glyphsIn(child)].every(({ id, isNew }) => id === undefined && !isNew);
       if (isOwn && canMove && anchor?.chain === target.blocks) {
-        anchor = this.#carryBlock(child, anchor);
+        anchor = carryBlock(this.run, child, anchor);
         previous.next = child.next;
         continue;
       }
       if (isOwn) this.#report(parent, "the insertion of a block");
       [previous, anchor] = [child, this.#copies.get(child)];
     }
-  }
-
-  #carryBlock({ value }: BlockSlot, anchor: Anchor<Branch>): BlockSlot {
-    const branch = newBranch(value.markup);
-    this.run.hasAdapted = true;
-    carry(this.run, value.glyphs.slots(), branch.glyphs);
-    value.blocks.slots().reduce<Anchor<Branch>>((last, child) => this.#carryBlock(child, last), branch.blocks);
-    return insertAfter(anchor, undefined, branch);
   }
 }

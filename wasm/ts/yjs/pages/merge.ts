@@ -20,6 +20,8 @@ interface Insertion {
 }
 
 export class PageMerger {
+  /** The stored tables that have late edits, with their elements. */
+  readonly tables = new Map<Branch, Shared>();
   readonly #schema: Schema;
 
   constructor(
@@ -37,7 +39,8 @@ export class PageMerger {
 
   #mergeContent(element: Shared, branch: Branch, path: YjsPath): void {
     branch.path = path;
-    if (branch.markup.inlineContent) this.#mergeInline(this.#unitsOf(element, path), branch, path, () => branch);
+    if (branch.block && roleOf(branch.markup.type) === "table" && this.#hasEdits(element)) this.tables.set(branch, element);
+    if (branch.markup.inlineContent) this.#mergeInline((branch.units = this.#unitsOf(element, path)), branch, path, () => branch);
     else this.#mergeBlocks(element, { anchor: branch.blocks }, path, false);
   }
 
@@ -100,7 +103,14 @@ export class PageMerger {
   #mergeLostBlock(id: Id, element: Shared, insertion: Insertion, path: YjsPath): void {
     const { glyphs, owners } = this.outline;
     this.run.hasAdapted ||= this.#hasEdits(element);
-    if (!this.#schema.nodes[element.nodeName ?? ""]?.inlineContent) return this.#mergeBlocks(element, insertion, path, true);
+    const type = this.#schema.nodes[element.nodeName ?? ""];
+    // The blocks of a cell that Driftwood has merged are in another cell, and new ones join them.
+    const survivor = roleOf(type) === "cell" && element.pieces.map((piece) => this.outline.blocks.get(piece.id)).find(Boolean);
+    if (survivor && roleOf(owners.get(survivor.chain)?.value.markup.type) === "cell") {
+      this.#advance(insertion, survivor);
+      return this.#mergeBlocks(element, { anchor: survivor.chain.slots().find(({ next }) => next === survivor) ?? survivor.chain }, path, true);
+    }
+    if (!type?.inlineContent) return this.#mergeBlocks(element, insertion, path, true);
     const units = this.#unitsOf(element, path);
     this.#mergeInline(units, undefined, path, () => {
       if (this.run.ledger.deleted.has(id)) this.run.report(path, "CONFLICT", "another Yjs client deleted or replaced this block, so the text that was typed in it is a paragraph of its own");

@@ -5,15 +5,16 @@ import { tokenOf, type Block } from "../../prosemirror/blocks.js";
 import { encodeMarks } from "../../prosemirror/codec.js";
 import type { Page } from "../../prosemirror/page.js";
 import { storedRuns } from "../../prosemirror/runs.js";
+import type { Attributes } from "../../types.js";
 import { clockOf, type Id } from "../ids.js";
-import type { Glyph } from "../inline.js";
+import type { Glyph, Unit } from "../inline.js";
 import type { Run } from "../run.js";
 import { Chain, indexSlots, type Slot } from "../sequence.js";
 import { type Character, charactersOf, widthOf } from "../target.js";
 import type { YjsPath } from "../types.js";
 
-/** A code point or an inline node. One that is already in the page has a position and a stored character. */
-export type PageGlyph = Glyph<Node> & { readonly pos?: number };
+/** A code point or an inline node. One that is already in the page has a position, a stored character, and its marks before the import. */
+export type PageGlyph = Glyph<Node> & { readonly pos?: number; readonly storedMarks?: Attributes };
 export type StoredGlyph = PageGlyph & { readonly stored: Character };
 
 export interface Branch {
@@ -27,6 +28,8 @@ export interface Branch {
   path?: YjsPath;
   /** For a cell that Yjs has replaced, the new cell, which is its next sibling. */
   successor?: Branch;
+  /** For a textblock that Yjs has, its content there. */
+  units?: readonly Unit[];
 }
 
 export interface Outline {
@@ -38,6 +41,8 @@ export interface Outline {
 }
 
 export const newBranch = (markup: Node, path?: YjsPath): Branch => ({ markup, blocks: new Chain(), glyphs: new Chain(), ...(path && { path }) });
+
+export const descendants = ({ blocks }: Branch): Slot<Branch>[] => blocks.slots().flatMap((slot) => [slot, ...descendants(slot.value)]);
 
 export const wasMoved = ({ block }: Branch): boolean => block !== undefined && tokenOf(block) !== undefined;
 
@@ -62,7 +67,7 @@ export function glyphsOf(line: Block, characters: readonly Character[]): StoredG
     const marks = encodeMarks(node.marks);
     let offset = 0;
     for (const insert of text || [node]) {
-      glyphs.push({ insert, marks, pos: pos + offset, stored: characters[at + offset]! });
+      glyphs.push({ insert, marks, storedMarks: marks, pos: pos + offset, stored: characters[at + offset]! });
       offset += widthOf(insert);
     }
   }

@@ -5,12 +5,14 @@ import { roleOf } from "../../prosemirror/tables.js";
 import type { Id } from "../ids.js";
 import type { Run } from "../run.js";
 import type { YjsPath } from "../types.js";
+import type { Grid } from "./grid.js";
 import { type Branch, wasMoved } from "./outline.js";
-import { alignColumns, joinCells } from "./tables.js";
+import { alignColumns } from "./table-layout.js";
+import { joinCells } from "./tables.js";
 import { filler, hasContent, type Shape } from "./tree.js";
 
-export function shapePage(run: Run, root: Branch, path: YjsPath): Shape {
-  const [page] = prune(run, root, undefined, path);
+export function shapePage(run: Run, root: Branch, grids: ReadonlyMap<Branch, Grid>, path: YjsPath): Shape {
+  const [page] = prune(run, root, undefined, grids, path);
   const misfits = fit(run, page, path);
   for (let misfit = misfits.shift(); misfit; misfit = misfits.shift()) {
     const host = page.children.at(-1);
@@ -26,14 +28,14 @@ export function shapePage(run: Run, root: Branch, path: YjsPath): Shape {
 }
 
 /** Returns a branch without its deleted content, and whether it has lost any. A deleted block stays if it holds Driftwood's edits. */
-function prune(run: Run, branch: Branch, id: Id | undefined, pagePath: YjsPath): [shape: Shape, hasLost: boolean] {
+function prune(run: Run, branch: Branch, id: Id | undefined, grids: ReadonlyMap<Branch, Grid>, pagePath: YjsPath): [shape: Shape, hasLost: boolean] {
   const { markup, block, path } = branch;
   const all = branch.glyphs.slots();
   const [glyphs, children] = [all.filter((slot) => !run.removed.has(slot.id) && !slot.value.isDropped), [] as Shape[]];
   let hasLost = glyphs.length < all.length;
   let previous: Branch | undefined;
   for (const slot of branch.blocks.slots()) {
-    const [child, hasChildLost] = prune(run, slot.value, slot.id, pagePath);
+    const [child, hasChildLost] = prune(run, slot.value, slot.id, grids, pagePath);
     hasLost ||= hasChildLost || child.isRemoved === true;
     const isEmpty = child.markup.isLeaf || !(hasContent(child) || holdsLiveElement(child));
     const isGone = (child.isRemoved && isEmpty) || (hasChildLost && isHollow(child));
@@ -47,7 +49,7 @@ function prune(run: Run, branch: Branch, id: Id | undefined, pagePath: YjsPath):
   // A split or a wrap in Driftwood puts imported content into a block that Yjs does not know.
   const isRemoved = run.removed.has(id) || (hasLost && (id === undefined ? roleOf(markup.type) !== "cell" : run.source.deleted.has(id)));
   const shape: Shape = { markup, children, glyphs, id, block, path, isRemoved };
-  if (roleOf(markup.type) === "table") alignColumns(run, shape, path ?? pagePath);
+  if (roleOf(markup.type) === "table") alignColumns(run, shape, grids.get(branch), path ?? pagePath);
   return [shape, hasLost];
 }
 
