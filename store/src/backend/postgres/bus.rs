@@ -155,6 +155,8 @@ impl Bus {
         let listen = format!("listen \"{}\"", self.channel);
         within(SHORT, listener.client.batch_execute(&listen)).await?;
         let sender = self.open_connection(None).await?;
+        // Even a pooler passes on another relay's notification if it arrives during the `LISTEN` statement.
+        while heard.try_recv().is_ok() {}
         self.notify(&sender, &Outgoing::default()).await?;
         // Wait for any notification, as proof that `LISTEN` works. Discarding it is safe, because the relay reads
         // the current state from the database after connecting.
