@@ -57,7 +57,7 @@ pub(super) enum Problem {
     MarksTooLarge(u64),
     #[error("the document has more than the {0} bytes of JSON that `max` allows; raise `max`, or open the document with a sync client")]
     OverMax(u64),
-    #[error("server overloaded; retry later")]
+    #[error("server overloaded or storage unavailable; retry later")]
     Busy,
     #[error("server overloaded: the request timed out in the queue for builds, which runs two of a user's requests at a time; retry later")]
     BuildQueue,
