@@ -25,7 +25,7 @@ async function merged(...users: Editor[]): Promise<unknown> {
   return [stored.toString(), stored.toJSON()];
 }
 
-/** Checks that each redo gives the page of before the undo, and that each undo gives the same page. */
+/** Checks that each redo reverses its undo, and that repeated undos give equal pages. */
 async function expectRoundTrips(a: Editor, b: Editor): Promise<void> {
   const done = await merged(a, b);
   let undone: unknown;

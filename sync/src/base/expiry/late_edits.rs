@@ -1,7 +1,7 @@
 //! Carries a copy's *late edits* into another device's recovery, whose own copy lacked them.
 //!
-//! A client repeats deletions and erasures as soon as the recovery arrives. Misplaced text has to be written anew, and every tab would
-//! write it once, so that waits until the app recovers the document.
+//! A client repeats deletions and erasures as soon as the recovery arrives. Moving text means inserting it again, and several
+//! tabs would insert duplicates. Text therefore moves only when the app calls `recover`.
 
 use driftwood_crdt::{Delta, Doc, EditError, LateEdits, VersionVector};
 

@@ -235,3 +235,43 @@ fn random_offline_edits_merge_as_without_the_expiry() {
         assert_eq!(relay.to_value(), expected.to_value(), "seed {seed}");
     }
 }
+
+#[test]
+fn incomplete_copies_lose_and_double_nothing() {
+    for seed in 0..300 {
+        let mut typist = Typist {
+            state: seed,
+            next: 0x4e00,
+        };
+        let mut relay = Doc::new(ReplicaId::new(1));
+        edit(&mut relay, |it| {
+            it.map("meta").set("title", "Eggs").unwrap()
+        });
+        let mut devices = [2, 3].map(|id| {
+            let count = if id == 2 { 12 } else { typist.below(3) };
+            edit(&mut relay, |it| typist.edit(it, count));
+            let mut device = Device::offline(id, &relay);
+            edit(&mut device.doc, |it| typist.edit(it, 4));
+            if typist.below(2) == 0 {
+                device.doc = Doc::load(ReplicaId::new(id), &device.doc.save()).unwrap();
+            }
+            device
+        });
+        devices.rotate_left(typist.below(2));
+        let [mut first, mut late] = devices;
+        let expected = recover_first(&mut relay, &mut first, &mut late, seed % 3 == 0);
+        let recovered = first.doc.text("body").to_string();
+        let count = typist.below(3);
+        edit(&mut first.doc, |it| typist.edit(it, count));
+        let edited = first.doc.text("body").to_string();
+        first.sync(&mut relay);
+        finish(&mut relay, &mut late);
+        let mut wanted = expected.text("body").to_string();
+        wanted.retain(|it| edited.contains(it) || !recovered.contains(it));
+        wanted.extend(edited.chars().filter(|&it| !recovered.contains(it)));
+        let result = relay.text("body").to_string();
+        for letter in wanted.chars() {
+            assert_eq!(result.matches(letter).count(), 1, "seed {seed}");
+        }
+    }
+}
