@@ -98,3 +98,38 @@ fn live_edit_follows_the_state_of_an_erasure() {
         44. device 2 erases secret 2 in note 0; wait 600 ms",
     );
 }
+
+#[test]
+fn request_for_an_acknowledgement_does_not_cancel_a_key_check() {
+    check(
+        "seed 39472: a shared workspace, tokens for 3600 s, encrypted
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Native, ann, relay 0, workspace, narrow window
+        device 2: Browser, ann, relay 0, workspace
+        30. device 1 writes secret 2 with 0 bytes in note 0; wait 0 ms
+        9. device 1 has a full disk for 15678 ms; wait 2 ms
+        32. device 0 reseals note 0; wait 60 ms
+        33. device 1 reseals note 0; wait 600 ms
+        18. device 0 is offline for 1668 ms; wait 2707 ms
+        19. device 0 erases a letter in note 0; wait 2640 ms
+        21. device 1 has a full disk for 30 ms; wait 32 ms
+        22. device 0 has a failing disk for 17510 ms; wait 1889 ms
+        23. device 0 rotates the key; wait 0 ms
+        24. device 0 reseals note 0; wait 0 ms
+        25. device 0 writes in note 0; wait 60 ms",
+    );
+}
+
+#[test]
+fn live_edit_of_an_import_crosses_a_later_import() {
+    check(
+        "seed 40562: a shared workspace, tokens for 3600 s, expiry, encrypted, 2 linked relays
+        device 0: Browser, bob, relay 1, workspace, narrow window
+        device 1: Native, bob, relay 1, workspace, narrow window
+        device 2: Browser, ann, relay 0, workspace, journal
+        55. device 0 reseals note 0; wait 0 ms
+        50. device 0 imports copy 0 into note 0; wait 60 ms
+        51. device 2 imports copy 1 into note 0; wait 60 ms
+        52. device 0 writes secret 2 with 0 bytes in note 0; wait 600 ms",
+    );
+}

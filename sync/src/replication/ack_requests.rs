@@ -56,9 +56,13 @@ pub(crate) fn request(cx: &mut Context, key: DocumentKey) {
         // Without this limit, an app that waits after each remote keystroke would multiply the relay's traffic.
         let (next_at, last_seq) = uplink.next_ack_request;
         let is_too_soon = cx.now < next_at && own_seq == last_seq;
-        let is_replaying = peer.sealed.as_ref().is_some_and(|it| it.replay.is_some());
+        // A delta would tell the relay that this client has the records which it has just requested again.
+        let awaits_log = peer
+            .sealed
+            .as_ref()
+            .is_some_and(|it| it.is_requested_again());
         // A relay ignores the deltas of a client that may only read.
-        if is_too_soon || is_replaying || uplink.right == Some(Right::Read) {
+        if is_too_soon || awaits_log || uplink.right == Some(Right::Read) {
             continue;
         }
         for (to, delta) in std::mem::take(&mut uplink.unacknowledged) {

@@ -36,6 +36,8 @@ pub(crate) struct SealedLog {
     pub(crate) loads_state: bool,
     /// The version of the latest state that was sent.
     pub(crate) sent_state: VersionVector,
+    /// The version of the state with which this client has started the log.
+    pub(crate) first_state: VersionVector,
     /// Whether the download has been decrypted. Until then nothing is sent, because this client's key may be wrong or retired.
     pub(crate) is_verified: bool,
     pub(crate) key_check: KeyCheck,
@@ -46,6 +48,11 @@ pub(crate) struct SealedLog {
 }
 
 impl SealedLog {
+    /// Whether the client waits for records that it has merged before.
+    pub(crate) fn is_requested_again(&self) -> bool {
+        self.replay.is_some() || self.key_check == KeyCheck::Running
+    }
+
     /// Whether the next upload should be a state, as far as the state's size is known.
     pub(crate) fn wants_state(&self, node: NodeId) -> bool {
         self.exceeds(self.slack() + mix(node.0 ^ self.state_bytes) % self.slack())
