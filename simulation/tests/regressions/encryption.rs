@@ -133,3 +133,19 @@ fn live_edit_of_an_import_crosses_a_later_import() {
         52. device 0 writes secret 2 with 0 bytes in note 0; wait 600 ms",
     );
 }
+
+#[test]
+fn live_edit_of_an_import_into_an_existing_note_crosses_a_later_import() {
+    check(
+        "seed 44357: a shared workspace, tokens for 40 s, encrypted
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Browser, bob, relay 0, workspace, journal, narrow window
+        device 2: Browser, ann, relay 0, workspace, journal
+        12. device 1 updates note 0; wait 0 ms
+        6. device 0 gets no new token for 31015 ms; wait 31015 ms
+        17. device 1 reseals note 0; wait 600 ms
+        25. device 0 imports copy 1 into note 0; wait 0 ms
+        26. device 1 imports copy 0 into note 0; wait 60 ms
+        27. device 1 writes secret 2 with 0 bytes in note 0; wait 3000 ms",
+    );
+}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::{Delta, Dot, ReplicaId, VersionVector};
+use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 
 use crate::base::config::Role;
 use crate::base::deletion;
@@ -39,7 +39,6 @@ pub(crate) fn seal(
         return Ok(None);
     }
     let operation = if log.bytes == 0 {
-        log.first_state.clone_from(delta.to());
         Operation::SealFirst
     } else {
         Operation::Seal
@@ -56,11 +55,10 @@ pub(crate) fn seal(
     Ok(Some(record))
 }
 
-/// Whether a live edit is anchored to another replica's part of this client's first upload. Another device may have imported a later copy
-/// of that content at the same time, without the anchor. An upload from storage includes it.
+/// Whether a live edit is anchored to content that this client may have imported. Another device may have imported a later copy at the
+/// same time, whose state lacks the anchor. An upload from storage includes it.
 fn needs_imported_anchor(log: &SealedLog, delta: &Delta) -> bool {
-    let is_imported = |dot: Dot| log.first_state.contains(dot) && delta.to().get(dot.replica) == 0;
-    !log.first_state.is_empty() && delta.anchors().into_iter().any(is_imported)
+    !log.forwarded.is_empty() && delta.anchors().iter().any(|&it| log.forwarded.contains(it))
 }
 
 /// The version from which a relay at `theirs` sends just one record. The last one of `own` is usually small.

@@ -36,8 +36,8 @@ pub(crate) struct SealedLog {
     pub(crate) loads_state: bool,
     /// The version of the latest state that was sent.
     pub(crate) sent_state: VersionVector,
-    /// The version of the state with which this client has started the log.
-    pub(crate) first_state: VersionVector,
+    /// The changes of other replicas that this client has uploaded. They may come from an import.
+    pub(crate) forwarded: VersionVector,
     /// Whether the download has been decrypted. Until then nothing is sent, because this client's key may be wrong or retired.
     pub(crate) is_verified: bool,
     pub(crate) key_check: KeyCheck,
