@@ -168,11 +168,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
         let mut record = None;
         if seals {
             let log = peer.sealed.get_or_insert_default();
-            for (replica, seq) in to.difference(&theirs.version()) {
-                if Some(replica) != document.own {
-                    log.forwarded.advance(replica, seq);
-                }
-            }
+            log.note_upload(&theirs.version(), &to, document.own);
             match sealing::seal(&cx.keyring, name, log, bytes, true) {
                 Ok(sealed) => (outdated, record) = (sealed.is_none(), sealed),
                 Err(error) => refusal = Some(error),

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::VersionVector;
+use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::base::hash::mix;
 use crate::base::ids::NodeId;
@@ -73,6 +73,18 @@ impl SealedLog {
 
     fn exceeds(&self, slack: u64) -> bool {
         self.needs_state || self.bytes > 2 * self.state_bytes + slack
+    }
+
+    /// Notes an upload from storage, which raises the relay's version from `theirs` to `to`.
+    pub(crate) fn note_upload(
+        &mut self,
+        theirs: &VersionVector,
+        to: &VersionVector,
+        own: Option<ReplicaId>,
+    ) {
+        for (replica, seq) in to.difference(theirs).filter(|it| Some(it.0) != own) {
+            self.forwarded.advance(replica, seq);
+        }
     }
 
     /// Counts a record that was sent or received.
