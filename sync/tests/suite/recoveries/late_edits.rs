@@ -245,7 +245,7 @@ fn incomplete_copies_lose_and_double_nothing() {
         };
         let mut relay = Doc::new(ReplicaId::new(1));
         edit(&mut relay, |it| {
-            it.map("meta").set("title", "Eggs").unwrap()
+            it.map("meta").set("title", "Eggs").unwrap();
         });
         let mut devices = [2, 3].map(|id| {
             let count = if id == 2 { 12 } else { typist.below(3) };
