@@ -149,3 +149,35 @@ fn live_edit_of_an_import_into_an_existing_note_crosses_a_later_import() {
         27. device 1 writes secret 2 with 0 bytes in note 0; wait 3000 ms",
     );
 }
+
+#[test]
+fn edit_of_an_import_is_stored_after_the_download_of_a_later_import() {
+    check(
+        "seed 73052: a shared workspace, tokens for 3600 s, encrypted
+        device 0: Browser, bob, relay 0, journal
+        device 1: Browser, ann, relay 0, workspace
+        0. device 0 writes in note 0; wait 40 ms
+        1. device 1 deletes note 0; wait 27 ms
+        2. device 0 opens note 0; wait 36 ms
+        3. device 0 writes in note 0; wait 76 ms
+        4. device 0 switches to the other user; wait 0 ms
+        5. device 1 writes in note 0; wait 13299 ms
+        6. device 1 discards note 0; wait 6837 ms
+        7. relay 0 is wiped; wait 128 ms
+        10. device 0 writes in note 0; wait 0 ms
+        11. device 0 writes in note 0; wait 0 ms
+        12. relay 0 is wiped; wait 693 ms
+        13. device 1 erases a letter in note 0; wait 368 ms
+        14. device 1 switches to the other user; wait 0 ms
+        16. device 1 erases a letter in note 0; wait 283 ms
+        17. device 1 writes in note 0; wait 263 ms
+        18. device 1 erases a letter in note 0; wait 39 ms
+        19. device 0 erases a letter in note 0; wait 0 ms
+        22. device 0 writes in note 0; wait 1236 ms
+        23. device 1 writes in note 0; wait 698 ms
+        32. device 0 is offline for 403 ms; wait 0 ms
+        33. device 1 imports copy 1 into note 0; wait 0 ms
+        34. device 0 imports copy 0 into note 0; wait 3000 ms
+        35. device 0 writes secret 2 with 0 bytes in note 0; wait 600 ms",
+    );
+}

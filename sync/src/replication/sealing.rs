@@ -55,10 +55,11 @@ pub(crate) fn seal(
     Ok(Some(record))
 }
 
-/// Whether a live edit is anchored to content that this client may have imported. Another device may have imported a later copy at the
+/// Whether a live edit may be anchored to content that this client has imported. Another device may have imported a later copy at the
 /// same time, whose state lacks the anchor. An upload from storage includes it.
 fn needs_imported_anchor(log: &SealedLog, delta: &Delta) -> bool {
-    !log.forwarded.is_empty() && delta.anchors().iter().any(|&it| log.forwarded.contains(it))
+    log.verified_at.includes(delta.to())
+        || !log.forwarded.is_empty() && delta.anchors().iter().any(|&it| log.forwarded.contains(it))
 }
 
 /// The version from which a relay at `theirs` sends just one record. The last one of `own` is usually small.
@@ -101,6 +102,7 @@ pub(crate) fn start_uploads(cx: &mut Context, key: DocumentKey) {
         if let Some((log, theirs)) = log.zip(peer.theirs.as_ref()) {
             if document.version.includes(&theirs.version()) {
                 (log.is_verified, log.replay) = (true, None);
+                log.verified_at.clone_from(&document.version);
                 links.push(link);
             }
         }

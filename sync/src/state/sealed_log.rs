@@ -40,6 +40,8 @@ pub(crate) struct SealedLog {
     pub(crate) forwarded: VersionVector,
     /// Whether the download has been decrypted. Until then nothing is sent, because this client's key may be wrong or retired.
     pub(crate) is_verified: bool,
+    /// The document's version when the download ended. Its edits were made without knowing which tombstones the log lacks.
+    pub(crate) verified_at: VersionVector,
     pub(crate) key_check: KeyCheck,
     /// The changes that have arrived under other keys than the writing one.
     pub(crate) under_other_keys: VersionVector,
