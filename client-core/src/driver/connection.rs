@@ -84,11 +84,17 @@ impl<S: Shell> Driver<S> {
 
     /// Reports that a link has ended.
     pub fn disconnected(&self, link: LinkId) {
+        let is_tab =
+            self.connection.links.borrow().contains(&link) && self.relay_of(link).is_none();
         self.connection.links.borrow_mut().retain(|it| *it != link);
         for relay in &mut *self.connection.relays.borrow_mut() {
             relay.link.take_if(|it| *it == link);
         }
         self.input(Input::Disconnected { link });
+        if is_tab && !self.is_suspended() {
+            // The tab may have ended between a write and its notice.
+            self.rescan_workspaces();
+        }
     }
 
     /// Reports that a sibling tab has left, perhaps before it could upload its changes.

@@ -173,3 +173,25 @@ fn tab_withdraws_the_acknowledgements_that_its_sibling_has_withdrawn() {
         5. relay 0 is wiped; wait 20000 ms",
     );
 }
+
+#[test]
+fn tab_reloads_between_a_download_and_its_notice() {
+    check(
+        "seed 75221: a shared workspace, tokens for 40 s
+        device 0: Browser, bob, relay 0, narrow window
+        device 1: Browser, ann, relay 0, workspace, journal, narrow window
+        device 2: Browser, ann, relay 0, workspace, narrow window
+        device 3: Browser, ann, relay 0, workspace, narrow window, tab of device 2
+        44. device 3 opens note 1; wait 62 ms
+        4. device 1 discards note 0; wait 139 ms
+        5. device 1 erases a letter in note 1; wait 5 ms
+        6. device 1 writes in note 3; wait 1585 ms
+        30. device 1 writes in note 2; wait 300 ms
+        31. device 1 writes in note 2; wait 300 ms
+        32. device 2 opens note 2; wait 1000 ms
+        33. device 2 is offline for 777600000 ms; wait 0 ms
+        22. device 1 writes in note 3; wait 0 ms
+        25. device 0 erases a letter in note 1; wait 217 ms
+        27. device 3 reloads the page; wait 36 ms",
+    );
+}

@@ -83,6 +83,22 @@ test("summaries follow edits that were made without a workspace or a relay", asy
   expect(await tab.dump()).not.toContain("notes/a");
 });
 
+test("summaries show the edit of a tab that ends before it announces the write", async ({ tab, newTab }) => {
+  await tab.edit("notes/a", {}, "a");
+  await openWorkspace(tab);
+  await synced(tab);
+  const writer = await newTab(tab);
+  await writer.run(() => {
+    const { value: post } = Object.getOwnPropertyDescriptor(BroadcastChannel.prototype, "postMessage");
+    BroadcastChannel.prototype.postMessage = function (message) {
+      if (message[0] !== "notice") post.call(this, message);
+    };
+  });
+  await writer.edit("notes/a", {}, "1");
+  await writer.reload();
+  await expectTitles(tab, { "notes/a": "a1" });
+});
+
 test("one tab downloads, and another takes over when it closes", async ({ newTab, relay }) => {
   const [writer, leader] = await twoDevices(newTab, { relay: relay.url });
   const follower = await newTab(leader);
