@@ -63,8 +63,8 @@ fn with_deltas(journal: &Journal, deltas: &[&[u8]], doc: &Doc) -> Option<Journal
     }
     waiting.front()?;
     let mut journal = journal.clone();
-    while let Some(next) = next_delta(&waiting, journal.version()) {
-        if let Ok(delta) = Delta::decode(waiting.remove(next)?.2) {
+    for (_, _, bytes) in recording_order(waiting, journal.version()) {
+        if let Ok(delta) = Delta::decode(bytes) {
             // The caller takes the changes of a delta that cannot be recorded from the document.
             let _ = journal.record(&delta);
         }
@@ -72,12 +72,48 @@ fn with_deltas(journal: &Journal, deltas: &[&[u8]], doc: &Doc) -> Option<Journal
     journal.at(journal.version()).is_ok().then_some(journal)
 }
 
+/// The versions from and to which an encoded delta leads, and that delta.
+type Span<'a> = (VersionVector, VersionVector, &'a [u8]);
+
+/// Orders deltas so that each adds a version. Several deltas together can contain another one, which then gets priority.
+fn recording_order<'a>(waiting: VecDeque<Span<'a>>, version: &VersionVector) -> VecDeque<Span<'a>> {
+    let (order, skipped) = causal_order(waiting, version.clone());
+    if skipped.is_empty() {
+        return order;
+    }
+    let mut waiting = order.clone();
+    for &index in &skipped {
+        if let Some(span) = waiting.remove(index) {
+            waiting.push_front(span);
+        }
+    }
+    let (other, still_skipped) = causal_order(waiting, version.clone());
+    if still_skipped.len() < skipped.len() {
+        other
+    } else {
+        order
+    }
+}
+
+/// Orders the deltas that can follow `version`. Also returns the positions of those that add nothing, except for duplicates.
+fn causal_order(
+    mut waiting: VecDeque<Span<'_>>,
+    mut version: VersionVector,
+) -> (VecDeque<Span<'_>>, Vec<usize>) {
+    let (mut order, mut skipped) = (VecDeque::<Span<'_>>::new(), Vec::new());
+    while let Some(next) = next_delta(&waiting, &version).and_then(|it| waiting.remove(it)) {
+        if version.includes(&next.1) && !order.iter().rev().any(|it| it.1 == next.1) {
+            skipped.push(order.len());
+        }
+        version.merge(&next.1);
+        order.push_back(next);
+    }
+    (order, skipped)
+}
+
 /// Chooses the delta to record after `version`: the first whose dependencies are recorded, which keeps the given order wherever
 /// it is causal. A delta that it contains goes before it, or that delta's version would be skipped.
-fn next_delta(
-    waiting: &VecDeque<(VersionVector, VersionVector, &[u8])>,
-    version: &VersionVector,
-) -> Option<usize> {
+fn next_delta(waiting: &VecDeque<Span<'_>>, version: &VersionVector) -> Option<usize> {
     let mut chosen: Option<(usize, VersionVector)> = None;
     for (index, (from, to, _)) in waiting.iter().enumerate() {
         let is_within = chosen.as_ref().is_none_or(|(_, it)| it.includes(to));
@@ -238,6 +274,28 @@ mod tests {
         let both = doc.whole().encode();
         let (journal, _) = resume(Some(&stored), &[&both, &first], &doc).unwrap();
         assert_eq!(bodies(&journal), ["", "a", "ab"]);
+    }
+
+    #[test]
+    fn a_delta_that_two_others_contain_together_keeps_its_version() {
+        let (mut doc, mut other) = (new_doc(1), new_doc(2));
+        let stored = Journal::new(&doc).to_bytes();
+        let own = insert(&mut doc, 0, "a").encode();
+        doc.merge(&insert(&mut other, 0, "b")).unwrap();
+        let (both, shown) = (doc.whole().encode(), doc.clone());
+        doc.merge(&insert(&mut other, 1, "c")).unwrap();
+        let mut log: [&[u8]; 3] = [&other.whole().encode(), &both, &own];
+        for turn in 0..6 {
+            log.swap(turn % 2, turn % 2 + 1);
+            let past = load(&stored, &log, &doc)
+                .unwrap()
+                .at(shown.version())
+                .unwrap();
+            assert_eq!(
+                past.text("body").to_string(),
+                shown.text("body").to_string()
+            );
+        }
     }
 
     #[test]
