@@ -21,6 +21,9 @@ use crate::story::{DiskFault, User};
 #[derive(Clone, Default)]
 pub(crate) struct StoredCopy {
     snapshot: Option<Vec<u8>>,
+    /// The states from before garbage collections, for the deltas of a sibling tab that still has their tombstones. A browser
+    /// limits their life, by the rules of `wasm/src/runtime/document/gc.rs`.
+    backups: Vec<Arc<[u8]>>,
     /// Such a copy keeps the tombstones of erased content when it loads its snapshot.
     is_encrypted: bool,
     deltas: Vec<Arc<[u8]>>,
@@ -87,7 +90,7 @@ impl StoredCopy {
         for (index, delta) in self.deltas.iter().enumerate() {
             let merged = doc.merge_without_events(delta).or_else(|_| {
                 // As in the browser, a delta that repeats changes supplies the tombstones that an earlier download left out.
-                for earlier in &self.deltas[..index] {
+                for earlier in self.backups.iter().chain(&self.deltas[..index]) {
                     let earlier = Delta::decode(earlier).expect("it has been merged");
                     let _checked_by_the_merge = doc.restore_tombstones(&earlier);
                 }
@@ -104,6 +107,7 @@ pub(super) enum Write {
     Delta(Arc<[u8]>, VersionVector),
     /// A saved document that replaces all earlier records, unless another tab has added to this version.
     Snapshot(Vec<u8>, VersionVector),
+    Backup(Arc<[u8]>),
     /// Moves a guest copy to a user, with a new salt. It is not repeated after a failure.
     Adopt(User, u64),
     Acks(Acks),
@@ -408,6 +412,7 @@ impl Disk {
                 }
                 Write::Snapshot(saved, version) if version == copy.version => copy.compact(saved),
                 Write::Snapshot(..) => {}
+                Write::Backup(state) => copy.backups.push(state),
                 Write::Adopt(heir, salt) => shared.adopt(name, heir, salt),
                 Write::Acks(acks) => copy.acks = acks,
                 Write::Salt(salt) => copy.salt = Some(salt),

@@ -326,10 +326,14 @@ impl Host {
         if !scan.is_due(now_ms, doc.version(), false) {
             return;
         }
+        let backup = self.has_sibling.then(|| doc.encode_whole());
         if scan.begin(doc, now_ms, false, &self.settings())
             && gc::is_safe(Peers::Relay(&copy.acks.relay), doc.version())
             && gc::collect(doc, now_ms, &[])
         {
+            if let Some(state) = backup {
+                self.disk.put(owner, name, Write::Backup(state.into()));
+            }
             let snapshot = Write::Snapshot(doc.save(), doc.version().clone());
             self.disk.put(owner, name, snapshot);
             self.effects.push(Effect::Collected);

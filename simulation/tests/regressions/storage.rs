@@ -240,3 +240,76 @@ fn change_that_is_stored_after_a_wipe_of_the_relay_stays_unsent() {
         4. relay 0 is wiped; wait 20000 ms",
     );
 }
+
+#[test]
+fn tab_stores_a_delta_that_needs_a_tombstone_which_its_sibling_has_collected() {
+    check(
+        "seed 66474: a shared workspace, tokens for 3600 s, history
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Native, ann, relay 0, workspace, narrow window
+        device 3: Browser, ann, relay 0, narrow window, tab of device 0
+        71. device 3 writes in note 0; wait 1 ms
+        3. device 1 closes note 2; wait 2674 ms
+        13. device 0 updates note 1; wait 300 ms
+        64. device 0 opens note 2; wait 0 ms
+        65. device 3 opens note 2; wait 8 ms
+        18. device 3 deletes note 1; wait 300 ms
+        19. device 0 restores note 1; wait 300 ms
+        21. device 0 restores note 1; wait 300 ms
+        43. device 3 erases secret 0 in note 0; wait 60 ms
+        26. device 0 deletes note 1; wait 300 ms
+        27. device 0 restores note 1; wait 300 ms
+        44. device 0 writes secret 1 with 0 bytes in note 0; wait 0 ms
+        45. device 0 writes secret 1 with 0 bytes in note 0; wait 600 ms
+        52. device 3 writes in note 0; wait 600 ms
+        55. device 0 writes in note 0; wait 400 ms
+        62. relay 0 is restored from its last backup; wait 600 ms
+        49. device 0 writes secret 1 with 0 bytes in note 0; wait 0 ms
+        74. device 1 writes in note 0; wait 65 ms
+        75. device 1 has its page cached for 704 ms; wait 85 ms
+        50. device 0 erases secret 1 in note 0; wait 12000 ms
+        77. device 0 writes in note 3; wait 157 ms
+        78. device 0 reloads the page; wait 41 ms
+        29. device 0 restores note 1; wait 300 ms
+        4. device 1 erases a letter in note 2; wait 170 ms
+        5. eight days pass; wait 113 ms
+        67. device 1 updates note 1; wait 0 ms
+        68. device 1 updates note 2; wait 0 ms
+        69. device 1 updates note 3; wait 0 ms
+        6. device 1 restores note 3; wait 0 ms
+        7. eight days pass; wait 276 ms
+        38. device 3 names the present of note 0; wait 60 ms
+        8. device 1 is offline without notice for 35731 ms; wait 48 ms
+        9. device 0 is offline for 29 ms; wait 130 ms
+        10. device 1 writes in note 2; wait 1318 ms
+        11. device 2 discards note 2; wait 284 ms
+        12. eight days pass; wait 18 ms",
+    );
+}
+
+#[test]
+fn journal_keeps_the_versions_of_overlapping_downloads() {
+    check(
+        "seed 72786: a workspace for each user, tokens for 3600 s, expiry
+        device 0: Browser, ann, relay 0
+        device 1: Browser, ann, relay 0, workspace, journal
+        device 2: Browser, ann, relay 0, workspace
+        0. device 0 closes note 3; wait 11173 ms
+        1. device 1 opens note 2; wait 158 ms
+        9. note 3 gets a Visit { is_hasty: true, is_killed: true, lifetime_ms: 2152 } like device 0; wait 600 ms
+        10. note 3 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 359 } like device 2; wait 600 ms
+        11. note 3 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 733 } like device 0; wait 600 ms
+        22. device 1 attaches a file to note 3; wait 500 ms
+        23. device 1 copies a reference to note 0; wait 500 ms
+        24. device 1 removes a file from note 3; wait 13260 ms
+        25. relay 0 has its clock a year ahead for 31037 ms; wait 6000 ms
+        26. device 1 copies a reference to note 3; wait 0 ms
+        2. device 1 writes in note 1; wait 29 ms
+        3. device 0 writes in note 3; wait 259 ms
+        4. device 1 discards note 3; wait 497 ms
+        5. device 1 writes in note 1; wait 54 ms
+        6. device 0 writes in note 3; wait 1074 ms
+        7. device 1 writes in note 3; wait 286 ms",
+    );
+}
