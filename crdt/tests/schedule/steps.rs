@@ -6,6 +6,9 @@ use super::fork::Act;
 use super::rng::Rng;
 use crate::support;
 
+/// An insertion treats tombstones differently once they are an hour old.
+const LONG_PAUSE_MS: u64 = 2 * 60 * 60 * 1_000;
+
 /// The random numbers behind one edit. They are interpreted against the current state, so a schedule stays valid when
 /// shrinking removes steps.
 #[derive(Clone, Debug)]
@@ -77,6 +80,11 @@ struct Habits {
     draws: usize,
     /// If set, replicas collect garbage often, with this grace period.
     tidy: Option<u64>,
+    /// The least time between steps.
+    pause_ms: u64,
+    /// The number of positions at which edits start. Repeated insertions at one position use a cache.
+    positions: usize,
+    lengths: usize,
 }
 
 impl Schedule {
@@ -88,12 +96,17 @@ impl Schedule {
             5 => 4,
             _ => rng.between(5, 8),
         };
-        let habits = Habits::new(&mut rng);
+        let mut habits = Habits::new(&mut rng);
+        match seed % 16 {
+            6 => habits = Habits::prepending(),
+            14 => habits.pause_ms = LONG_PAUSE_MS,
+            _ => {}
+        }
         let replicas = habits.tidy.map_or(replicas, |_| 2);
         let count = rng.between(20, 60);
         let mut clock = 1_000;
         let steps = (0..count).map(|_| {
-            clock += rng.below(3) as u64;
+            clock += habits.pause_ms + rng.below(3) as u64;
             // Sometimes advance the clock by up to 200 s, because lists and texts record the time of a write only to the minute.
             if rng.one_in(12) {
                 clock += 1_000 * rng.between(1, 200) as u64;
@@ -110,6 +123,22 @@ impl Schedule {
 }
 
 impl Habits {
+    /// Rare edits at the start of one text.
+    fn prepending() -> Self {
+        Self {
+            names: 1,
+            roots: vec![Kind::Text],
+            depth: 1,
+            kinds: Vec::new(),
+            skew: 0,
+            draws: 1,
+            tidy: Some(100 * LONG_PAUSE_MS),
+            pause_ms: LONG_PAUSE_MS,
+            positions: 1,
+            lengths: 2,
+        }
+    }
+
     fn new(rng: &mut Rng) -> Self {
         let some = |rng: &mut Rng, most: usize| -> Vec<Kind> {
             let count = rng.between(1, most);
@@ -136,6 +165,9 @@ impl Habits {
             skew: *rng.pick(&[0, 2, 40, 45_000]),
             draws: rng.between(1, 3),
             tidy,
+            pause_ms: 0,
+            positions: 1_000,
+            lengths: 1_000,
         }
     }
 }
@@ -234,8 +266,8 @@ fn draw(rng: &mut Rng, habits: &Habits) -> Draw {
     Draw {
         way: way.collect(),
         what: rng.below(1_000),
-        at: rng.below(1_000),
-        len: rng.below(1_000),
+        at: rng.below(habits.positions),
+        len: rng.below(habits.lengths),
         content: rng.below(1_000),
     }
 }
