@@ -1,3 +1,4 @@
+use driftwood_client_core::identity::salted;
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
@@ -86,8 +87,10 @@ async fn an_edit_right_after_resuming_uses_a_temporary_replica_id() {
         document.client.leased_id().is_some()
     })
     .await;
+    // The browser releases a lock asynchronously, so this may be another ID of the pool than before.
+    let leased = document.client.leased_id().expect("it has been leased");
     until("the document uses the leased ID", || {
-        document.replica() == replica
+        document.replica() == salted(leased, document.ids.borrow().salt())
     })
     .await;
     write(&document, "c");
