@@ -75,7 +75,7 @@ fn with_deltas(journal: &Journal, deltas: &[&[u8]], doc: &Doc) -> Option<Journal
 /// The versions from and to which an encoded delta leads, and that delta.
 type Span<'a> = (VersionVector, VersionVector, &'a [u8]);
 
-/// Orders deltas so that each adds a version. Several deltas together can contain another one, which then gets priority.
+/// Tries to order deltas so that each adds a version. Those that earlier deltas contain get priority in a second attempt.
 fn recording_order<'a>(waiting: VecDeque<Span<'a>>, version: &VersionVector) -> VecDeque<Span<'a>> {
     let (order, skipped) = causal_order(waiting, version.clone());
     if skipped.is_empty() {
