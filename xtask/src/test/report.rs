@@ -20,6 +20,9 @@ const FAILURE_MARKS: [&str; 7] = [
 /// The summary quotes at most this many failure lines from a failed step's output, followed by this many final lines.
 const EXCERPT_LINES: usize = 20;
 
+/// If several steps fail, the summary ends with this many failure lines from each.
+const FIRST_FAILURE_LINES: usize = 2;
+
 /// The result of one step.
 struct Verdict {
     name: &'static str,
@@ -28,10 +31,14 @@ struct Verdict {
     excerpt: Vec<String>,
 }
 
+fn marks_failure(line: &str) -> bool {
+    FAILURE_MARKS.iter().any(|mark| line.contains(mark))
+}
+
 /// The first lines of a step's output that mark a failure, and its last lines.
 fn excerpt(lines: &[String]) -> Vec<String> {
     let (head, tail) = lines.split_at(lines.len().saturating_sub(EXCERPT_LINES));
-    let marked = (head.iter()).filter(|line| FAILURE_MARKS.iter().any(|mark| line.contains(mark)));
+    let marked = head.iter().filter(|line| marks_failure(line));
     let lines = marked.take(EXCERPT_LINES).chain(tail);
     lines.map(|line| line.chars().take(200).collect()).collect()
 }
@@ -160,9 +167,19 @@ impl Report {
         lines.push(format!("{label:<14} {seconds:>7.1} s  ({minutes:.1} min)"));
         lines.extend(tier.into_iter().flat_map(left_out));
         // Repeat each failed step's output after the table, because a CI service may keep only the end of the log.
-        for verdict in self.verdicts.iter().filter(|verdict| verdict.has_failed()) {
+        let failed = || self.verdicts.iter().filter(|verdict| verdict.has_failed());
+        for verdict in failed() {
             lines.push(format!("\n== From the output of {} ==", verdict.name));
             lines.extend_from_slice(&verdict.excerpt);
+        }
+        // The last excerpt alone can fill what the service keeps.
+        if failed().count() > 1 {
+            lines.push("\n== First failures ==".to_owned());
+            for verdict in failed() {
+                let marked = verdict.excerpt.iter().filter(|line| marks_failure(line));
+                let first = marked.take(FIRST_FAILURE_LINES);
+                lines.extend(first.map(|line| format!("{}: {}", verdict.name, line.trim())));
+            }
         }
         if total != Tally::default() {
             lines.push(format!("\n{total}"));
@@ -237,6 +254,21 @@ mod tests {
         let places = ["90.0 s  FAILED", "Error: lost"].map(|part| summary.find(part));
         assert!(places[0].is_some() && places.is_sorted(), "{summary}");
         assert!(summary.ends_with("\n6 passed, 1 failed"), "{summary}");
+    }
+
+    #[test]
+    fn the_summary_ends_with_the_first_failures_of_several_steps() {
+        let mut report = Report::start(2);
+        for name in ["first", "second"] {
+            for number in 1..=100 {
+                report.line(format!("  ✘ test {number}"));
+            }
+            let took = Duration::ZERO;
+            report.end(&Step { name, ..STEP }, End::Ran { ok: false, took });
+        }
+        let summary = report.summary(None);
+        let end = "first: ✘ test 1\nfirst: ✘ test 2\nsecond: ✘ test 1\nsecond: ✘ test 2\n\n0 passed, 2 failed";
+        assert!(summary.ends_with(end), "{summary}");
     }
 
     #[test]
