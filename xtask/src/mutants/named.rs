@@ -124,6 +124,7 @@ fn test(workspace: &Workspace, copy: &Copy, binary: &TestBinary, filter: &str) -
         .arg(filter)
         .current_dir(copy.root.join(folder))
         .env_remove("DRIFTWOOD_FULL_SCALE")
+        .env_remove("DRIFTWOOD_KEEP_GOING")
         .envs(SIMULATION)
         .stdin(Stdio::null())
         .output()

@@ -99,7 +99,8 @@ impl RandomTest {
         let output = copy.cargo(
             (self.command)(workspace, runs)
                 .env("DRIFTWOOD_SCHEDULES", runs.to_string())
-                .env("DRIFTWOOD_SHRINK", "0"),
+                .env("DRIFTWOOD_SHRINK", "0")
+                .env_remove("DRIFTWOOD_KEEP_GOING"),
         )?;
         let said = String::from_utf8_lossy(&output.stdout);
         let lines: Vec<String> = said.lines().map(str::to_owned).collect();
