@@ -20,7 +20,7 @@ const skip = missing({ nginx, chromium: chromiumPath, openssl: installed("versio
 async function startNginx(t, upstream) {
   const placeholder = createServer();
   const host = `127.0.0.1:${await listen(t, placeholder)}`;
-  const { cert, key } = certificate();
+  const { cert, key } = await certificate();
   let site = /```nginx\s(.*?)```/s.exec(readFileSync(join(root, "docs/relay/hosting.md"), "utf8"))[1];
   for (const [documented, ours] of [["443", host], ["127.0.0.1:4455;", `${upstream};`], ["/etc/ssl/relay/fullchain.pem", cert], ["/etc/ssl/relay/privkey.pem", key]]) {
     assert.ok(site.includes(documented), documented);

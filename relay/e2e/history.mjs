@@ -1,6 +1,5 @@
 // The tests of version history that run on the embedded store, in a mesh and on PostgreSQL.
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -10,7 +9,7 @@ import { isDeepStrictEqual } from "node:util";
 import { history as historyOf } from "../../wasm/dist/history.js";
 import { open } from "../../wasm/dist/index.node.js";
 import { device, hasFile } from "./expiry.mjs";
-import { EVERYTHING, root, scratch, signingKey, until } from "./support.mjs";
+import { EVERYTHING, execute, root, scratch, signingKey, until } from "./support.mjs";
 
 export const key = signingKey();
 export const HISTORY = ["--history", "notes/"];
@@ -209,7 +208,7 @@ async function oldestOpen(t) {
   }
   const folder = scratch();
   mkdirSync(folder);
-  execFileSync("tar", ["-xzf", tarball, "--no-same-owner", "-C", folder]);
+  await execute("tar", ["-xzf", tarball, "--no-same-owner", "-C", folder]);
   return (await import(pathToFileURL(join(folder, "package/dist/index.node.js")).href)).open;
 }
 

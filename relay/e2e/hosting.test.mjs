@@ -79,7 +79,7 @@ await test("rate limits use the forwarded address only behind a trusted proxy", 
 });
 
 await test("outgoing connections use HTTPS_PROXY and a private CA", { skip: missing({ openssl: installed("version", "openssl") }) }, async (t) => {
-  const tls = certificate();
+  const tls = await certificate();
   const keys = await service(t, () => ({ keys: [key.jwk] }), createServer({ cert: readFileSync(tls.cert), key: readFileSync(tls.key) }));
   const peer = await startRelay(t, ["--tls-cert", tls.cert, "--tls-key", "env:TLS_KEY"], { TLS_KEY: readFileSync(tls.key, "utf8") });
   // Only this proxy knows the name service.test.

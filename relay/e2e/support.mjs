@@ -9,6 +9,7 @@ import { delimiter, extname, join, resolve } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 
 /** @typedef {import("node:test").TestContext} Test */
 /** @typedef {Awaited<ReturnType<typeof startRelay>>} Relay */
@@ -74,12 +75,18 @@ export function installed(versionFlag, ...names) {
   });
 }
 
+/**
+ * Runs a program without blocking the event loop. Concurrent tests share that loop, and the relay closes a connection whose
+ * request is five seconds late.
+ */
+export const execute = promisify(execFile);
+
 /** A self-signed certificate for 127.0.0.1 and `service.test`. */
-export function certificate() {
+export async function certificate() {
   const [cert, key] = [scratch(), scratch()];
   const options = "req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1,DNS:service.test";
   const config = scratch("[req]\ndistinguished_name=name\n[name]\n");
-  execFileSync("openssl", [...options.split(" "), "-config", config, "-out", cert, "-keyout", key], { stdio: "pipe" });
+  await execute("openssl", [...options.split(" "), "-config", config, "-out", cert, "-keyout", key]);
   return { cert, key };
 }
 

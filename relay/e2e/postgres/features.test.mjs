@@ -1,6 +1,5 @@
 // The relay's features, with the two ends of each on different relays.
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { createHash, randomBytes, randomUUID } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +7,7 @@ import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import { workspace } from "../../../wasm/dist/index.node.js";
 import { checkShares } from "../shares.mjs";
-import { root, run, scratch, service, signingKey, until } from "../support.mjs";
+import { execute, root, run, scratch, service, signingKey, until } from "../support.mjs";
 import {
   client, content, documentId, metric, needsSeaweed, readyRelay, readyRelays, responds, send, startBalancer, startSeaweed, suite, within,
 } from "./support.mjs";
@@ -53,7 +52,7 @@ await suite("features across relays", 5, (test) => {
     for (const tarball of tarballs) {
       const folder = scratch();
       mkdirSync(folder);
-      execFileSync("tar", ["-xzf", join(releases, tarball), "--no-same-owner", "-C", folder]);
+      await execute("tar", ["-xzf", join(releases, tarball), "--no-same-owner", "-C", folder]);
       const released = await import(pathToFileURL(join(folder, "package/dist/index.node.js")).href);
       const clients = [await client(t, first, tarball, undefined, released.open), await client(t, second, tarball, undefined, released.open), await client(t, second, tarball)];
       for (let round = 0; round < 150; round++) {

@@ -153,7 +153,7 @@ await suite("operations", 4, (test) => {
   }, needsPgBouncer());
 
   test("sslmode and sslrootcert work as in libpq", async (t, plain) => {
-    const [own, other] = [certificate(), certificate()];
+    const [own, other] = [await certificate(), await certificate()];
     const server = await startServer(t, {
       settings: { ssl: "on", listen_addresses: "localhost" },
       files: { "server.crt": readFileSync(own.cert), "server.key": readFileSync(own.key), "pg_hba.conf": "hostssl all all samehost trust\n" },

@@ -1,9 +1,8 @@
 // Servers with the settings, certificates, URLs and limits of hosted databases.
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { certificate, scratch, signingKey, until } from "../support.mjs";
+import { certificate, execute, scratch, signingKey, until } from "../support.mjs";
 import {
   client, databaseUrl, documentId, metric, needsPgBouncer, needsRecentPostgres, prints, readyRelay, refusesToStart, responds, startBalancer,
   startPgBouncer, startServer, storeFlags, suite, within,
@@ -15,19 +14,19 @@ const key = signingKey();
 const NEON = { fsync: "off", synchronous_standby_names: "walproposer", "neon.timeline_id": "0123456789abcdef0123456789abcdef" };
 
 /** A private CA, and a certificate from it. That of version 3 names 127.0.0.1. @param {1 | 3} version */
-function issuedCertificate(version) {
+async function issuedCertificate(version) {
   const cwd = scratch();
   mkdirSync(cwd);
   writeFileSync(join(cwd, "config"), "[req]\ndistinguished_name=name\n[name]\n[names]\nsubjectAltName=IP:127.0.0.1\n");
-  const openssl = (/** @type {string} */ args) => execFileSync("openssl", args.split(" "), { cwd, encoding: "utf8", stdio: "pipe" });
-  const hasVersion = () => openssl("x509 -in server.crt -noout -text").includes(`Version: ${version}`);
-  openssl("req -config config -x509 -newkey rsa:2048 -nodes -subj /CN=root -addext basicConstraints=CA:TRUE -keyout ca.key -out ca.crt");
-  openssl("req -config config -newkey rsa:2048 -nodes -subj /CN=database -keyout server.key -out server.csr");
+  const openssl = (/** @type {string} */ args) => execute("openssl", args.split(" "), { cwd });
+  const hasVersion = async () => (await openssl("x509 -in server.crt -noout -text")).stdout.includes(`Version: ${version}`);
+  await openssl("req -config config -x509 -newkey rsa:2048 -nodes -subj /CN=root -addext basicConstraints=CA:TRUE -keyout ca.key -out ca.crt");
+  await openssl("req -config config -newkey rsa:2048 -nodes -subj /CN=database -keyout server.key -out server.csr");
   const signing = "-in server.csr -CA ca.crt -CAkey ca.key -set_serial 1 -out server.crt";
-  openssl(`x509 -req ${signing}${version === 3 ? " -extfile config -extensions names" : ""}`);
+  await openssl(`x509 -req ${signing}${version === 3 ? " -extfile config -extensions names" : ""}`);
   // From OpenSSL 3.2, version 1 needs a flag.
-  if (!hasVersion()) openssl(`req -config config -x509v1 ${signing}`);
-  assert.ok(hasVersion());
+  if (!(await hasVersion())) await openssl(`req -config config -x509v1 ${signing}`);
+  assert.ok(await hasVersion());
   return { ca: join(cwd, "ca.crt"), cert: join(cwd, "server.crt"), key: join(cwd, "server.key") };
 }
 
@@ -120,7 +119,7 @@ await suite("providers", 4, (test) => {
   });
 
   test("a certificate of X.509 version 1 works unverified or pinned, with both TLS versions", async (t) => {
-    const identity = issuedCertificate(1);
+    const identity = await issuedCertificate(1);
     const server = await startTlsServer(t, identity);
     await server.sql("CREATE ROLE bound LOGIN SUPERUSER PASSWORD 'secret'");
     for (const [query, version] of [["", "TLSv1.3"], ["sslmode=require&ssl_max_protocol_version=TLSv1.2", "TLSv1.2"], [`sslmode=verify-ca&sslrootcert=${identity.cert}`, "TLSv1.3"]]) {
@@ -128,26 +127,26 @@ await suite("providers", 4, (test) => {
       await works(t, `${databaseUrl([server.port], name, "bound:secret")}?channel_binding=require&${query}`);
       assert.equal(await server.sql(`SELECT DISTINCT version FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE datname = '${name}' AND ssl AND usename = 'bound'`), version);
     }
-    for (const query of ["sslmode=verify-full", `sslrootcert=${identity.ca}`, `sslrootcert=${certificate().cert}`]) {
+    for (const query of ["sslmode=verify-full", `sslrootcert=${identity.ca}`, `sslrootcert=${(await certificate()).cert}`]) {
       await refusesToStart(t, storeFlags(`${server.url}?${query}`), /reissue it as X.509 version 3/);
     }
   });
 
   test("a private CA comes from a file or a variable, and a refusal names the remedy", async (t) => {
-    const identity = issuedCertificate(3);
+    const [identity, other] = [await issuedCertificate(3), await issuedCertificate(3)];
     const url = `${(await startTlsServer(t, identity)).url}?sslmode=verify-full`;
     await works(t, `${url}&sslrootcert=${identity.ca}`);
     await works(t, `${url}&sslrootcert=env:DATABASE_CA`, { DATABASE_CA: readFileSync(identity.ca, "utf8") });
     await Promise.all([
       refusesToStart(t, storeFlags(url), /UnknownIssuer.*add sslrootcert=FILE/),
       refusesToStart(t, storeFlags(`${url}&sslrootcert=env:DATABASE_CA`), /sslrootcert env:DATABASE_CA.*unset/, { DATABASE_CA: "" }),
-      refusesToStart(t, storeFlags(`${url}&sslrootcert=env:DATABASE_CA`), /certificate/, { DATABASE_CA: readFileSync(issuedCertificate(3).ca, "utf8") }),
+      refusesToStart(t, storeFlags(`${url}&sslrootcert=env:DATABASE_CA`), /certificate/, { DATABASE_CA: readFileSync(other.ca, "utf8") }),
       refusesToStart(t, storeFlags(`${url.replace("127.0.0.1", "localhost")}&sslrootcert=${identity.ca}`), /subjectAltName.*verify-ca/),
     ]);
   });
 
   test("sslnegotiation=direct works", async (t) => {
-    const identity = issuedCertificate(3);
+    const identity = await issuedCertificate(3);
     const server = await startTlsServer(t, identity, true);
     for (const query of ["sslmode=require", `sslmode=verify-full&sslrootcert=${identity.ca}`]) await works(t, `${server.url}?sslnegotiation=direct&${query}`);
   }, needsRecentPostgres());

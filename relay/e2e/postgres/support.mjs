@@ -1,6 +1,6 @@
 // Starts PostgreSQL, PgBouncer, SeaweedFS and relays in temporary folders, on loopback.
 import assert from "node:assert/strict";
-import { execFile, execFileSync, spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { createHash, randomInt, randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { chownSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -9,10 +9,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, describe, it } from "node:test";
-import { isDeepStrictEqual, promisify } from "node:util";
+import { isDeepStrictEqual } from "node:util";
 import { WebSocket } from "ws";
 import { open } from "../../../wasm/dist/index.node.js";
-import { installed, missing, run, startRelay, temporaryRoot, until } from "../support.mjs";
+import { execute, installed, missing, run, startRelay, temporaryRoot, until } from "../support.mjs";
 
 /** @typedef {import("../support.mjs").Test} Test */
 /** @typedef {import("../support.mjs").Relay} Relay */
@@ -20,7 +20,6 @@ import { installed, missing, run, startRelay, temporaryRoot, until } from "../su
 /** @typedef {ReturnType<typeof database>} Database */
 
 globalThis.WebSocket ??= WebSocket;
-const execute = promisify(execFile);
 const binaries = process.env.DRIFTWOOD_POSTGRES_BIN ?? "";
 const postgres = installed("--version", join(binaries, "initdb"));
 const pgbouncer = installed("--version", process.env.DRIFTWOOD_PGBOUNCER ?? "pgbouncer");
