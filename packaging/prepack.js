@@ -14,7 +14,8 @@ if (event === "prepare" && project && realpathSync(project) === root) process.ex
 
 // Build output goes to stderr because scripts read the tarball's name from the stdout of `npm pack`.
 const build = spawnSync("cargo", ["xtask", "build", "--package-only"], { cwd: root, stdio: ["ignore", 2, 2] });
-if (build.error) console.error(`Building driftwood-sync from source requires Rust (https://rustup.rs): ${build.error.message}`);
+if (build.error)
+  console.error(`Building driftwood-sync from source requires Rust (https://rustup.rs): ${build.error.message}`);
 if (build.status !== 0) process.exit(1);
 
 if (realpathSync(".") === root) {

@@ -32,10 +32,17 @@ async function follow(project: Project, page: string): Promise<(Job & { command:
 test.describe.configure({ mode: "default" });
 
 test.beforeEach(async () => {
-  test.skip(!process.env["CI"] && !(await isFree(DEFAULT_RELAY_PORT)), `port ${DEFAULT_RELAY_PORT} is in use; stop the demo`);
+  test.skip(
+    !process.env["CI"] && !(await isFree(DEFAULT_RELAY_PORT)),
+    `port ${DEFAULT_RELAY_PORT} is in use; stop the demo`,
+  );
 });
 
-test("the getting-started page ends with tabs that sync and survive a reload", async ({ project, browser, context }) => {
+test("the getting-started page ends with tabs that sync and survive a reload", async ({
+  project,
+  browser,
+  context,
+}) => {
   await expect(project.run("command -v cargo")).rejects.toThrow();
 
   const [relay, app] = await follow(project, "javascript");
@@ -75,7 +82,11 @@ test("the getting-started page ends with tabs that sync and survive a reload", a
   await privateWindow.context().close();
 });
 
-test("the tutorial ends with an app that has sign-in, a shared list and an editor", async ({ project, browser, page: ada }) => {
+test("the tutorial ends with an app that has sign-in, a shared list and an editor", async ({
+  project,
+  browser,
+  page: ada,
+}) => {
   const [relay, app] = await follow(project, "sign-in");
   if (!relay || !app) throw new Error("the page must start a relay and then the app");
   const signIn = async (tab: Page, name: string): Promise<void> => {

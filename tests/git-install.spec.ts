@@ -24,8 +24,12 @@ test("npm installs a working driftwood-sync", async ({ project, browser }) => {
 });
 
 test("cargo installs a relay and a CLI that sync", async ({ project }) => {
-  await project.run('cargo install --locked --root . --git "$REPOSITORY" --rev "$COMMIT" driftwood-relay driftwood-cli');
+  await project.run(
+    'cargo install --locked --root . --git "$REPOSITORY" --rev "$COMMIT" driftwood-relay driftwood-cli',
+  );
   project.env["DRIFTWOOD_RELAY"] = (await project.start("bin/driftwood-relay --listen 127.0.0.1:0")).url;
-  await project.run("bin/driftwood --data one new trip --text Boots; bin/driftwood --data one sync; bin/driftwood --data two sync trip");
+  await project.run(
+    "bin/driftwood --data one new trip --text Boots; bin/driftwood --data one sync; bin/driftwood --data two sync trip",
+  );
   expect(await project.run("bin/driftwood --data two show trip --body")).toContain("Boots");
 });

@@ -17,7 +17,11 @@ interface Host {
 /** Each command bundles `main.js` into `dist/main.js`. */
 const BUNDLERS: readonly Host[] = [
   { name: "webpack", packages: "webpack@5 webpack-cli@6", command: "npx webpack --mode production ./main.js" },
-  { name: "Rspack", packages: "@rspack/core@2 @rspack/cli@2", command: "npx rspack build --mode production --entry ./main.js" },
+  {
+    name: "Rspack",
+    packages: "@rspack/core@2 @rspack/cli@2",
+    command: "npx rspack build --mode production --entry ./main.js",
+  },
   {
     name: "esbuild",
     packages: "esbuild@0.28",
@@ -33,19 +37,28 @@ const BUNDLERS: readonly Host[] = [
 ];
 
 const RUNTIMES: readonly Host[] = [
-  { name: "Node", packages: "ws@8", command: "node main.js", setup: 'import ws from "ws"; globalThis.WebSocket ??= ws;' },
+  {
+    name: "Node",
+    packages: "ws@8",
+    command: "node main.js",
+    setup: 'import ws from "ws"; globalThis.WebSocket ??= ws;',
+  },
   { name: "Bun", packages: "bun@1", command: "DO_NOT_TRACK=1 npx bun main.js" },
   {
     name: "Deno",
     packages: "deno@2",
     command: "DENO_NO_UPDATE_CHECK=1 npx deno run --allow-read --allow-net=127.0.0.1 main.js",
     // As in Node, attachments and schemas need no import.
-    setup: 'options.schemaVersion = 1; const files = await open("files"); await files.attach(new Blob(["chart"])); await files.close();',
+    setup:
+      'options.schemaVersion = 1; const files = await open("files"); await files.attach(new Blob(["chart"])); await files.close();',
   },
 ];
 
 /** Installs the host, writes `main.js` and runs the host's command. Resolves with a function that reads the relay's copy. */
-async function runHost(project: Project, { packages, command, setup = "" }: Omit<Host, "name">): Promise<() => Promise<string>> {
+async function runHost(
+  project: Project,
+  { packages, command, setup = "" }: Omit<Host, "name">,
+): Promise<() => Promise<string>> {
   project.addProgram("driftwood-relay", relayProgram());
   const { url } = await project.start("driftwood-relay --listen 127.0.0.1:0");
   // npm 12 runs only approved install scripts, and Bun does not start unless its script has run.
@@ -81,7 +94,10 @@ for (const host of BUNDLERS) {
 test("Parcel", async ({ project, page }) => {
   project.write("index.html", '<script type="module" src="./main.js"></script>');
   // Parcel 2.16 cannot parse any package.json with the latest @lezer/lr ("Undefined dialect json").
-  const stored = await runHost(project, { packages: "parcel@2 @lezer/lr@1.4.2", command: "npx parcel build index.html" });
+  const stored = await runHost(project, {
+    packages: "parcel@2 @lezer/lr@1.4.2",
+    command: "npx parcel build index.html",
+  });
   await page.goto(await project.serve("dist"));
   await expect.poll(stored).toContain("High tide");
 });
@@ -89,7 +105,10 @@ test("Parcel", async ({ project, page }) => {
 test("a page without a bundler", async ({ project, page }) => {
   const stored = await runHost(project, { packages: "", command: "" });
   const importMap = JSON.stringify({ imports: { "driftwood-sync": "/node_modules/driftwood-sync/dist/index.js" } });
-  project.write("index.html", `<script type="importmap">${importMap}</script><script type="module" src="/main.js"></script>`);
+  project.write(
+    "index.html",
+    `<script type="importmap">${importMap}</script><script type="module" src="/main.js"></script>`,
+  );
   await page.goto(await project.serve("."));
   await expect.poll(stored).toContain("High tide");
 });
@@ -126,7 +145,9 @@ for (const bundler of ["turbopack", "webpack"]) {
         return doc ? <Body doc={doc} /> : null;
       }`,
     );
-    await project.run(`npm install "$DIST"/driftwood-sync-*.tgz next@16 react@19 react-dom@19\nnpx next build --${bundler}`);
+    await project.run(
+      `npm install "$DIST"/driftwood-sync-*.tgz next@16 react@19 react-dom@19\nnpx next build --${bundler}`,
+    );
     const server = await project.start("npx next start --hostname 127.0.0.1 --port 0");
     await page.goto(server.url);
     await expect(page.locator("p")).toContainText("High tide");
@@ -195,7 +216,9 @@ for (const version of ["1", "<1.20260501"]) {
       });
       expect(await Promise.all(requests), worker.output()).toEqual(requests.map(() => "done"));
     }
-    const stored = (await (await fetch(`http://${new URL(url).host}/api/documents/notes/shared`)).json()) as { words: object };
+    const stored = (await (await fetch(`http://${new URL(url).host}/api/documents/notes/shared`)).json()) as {
+      words: object;
+    };
     expect(Object.keys(stored.words).sort()).toEqual(words.sort());
     expect(worker.output()).not.toMatch(/Uncaught|Error:|different request/);
   });

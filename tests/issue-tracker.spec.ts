@@ -34,7 +34,8 @@ test("the app works without the features that plain HTTP lacks", async ({ signIn
   // The example listens on the loopback address, which is always a secure context.
   const ada = await signIn("ada", () => {
     for (const name of ["randomUUID", "subtle"]) Reflect.deleteProperty(Crypto.prototype, name);
-    for (const name of ["serviceWorker", "locks", "storage", "clipboard"]) Reflect.deleteProperty(Navigator.prototype, name);
+    for (const name of ["serviceWorker", "locks", "storage", "clipboard"])
+      Reflect.deleteProperty(Navigator.prototype, name);
     Reflect.deleteProperty(window, "caches");
   });
   await ada.create("Coil the ropes");
@@ -138,7 +139,9 @@ test("shares that cannot be loaded are reported in place, and load on a second t
   await expect(ada.field("Share with Gil")).toHaveValue("none");
 });
 
-test("a revocation holds back a guest's offline edits, until a new grant or until the guest discards them", async ({ signIn }) => {
+test("a revocation holds back a guest's offline edits, until a new grant or until the guest discards them", async ({
+  signIn,
+}) => {
   const [ada, gil] = await Promise.all([signIn("ada"), signIn("gil")]);
   const sharing = ada.field("Share with Gil");
   await ada.create("Order new ropes");
@@ -213,13 +216,21 @@ test("the bot labels a crash, and the history names each author and restores a v
   await expect.poll(() => ada.text()).toBe("");
 });
 
-test("a returning user sees the board before the workspace is open, and the live board takes its place", async ({ signIn }) => {
+test("a returning user sees the board before the workspace is open, and the live board takes its place", async ({
+  signIn,
+}) => {
   const { page, cards, status } = await signIn("ada");
-  const layout = (): Promise<unknown[]> => cards.evaluateAll((all) => all.map((card) => [card.textContent, card.getBoundingClientRect().toJSON()]));
+  const layout = (): Promise<unknown[]> =>
+    cards.evaluateAll((all) => all.map((card) => [card.textContent, card.getBoundingClientRect().toJSON()]));
   const before = await layout();
   // The service worker answers the request for the module, so the test holds back its compilation.
   await page.addInitScript(() => {
-    const [instantiate, released] = [WebAssembly.instantiateStreaming, new Promise((resolve) => { addEventListener("release", resolve); })];
+    const [instantiate, released] = [
+      WebAssembly.instantiateStreaming,
+      new Promise((resolve) => {
+        addEventListener("release", resolve);
+      }),
+    ];
     WebAssembly.instantiateStreaming = (...args) => released.then(() => instantiate(...args));
   });
   await page.reload();
@@ -228,7 +239,9 @@ test("a returning user sees the board before the workspace is open, and the live
   await expect(cards.first()).toBeDisabled();
   const wasEmpty = await page.evaluateHandle(() => {
     let isSeen = false;
-    new MutationObserver(() => { isSeen ||= document.querySelector(".card") === null; }).observe(document.body, { subtree: true, childList: true });
+    new MutationObserver(() => {
+      isSeen ||= document.querySelector(".card") === null;
+    }).observe(document.body, { subtree: true, childList: true });
     dispatchEvent(new Event("release"));
     return () => isSeen;
   });
@@ -258,10 +271,12 @@ test("a deploy renames a field while an old tab has unsent edits, and nothing is
       edit(join(folder, file), (source) => source.replaceAll("assignee", "owner").replaceAll("Assignee", "Owner"));
     }
   }
-  edit("shared/issue.ts", (source) => source
-    .replace("owner: z.string().optional(),", "$& assignee: z.string().optional(),")
-    .replace("meta.owner ??", "$& meta.assignee ??")
-    .replace("SCHEMA_VERSION = 1", "SCHEMA_VERSION = 2"));
+  edit("shared/issue.ts", (source) =>
+    source
+      .replace("owner: z.string().optional(),", "$& assignee: z.string().optional(),")
+      .replace("meta.owner ??", "$& meta.assignee ??")
+      .replace("SCHEMA_VERSION = 1", "SCHEMA_VERSION = 2"),
+  );
   await tracker.start();
 
   await ben.page.getByRole("button", { name: "Reload" }).click();

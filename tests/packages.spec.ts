@@ -6,7 +6,8 @@ import { expect } from "@playwright/test";
 import { repository, test } from "./support/project";
 import { checkReactApp } from "./support/react-app";
 
-const manifest = (folder: string): Record<string, unknown> => JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
+const manifest = (folder: string): Record<string, unknown> =>
+  JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
 
 test("a Vite + React + TypeScript app builds and syncs", async ({ project, browser }) => {
   project.copy("tests/fixtures/react-app");
@@ -31,8 +32,15 @@ test("the relay launcher forwards signals and exit codes, and names a missing bi
 
 test("the archive holds both programs, and every file has a checksum", async ({ project }) => {
   const dist = project.env["DIST"]!;
-  const files = readdirSync(dist).filter((name) => name !== "SHA256SUMS").sort();
-  const sums = files.map((name) => `${createHash("sha256").update(readFileSync(join(dist, name))).digest("hex")}  ${name}\n`);
+  const files = readdirSync(dist)
+    .filter((name) => name !== "SHA256SUMS")
+    .sort();
+  const sums = files.map(
+    (name) =>
+      `${createHash("sha256")
+        .update(readFileSync(join(dist, name)))
+        .digest("hex")}  ${name}\n`,
+  );
   expect(readFileSync(join(dist, "SHA256SUMS"), "utf8")).toBe(sums.join(""));
 
   await project.run('tar -xzf "$DIST"/*.tar.gz --strip-components 1');
@@ -44,13 +52,21 @@ test("the archive holds both programs, and every file has a checksum", async ({ 
 
 test("npm pack fails rather than pack a package without code", async ({ project }) => {
   for (const path of ["package.json", "wasm/package.json", "packaging"]) project.copy(path, path);
-  for (const folder of [".", "wasm"]) await expect(project.run(`cd ${folder}; npm pack`)).rejects.toThrow("requires Rust");
+  for (const folder of [".", "wasm"])
+    await expect(project.run(`cd ${folder}; npm pack`)).rejects.toThrow("requires Rust");
 });
 
 test("the root manifest, which a git URL installs, mirrors the package's", () => {
   const [root, published] = [manifest(repository), manifest(join(repository, "wasm"))];
   const entryPoints = ["main", "browser", "types", "exports", "sideEffects"];
-  for (const field of [...entryPoints, "version", "engines", "dependencies", "peerDependencies", "peerDependenciesMeta"]) {
+  for (const field of [
+    ...entryPoints,
+    "version",
+    "engines",
+    "dependencies",
+    "peerDependencies",
+    "peerDependenciesMeta",
+  ]) {
     expect(root[field], field).toEqual(published[field]);
   }
 });

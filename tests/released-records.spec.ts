@@ -29,7 +29,10 @@ function newSigner(project: Project): (user: string, issuedAt: number) => string
 }
 
 /** Runs in the page. */
-async function historyOfNote(options: { relay: string; token: string }): Promise<{ versions: object[]; authors: unknown[][] }> {
+async function historyOfNote(options: {
+  relay: string;
+  token: string;
+}): Promise<{ versions: object[]; authors: unknown[][] }> {
   const doc = await window.driftwood.open("notes/a", options);
   await doc.synced();
   const history = window.driftwood.history(doc);
@@ -50,7 +53,9 @@ for (const version of ["0.1.2"]) {
         const stored = unpack<Record<"relay" | "postgres", { issuedAt: number }>>(project, `${version}-history`);
         const { issuedAt, ...expected } = source === "PostgreSQL" ? stored.postgres : stored.relay;
         const tokenFor = newSigner(project);
-        const { url } = await project.start(`driftwood-relay --listen 127.0.0.1:0 --auth-key key.json --history notes/ ${await storeFlags(source)}`);
+        const { url } = await project.start(
+          `driftwood-relay --listen 127.0.0.1:0 --auth-key key.json --history notes/ ${await storeFlags(source)}`,
+        );
         expect(await app.evaluate(historyOfNote, { relay: url, token: tokenFor("first", issuedAt) })).toEqual(expected);
         const headers = { authorization: `Bearer ${tokenFor("gone", issuedAt)}` };
         const refusal = await fetch(`http://${new URL(url).host}/api/documents/notes%2Fa`, { headers });
@@ -68,7 +73,9 @@ for (const version of ["0.1.2"]) {
 
     test("a relay folder keeps a document set aside", async ({ project }) => {
       unpack(project, `${version}-records`);
-      await expect(project.run("driftwood-relay doctor --listen 127.0.0.1:0 --data relay --memory 64MiB")).rejects.toThrow("`frames` is set aside");
+      await expect(
+        project.run("driftwood-relay doctor --listen 127.0.0.1:0 --data relay --memory 64MiB"),
+      ).rejects.toThrow("`frames` is set aside");
     });
 
     test("stored views and summaries are previewed", async ({ project, app }) => {
@@ -76,7 +83,10 @@ for (const version of ["0.1.2"]) {
       await app.evaluate(restoreIndexedDb, project.read("indexeddb.json"));
       const shown = await app.evaluate(async (): Promise<object> => {
         const options = { namespace: "account", summaryVersion: 1, timeoutMs: 120_000 };
-        const [note, list] = [await window.driftwood.preview("plan", options), await window.driftwood.previewWorkspace("team/", options)];
+        const [note, list] = [
+          await window.driftwood.preview("plan", options),
+          await window.driftwood.previewWorkspace("team/", options),
+        ];
         return { view: note?.value, summaries: [...(list?.summaries ?? [])] };
       });
       expect(shown).toEqual(previews);
@@ -84,7 +94,10 @@ for (const version of ["0.1.2"]) {
 
     test("a ProseMirror page shows a block that two users moved once", async ({ project }) => {
       const { page } = unpack<{ page: object }>(project, `${version}-records`);
-      const schema = new Schema({ nodes: addListNodes(basic.spec.nodes, "paragraph block*", "block"), marks: basic.spec.marks });
+      const schema = new Schema({
+        nodes: addListNodes(basic.spec.nodes, "paragraph block*", "block"),
+        marks: basic.spec.marks,
+      });
       const doc = await driftwood.open("page");
       doc.import(readFileSync(join(project.folder, "page.bin")));
       expect(nodeOf(schema, doc.text("page")).toJSON()).toEqual(page);

@@ -24,7 +24,17 @@ const test = base.extend<{ newTab: (version: Version, profile?: BrowserContext) 
     for (const [version, commit] of Object.entries(RELEASED)) {
       const cwd = join(project.folder, version);
       mkdirSync(cwd);
-      execFileSync("tar", ["-xzf", join(packages, `${commit}-driftwood-sync.tgz`), "--no-same-owner", "--strip-components=2", "package/dist"], { cwd });
+      execFileSync(
+        "tar",
+        [
+          "-xzf",
+          join(packages, `${commit}-driftwood-sync.tgz`),
+          "--no-same-owner",
+          "--strip-components=2",
+          "package/dist",
+        ],
+        { cwd },
+      );
     }
     project.copy("wasm/dist", "today");
     for (const version of VERSIONS) {
@@ -51,14 +61,19 @@ const open = (tab: Page, options: { relay?: string }): Promise<void> =>
     for (const event of ["error", "storage"] as const) window.doc.on(event, ({ code }) => window.codes.push(code));
   }, options);
 
-const words = (tab: Page): Promise<string[]> => tab.evaluate(() => window.doc.text("body").toString().split(" ").filter(Boolean).toSorted());
+const words = (tab: Page): Promise<string[]> =>
+  tab.evaluate(() => window.doc.text("body").toString().split(" ").filter(Boolean).toSorted());
 
 /** Lets all tabs type at once, with enough changes that the stored log needs compacting. Returns the words. */
 async function typeTogether(tabs: Page[], round: number): Promise<string[]> {
   const typed = tabs.map((_, tab) => Array.from({ length: 100 }, (_, word) => `${round}.${tab}.${word}`));
-  await Promise.all(tabs.map((tab, index) => tab.evaluate(async (typed) => {
-    for (const word of typed) await window.doc.text("body").insert(0, `${word} `).saved("local");
-  }, typed[index]!)));
+  await Promise.all(
+    tabs.map((tab, index) =>
+      tab.evaluate(async (typed) => {
+        for (const word of typed) await window.doc.text("body").insert(0, `${word} `).saved("local");
+      }, typed[index]!),
+    ),
+  );
   return typed.flat();
 }
 
@@ -85,10 +100,18 @@ test("a 0.1.2 tab and today's preview each other's stored views", async ({ newTa
 
 test("a preview does not show content that a released tab has removed", async ({ newTab }) => {
   const today = await newTab("today");
-  for (const [version, removal] of [["0.1.0", "destroy"], ["0.1.1", "destroy"], ["0.1.1", "erase"], ["0.1.2", "destroy"], ["0.1.2", "erase"]] as const) {
+  for (const [version, removal] of [
+    ["0.1.0", "destroy"],
+    ["0.1.1", "destroy"],
+    ["0.1.1", "erase"],
+    ["0.1.2", "destroy"],
+    ["0.1.2", "erase"],
+  ] as const) {
     await prependWithView(today, "Secret");
     expect(await previewed(today, "today")).toBe("Secret");
-    await (await newTab(version)).evaluate(async (removal) => {
+    await (
+      await newTab(version)
+    ).evaluate(async (removal) => {
       const doc = await window.driftwood.open("note");
       if (removal === "erase") doc.erase(doc.text("body"));
       await doc.close();
@@ -99,14 +122,20 @@ test("a preview does not show content that a released tab has removed", async ({
 });
 
 for (const isOnline of [false, true]) {
-  test(`tabs of all versions keep each other's edits across reloads, ${isOnline ? "with" : "without"} a relay`, async ({ newTab, relay, browser }) => {
+  test(`tabs of all versions keep each other's edits across reloads, ${isOnline ? "with" : "without"} a relay`, async ({
+    newTab,
+    relay,
+    browser,
+  }) => {
     const tabs = await Promise.all(VERSIONS.map((version) => newTab(version)));
     const reopen = (options: { relay?: string }): Promise<unknown> =>
-      Promise.all(tabs.map(async (tab) => {
-        expect(await tab.evaluate(() => window.codes)).toEqual([]);
-        await tab.reload();
-        await open(tab, options);
-      }));
+      Promise.all(
+        tabs.map(async (tab) => {
+          expect(await tab.evaluate(() => window.codes)).toEqual([]);
+          await tab.reload();
+          await open(tab, options);
+        }),
+      );
     const typed: string[] = [];
     for (const round of [1, 2, 3]) {
       await reopen(isOnline ? { relay } : {});
@@ -143,9 +172,22 @@ const readFile = (tab: Page, name: string): Promise<string> =>
 
 const names = (tab: Page): Promise<string[]> => tab.evaluate(() => [...window.notes.names()].toSorted());
 
-for (const [first, second] of [["0.1.1", "today"], ["today", "0.1.1"], ["0.1.2", "today"], ["today", "0.1.2"]] as const) {
-  test(`a workspace in a ${second} tab takes over from a ${first} tab, and uploads the notes and files that it left`, async ({ newTab, relay, browser }) => {
-    const [leader, follower, otherDevice] = [await newTab(first), await newTab(second), await newTab("today", await browser.newContext())];
+for (const [first, second] of [
+  ["0.1.1", "today"],
+  ["today", "0.1.1"],
+  ["0.1.2", "today"],
+  ["today", "0.1.2"],
+] as const) {
+  test(`a workspace in a ${second} tab takes over from a ${first} tab, and uploads the notes and files that it left`, async ({
+    newTab,
+    relay,
+    browser,
+  }) => {
+    const [leader, follower, otherDevice] = [
+      await newTab(first),
+      await newTab(second),
+      await newTab("today", await browser.newContext()),
+    ];
     for (const tab of [leader, follower, otherDevice]) await openWorkspace(tab, relay);
     await writeWithFile(otherDevice, "notes/remote");
     for (const tab of [leader, follower]) await expect.poll(() => names(tab)).toEqual(["notes/remote"]);
@@ -171,18 +213,25 @@ const [SCOPE, KEY, SECRET] = ["private.e2ee/", `k1${"A".repeat(43)}`, "Zq7xSecre
 const PRIVATE = `${SCOPE}note`;
 
 const openEncrypted = (tab: Page, relay: string[]): Promise<void> =>
-  tab.evaluate(async ([url, name, key, relay]) => {
-    // An insecure page has no `crypto.subtle`.
-    Object.defineProperty(crypto, "subtle", { value: undefined });
-    const { Vault } = (await import(url)) as typeof Encryption;
-    window.doc = await window.driftwood.open(name, { relay, vault: new Vault(name, [key]), journal: true });
-    window.doc.on("storage", ({ code }) => window.codes.push(code));
-  }, ["/today/encryption.js", PRIVATE, KEY, relay] as const);
+  tab.evaluate(
+    async ([url, name, key, relay]) => {
+      // An insecure page has no `crypto.subtle`.
+      Object.defineProperty(crypto, "subtle", { value: undefined });
+      const { Vault } = (await import(url)) as typeof Encryption;
+      window.doc = await window.driftwood.open(name, { relay, vault: new Vault(name, [key]), journal: true });
+      window.doc.on("storage", ({ code }) => window.codes.push(code));
+    },
+    ["/today/encryption.js", PRIVATE, KEY, relay] as const,
+  );
 
 const prepend = (tab: Page, word: string, level: Driftwood.Level = "local"): Promise<void> =>
   tab.evaluate(([word, level]) => window.doc.text("body").insert(0, `${word} `).saved(level), [word, level] as const);
 
-test("two tabs share an encrypted document across a reload, including an edit that only the stash holds", async ({ newTab, relay, browser }) => {
+test("two tabs share an encrypted document across a reload, including an edit that only the stash holds", async ({
+  newTab,
+  relay,
+  browser,
+}) => {
   const tabs = [await newTab("today"), await newTab("today")] as const;
   const frames: (string | Buffer)[] = [];
   for (const tab of tabs) {
@@ -193,7 +242,9 @@ test("two tabs share an encrypted document across a reload, including an edit th
   for (const tab of tabs) await expect.poll(() => words(tab)).toEqual([SECRET, SECRET]);
   await tabs[1].reload();
   await tabs[0].evaluate(() => {
-    IDBObjectStore.prototype.put = () => { throw new DOMException("full", "QuotaExceededError"); };
+    IDBObjectStore.prototype.put = () => {
+      throw new DOMException("full", "QuotaExceededError");
+    };
     window.doc.text("body").insert(0, "stashed ");
   });
   await tabs[0].reload();
@@ -207,13 +258,23 @@ test("two tabs share an encrypted document across a reload, including an edit th
   await otherDevice.context().close();
 });
 
-test("tabs that have an encrypted name open as plain exchange no content with the encrypted document", async ({ newTab, relay }) => {
+test("tabs that have an encrypted name open as plain exchange no content with the encrypted document", async ({
+  newTab,
+  relay,
+}) => {
   const others = await Promise.all(VERSIONS.map((version) => newTab(version)));
   const openPlain = (tab: Page): Promise<string> =>
-    tab.evaluate(async ([name, options]) => window.driftwood.open(name, options).then((doc) => {
-      (window.doc = doc).on("error", ({ code }) => window.codes.push(code));
-      return "opened";
-    }, ({ code }: Driftwood.DriftwoodError) => code), [PRIVATE, tab === others.at(-1) ? { plain: true } : {}] as const);
+    tab.evaluate(
+      async ([name, options]) =>
+        window.driftwood.open(name, options).then(
+          (doc) => {
+            (window.doc = doc).on("error", ({ code }) => window.codes.push(code));
+            return "opened";
+          },
+          ({ code }: Driftwood.DriftwoodError) => code,
+        ),
+      [PRIVATE, tab === others.at(-1) ? { plain: true } : {}] as const,
+    );
   for (const tab of others) expect(await openPlain(tab)).toBe("opened");
   const today = await newTab("today");
   await openEncrypted(today, [relay]);
@@ -237,21 +298,39 @@ test("tabs that have an encrypted name open as plain exchange no content with th
   await expect.poll(() => today.evaluate(() => window.codes)).toContain("STORE_CORRUPT");
 });
 
-test("an encrypted workspace waits neither for a released tab nor for one with a wrong key", async ({ newTab, relay, browser }) => {
+test("an encrypted workspace waits neither for a released tab nor for one with a wrong key", async ({
+  newTab,
+  relay,
+  browser,
+}) => {
   const otherDevice = await newTab("today", await browser.newContext());
   await openEncrypted(otherDevice, [relay]);
   await prepend(otherDevice, SECRET, "relay");
-  await (await newTab("0.1.2")).evaluate(async ([scope, relay]) => void (window.notes = await window.driftwood.workspace(scope, { relay })), [SCOPE, relay] as const);
+  await (
+    await newTab("0.1.2")
+  ).evaluate(async ([scope, relay]) => void (window.notes = await window.driftwood.workspace(scope, { relay })), [
+    SCOPE,
+    relay,
+  ] as const);
   const wrongKey = KEY.replace("A", "B");
   for (const key of [wrongKey, wrongKey, KEY]) {
-    const result = await (await newTab("today")).evaluate(async ([url, scope, name, key, relay]) => {
-      // Without locks that can be stolen, no timeout ends the wait for another tab.
-      const request = navigator.locks.request.bind(navigator.locks) as (...args: unknown[]) => Promise<never>;
-      navigator.locks.request = (...args: unknown[]) => ((args[1] as LockOptions).steal ? new Promise<never>(() => undefined) : request(...args));
-      const { Vault } = (await import(url)) as typeof Encryption;
-      const notes = await window.driftwood.workspace(scope, { relay, vault: new Vault(scope, [key]) });
-      return notes.synced().then(() => notes.read(name), ({ code }: Driftwood.DriftwoodError) => code);
-    }, ["/today/encryption.js", SCOPE, PRIVATE, key, relay] as const);
+    const result = await (
+      await newTab("today")
+    ).evaluate(
+      async ([url, scope, name, key, relay]) => {
+        // Without locks that can be stolen, no timeout ends the wait for another tab.
+        const request = navigator.locks.request.bind(navigator.locks) as (...args: unknown[]) => Promise<never>;
+        navigator.locks.request = (...args: unknown[]) =>
+          (args[1] as LockOptions).steal ? new Promise<never>(() => undefined) : request(...args);
+        const { Vault } = (await import(url)) as typeof Encryption;
+        const notes = await window.driftwood.workspace(scope, { relay, vault: new Vault(scope, [key]) });
+        return notes.synced().then(
+          () => notes.read(name),
+          ({ code }: Driftwood.DriftwoodError) => code,
+        );
+      },
+      ["/today/encryption.js", SCOPE, PRIVATE, key, relay] as const,
+    );
     expect(result).toEqual(key === KEY ? { body: `${SECRET} ` } : "KEY_MISSING");
   }
   await otherDevice.context().close();

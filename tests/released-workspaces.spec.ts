@@ -47,7 +47,9 @@ for (const version of ["0.1.1", "0.1.2"]) {
     for (const source of RELAY_SOURCES) {
       test(`a relay serves it from ${source}`, async ({ project, app, storeFlags }) => {
         const relay = await project.start(`driftwood-relay --listen 127.0.0.1:0 ${await storeFlags(source)}`);
-        expect(await contentIn(app, { relay: relay.url })).toEqual(source === "PostgreSQL" ? expected.postgres : expected.relay);
+        expect(await contentIn(app, { relay: relay.url })).toEqual(
+          source === "PostgreSQL" ? expected.postgres : expected.relay,
+        );
       });
     }
 

@@ -10,9 +10,16 @@ import { restoreIndexedDb, test, unpack } from "./support/stored-data";
 /** Globals of the test page. */
 declare const window: { driftwood: typeof Driftwood; doc: Driftwood.Doc };
 
-async function reloadAndOpen(page: Page, name: string, options: { relay?: string; storage?: "memory"; journal?: true }): Promise<void> {
+async function reloadAndOpen(
+  page: Page,
+  name: string,
+  options: { relay?: string; storage?: "memory"; journal?: true },
+): Promise<void> {
   await page.reload();
-  await page.evaluate(async (args) => void (window.doc = await window.driftwood.open(args.name, args.options)), { name, options });
+  await page.evaluate(async (args) => void (window.doc = await window.driftwood.open(args.name, args.options)), {
+    name,
+    options,
+  });
 }
 
 const content = (page: Page): Promise<unknown> =>
@@ -32,7 +39,11 @@ for (const version of ["0.1.0", "0.1.1", "0.1.2"]) {
       expected = unpack(project, `${version}-data`);
     });
 
-    for (const [folder, store] of [["relay-log", "log"], ["relay-redb", "redb"], ["restored-backup", "log"]] as const) {
+    for (const [folder, store] of [
+      ["relay-log", "log"],
+      ["relay-redb", "redb"],
+      ["restored-backup", "log"],
+    ] as const) {
       test(`${folder} is served, and keeps an edit across a restart`, async ({ project, app: page }) => {
         if (folder === "restored-backup") await project.run(`driftwood-relay restore backup --data ${folder}`);
         for (const state of [expected[store], edited(expected[store])]) {
@@ -58,7 +69,9 @@ for (const version of ["0.1.0", "0.1.1", "0.1.2"]) {
 
     test("an export imports", async ({ app: page }) => {
       await reloadAndOpen(page, "copy", {});
-      await page.evaluate(async () => void window.doc.import(new Uint8Array(await (await fetch("/export.bin")).arrayBuffer())));
+      await page.evaluate(
+        async () => void window.doc.import(new Uint8Array(await (await fetch("/export.bin")).arrayBuffer())),
+      );
       expect(await content(page)).toEqual(expected.log);
     });
 

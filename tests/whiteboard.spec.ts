@@ -21,9 +21,17 @@ test("two users drag at once, and see each other's cursors and selections", asyn
 
   await Promise.all([ada.press([350, 200]), ben.press([650, 200])]);
   for (const y of [220, 260, 300]) await Promise.all([ada.move([360, y]), ben.move([640, y + 10])]);
-  await expectShapes([ada, ben], [{ x: 310, y: 250 }, { x: 590, y: 260 }]);
+  await expectShapes(
+    [ada, ben],
+    [
+      { x: 310, y: 250 },
+      { x: 590, y: 260 },
+    ],
+  );
   const { id } = (await ada.shapes())[0]!;
-  await expect.poll(() => ben.others()).toMatchObject([{ username: "Ada", pointer: { x: 360, y: 300 }, selectedElementIds: { [id]: true } }]);
+  await expect
+    .poll(() => ben.others())
+    .toMatchObject([{ username: "Ada", pointer: { x: 360, y: 300 }, selectedElementIds: { [id]: true } }]);
   await ben.page.mouse.up();
 
   // Ben fills the shape that Ada is still dragging.
@@ -32,7 +40,13 @@ test("two users drag at once, and see each other's cursors and selections", asyn
   await expectShapes([ada], [{ backgroundColor: "#ffc9c9" }, {}]);
   await ada.move([400, 350]);
   await ada.page.mouse.up();
-  await expectShapes([ada, ben], [{ x: 350, y: 300, backgroundColor: "#ffc9c9" }, { x: 590, y: 260 }]);
+  await expectShapes(
+    [ada, ben],
+    [
+      { x: 350, y: 300, backgroundColor: "#ffc9c9" },
+      { x: 590, y: 260 },
+    ],
+  );
 
   // Both drag one shape, Ada along x and Ben along y. One of the two positions wins whole.
   await Promise.all([ada.setOffline(true), ben.setOffline(true)]);
@@ -40,10 +54,15 @@ test("two users drag at once, and see each other's cursors and selections", asyn
   await Promise.all([ada.setOffline(false), ben.setOffline(false)]);
   await expect(async () => expect(await ada.shapes()).toEqual(await ben.shapes())).toPass();
   const { x, y } = (await ada.shapes())[0]!;
-  expect([[400, 300], [350, 350]]).toContainEqual([x, y]);
+  expect([
+    [400, 300],
+    [350, 350],
+  ]).toContainEqual([x, y]);
 });
 
-test("undo reverts one gesture of this user, and removes a created shape that the other user has moved", async ({ join }) => {
+test("undo reverts one gesture of this user, and removes a created shape that the other user has moved", async ({
+  join,
+}) => {
   const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
   await ada.draw([300, 150]);
   await expectShapes([ben], [{ x: 300, y: 150 }]);
@@ -76,7 +95,9 @@ test("undo reverts one gesture of this user, and removes a created shape that th
   await expectShapes([ada, ben], [{ x: 350, y: 250 }, { x: 600 }]);
 });
 
-test("a deletion hides a shape that was moved concurrently, and concurrent shapes stack in one order", async ({ join }) => {
+test("a deletion hides a shape that was moved concurrently, and concurrent shapes stack in one order", async ({
+  join,
+}) => {
   const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
   await ada.draw([300, 150]);
   await expectShapes([ben], [{ x: 300 }]);
@@ -170,11 +191,15 @@ test("edits survive a reload while the server and the relay are down", async ({ 
   await ada.reload();
   await expectShapes([ada], [{ type: "image" }, { text: "Ferry" }]);
   await expect.poll(() => ada.pixel([500, 400])).toEqual(RED);
-  await ada.page.waitForFunction(() => [...document.fonts].some(({ family, status }) => family === "Excalifont" && status === "loaded"));
+  await ada.page.waitForFunction(() =>
+    [...document.fonts].some(({ family, status }) => family === "Excalifont" && status === "loaded"),
+  );
 
   await whiteboard.start("npm run serve");
   for (const device of [ada, ben]) {
-    await expect.poll(async () => (await device.shapes()).map(({ type }) => type).sort()).toEqual(["image", "rectangle", "text"]);
+    await expect
+      .poll(async () => (await device.shapes()).map(({ type }) => type).sort())
+      .toEqual(["image", "rectangle", "text"]);
   }
   await expect.poll(() => ben.pixel([500, 400])).toEqual(RED);
 });
@@ -183,13 +208,22 @@ test("a selection of 1,000 shapes is shared in part, and moves as one step", asy
   const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
   const grid = Array.from({ length: 1000 }, (_, i) => ({ x: 300 + (i % 40) * 12, y: 150 + Math.floor(i / 40) * 12 }));
   const elements = grid.map((position) => ({ type: "rectangle", width: 8, height: 8, angle: 0, ...position }));
-  await ada.drop([500, 300], "grid.excalidraw", `data:application/json,${JSON.stringify({ type: "excalidraw", elements })}`);
+  await ada.drop(
+    [500, 300],
+    "grid.excalidraw",
+    `data:application/json,${JSON.stringify({ type: "excalidraw", elements })}`,
+  );
   await expectShapes([ada, ben], grid);
 
   await ada.page.keyboard.press("ControlOrMeta+a");
-  await expect.poll(async () => Object.keys((await ben.others())[0]?.selectedElementIds ?? {}).length).toBeGreaterThan(100);
+  await expect
+    .poll(async () => Object.keys((await ben.others())[0]?.selectedElementIds ?? {}).length)
+    .toBeGreaterThan(100);
   await ada.drag([500, 300], [510, 320], [520, 340]);
-  await expectShapes([ben], grid.map(({ x, y }) => ({ x: x + 20, y: y + 40 })));
+  await expectShapes(
+    [ben],
+    grid.map(({ x, y }) => ({ x: x + 20, y: y + 40 })),
+  );
   await ada.undo.click();
   await expectShapes([ada, ben], grid);
 });

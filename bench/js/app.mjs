@@ -38,14 +38,30 @@ async function startStack(name, scratch) {
   /** @param {string} file */
   const engine = (file) => `export * from ${JSON.stringify(here(`app/${file}.mjs`))};`;
   const main = `import { show } from ${JSON.stringify(here("app/page.mjs"))}; import * as stack from "./engine.js"; globalThis.shown = show(stack);`;
-  const site = async (head, file = name) => serveSite(await bundle(name, engine(file), mkdtempSync(join(scratch, "site-")), main, head));
+  const site = async (head, file = name) =>
+    serveSite(await bundle(name, engine(file), mkdtempSync(join(scratch, "site-")), main, head));
   const { url, bytes } = await site("");
-  if (name === "yjs") return { name, bytes, site: url, preloadingSite: url, previewingSite: url, server: await startServer(process.execPath, [here("app/y-websocket.mjs")]) };
+  if (name === "yjs")
+    return {
+      name,
+      bytes,
+      site: url,
+      preloadingSite: url,
+      previewingSite: url,
+      server: await startServer(process.execPath, [here("app/y-websocket.mjs")]),
+    };
   const wasm = relative(here(`node_modules/.pages/${name}`), here("../../wasm/dist/core.wasm"));
   const link = `<link rel="preload" href="${wasm}" as="fetch" crossorigin>`;
   const preloading = await site(link);
   const previewing = await site(link, "driftwood-preview");
-  return { name, bytes, site: url, preloadingSite: preloading.url, previewingSite: previewing.url, server: await startRelay(scratch) };
+  return {
+    name,
+    bytes,
+    site: url,
+    preloadingSite: preloading.url,
+    previewingSite: previewing.url,
+    server: await startRelay(scratch),
+  };
 }
 
 /** Navigates, and resolves with the milliseconds until the note is shown, and until it is live. @param {import("playwright-core").Page} page */
@@ -81,7 +97,8 @@ async function returnToNote(profile, { name, server, previewingSite }, site, isC
   const times = await visit(page, site, server, site.replaceAll(/\W/g, ""));
   if ((await page.evaluate(() => app.body)) !== NOTE.join("")) throw new Error(`${name} did not show the stored note`);
   const expectsPreview = name === "driftwood" && site === previewingSite;
-  if (expectsPreview && (await page.evaluate(() => app.previewBody)) !== NOTE.join("")) throw new Error(`${name} did not preview the stored note`);
+  if (expectsPreview && (await page.evaluate(() => app.previewBody)) !== NOTE.join(""))
+    throw new Error(`${name} did not preview the stored note`);
   await page.evaluate(() => app.note.synced());
   await page.close();
   return times;
@@ -94,7 +111,13 @@ async function typeInTabs(profile, { name, site, server }, count) {
   while (pages.length < count) {
     const page = await profile.newPage();
     pages.push(page);
-    page.on("websocket", (socket) => sockets.push(socket.on("framesent", ({ payload }) => { deltas += Number(IS_DELTA[name](payload)); })));
+    page.on("websocket", (socket) =>
+      sockets.push(
+        socket.on("framesent", ({ payload }) => {
+          deltas += Number(IS_DELTA[name](payload));
+        }),
+      ),
+    );
     await visit(page, site, server, note);
     await page.evaluate(() => app.note.synced());
   }
@@ -114,22 +137,32 @@ async function measureStacks(profile, stacks, quick, show) {
   const names = stacks.map(({ name }) => name);
   /** @param {string} title @param {number} rounds @param {(stack: Stack) => Promise<Record<string, number>>} measure */
   const compare = async (title, rounds, measure) =>
-    show(table(`web-app: ${title}`, names, await inTurns(names, rounds, (name) => measure(stacks[names.indexOf(name)]))));
+    show(
+      table(`web-app: ${title}`, names, await inTurns(names, rounds, (name) => measure(stacks[names.indexOf(name)]))),
+    );
 
   await compare("download", 1, async ({ bytes }) => ({ "maps, text, storage and sync, gzip (bytes)": bytes }));
-  for (const stack of stacks) for (const site of new Set([stack.site, stack.preloadingSite, stack.previewingSite])) await storeNote(profile, stack, site);
-  for (const [title, isCold] of [["returning visit", false], ["returning visit, empty HTTP cache, 9 Mbit/s and 60 ms", true]]) {
+  for (const stack of stacks)
+    for (const site of new Set([stack.site, stack.preloadingSite, stack.previewingSite]))
+      await storeNote(profile, stack, site);
+  for (const [title, isCold] of [
+    ["returning visit", false],
+    ["returning visit, empty HTTP cache, 9 Mbit/s and 60 ms", true],
+  ]) {
     await compare(title, quick ? 5 : 15, async (stack) => {
       const { shownMs, liveMs } = await returnToNote(profile, stack, stack.previewingSite, isCold);
       return {
         "navigation to first render, with a preview (ms)": shownMs,
         "navigation to a live document, after that preview (ms)": liveMs,
-        "navigation to first render, without a preview (ms)": (await returnToNote(profile, stack, stack.site, isCold)).shownMs,
+        "navigation to first render, without a preview (ms)": (await returnToNote(profile, stack, stack.site, isCold))
+          .shownMs,
         "the same with a preload link (ms)": (await returnToNote(profile, stack, stack.preloadingSite, isCold)).shownMs,
       };
     });
   }
-  await compare("2 tabs", quick ? 1 : 3, async (stack) => ({ "keystroke to the other tab (ms)": (await typeInTabs(profile, stack, 2)).medianMs }));
+  await compare("2 tabs", quick ? 1 : 3, async (stack) => ({
+    "keystroke to the other tab (ms)": (await typeInTabs(profile, stack, 2)).medianMs,
+  }));
   await compare(`${TABS} tabs, ${KEYSTROKES} keystrokes`, 1, async (stack) => {
     const { openSockets, deltas } = await typeInTabs(profile, stack, TABS);
     return { "sockets (count)": openSockets, "deltas sent (count)": deltas };
@@ -141,16 +174,21 @@ async function measureFirstCalls(profile, engines, scratch, rounds) {
   const main = `import * as calls from ${JSON.stringify(here("app/first-call.mjs"))}; import { load } from "./engine.js";
     globalThis.call = async (name, argument) => calls[name](await load(), argument);`;
   const sites = {};
-  for (const engine of engines) sites[engine] = await serveSite(await bundle(engine, entryOf(engine), mkdtempSync(join(scratch, "site-")), main));
+  for (const engine of engines)
+    sites[engine] = await serveSite(await bundle(engine, entryOf(engine), mkdtempSync(join(scratch, "site-")), main));
   const inNewPage = async (engine, ...args) => {
     const page = await profile.newPage();
     await page.goto(sites[engine].url);
     return page.evaluate((given) => globalThis.call(...given), args).finally(() => page.close());
   };
-  return table("web-app: a small document", engines, await inTurns(engines, rounds, async (engine) => {
-    const { ms, saved } = await inNewPage(engine, "save");
-    return { "first save (ms)": ms, "first load + read (ms)": await inNewPage(engine, "load", saved) };
-  }));
+  return table(
+    "web-app: a small document",
+    engines,
+    await inTurns(engines, rounds, async (engine) => {
+      const { ms, saved } = await inNewPage(engine, "save");
+      return { "first save (ms)": ms, "first load + read (ms)": await inNewPage(engine, "load", saved) };
+    }),
+  );
 }
 
 /** Shows each table as soon as it is measured. @param {{ engines: string[], trace: string, seconds: number, quick: boolean, show: (made: object) => void, wants: (title: string) => boolean }} options */
@@ -163,12 +201,21 @@ export async function runApp({ engines, trace, seconds, quick, show, wants }) {
   try {
     if (wants("web-app: visits and tabs")) {
       const stacks = [];
-      for (const name of ["driftwood", "yjs"].filter((stack) => engines.includes(stack))) stacks.push(await startStack(name, scratch));
+      for (const name of ["driftwood", "yjs"].filter((stack) => engines.includes(stack)))
+        stacks.push(await startStack(name, scratch));
       await measureStacks(profile, stacks, quick, show);
     }
     if (wants("web-app: typing")) show(await measureTyping(profile, { engines, scratch, trace, seconds, quick }));
     // ywasm's package is for Node only.
-    if (wants("web-app: a small document")) show(await measureFirstCalls(profile, engines.filter((engine) => engine !== "ywasm"), scratch, quick ? 3 : 7));
+    if (wants("web-app: a small document"))
+      show(
+        await measureFirstCalls(
+          profile,
+          engines.filter((engine) => engine !== "ywasm"),
+          scratch,
+          quick ? 3 : 7,
+        ),
+      );
   } finally {
     await profile.close();
     stopServers();

@@ -37,8 +37,16 @@ console.log(summary(tables));
 
 if (args.results !== undefined) {
   const { dependencies } = JSON.parse(readFileSync(here("package.json"), "utf8"));
-  const machine = `${new Date().toISOString().slice(0, 10)}, ${cpus().length} cores (${cpus()[0]?.model}), Node ${process.version}, `
-    + `Yjs ${dependencies.yjs}, Loro ${dependencies["loro-crdt"]}. Load average ${loadavg()[0]?.toFixed(2)} at the end.`;
-  const parts = ["# Results of `cargo xtask bench canvas`", "", machine, "", readFileSync(here("canvas/NOTES.md"), "utf8"), summary(tables)];
+  const machine =
+    `${new Date().toISOString().slice(0, 10)}, ${cpus().length} cores (${cpus()[0]?.model}), Node ${process.version}, ` +
+    `Yjs ${dependencies.yjs}, Loro ${dependencies["loro-crdt"]}. Load average ${loadavg()[0]?.toFixed(2)} at the end.`;
+  const parts = [
+    "# Results of `cargo xtask bench canvas`",
+    "",
+    machine,
+    "",
+    readFileSync(here("canvas/NOTES.md"), "utf8"),
+    summary(tables),
+  ];
   writeFileSync(args.results, [...parts, ...tables.map(({ markdown }) => markdown)].join("\n"));
 }

@@ -12,7 +12,9 @@ import { driftwood, nodeOf } from "../../wasm/dist/prosemirror.js";
 
 /** @typedef {{ view: EditorView, updates: Uint8Array[], save(): Uint8Array, receive(update: Uint8Array): unknown }} Replica */
 
-const nodes = addListNodes(basic.spec.nodes, "paragraph block*", "block").append(tableNodes({ tableGroup: "block", cellContent: "block+", cellAttributes: {} }));
+const nodes = addListNodes(basic.spec.nodes, "paragraph block*", "block").append(
+  tableNodes({ tableGroup: "block", cellContent: "block+", cellAttributes: {} }),
+);
 const schema = new Schema({ nodes, marks: basic.spec.marks });
 
 /** @param {number} i */
@@ -26,8 +28,24 @@ const times = (length, make) => Array.from({ length }, (_, i) => make(i));
 const pages = {
   paragraphs: () => times(2_000, paragraph),
   code: () => schema.node("code_block", null, schema.text(times(2_000, sentence).join("\n"))),
-  list: () => schema.node("bullet_list", null, times(2_000, (i) => schema.node("list_item", null, paragraph(i)))),
-  table: () => schema.node("table", null, times(200, (y) => schema.node("table_row", null, times(10, (x) => schema.node("table_cell", null, paragraph(y * 10 + x)))))),
+  list: () =>
+    schema.node(
+      "bullet_list",
+      null,
+      times(2_000, (i) => schema.node("list_item", null, paragraph(i))),
+    ),
+  table: () =>
+    schema.node(
+      "table",
+      null,
+      times(200, (y) =>
+        schema.node(
+          "table_row",
+          null,
+          times(10, (x) => schema.node("table_cell", null, paragraph(y * 10 + x))),
+        ),
+      ),
+    ),
 };
 
 let opened = 0;
@@ -39,7 +57,12 @@ const engines = {
     const [text, updates] = [doc.text("page"), []];
     doc.on("delta", (update) => updates.push(update));
     const state = EditorState.create({ doc: nodeOf(schema, text), plugins: driftwood(doc, text, { cursors: false }) });
-    return { view: new EditorView(null, { state }), updates, save: () => doc.export(), receive: (update) => doc.import(update) };
+    return {
+      view: new EditorView(null, { state }),
+      updates,
+      save: () => doc.export(),
+      receive: (update) => doc.import(update),
+    };
   },
   async "y-prosemirror"(saved) {
     const doc = new Y.Doc();
@@ -48,7 +71,12 @@ const engines = {
     doc.on("update", (update) => updates.push(update));
     const { doc: page, mapping } = initProseMirrorDoc(fragment, schema);
     const state = EditorState.create({ doc: page, plugins: [ySyncPlugin(fragment, { mapping }), yUndoPlugin()] });
-    return { view: new EditorView(null, { state }), updates, save: () => Y.encodeStateAsUpdate(doc), receive: (update) => Y.applyUpdate(doc, update) };
+    return {
+      view: new EditorView(null, { state }),
+      updates,
+      save: () => Y.encodeStateAsUpdate(doc),
+      receive: (update) => Y.applyUpdate(doc, update),
+    };
   },
 };
 
@@ -82,7 +110,8 @@ globalThis.bench = {
     return saved.length;
   },
   open: async () => void (reader = await create(saved)),
-  "local keystroke": (count) => repeat(count, () => author.view.dispatch(author.view.state.tr.insertText("x", caret++))),
+  "local keystroke": (count) =>
+    repeat(count, () => author.view.dispatch(author.view.state.tr.insertText("x", caret++))),
   "remote keystroke": deliver,
   "local Enter": (count) => repeat(count, () => pressEnter((caret -= 5))),
   "remote Enter": deliver,
@@ -95,7 +124,8 @@ globalThis.bench = {
     const { view } = author;
     const { $from, $to } = new AllSelection(view.state.doc);
     view.dispatch(view.state.tr.setSelection(TextSelection.between($from, $to)));
-    if (!wrapInList(schema.nodes.bullet_list)(view.state, view.dispatch)) throw new Error("the page was not wrapped in a list");
+    if (!wrapInList(schema.nodes.bullet_list)(view.state, view.dispatch))
+      throw new Error("the page was not wrapped in a list");
   },
   "remote list around everything": deliver,
   check() {

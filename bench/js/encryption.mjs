@@ -53,7 +53,11 @@ async function startPlaces() {
 }
 
 /** @param {Place} place */
-const optionsOf = ({ relay, prefix, key }) => ({ relay, storage: "memory", ...(key && { vault: new Vault(prefix, [key]) }) });
+const optionsOf = ({ relay, prefix, key }) => ({
+  relay,
+  storage: "memory",
+  ...(key && { vault: new Vault(prefix, [key]) }),
+});
 
 /** @param {Place} place @param {number} changes */
 async function writeNotes(place, changes) {
@@ -61,7 +65,11 @@ async function writeNotes(place, changes) {
   await forEachNote(count, 64, async (index) => {
     const [doc, text] = [await open(place.prefix + index, connection), textOf(index)];
     const step = Math.ceil(text.length / changes);
-    for (let at = 0; at < text.length; at += step) await doc.text("body").insert(at, text.slice(at, at + step)).saved("relay");
+    for (let at = 0; at < text.length; at += step)
+      await doc
+        .text("body")
+        .insert(at, text.slice(at, at + step))
+        .saved("relay");
     await doc.close();
   });
 }
@@ -72,7 +80,9 @@ async function measureKeystrokes(page, place) {
   const [warmUp, letters] = [WARM_UP_KEYSTROKES, keystrokes].map((length) => "".padEnd(length, textOf(length)));
   const devtools = await page.context().newCDPSession(page);
   await devtools.send("Performance.enable");
-  const cpuMs = async () => 1_000 * (await devtools.send("Performance.getMetrics")).metrics.find((metric) => metric.name === "ThreadTime").value;
+  const cpuMs = async () =>
+    1_000 *
+    (await devtools.send("Performance.getMetrics")).metrics.find((metric) => metric.name === "ThreadTime").value;
   await page.evaluate((job) => globalThis.bench.begin(job), { ...place, name, text });
   await page.evaluate((given) => globalThis.bench.type(given), warmUp);
   const cpuBefore = await cpuMs();
@@ -81,9 +91,14 @@ async function measureKeystrokes(page, place) {
 
   const reader = await open(name, optionsOf(place));
   await reader.synced();
-  if (reader.text("body").toString() !== text + warmUp + letters) throw new Error(`the relay lacks keystrokes of ${name}`);
+  if (reader.text("body").toString() !== text + warmUp + letters)
+    throw new Error(`the relay lacks keystrokes of ${name}`);
   await reader.close();
-  return { "until the relay has it (ms)": ms / keystrokes, "CPU time (ms)": cpu / keystrokes, "sent (bytes)": bytes / keystrokes };
+  return {
+    "until the relay has it (ms)": ms / keystrokes,
+    "CPU time (ms)": cpu / keystrokes,
+    "sent (bytes)": bytes / keystrokes,
+  };
 }
 
 /** @param {Page} page @param {Place} place */
@@ -100,7 +115,9 @@ function median(samples) {
 
 /** @param {number[]} samples */
 function cell(samples) {
-  const [middle, low, high] = [median(samples), Math.min(...samples), Math.max(...samples)].map((value) => value.toLocaleString("en", { maximumSignificantDigits: 3 }));
+  const [middle, low, high] = [median(samples), Math.min(...samples), Math.max(...samples)].map((value) =>
+    value.toLocaleString("en", { maximumSignificantDigits: 3 }),
+  );
   return low === high ? middle : `${middle} (${low} to ${high})`;
 }
 
@@ -110,7 +127,9 @@ function cell(samples) {
  */
 async function compare(title, places, measure) {
   const { plain, encrypted } = await inTurns(MODES, rounds, async (mode) => {
-    const browser = await chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), { executablePath: process.env.CHROMIUM_PATH });
+    const browser = await chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), {
+      executablePath: process.env.CHROMIUM_PATH,
+    });
     try {
       const [page] = browser.pages();
       await page.goto(pageUrl);
@@ -119,21 +138,43 @@ async function compare(title, places, measure) {
       await browser.close();
     }
   });
-  const rows = Object.keys(plain).map((row) => `| ${row} | ${cell(plain[row])} | ${cell(encrypted[row])} | ${(median(encrypted[row]) / median(plain[row])).toFixed(2)}x |`);
-  const table = [`### ${title}\n`, "| measure | plain | encrypted | ratio |", "| :- | -: | -: | -: |", ...rows, ""].join("\n");
+  const rows = Object.keys(plain).map(
+    (row) =>
+      `| ${row} | ${cell(plain[row])} | ${cell(encrypted[row])} | ${(median(encrypted[row]) / median(plain[row])).toFixed(2)}x |`,
+  );
+  const table = [
+    `### ${title}\n`,
+    "| measure | plain | encrypted | ratio |",
+    "| :- | -: | -: | -: |",
+    ...rows,
+    "",
+  ].join("\n");
   console.log(table);
   return table;
 }
 
 try {
   const machine = `${cpus().length} × ${cpus()[0].model}, load average ${loadavg()[0].toFixed(1)} at the start. Each cell has the median and the range of ${rounds} runs.\n`;
-  const report = ["# Results of `cargo xtask bench encryption`\n", machine, readFileSync(join(import.meta.dirname, "encryption/NOTES.md"), "utf8")];
+  const report = [
+    "# Results of `cargo xtask bench encryption`\n",
+    machine,
+    readFileSync(join(import.meta.dirname, "encryption/NOTES.md"), "utf8"),
+  ];
   console.log(machine);
-  if (keystrokes > 0) report.push(await compare(`A keystroke, mean of ${keystrokes.toLocaleString("en")}`, await startPlaces(), measureKeystrokes));
+  if (keystrokes > 0)
+    report.push(
+      await compare(`A keystroke, mean of ${keystrokes.toLocaleString("en")}`, await startPlaces(), measureKeystrokes),
+    );
   for (const changes of options.changes.split(",").filter(Boolean).map(Number)) {
     const places = await startPlaces();
     for (const mode of MODES) await writeNotes(places[mode], changes);
-    report.push(await compare(`${count.toLocaleString("en")} notes, each ${changes === 1 ? "written in one change" : `typed in ${changes} changes`}`, places, measureFirstSync));
+    report.push(
+      await compare(
+        `${count.toLocaleString("en")} notes, each ${changes === 1 ? "written in one change" : `typed in ${changes} changes`}`,
+        places,
+        measureFirstSync,
+      ),
+    );
   }
   if (options.results) writeFileSync(options.results, report.join("\n"));
 } finally {

@@ -54,7 +54,9 @@ async function startFilledRelay(count, data) {
 
 /** @param {string} pageUrl @param {{ stack: string, url: string, count: number }} job @returns {Promise<Record<string, number | string>>} */
 async function measure(pageUrl, job) {
-  const browser = await chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), { executablePath: process.env.CHROMIUM_PATH });
+  const browser = await chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), {
+    executablePath: process.env.CHROMIUM_PATH,
+  });
   try {
     const page = browser.pages()[0];
     await page.goto(pageUrl);
@@ -76,7 +78,9 @@ async function measure(pageUrl, job) {
 
 /** Downloads all notes to a new profile, and measures its reconnect and refill. @param {string} pageUrl @param {{ url: string, count: number, data: string }} relay */
 async function measureDevice(pageUrl, relay) {
-  const browser = await chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), { executablePath: process.env.CHROMIUM_PATH });
+  const browser = await chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), {
+    executablePath: process.env.CHROMIUM_PATH,
+  });
   try {
     const page = browser.pages()[0];
     await page.goto(pageUrl);
@@ -90,24 +94,41 @@ async function measureDevice(pageUrl, relay) {
 try {
   const pageUrl = await servePage("first-sync/page.mjs");
   const machine = `${cpus().length} × ${cpus()[0].model}, load average ${loadavg()[0].toFixed(1)} at the start. Yjs syncs ${options.width} notes at a time.\n`;
-  const report = ["# Results of `cargo xtask bench workspace`\n", machine, readFileSync(here("first-sync/NOTES.md"), "utf8")];
+  const report = [
+    "# Results of `cargo xtask bench workspace`\n",
+    machine,
+    readFileSync(here("first-sync/NOTES.md"), "utf8"),
+  ];
   console.log(machine);
   for (const count of countsIn(options.notes)) {
     const data = mkdtempSync(join(scratch, "relay-"));
-    const urls = { driftwood: await startFilledRelay(count, data), yjs: await startServer(process.execPath, [here("first-sync/hocuspocus.mjs"), String(count)]) };
+    const urls = {
+      driftwood: await startFilledRelay(count, data),
+      yjs: await startServer(process.execPath, [here("first-sync/hocuspocus.mjs"), String(count)]),
+    };
     const rounds = Number(options.rounds ?? (count <= 1_000 ? 3 : 1));
     const results = await inTurns(STACKS, rounds, (stack) => measure(pageUrl, { stack, url: urls[stack], count }));
-    report.push(table(`${count.toLocaleString("en")} notes, ${rounds === 1 ? "one run" : `median of ${rounds} runs`}`, STACKS, results).markdown);
+    report.push(
+      table(
+        `${count.toLocaleString("en")} notes, ${rounds === 1 ? "one run" : `median of ${rounds} runs`}`,
+        STACKS,
+        results,
+      ).markdown,
+    );
     console.log(report.at(-1));
     const device = await inTurns(["driftwood"], 1, () => measureDevice(pageUrl, { url: urls.driftwood, count, data }));
-    report.push(table(`A device that stores ${count.toLocaleString("en")} closed notes, one run`, ["driftwood"], device).markdown);
+    report.push(
+      table(`A device that stores ${count.toLocaleString("en")} closed notes, one run`, ["driftwood"], device).markdown,
+    );
     console.log(report.at(-1));
     stopServers();
   }
   const boardUrl = await servePage("records/page.mjs");
   report.push(readFileSync(here("records/NOTES.md"), "utf8"));
   for (const count of countsIn(options.records)) {
-    const results = await inTurns(STACKS, 1, (stack) => measureRecords({ stack, count, pageUrl: boardUrl, scratch }).finally(stopServers));
+    const results = await inTurns(STACKS, 1, (stack) =>
+      measureRecords({ stack, count, pageUrl: boardUrl, scratch }).finally(stopServers),
+    );
     report.push(table(`${count.toLocaleString("en")} records, one run`, STACKS, results).markdown);
     console.log(report.at(-1));
   }

@@ -21,13 +21,17 @@ process.on("exit", () => console.log(JSON.stringify(process.resourceUsage())));`
 function note(index) {
   const ydoc = new Y.Doc();
   ydoc.getMap("meta").set("title", `Note ${index}`);
-  ydoc.getXmlFragment("default").push(Array.from({ length: 12 }, (_, line) => {
-    const [paragraph, text] = [new Y.XmlElement("paragraph"), new Y.XmlText()];
-    const words = Array.from({ length: 28 }, (_, word) => (Math.imul(index * 400 + line * 30 + word, 0x9e3779b1) >>> 7).toString(36));
-    text.applyDelta([{ insert: words[0], attributes: { bold: {} } }, { insert: ` ${words.slice(1).join(" ")}` }]);
-    paragraph.insert(0, [text]);
-    return paragraph;
-  }));
+  ydoc.getXmlFragment("default").push(
+    Array.from({ length: 12 }, (_, line) => {
+      const [paragraph, text] = [new Y.XmlElement("paragraph"), new Y.XmlText()];
+      const words = Array.from({ length: 28 }, (_, word) =>
+        (Math.imul(index * 400 + line * 30 + word, 0x9e3779b1) >>> 7).toString(36),
+      );
+      text.applyDelta([{ insert: words[0], attributes: { bold: {} } }, { insert: ` ${words.slice(1).join(" ")}` }]);
+      paragraph.insert(0, [text]);
+      return paragraph;
+    }),
+  );
   return Y.encodeStateAsUpdate(ydoc);
 }
 
@@ -41,9 +45,14 @@ for (const count of process.argv.length > 2 ? process.argv.slice(2).map(Number) 
     for (let index = 0; index < count; index += 1) store(`notes/${index}`, note(index));
     const [relay, start] = [await startRelay(folder), performance.now()];
     const { stdout } = await promisify(execFile)(process.execPath, migrationArguments(relay), { cwd: folder });
-    const [{ imported }, { userCPUTime, systemCPUTime, maxRSS }] = stdout.trim().split("\n").map((line) => JSON.parse(line));
+    const [{ imported }, { userCPUTime, systemCPUTime, maxRSS }] = stdout
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line));
     const [seconds, cpuSeconds] = [(performance.now() - start) / 1e3, (userCPUTime + systemCPUTime) / 1e6];
-    console.log(`| ${imported} | ${seconds.toFixed(0)} s | ${cpuSeconds.toFixed(0)} s | ${(maxRSS / 1024).toFixed(0)} MiB |`);
+    console.log(
+      `| ${imported} | ${seconds.toFixed(0)} s | ${cpuSeconds.toFixed(0)} s | ${(maxRSS / 1024).toFixed(0)} MiB |`,
+    );
   } finally {
     stopServers();
     rmSync(folder, { recursive: true, maxRetries: 5 });

@@ -42,9 +42,13 @@ const scratch = mkdtempSync(here("../../target/bench/history-"));
 /** Cuts a trace into parts of equally many patches, and returns them with the text after each. @param {string} file */
 function cut(file) {
   // A trace's offsets count code points. They equal UTF-16 offsets once every character is one unit long.
-  const { patches } = readTrace(file, (json) => JSON.stringify(JSON.parse(json)).replaceAll(/[\u{10000}-\u{10ffff}]/gu, "\ufffd"));
+  const { patches } = readTrace(file, (json) =>
+    JSON.stringify(JSON.parse(json)).replaceAll(/[\u{10000}-\u{10ffff}]/gu, "\ufffd"),
+  );
   const boundary = (/** @type {number} */ version) => Math.round((version * patches.length) / versions);
-  const parts = Array.from({ length: versions }, (_, version) => patches.slice(boundary(version), boundary(version + 1)));
+  const parts = Array.from({ length: versions }, (_, version) =>
+    patches.slice(boundary(version), boundary(version + 1)),
+  );
   const units = [];
   const texts = parts.map((part) => {
     for (const [at, deleted, inserted] of part) units.splice(at, deleted, ...inserted.split(""));
@@ -70,9 +74,15 @@ async function measureTrace(file) {
     };
     for (let sample = 0; sample < SAMPLES; sample++) {
       const version = Math.floor(((sample + 0.5) * (versions - 1)) / SAMPLES);
-      assert.ok((await timed(reads, () => recording.read(version))) === texts[version], `${engine} read version ${version} wrongly`);
+      assert.ok(
+        (await timed(reads, () => recording.read(version))) === texts[version],
+        `${engine} read version ${version} wrongly`,
+      );
       const changes = await timed(near, () => recording.diff(version, version + 1));
-      assert.ok(changes.length > 0 || texts[version] === texts[version + 1], `${engine} found no difference after version ${version}`);
+      assert.ok(
+        changes.length > 0 || texts[version] === texts[version + 1],
+        `${engine} found no difference after version ${version}`,
+      );
       await timed(far, () => recording.diff(version, versions - 1));
     }
     results[engine] = {
@@ -90,7 +100,11 @@ async function measureTrace(file) {
 
 try {
   const machine = `${cpus().length} × ${cpus()[0].model}, load average ${loadavg()[0].toFixed(1)} at the start.\n`;
-  const report = ["# Results of `cargo xtask bench history`\n", machine, readFileSync(here("history/NOTES.md"), "utf8")];
+  const report = [
+    "# Results of `cargo xtask bench history`\n",
+    machine,
+    readFileSync(here("history/NOTES.md"), "utf8"),
+  ];
   for (const name of options.traces ? options.only.split(",") : ["synthetic typing"]) {
     const results = await measureTrace(options.traces ? join(options.traces, `${name}.json.gz`) : "-");
     report.push(table(`${name} in ${versions} versions`, Object.keys(ENGINES), results).markdown);

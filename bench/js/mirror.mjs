@@ -60,7 +60,8 @@ async function timeUntil(what, holds) {
   const began = performance.now();
   while (!holds()) {
     if (computers.some(({ child }) => child.exitCode !== null)) throw new Error(`a mirror ended before ${what}`);
-    if (performance.now() - began > Number(options["limit-seconds"]) * 1000) throw new Error(`timed out before ${what}`);
+    if (performance.now() - began > Number(options["limit-seconds"]) * 1000)
+      throw new Error(`timed out before ${what}`);
     await sleep(5);
   }
   return performance.now() - began;
@@ -80,10 +81,17 @@ function fill(folder) {
     paths.push(path);
   };
   for (let note = 0; note < Number(options.notes); note++) {
-    const lines = Array.from({ length: 30 }, (_, line) => `Line ${line} of note ${note} mentions ${randomBytes(16).toString("hex")}.\n`);
-    write(`topic-${note % 100}/note-${note}.md`, `---\ntags: [topic-${note % 100}]\n---\n# Note ${note}\n\n${lines.join("")}`);
+    const lines = Array.from(
+      { length: 30 },
+      (_, line) => `Line ${line} of note ${note} mentions ${randomBytes(16).toString("hex")}.\n`,
+    );
+    write(
+      `topic-${note % 100}/note-${note}.md`,
+      `---\ntags: [topic-${note % 100}]\n---\n# Note ${note}\n\n${lines.join("")}`,
+    );
   }
-  for (let picture = 0; picture < Number(options.pictures); picture++) write(`pictures/${picture}.jpg`, randomBytes(PICTURE_BYTES));
+  for (let picture = 0; picture < Number(options.pictures); picture++)
+    write(`pictures/${picture}.jpg`, randomBytes(PICTURE_BYTES));
   return paths;
 }
 
@@ -102,7 +110,9 @@ async function measure() {
   await sleep(Math.min(idleSeconds, 10) * 1000);
   const before = computers.map(cpuSeconds);
   await sleep(idleSeconds * 1000);
-  const idlePercent = Math.max(...computers.map((computer, index) => ((cpuSeconds(computer) - before[index]) / idleSeconds) * 100));
+  const idlePercent = Math.max(
+    ...computers.map((computer, index) => ((cpuSeconds(computer) - before[index]) / idleSeconds) * 100),
+  );
 
   /** @type {number[]} */
   const delays = [];

@@ -11,9 +11,15 @@ const here = (file) => fileURLToPath(new URL(file, import.meta.url));
 /** @param {string} script */
 export async function servePage(script) {
   const { output } = await build({ input: here(script), platform: "browser", write: false });
-  const files = { "/page.js": ["text/javascript", output[0].code], "/core.wasm": ["application/wasm", readFileSync(here("../../wasm/dist/core.wasm"))] };
+  const files = {
+    "/page.js": ["text/javascript", output[0].code],
+    "/core.wasm": ["application/wasm", readFileSync(here("../../wasm/dist/core.wasm"))],
+  };
   const server = createServer(({ url }, response) => {
-    const [type, body] = files[url] ?? ["text/html", '<meta charset="utf-8"><script type="module" src="/page.js"></script>'];
+    const [type, body] = files[url] ?? [
+      "text/html",
+      '<meta charset="utf-8"><script type="module" src="/page.js"></script>',
+    ];
     response.writeHead(200, { "content-type": type }).end(body);
   });
   await once(server.listen(0, "127.0.0.1").unref(), "listening");

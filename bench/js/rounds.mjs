@@ -20,14 +20,18 @@ export function benchRunner(engines, rounds, once) {
   return async (/** @type {string} */ bench) => {
     /** @type {Record<string, number>} */
     const tookMs = {};
-    return (results[bench] = await inTurns(engines, bench === "start-up" ? START_UP_FACTOR * rounds : rounds, async (engine) => {
-      const [row, samples] = Object.entries(results[benches[bench]?.includes]?.[engine] ?? {})[0] ?? [];
-      if (samples?.some(isUnfinished)) return { [row]: "not finished even once" };
-      if (tookMs[engine] > Math.max(SLOW_MS, SLOW_FACTOR * Math.min(...Object.values(tookMs)))) return {};
-      const startMs = performance.now();
-      const rows = await once(engine, bench);
-      tookMs[engine] = performance.now() - startMs;
-      return rows;
-    }));
+    return (results[bench] = await inTurns(
+      engines,
+      bench === "start-up" ? START_UP_FACTOR * rounds : rounds,
+      async (engine) => {
+        const [row, samples] = Object.entries(results[benches[bench]?.includes]?.[engine] ?? {})[0] ?? [];
+        if (samples?.some(isUnfinished)) return { [row]: "not finished even once" };
+        if (tookMs[engine] > Math.max(SLOW_MS, SLOW_FACTOR * Math.min(...Object.values(tookMs)))) return {};
+        const startMs = performance.now();
+        const rows = await once(engine, bench);
+        tookMs[engine] = performance.now() - startMs;
+        return rows;
+      },
+    ));
   };
 }

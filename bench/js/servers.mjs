@@ -42,13 +42,17 @@ export function stopServers() {
   for (const child of servers.splice(0)) child.kill("SIGKILL");
 }
 
-export const RELAY = process.env.DRIFTWOOD_RELAY_BIN ?? fileURLToPath(new URL("../../target/release/driftwood-relay", import.meta.url));
+export const RELAY =
+  process.env.DRIFTWOOD_RELAY_BIN ?? fileURLToPath(new URL("../../target/release/driftwood-relay", import.meta.url));
 
 /**
  * Starts the release build of the relay.
  * @param {string} scratch The parent of its data folder, unless `data` is given.
  * @param {{ listen?: string, data?: string, flags?: string[] }} options
  */
-export function startRelay(scratch, { listen = "127.0.0.1:0", data = mkdtempSync(join(scratch, "relay-")), flags = [] } = {}) {
+export function startRelay(
+  scratch,
+  { listen = "127.0.0.1:0", data = mkdtempSync(join(scratch, "relay-")), flags = [] } = {},
+) {
   return startServer(RELAY, ["--listen", listen, "--data", data, ...flags]);
 }

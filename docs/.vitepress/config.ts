@@ -31,7 +31,12 @@ export default defineConfig({
   description: "An offline-first CRDT sync engine for JavaScript and Rust",
   head: [["link", { rel: "icon", href: "/icon.svg" }]],
   srcDir: "..",
-  srcExclude: ["**/target/**", "**/test-results/**", "wasm/**", ...pages.map(({ path }) => path).filter((path) => !ON_SITE.test(path))],
+  srcExclude: [
+    "**/target/**",
+    "**/test-results/**",
+    "wasm/**",
+    ...pages.map(({ path }) => path).filter((path) => !ON_SITE.test(path)),
+  ],
   outDir: "../target/site",
   rewrites: { "README.md": "index.md" },
   markdown: { anchor: { slugify: slug }, attrs: { disable: true }, config: repositoryMarkdown },

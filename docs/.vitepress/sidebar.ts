@@ -10,14 +10,20 @@ const listed = new Set<string>();
 function expand(pattern: string): string[] {
   if (!pattern.endsWith("*")) return [`${pattern}.md`];
   const folder = pattern.slice(0, -1);
-  return readdirSync(new URL(folder, docs)).filter((file) => file.endsWith(".md")).sort().map((file) => folder + file);
+  return readdirSync(new URL(folder, docs))
+    .filter((file) => file.endsWith(".md"))
+    .sort()
+    .map((file) => folder + file);
 }
 
 /** Lists pages under their titles, except those of an earlier call. */
 function pages(patterns: string): DefaultTheme.SidebarItem[] {
   const paths = [...new Set(patterns.split(" ").flatMap(expand))].filter((path) => !listed.has(path));
   for (const path of paths) listed.add(path);
-  return paths.map((path) => ({ text: /^# (.+)/m.exec(readFileSync(new URL(path, docs), "utf8"))?.[1] ?? path, link: `/docs/${path}` }));
+  return paths.map((path) => ({
+    text: /^# (.+)/m.exec(readFileSync(new URL(path, docs), "utf8"))?.[1] ?? path,
+    link: `/docs/${path}`,
+  }));
 }
 
 const specifications = pages("reference/protocol reference/encoding");
@@ -25,13 +31,18 @@ const specifications = pages("reference/protocol reference/encoding");
 export const sidebar: DefaultTheme.SidebarItem[] = [
   {
     text: "Build an app",
-    items: pages("getting-started/install getting-started/javascript concepts/data-model getting-started/sign-in getting-started/list getting-started/editor"),
+    items: pages(
+      "getting-started/install getting-started/javascript concepts/data-model getting-started/sign-in getting-started/list getting-started/editor",
+    ),
   },
   { text: "Deploy a relay", items: pages("getting-started/relay relay/authentication relay/hosting relay/production") },
   ...[
     { text: "Other starts", items: pages("getting-started/* guides/rust-client guides/rust guides/from-yjs") },
     { text: "Concepts", items: pages("concepts/merge-rules concepts/durability concepts/*") },
-    { text: "Guides", items: pages("guides/containers guides/text guides/modelling-records guides/workspaces guides/*") },
+    {
+      text: "Guides",
+      items: pages("guides/containers guides/text guides/modelling-records guides/workspaces guides/*"),
+    },
     { text: "Editors and frameworks", items: pages("editors/tiptap editors/prosemirror editors/* frameworks/*") },
     { text: "Operating a relay", items: pages("relay/configuration relay/*") },
     { text: "Reference", items: [...pages("reference/* performance"), { text: "Changelog", link: "/CHANGELOG" }] },

@@ -11,7 +11,10 @@ const anchors = new Map();
 for (const { path, tokens } of pages) {
   const slugger = new Slugger();
   const headings = tokens.filter((_, i) => tokens[i - 1]?.type === "heading_open");
-  anchors.set(path, headings.map(({ children }) => slugger.slug((children ?? []).map(({ content }) => content).join(""))));
+  anchors.set(
+    path,
+    headings.map(({ children }) => slugger.slug((children ?? []).map(({ content }) => content).join(""))),
+  );
 }
 
 /** @type {string[]} */

@@ -12,7 +12,15 @@ const FLAG_TABLE = /(?<=<!-- flags -->\n).*(?=<!-- \/flags -->)/s;
 /** A field of a clap struct: its doc comment and its `arg` attribute. */
 const ARGUMENT = /((?:^ +\/\/\/.*\n)+) +#\[arg\(([^]*?)\)\]$/gm;
 /** Codes that an app never gets as errors: they end a link, or the package catches them. */
-const INTERNAL_CODES = new Set(["BAD_FRAME", "FRAME_TOO_LARGE", "NODE_ID_CLASH", "TIMEOUT", "FENCED", "NOT_IN_SCHEMA", "UNSUPPORTED"]);
+const INTERNAL_CODES = new Set([
+  "BAD_FRAME",
+  "FRAME_TOO_LARGE",
+  "NODE_ID_CLASH",
+  "TIMEOUT",
+  "FENCED",
+  "NOT_IN_SCHEMA",
+  "UNSUPPORTED",
+]);
 
 /** @param {string} path @returns {string} */
 const read = (path) => readFileSync(join(root, path), "utf8");
@@ -20,7 +28,10 @@ const read = (path) => readFileSync(join(root, path), "utf8");
 /** @param {string} folder @returns {string} All source files under the folder, joined. */
 function sources(folder) {
   const files = readdirSync(join(root, folder), { recursive: true, encoding: "utf8" });
-  return files.filter((file) => /\.(rs|ts)$/.test(file)).map((file) => read(join(folder, file))).join("\n");
+  return files
+    .filter((file) => /\.(rs|ts)$/.test(file))
+    .map((file) => read(join(folder, file)))
+    .join("\n");
 }
 
 /** @param {string} text @param {RegExp} pattern @returns {string[]} The first group of each match. */
@@ -46,7 +57,8 @@ const problems = [];
 
 const configuration = read(CONFIGURATION).replace(FLAG_TABLE, flagTable);
 if (process.argv.includes("--write")) writeFileSync(join(root, CONFIGURATION), configuration);
-if (read(CONFIGURATION) !== configuration) problems.push(`${CONFIGURATION}: the flags are outdated; run npm run flags --prefix docs`);
+if (read(CONFIGURATION) !== configuration)
+  problems.push(`${CONFIGURATION}: the flags are outdated; run npm run flags --prefix docs`);
 
 const protocol = read("sync/src/base/error.rs");
 const client = sources("wasm/ts") + sources("wasm/src");
@@ -55,13 +67,16 @@ const raised = new Set([
   ...captures(protocol, /^ +([A-Z_]+) = \d+;$/gm),
   ...captures(client, /(?:DriftwoodError|Failure::new|Failure::thrown)\(\s*"([A-Z_]+)"/g),
 ]);
-const documented = new Set(captures(read("docs/reference/errors.md") + read("docs/reference/limits.md"), /`([A-Z_]+)`/g));
+const documented = new Set(
+  captures(read("docs/reference/errors.md") + read("docs/reference/limits.md"), /`([A-Z_]+)`/g),
+);
 for (const code of raised) {
   if (!documented.has(code) && !INTERNAL_CODES.has(code)) problems.push(`docs/reference/errors.md: add ${code}`);
 }
 const everySource = client + sources("client-core/src") + sources("relay/src");
 for (const code of documented) {
-  if (!raised.has(code) && !everySource.includes(`"${code}"`)) problems.push(`docs/reference: the source has no code ${code}`);
+  if (!raised.has(code) && !everySource.includes(`"${code}"`))
+    problems.push(`docs/reference: the source has no code ${code}`);
 }
 
 const [commandEnum] = captures(read("cli/src/args.rs"), /enum Command \{\n(.*?)^\}/gms);

@@ -50,7 +50,8 @@ for (const { path, tokens } of pages) {
       // The tutorial's samples import each other by the file names that the page gives them.
       const name = /^(?:Create|Replace) `([\w.]+)`:$/.exec(tokens[i - 2]?.content ?? "")?.[1];
       if (name) writeFileSync(join(folder, name), code);
-      if (/crypto\.(randomUUID|subtle)/.test(code)) problems.push(`${path}:${line}: this sample fails on plain HTTP; use randomId, and avoid crypto.subtle`);
+      if (/crypto\.(randomUUID|subtle)/.test(code))
+        problems.push(`${path}:${line}: this sample fails on plain HTTP; use randomId, and avoid crypto.subtle`);
       samples.push({ file, path, line, code, runs: flag === "run" });
     } else if (["js", "jsx", "javascript", "typescript"].includes(language)) {
       problems.push(`${path}:${line}: label this sample ts or tsx, so that it is compiled`);
@@ -60,7 +61,10 @@ for (const { path, tokens } of pages) {
   }
 }
 
-const program = ts.createProgram([join(root, "docs/scripts/sample-globals.d.ts"), ...samples.map(({ file }) => file)], options);
+const program = ts.createProgram(
+  [join(root, "docs/scripts/sample-globals.d.ts"), ...samples.map(({ file }) => file)],
+  options,
+);
 for (const { file, start, messageText } of ts.getPreEmitDiagnostics(program)) {
   const sample = file && samples.find((candidate) => candidate.file === resolve(file.fileName));
   const line = (sample?.line ?? 1) + (file?.getLineAndCharacterOfPosition(start ?? 0).line ?? 0);
@@ -71,7 +75,10 @@ const runnable = samples.filter(({ runs }) => runs);
 for (const { file, path, line, code } of runnable) {
   const asserted = code.replace(/^(.+); +\/\/ => (.+)$/gm, "deepStrictEqual($1, $2);");
   writeFileSync(`${file}.mjs`, PRELUDE + ts.transpile(asserted, options));
-  const { status, stderr, error } = spawnSync(process.execPath, [`${file}.mjs`], { encoding: "utf8", timeout: 120_000 });
+  const { status, stderr, error } = spawnSync(process.execPath, [`${file}.mjs`], {
+    encoding: "utf8",
+    timeout: 120_000,
+  });
   if (status !== 0) problems.push(`${path}:${line}: the sample failed\n${error?.message ?? stderr}`);
 }
 report(`${samples.length} TypeScript samples compiled, ${runnable.length} run`, problems);

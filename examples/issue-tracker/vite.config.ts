@@ -9,7 +9,9 @@ const serviceWorker: Plugin = {
   enforce: "post",
   generateBundle(_options, bundle) {
     const files = JSON.stringify(Object.keys(bundle).map((name) => `/${name}`));
-    const release = createHash("sha256").update(files + readFileSync("index.html", "utf8")).digest("hex");
+    const release = createHash("sha256")
+      .update(files + readFileSync("index.html", "utf8"))
+      .digest("hex");
     const source = `const RELEASE = "${release}";\nconst FILES = ${files};\n${readFileSync("src/service-worker.js", "utf8")}`;
     this.emitFile({ type: "asset", fileName: "sw.js", source });
   },

@@ -11,7 +11,11 @@ const fonts: Plugin = {
   generateBundle() {
     for (const family of readdirSync(FONTS)) {
       for (const file of readdirSync(`${FONTS}/${family}`)) {
-        this.emitFile({ type: "asset", fileName: `fonts/${family}/${file}`, source: readFileSync(`${FONTS}/${family}/${file}`) });
+        this.emitFile({
+          type: "asset",
+          fileName: `fonts/${family}/${file}`,
+          source: readFileSync(`${FONTS}/${family}/${file}`),
+        });
       }
     }
   },
@@ -22,8 +26,14 @@ const serviceWorker: Plugin = {
   name: "service-worker",
   enforce: "post",
   generateBundle(_options, bundle) {
-    const files = JSON.stringify(Object.keys(bundle).filter((name) => !name.startsWith("fonts/Xiaolai/")).map((name) => `/${name}`));
-    const release = createHash("sha256").update(files + readFileSync("index.html", "utf8")).digest("hex");
+    const files = JSON.stringify(
+      Object.keys(bundle)
+        .filter((name) => !name.startsWith("fonts/Xiaolai/"))
+        .map((name) => `/${name}`),
+    );
+    const release = createHash("sha256")
+      .update(files + readFileSync("index.html", "utf8"))
+      .digest("hex");
     const source = `const RELEASE = "${release}";\nconst FILES = ${files};\n${readFileSync("src/service-worker.js", "utf8")}`;
     this.emitFile({ type: "asset", fileName: "sw.js", source });
   },

@@ -23,8 +23,12 @@ function findBinary() {
   } catch {
     /** @type {{ name: string, optionalDependencies?: Record<string, string> }} */
     const manifest = require("./package.json");
-    if (!manifest.optionalDependencies?.[name]) fail(`no prebuilt binary for ${platform}; build the driftwood-relay crate with Cargo`);
-    const libc = process.platform === "linux" ? " It needs glibc; on Alpine Linux, build the driftwood-relay crate with Cargo." : "";
+    if (!manifest.optionalDependencies?.[name])
+      fail(`no prebuilt binary for ${platform}; build the driftwood-relay crate with Cargo`);
+    const libc =
+      process.platform === "linux"
+        ? " It needs glibc; on Alpine Linux, build the driftwood-relay crate with Cargo."
+        : "";
     fail(`the optional dependency ${name} is not installed. Install it, or reinstall without --omit=optional.${libc}`);
   }
 }

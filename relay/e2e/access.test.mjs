@@ -48,15 +48,25 @@ async function linked(t, nearFlags, farFlags = nearFlags) {
 }
 
 await test("answers are cached per token, for a document or a prefix, until a recheck", async (t) => {
-  const { flags, requests } = await app(t, ({ document, prefix }) => ((document ?? prefix).startsWith("team/") ? { right: "read", prefix: "team/" } : { right: "none" }));
+  const { flags, requests } = await app(t, ({ document, prefix }) =>
+    (document ?? prefix).startsWith("team/") ? { right: "read", prefix: "team/" } : { right: "none" },
+  );
   const relay = await startRelay(t, [...flags, "--authorize-cache-seconds", "3600"]);
   const token = key.token();
   for (const name of ["team/a", "team/b", "private"]) await relay.write(name, 1, key.admin);
-  for (const [name, status] of [["team/a", 200], ["team/b", 200], ["private", 403], ["private", 403]]) {
+  for (const [name, status] of [
+    ["team/a", 200],
+    ["team/b", 200],
+    ["private", 403],
+    ["private", 403],
+  ]) {
     assert.equal((await relay.read(name, token)).status, status);
   }
   assert.equal((await relay.write("team/a", 2, token)).status, 403);
-  assert.deepEqual(requests.map(({ body }) => JSON.parse(body)), ["team/a", "private"].map((document) => ({ user: "ada", document })));
+  assert.deepEqual(
+    requests.map(({ body }) => JSON.parse(body)),
+    ["team/a", "private"].map((document) => ({ user: "ada", document })),
+  );
   assert.equal(requests[0].headers.authorization, `Bearer ${token}`);
 
   await relay.request("/api/revocations", key.admin, { action: "recheck", document: "team/b" });
@@ -67,18 +77,27 @@ await test("answers are cached per token, for a document or a prefix, until a re
 });
 
 await test("an unusable answer fails closed", async (t) => {
-  const answers = { 500: { right: "write" }, 201: {}, 202: { right: "owner" }, 203: { right: "write", prefix: "other/" }, 403: { right: "write" } };
+  const answers = {
+    500: { right: "write" },
+    201: {},
+    202: { right: "owner" },
+    203: { right: "write", prefix: "other/" },
+    403: { right: "write" },
+  };
   const { flags } = await app(t, ({ document }, response) => {
     response.statusCode = Number(document);
     return answers[document];
   });
   const relay = await startRelay(t, flags);
-  for (const name of Object.keys(answers)) assert.equal((await relay.write(name, 1, key.token())).status, name === "403" ? 403 : 503);
+  for (const name of Object.keys(answers))
+    assert.equal((await relay.write(name, 1, key.token())).status, name === "403" ? 403 : 503);
 });
 
 await test("a slow answer holds up no other document, times out and is retried", async (t) => {
   let hangs = true;
-  const { flags } = await app(t, ({ document }) => (hangs && document === "slow" ? new Promise(() => {}) : { right: "write" }));
+  const { flags } = await app(t, ({ document }) =>
+    hangs && document === "slow" ? new Promise(() => {}) : { right: "write" },
+  );
   const relay = await startRelay(t, flags);
   for (const name of ["slow", "fast"]) await relay.write(name, 1, key.admin);
   const token = key.token();
@@ -99,7 +118,9 @@ await test("an outage suspends an open document once its answer expires, and los
   await ada.sees(1);
   down = true;
   await ada.gets("ACCESS_UNAVAILABLE");
-  await assert.rejects(ada.map.set("draft", true).saved("relay", { rejectOnRefusal: true }), { code: "ACCESS_UNAVAILABLE" });
+  await assert.rejects(ada.map.set("draft", true).saved("relay", { rejectOnRefusal: true }), {
+    code: "ACCESS_UNAVAILABLE",
+  });
   assert.equal(ada.doc.status.state, "refused");
   await relay.write("plan", 2, key.admin);
   await (await client(t, relay, "handbook", key.token())).sees(1);
@@ -112,7 +133,9 @@ await test("an outage suspends an open document once its answer expires, and los
 
 await test("an answer that was in flight during a recheck is not cached", async (t) => {
   const gate = new EventEmitter();
-  const { flags, requests } = await app(t, () => (requests.length === 1 ? once(gate, "open").then(() => ({ right: "read", prefix: "" })) : { right: "none" }));
+  const { flags, requests } = await app(t, () =>
+    requests.length === 1 ? once(gate, "open").then(() => ({ right: "read", prefix: "" })) : { right: "none" },
+  );
   const relay = await startRelay(t, flags);
   const token = key.token();
   const early = relay.read("plan", token);
@@ -152,7 +175,12 @@ await test("revoke refuses a user's earlier tokens, on a linked relay and after 
   await ada.sees(1);
   const revoke = { action: "revoke", user: "ada" };
   assert.equal((await near.request("/api/revocations", unused, revoke)).status, 403);
-  for (const body of [{ action: "disconnect" }, { ...revoke, document: "plan" }, { ...revoke, usr: "x" }, { ...revoke, action: "recheck" }]) {
+  for (const body of [
+    { action: "disconnect" },
+    { ...revoke, document: "plan" },
+    { ...revoke, usr: "x" },
+    { ...revoke, action: "recheck" },
+  ]) {
     assert.equal((await near.request("/api/revocations", key.admin, body)).status, 400);
   }
   assert.equal((await near.request("/api/revocations", key.admin, revoke)).status, 200);
@@ -182,14 +210,26 @@ await test("deleting a key ends its connections on a linked relay too, until it 
 });
 
 await test("a write beyond a quota is refused and kept, and deleting makes room for it", async (t) => {
-  const flags = ["--auth-key", key.file, "--data", scratch(), "--max-document-bytes", "50kB", "--quota", "users/*/:bytes=60kB,documents=2"];
+  const flags = [
+    "--auth-key",
+    key.file,
+    "--data",
+    scratch(),
+    "--max-document-bytes",
+    "50kB",
+    "--quota",
+    "users/*/:bytes=60kB,documents=2",
+  ];
   const relay = await startRelay(t, flags);
   const large = randomBytes(40_000).toString("base64");
   for (const name of ["users/ada/a", "users/bob/a"]) {
     assert.equal(JSON.parse((await relay.write(name, large, key.admin)).text).warnings[0].code, "LIMIT_DOCUMENT_SIZE");
   }
   assert.match((await run(["doctor", ...flags])).output, /warn +`users\/ada\/a` uses \d+ of 50000 bytes/);
-  assert.match((await relay.write("big", randomBytes(60_000).toString("base64"), key.admin)).text, /LIMIT_DOCUMENT_SIZE/);
+  assert.match(
+    (await relay.write("big", randomBytes(60_000).toString("base64"), key.admin)).text,
+    /LIMIT_DOCUMENT_SIZE/,
+  );
   assert.equal((await relay.write("users/ada/b", 1, key.admin)).status, 200);
   assert.match((await relay.write("users/ada/c", 1, key.admin)).text, /QUOTA_DOCUMENTS/);
 

@@ -4,7 +4,14 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { readFileSync, rmSync } from "node:fs";
 import { describe, it } from "node:test";
 import { open } from "../../wasm/dist/index.node.js";
-import { device, expired, freesOnlyUnusedFiles, hasFile, recoversAnOfflineEdit, recoversOnceFromSeveralDevices } from "./expiry.mjs";
+import {
+  device,
+  expired,
+  freesOnlyUnusedFiles,
+  hasFile,
+  recoversAnOfflineEdit,
+  recoversOnceFromSeveralDevices,
+} from "./expiry.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
 
 const PROCESSES = process.env.DRIFTWOOD_FULL_SCALE ? 5_000 : 30;
@@ -41,7 +48,10 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
       await ada.edit("notes/a", (note) => note.map("m").set("round", round).saved("relay"));
       await ada.notes.delete("notes/a", { discard: round % 2 === 0 });
       await ada.notes.synced();
-      await until("the deletion", () => bob.notes.names().length === 0 && bob.notes.deletedNames().length === round % 2);
+      await until(
+        "the deletion",
+        () => bob.notes.names().length === 0 && bob.notes.deletedNames().length === round % 2,
+      );
       await ada.notes.restore("notes/a");
       await bob.lists("notes/a");
     }
@@ -83,7 +93,8 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
       await notes.synced();
       assert.deepEqual([notes.names(), notes.deletedNames(), await notes.read("notes/old")], [[], [], {}]);
     }
-    for (const folder of folders) await until("the content leaves the backup", async () => !(await backupHasSecret(folder)));
+    for (const folder of folders)
+      await until("the content leaves the backup", async () => !(await backupHasSecret(folder)));
   });
 
   for (const storage of [undefined, "memory"]) {
@@ -104,7 +115,12 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
     const linked = await startRelay(t, [...EXPIRE, "--peer", near.url, "--data", folder]);
     await until("the comparison", () => hasFile(linked, note.name, witness));
     for (const relay of [near, linked]) {
-      assert.deepEqual(await Promise.all([unused, ...kept].map((ref) => hasFile(relay, note.name, ref))), [false, true, true, true]);
+      assert.deepEqual(await Promise.all([unused, ...kept].map((ref) => hasFile(relay, note.name, ref))), [
+        false,
+        true,
+        true,
+        true,
+      ]);
     }
     await note.map("files").set("again", unused).saved("relay");
     await until("the file returns", () => hasFile(linked, note.name, unused));
@@ -140,7 +156,10 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
     await ada.notes.synced();
     const { notes, edit } = await device(t, relay);
     await notes.synced();
-    assert.deepEqual([notes.deletedNames(), notes.revision("notes/1"), notes.status.bytes], [["notes/1", "notes/2"], undefined, 0]);
+    assert.deepEqual(
+      [notes.deletedNames(), notes.revision("notes/1"), notes.status.bytes],
+      [["notes/1", "notes/2"], undefined, 0],
+    );
     assert.deepEqual(await notes.read("notes/1"), { body: "notes/1" });
     assert.equal(await edit("notes/2", (note) => note.text("body").toString()), "notes/2");
     assert.deepEqual(notes.names(), []);
@@ -153,7 +172,12 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
       await edit(name, async (note) => {
         note.on("error", () => {});
         note.map("files").set("photo", await note.attach(new Blob([randomBytes(200_000)])));
-        await until(`${name} is accepted`, () => note.saved("relay").then(() => true, () => false));
+        await until(`${name} is accepted`, () =>
+          note.saved("relay").then(
+            () => true,
+            () => false,
+          ),
+        );
       });
       await notes.delete(name, { discard: true });
       await notes.synced();
@@ -167,9 +191,16 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
     const { notes, edit } = await device(t, relay);
     await edit("notes/old", (note) => note.text("body").insert(0, "Milk").saved("relay"));
     await notes.delete("notes/old");
-    const isListed = async () => /(29|30) ?d.*deleted document notes\/old/.test((await run(["inspect", ...flags.slice(0, 2)])).output);
+    const isListed = async () =>
+      /(29|30) ?d.*deleted document notes\/old/.test((await run(["inspect", ...flags.slice(0, 2)])).output);
     await until("the report", isListed);
-    await until("the note is stored", () => { try { return readFileSync(`${flags[1]}/expiry.json`); } catch { return false; } });
+    await until("the note is stored", () => {
+      try {
+        return readFileSync(`${flags[1]}/expiry.json`);
+      } catch {
+        return false;
+      }
+    });
     await relay.stop();
     assert.ok(await isListed());
   });

@@ -59,7 +59,10 @@ async function assertFiring(state, expected, only = ".+") {
   const input_series = [...last].map(([series, value]) => {
     const [, name, labels] = /^(\w+)\{?(.*?)\}?$/.exec(series);
     const growth = name.endsWith("_total") ? value - (first.get(series) ?? 0) : 0;
-    return { series: `${name}{job="driftwood",instance="relay",${labels}}`, values: `${value}+${growth}x${Math.ceil(minutes / STEP_MINUTES)}` };
+    return {
+      series: `${name}{job="driftwood",instance="relay",${labels}}`,
+      values: `${value}+${growth}x${Math.ceil(minutes / STEP_MINUTES)}`,
+    };
   });
   const test = {
     expr: `group by (alertname) (ALERTS{alertstate="firing",alertname=~"${only}"})`,
@@ -67,8 +70,14 @@ async function assertFiring(state, expected, only = ".+") {
     exp_samples: expected.map((name) => ({ labels: `{alertname="${name}"}`, value: 1 })),
   };
   const interval = `${STEP_MINUTES}m`;
-  const file = { rule_files: [RULES], evaluation_interval: interval, tests: [{ interval, input_series, promql_expr_test: [test] }] };
-  await execute(promtool, ["test", "rules", scratch(JSON.stringify(file))]).catch(({ stdout, stderr }) => assert.fail(stdout + stderr));
+  const file = {
+    rule_files: [RULES],
+    evaluation_interval: interval,
+    tests: [{ interval, input_series, promql_expr_test: [test] }],
+  };
+  await execute(promtool, ["test", "rules", scratch(JSON.stringify(file))]).catch(({ stdout, stderr }) =>
+    assert.fail(stdout + stderr),
+  );
 }
 
 /** A relay that can be restarted on its folder. @param {Test} t @param {string[]} [flags] */
@@ -178,7 +187,10 @@ const PROVOCATIONS = {
     const folder = join(data, "history");
     await erasesAfterMemoryIsLowered(t, {
       start: async (flags) => (relay = await start(flags)),
-      holds: (text) => readdirSync(folder).some((name) => /^[0-9a-f]{32}$/.test(name) && readFileSync(join(folder, name)).includes(text)),
+      holds: (text) =>
+        readdirSync(folder).some(
+          (name) => /^[0-9a-f]{32}$/.test(name) && readFileSync(join(folder, name)).includes(text),
+        ),
     });
     return { good, bad: [await scrape(relay)] };
   },
@@ -187,22 +199,32 @@ const PROVOCATIONS = {
     const { relay, start } = await site(t, ["--memory", "4GiB"]);
     const ada = await device(t, relay);
     await ada.edit("notes/frames", async (note) => {
-      for (let frame = 0; frame < 100; frame++) await note.map("m").set(`${frame}`, new Uint8Array(400_000)).saved("relay");
+      for (let frame = 0; frame < 100; frame++)
+        await note.map("m").set(`${frame}`, new Uint8Array(400_000)).saved("relay");
     });
     await ada.notes.delete("notes/frames");
     await ada.notes.synced();
     await ada.notes.close();
     const good = [await scrape(relay)];
     await relay.stop();
-    return { good, bad: [await exceeds(await start(["--memory", "64MiB", "--expire", "notes/:deleted=1s"]), "documents_set_aside")] };
+    return {
+      good,
+      bad: [await exceeds(await start(["--memory", "64MiB", "--expire", "notes/:deleted=1s"]), "documents_set_aside")],
+    };
   },
 
   async DriftwoodDocumentNearLimit(t) {
     const relay = await startRelay(t, ["--max-document-bytes", "1MiB"]);
     const doc = await connect(t, relay);
-    await doc.map("m").set("first", new Uint8Array(Buffer.from(noise(600_000), "base64"))).saved("relay");
+    await doc
+      .map("m")
+      .set("first", new Uint8Array(Buffer.from(noise(600_000), "base64")))
+      .saved("relay");
     const good = [await scrape(relay)];
-    await doc.map("m").set("second", new Uint8Array(Buffer.from(noise(600_000), "base64"))).saved("relay");
+    await doc
+      .map("m")
+      .set("second", new Uint8Array(Buffer.from(noise(600_000), "base64")))
+      .saved("relay");
     return { good, bad: [await exceeds(relay, 'documents_near_limit{kind="size"}')] };
   },
 
@@ -228,12 +250,19 @@ const PROVOCATIONS = {
 };
 
 /** @type {Record<string, string | false>} */
-const NEEDS = { DriftwoodDiskLow: needsSmallDisk, DriftwoodDiskFull: needsSmallDisk, DriftwoodDatabaseDown: needsPostgres() };
+const NEEDS = {
+  DriftwoodDiskLow: needsSmallDisk,
+  DriftwoodDiskFull: needsSmallDisk,
+  DriftwoodDatabaseDown: needsPostgres(),
+};
 
 await it("every alert has a provocation, and is in the manual", () => {
   assert.deepEqual(Object.keys(PROVOCATIONS).toSorted(), ALERTS.toSorted());
   const manual = readFileSync(join(root, "docs/relay/monitoring.md"), "utf8");
-  assert.deepEqual(ALERTS.filter((name) => !manual.includes(`\`${name.replace("Driftwood", "")}\``)), []);
+  assert.deepEqual(
+    ALERTS.filter((name) => !manual.includes(`\`${name.replace("Driftwood", "")}\``)),
+    [],
+  );
 });
 
 await describe("alerts", { skip, concurrency: 3 }, () => {
@@ -245,26 +274,41 @@ await describe("alerts", { skip, concurrency: 3 }, () => {
     });
   }
 
-  void it("none fires on healthy relays, which serve every metric of the rules and the dashboard", { skip: needsSmallDisk || needsPostgres() }, async (t) => {
-    const [key, server] = [signingKey(), await startServer(t)];
-    const { relay, data } = await relayOnSmallDisk(t, [...HISTORY, "--auth-key", key.file]);
-    assert.equal((await relay.write("notes/plan", 1, key.admin)).status, 200);
-    // A counter with a label is served from its first event on.
-    await relay.request("/api/attachments?document=plan");
-    await assert.rejects(device(t, relay, undefined, "not a token").then(({ notes }) => notes.synced()));
-    await exceeds(relay, "clock_doubt_seconds", -1);
-    const shared = await readyRelay(t, server.flags);
-    assert.equal((await shared.write("notes/plan", 1)).status, 200);
-    const scrapes = [await backUp(relay, data), await exceeds(shared, "history_stored_bytes")];
-    for (const scraped of scrapes) await assertFiring([scraped], []);
+  void it(
+    "none fires on healthy relays, which serve every metric of the rules and the dashboard",
+    { skip: needsSmallDisk || needsPostgres() },
+    async (t) => {
+      const [key, server] = [signingKey(), await startServer(t)];
+      const { relay, data } = await relayOnSmallDisk(t, [...HISTORY, "--auth-key", key.file]);
+      assert.equal((await relay.write("notes/plan", 1, key.admin)).status, 200);
+      // A counter with a label is served from its first event on.
+      await relay.request("/api/attachments?document=plan");
+      await assert.rejects(device(t, relay, undefined, "not a token").then(({ notes }) => notes.synced()));
+      await exceeds(relay, "clock_doubt_seconds", -1);
+      const shared = await readyRelay(t, server.flags);
+      assert.equal((await shared.write("notes/plan", 1)).status, 200);
+      const scrapes = [await backUp(relay, data), await exceeds(shared, "history_stored_bytes")];
+      for (const scraped of scrapes) await assertFiring([scraped], []);
 
-    const served = new Set(scrapes.flatMap((scraped) => [...scraped.keys()].map((series) => series.split("{")[0])));
-    assert.deepEqual((rules + dashboard).match(/driftwood_\w+/g).filter((name) => !served.has(name)), []);
-  });
+      const served = new Set(scrapes.flatMap((scraped) => [...scraped.keys()].map((series) => series.split("{")[0])));
+      assert.deepEqual(
+        (rules + dashboard).match(/driftwood_\w+/g).filter((name) => !served.has(name)),
+        [],
+      );
+    },
+  );
 
   void it("the rules and the dashboard's queries are valid", async () => {
     const queries = JSON.parse(dashboard).panels.flatMap(({ targets }) => targets);
-    const records = queries.map(({ expr }, index) => ({ record: `query${index}`, expr: expr.replaceAll("$__rate_interval", "5m") }));
-    await execute(promtool, ["check", "rules", RULES, scratch(JSON.stringify({ groups: [{ name: "dashboard", rules: records }] }))]);
+    const records = queries.map(({ expr }, index) => ({
+      record: `query${index}`,
+      expr: expr.replaceAll("$__rate_interval", "5m"),
+    }));
+    await execute(promtool, [
+      "check",
+      "rules",
+      RULES,
+      scratch(JSON.stringify({ groups: [{ name: "dashboard", rules: records }] })),
+    ]);
   });
 });

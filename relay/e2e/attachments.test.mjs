@@ -60,7 +60,10 @@ await test("prefetchAttachments reports a referenced file that is not uploaded y
   const warnings = [];
   note.on("warning", ({ code, message }) => warnings.push(`${code}: ${message}`));
   await prefetchAttachments(note);
-  assert.ok(warnings.some((warning) => warning.startsWith(`ATTACHMENT_MISSING: attachment ${ref.sha256} was not prefetched`)), warnings.join());
+  assert.ok(
+    warnings.some((warning) => warning.startsWith(`ATTACHMENT_MISSING: attachment ${ref.sha256} was not prefetched`)),
+    warnings.join(),
+  );
   const prefetch = prefetchAttachments(note, undefined, { wait: true });
   author.offline(false);
   await prefetch;
@@ -99,7 +102,10 @@ await test("a reference that is copied offline carries its file, also if the ori
 await test("the relay copies a file that the device lacks, but only from a document that the user may read", async (t) => {
   const relay = await startRelay(t, ["--auth-key", key.file]);
   const author = await device(t, relay, { token: key.admin });
-  const [shared, secret] = [await attach(author, "notes/shared/a", file(2_500_000)), await attach(author, "notes/secret", file())];
+  const [shared, secret] = [
+    await attach(author, "notes/shared/a", file(2_500_000)),
+    await attach(author, "notes/secret", file()),
+  ];
   await author.synced();
   const notes = await device(t, relay, { token: key.token({ docs: [{ prefix: "notes/shared/", right: "write" }] }) });
   const copy = await notes.open("notes/shared/b");
@@ -138,10 +144,16 @@ await test("a device without a workspace refills an emptied relay with the files
   const ref = await attach(author, "notes/a", file());
   await author.synced();
   await author.close();
-  const [note, foreign] = [await open("notes/a", { relay: relay.url, storage }), await open("foreign", { relay: other.url, storage })];
+  const [note, foreign] = [
+    await open("notes/a", { relay: relay.url, storage }),
+    await open("foreign", { relay: other.url, storage }),
+  ];
   await note.synced();
   await note.attachment(ref);
-  await foreign.map("files").set("photo", await foreign.attach(file())).saved("relay");
+  await foreign
+    .map("files")
+    .set("photo", await foreign.attach(file()))
+    .saved("relay");
   await Promise.all([note.close(), foreign.close(), relay.stop()]);
 
   const emptied = await startRelay(t, [], { DRIFTWOOD_LISTEN: relay.host });
@@ -206,7 +218,10 @@ await test("the workspace and the save indicator report a refused file", async (
   t.after(onSaving(note, (state) => states.push(state)));
   note.map("files").set("photo", await note.attach(file(200_000)));
   await until("the refusal", () => states.at(-1) === "refused" && notes.status.refused.length > 0 && errors.length > 0);
-  assert.deepEqual([errors, notes.status.refused.map(({ name, code }) => [name, code])], [["UPLOAD_FAILED"], [["notes/a", "QUOTA_BYTES"]]]);
+  assert.deepEqual(
+    [errors, notes.status.refused.map(({ name, code }) => [name, code])],
+    [["UPLOAD_FAILED"], [["notes/a", "QUOTA_BYTES"]]],
+  );
   note.map("files").delete("photo");
   await until("the end of the refusal", () => states.at(-1) === "saved" && notes.status.refused.length === 0);
 });

@@ -25,10 +25,17 @@ export class Bucket {
   static async start(t) {
     const bucket = new Bucket();
     const server = createServer((request, response) => {
-      bucket.#serve(request).then(({ status = 200, headers, body = "" }) => {
-        const common = { etag: "tag", "last-modified": new Date().toUTCString(), "content-length": Buffer.byteLength(body) };
-        return response.writeHead(status, { ...common, ...headers }).end(body);
-      }).catch(() => response.destroy());
+      bucket
+        .#serve(request)
+        .then(({ status = 200, headers, body = "" }) => {
+          const common = {
+            etag: "tag",
+            "last-modified": new Date().toUTCString(),
+            "content-length": Buffer.byteLength(body),
+          };
+          return response.writeHead(status, { ...common, ...headers }).end(body);
+        })
+        .catch(() => response.destroy());
     });
     bucket.url = `http://127.0.0.1:${await listen(t, server)}`;
     return bucket;
@@ -59,12 +66,15 @@ export class Bucket {
   /** @param {string} root @param {URLSearchParams} query @returns {Reply} */
   #list(root, query) {
     const prefix = query.get("prefix") ?? "";
-    const entries = [...this.objects].filter(([path]) => path.startsWith(root + prefix)).map(([path, { length }]) => {
-      const key = path.slice(root.length);
-      const [folder, ...deeper] = key.slice(prefix.length).split("/");
-      if (query.has("delimiter") && deeper.length > 0) return xml("CommonPrefixes", xml("Prefix", prefix, folder, "/"));
-      return xml("Contents", xml("Key", key), xml("Size", length), xml("LastModified", new Date().toISOString()));
-    });
+    const entries = [...this.objects]
+      .filter(([path]) => path.startsWith(root + prefix))
+      .map(([path, { length }]) => {
+        const key = path.slice(root.length);
+        const [folder, ...deeper] = key.slice(prefix.length).split("/");
+        if (query.has("delimiter") && deeper.length > 0)
+          return xml("CommonPrefixes", xml("Prefix", prefix, folder, "/"));
+        return xml("Contents", xml("Key", key), xml("Size", length), xml("LastModified", new Date().toISOString()));
+      });
     return { body: xml("ListBucketResult", ...new Set(entries.toSorted())) };
   }
 
@@ -83,7 +93,8 @@ export class Bucket {
     this.multiparts.delete(id);
     if (method === "DELETE") return { status: 204 };
     const size = Math.max(parts[0].length, 5 << 20);
-    if (parts.slice(0, -1).some(({ length }) => length !== size) || parts.at(-1).length > size) return { status: 400, body: "unequal parts" };
+    if (parts.slice(0, -1).some(({ length }) => length !== size) || parts.at(-1).length > size)
+      return { status: 400, body: "unequal parts" };
     this.objects.set(path, Buffer.concat(parts));
     return { body: xml("CompleteMultipartUploadResult", xml("ETag", "tag")) };
   }
@@ -97,6 +108,10 @@ export class Bucket {
     if (!content) return { status: 404 };
     if (!headers.range) return { body: content };
     const [first, last] = headers.range.match(/\d+/g).map(Number);
-    return { status: 206, headers: { "content-range": `bytes ${first}-${last}/${content.length}` }, body: content.subarray(first, last + 1) };
+    return {
+      status: 206,
+      headers: { "content-range": `bytes ${first}-${last}/${content.length}` },
+      body: content.subarray(first, last + 1),
+    };
   }
 }

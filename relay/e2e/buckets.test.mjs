@@ -23,14 +23,20 @@ function upload(relay, size, hash = "") {
   const name = hash || sha256(bytes);
   /** @param {Omit<RequestInit, "headers"> & { headers?: Record<string, string> }} init */
   const call = async (init) => {
-    const response = await fetch(`http://${relay.host}/api/attachments/${name}?document=trip&size=${size}`, { ...init, headers: { connection: "close", ...init.headers } });
+    const response = await fetch(`http://${relay.host}/api/attachments/${name}?document=trip&size=${size}`, {
+      ...init,
+      headers: { connection: "close", ...init.headers },
+    });
     return { status: response.status, retryAfter: response.headers.get("retry-after"), ...(await response.json()) };
   };
   /** @param {number} start @param {number} end @param {AbortSignal} [signal] */
-  const put = (start, end, signal) => call({ method: "PUT", headers: { "upload-offset": String(start) }, body: bytes.subarray(start, end), signal });
+  const put = (start, end, signal) =>
+    call({ method: "PUT", headers: { "upload-offset": String(start) }, body: bytes.subarray(start, end), signal });
   const last = Math.floor((size - 1) / PART) * PART;
   return {
-    bytes, name, last,
+    bytes,
+    name,
+    last,
     resume: () => call({ method: "POST" }),
     whole: () => put(0, size),
     stage: () => put(0, last),
@@ -52,12 +58,14 @@ async function slowRelay(t, args = []) {
     return (await opened)[0];
   };
   return {
-    bucket, relay,
+    bucket,
+    relay,
     reads: () => reads,
     /** @param {number} [status] Fails the reads. */
     release: (status) => gate.emit("open", status),
     assembles: () => until("the assembly starts", () => reads > 0),
-    defers: () => until("the relay answers early", async () => (await relay.request("/metrics")).text.includes("NOT_STORED_YET")),
+    defers: () =>
+      until("the relay answers early", async () => (await relay.request("/metrics")).text.includes("NOT_STORED_YET")),
     /** @param {string} name */
     stored: (name) => [...bucket.objects].find(([path]) => path.endsWith(name))?.[1],
   };
@@ -86,7 +94,10 @@ await test("a slow assembly", { concurrency: true }, async (suite) => {
       const { relay, release, defers, stored } = await slowRelay(t);
       const spare = await startRelay(t);
       // The client tries relays in the order of their URLs.
-      const doc = await open("trip", { relay: [relay.url, spare.url.replace("127.0.0.1", "localhost")], namespace: randomUUID() });
+      const doc = await open("trip", {
+        relay: [relay.url, spare.url.replace("127.0.0.1", "localhost")],
+        namespace: randomUUID(),
+      });
       t.after(() => doc.close());
       const errors = [];
       doc.on("error", (error) => errors.push(error));
@@ -97,7 +108,10 @@ await test("a slow assembly", { concurrency: true }, async (suite) => {
       await doc.saved("relay");
       assert.ok(stored(sha256(bytes)).equals(bytes));
       assert.deepEqual(errors, []);
-      assert.match((await relay.request("/metrics")).text, new RegExp(`attachment_received_bytes_total ${bytes.length}\n`));
+      assert.match(
+        (await relay.request("/metrics")).text,
+        new RegExp(`attachment_received_bytes_total ${bytes.length}\n`),
+      );
       assert.match((await spare.request("/metrics")).text, /attachment_received_bytes_total 0\n/);
     }),
 
@@ -170,11 +184,17 @@ await test("a slow assembly", { concurrency: true }, async (suite) => {
       bucket.before = ({ url }) => url.searchParams.has("partNumber") && once(gate, "open");
       const whole = file.whole();
       await until("a part is sent", () => gate.listenerCount("open") > 0);
-      await until("the purge is done", async () => (await (await fetch(`http://${relay.host}/api/documents/trip`, { method: "DELETE" })).json()).done);
+      await until(
+        "the purge is done",
+        async () => (await (await fetch(`http://${relay.host}/api/documents/trip`, { method: "DELETE" })).json()).done,
+      );
       gate.emit("open");
       assert.equal((await whole).code, "PURGED");
       assert.deepEqual([bucket.objects.size, bucket.multiparts.size], [0, 0]);
-      assert.ok(!bucket.calls.some(({ method, url }) => method === "POST" && url.searchParams.has("uploadId")), "the file was never published");
+      assert.ok(
+        !bucket.calls.some(({ method, url }) => method === "POST" && url.searchParams.has("uploadId")),
+        "the file was never published",
+      );
     }),
   ]);
 });
@@ -185,10 +205,15 @@ await test("migrate between buckets sends parts of equal size", async (t) => {
   const files = [upload(relay, 16 * PART + 1), upload(relay, 10 * PART)];
   for (const file of files) assert.equal((await file.whole()).stored, true);
   await relay.stop();
-  const { ok, output } = await run(["migrate", "--from", data, "--to", scratch(), "--attachments", "s3://new"], bucket.env);
+  const { ok, output } = await run(
+    ["migrate", "--from", data, "--to", scratch(), "--attachments", "s3://new"],
+    bucket.env,
+  );
   assert.ok(ok, output);
   for (const { name, bytes } of files) {
-    const parts = bucket.calls.filter(({ path, url }) => path.startsWith("new/") && path.endsWith(name) && url.searchParams.has("partNumber"));
+    const parts = bucket.calls.filter(
+      ({ path, url }) => path.startsWith("new/") && path.endsWith(name) && url.searchParams.has("partNumber"),
+    );
     assert.equal(parts.length, Math.ceil(bytes.length / (5 * PART)));
     assert.ok(bucket.objects.get(parts[0].path).equals(bytes));
   }
@@ -197,14 +222,23 @@ await test("migrate between buckets sends parts of equal size", async (t) => {
 await test("a bucket can have a virtual-hosted address", async (t) => {
   const bucket = await Bucket.start(t);
   // The stand-in is also the proxy, so the name is never resolved.
-  const env = { ...bucket.env, AWS_ENDPOINT_URL: "http://storage.test", HTTP_PROXY: bucket.url, AWS_VIRTUAL_HOSTED_STYLE_REQUEST: "true" };
+  const env = {
+    ...bucket.env,
+    AWS_ENDPOINT_URL: "http://storage.test",
+    HTTP_PROXY: bucket.url,
+    AWS_VIRTUAL_HOSTED_STYLE_REQUEST: "true",
+  };
   const relay = await startRelay(t, ["--attachments", "s3://files/live"], env);
   assert.equal((await upload(relay, PART + 1).whole()).stored, true);
   assert.deepEqual(new Set(bucket.calls.map(({ headers }) => headers.host)), new Set(["files.storage.test"]));
-  assert.deepEqual([...bucket.objects.keys()].map((path) => path.startsWith("files/live/")), [true, true]);
+  assert.deepEqual(
+    [...bucket.objects.keys()].map((path) => path.startsWith("files/live/")),
+    [true, true],
+  );
   for (const [url, changed, problem] of [
     ["s3://files", { AWS_ENDPOINT_URL: bucket.url }, /needs a host name/],
     ["s3://files", { AWS_VIRTUAL_HOSTED_STYLE_REQUEST: "maybe" }, /must be true or false/],
     ["s3://Files", {}, /cannot be part of a host name/],
-  ]) await assert.rejects(startRelay(t, ["--attachments", url], Object.assign({}, env, changed)), problem);
+  ])
+    await assert.rejects(startRelay(t, ["--attachments", url], Object.assign({}, env, changed)), problem);
 });

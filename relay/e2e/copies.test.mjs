@@ -29,12 +29,24 @@ await test("a file is copied from the one readable document among many that hold
     const stored = await isStored(token, `document=${document}&copy=true`, { method: "POST" });
     return { stored, questions: app.requests.length - before };
   };
-  for (const holder of HOLDERS) assert.ok(await isStored(key.admin, `document=${holder}`, { method: "PUT", body: LOGO }));
+  for (const holder of HOLDERS)
+    assert.ok(await isStored(key.admin, `document=${holder}`, { method: "PUT", body: LOGO }));
 
-  assert.deepEqual(await copy(key.token({ sub: "stranger" }), "own/stranger"), { stored: false, questions: 1 + HOLDERS.length });
-  assert.deepEqual(await copy(key.token({ sub: "member" }), "team7/member"), { stored: true, questions: 2 }, "a neighbour is tried first");
+  assert.deepEqual(await copy(key.token({ sub: "stranger" }), "own/stranger"), {
+    stored: false,
+    questions: 1 + HOLDERS.length,
+  });
+  assert.deepEqual(
+    await copy(key.token({ sub: "member" }), "team7/member"),
+    { stored: true, questions: 2 },
+    "a neighbour is tried first",
+  );
   const reader = key.token({ sub: "reader" });
   assert.equal((await relay.request(`/api/attachments?document=${readable.reader}`, reader)).status, 200);
-  assert.deepEqual(await copy(reader, "own/reader"), { stored: true, questions: 1 }, "a document that the user has just read is tried first");
+  assert.deepEqual(
+    await copy(reader, "own/reader"),
+    { stored: true, questions: 1 },
+    "a document that the user has just read is tried first",
+  );
   assert.ok((await copy(key.token({ sub: "guest" }), "own/guest")).stored);
 });

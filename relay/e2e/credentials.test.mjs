@@ -16,13 +16,24 @@ async function cloud(t) {
   /** @param {import("node:http").IncomingMessage} request */
   const answer = ({ method, url, headers }) => {
     const { pathname, searchParams: query } = new URL(url, "http://localhost");
-    const fields = { AccessKeyId: state.key, SecretAccessKey: "secret", Expiration: new Date(Date.now() + state.lifetimeMs).toISOString() };
+    const fields = {
+      AccessKeyId: state.key,
+      SecretAccessKey: "secret",
+      Expiration: new Date(Date.now() + state.lifetimeMs).toISOString(),
+    };
     const json = JSON.stringify({ ...fields, Token: `session-${state.key}` });
-    const elements = Object.entries({ ...fields, SessionToken: `session-${state.key}` }).map(([name, value]) => xml(name, value));
+    const elements = Object.entries({ ...fields, SessionToken: `session-${state.key}` }).map(([name, value]) =>
+      xml(name, value),
+    );
     const hasSession = headers["x-aws-ec2-metadata-token"] === "metadata-session";
     return {
-      "POST /sts": query.get("RoleArn") === ROLE && query.get("WebIdentityToken") === state.token
-        && xml("AssumeRoleWithWebIdentityResponse", xml("AssumeRoleWithWebIdentityResult", xml("Credentials", ...elements))),
+      "POST /sts":
+        query.get("RoleArn") === ROLE &&
+        query.get("WebIdentityToken") === state.token &&
+        xml(
+          "AssumeRoleWithWebIdentityResponse",
+          xml("AssumeRoleWithWebIdentityResult", xml("Credentials", ...elements)),
+        ),
       "GET /task": json,
       "GET /pod": headers.authorization === state.token && json,
       "PUT /latest/api/token": "metadata-session",
@@ -30,11 +41,14 @@ async function cloud(t) {
       "GET /latest/meta-data/iam/security-credentials/relay": hasSession && json,
     }[`${method} ${pathname}`];
   };
-  const port = await listen(t, createServer((request, response) => {
-    state.requests += 1;
-    const body = !state.isDown && answer(request);
-    response.writeHead(body ? 200 : 403).end(body || "AccessDenied");
-  }));
+  const port = await listen(
+    t,
+    createServer((request, response) => {
+      state.requests += 1;
+      const body = !state.isDown && answer(request);
+      response.writeHead(body ? 200 : 403).end(body || "AccessDenied");
+    }),
+  );
   const [url, tokenFile] = [`http://127.0.0.1:${port}`, scratch(state.token)];
   const env = {
     ...bucket.env,
@@ -51,13 +65,24 @@ async function cloud(t) {
 /** @param {string} source */
 const flags = (source) => ["--attachments", "s3://files", "--s3-credentials", source];
 
-for (const [name, source] of [["a web identity", "web-identity"], ["a pod identity", "container"], ["a task role", "container"], ["an instance role", "instance"]]) {
+for (const [name, source] of [
+  ["a web identity", "web-identity"],
+  ["a pod identity", "container"],
+  ["a task role", "container"],
+  ["an instance role", "instance"],
+]) {
   await test(`${name} signs requests, is renewed, and explains a refusal`, async (t) => {
     const { bucket, state, url, tokenFile, env } = await cloud(t);
-    if (name === "a task role") Object.assign(env, { AWS_CONTAINER_CREDENTIALS_FULL_URI: `${url}/task`, AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: "" });
+    if (name === "a task role")
+      Object.assign(env, {
+        AWS_CONTAINER_CREDENTIALS_FULL_URI: `${url}/task`,
+        AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: "",
+      });
     const proxy = await service(t);
     bucket.before = ({ headers }) => {
-      const isValid = headers.authorization.includes(`Credential=${state.key}/`) && headers["x-amz-security-token"] === `session-${state.key}`;
+      const isValid =
+        headers.authorization.includes(`Credential=${state.key}/`) &&
+        headers["x-amz-security-token"] === `session-${state.key}`;
       return isValid ? undefined : 403;
     };
     const relay = await startRelay(t, flags(source), { ...env, HTTP_PROXY: proxy.url });
@@ -88,7 +113,10 @@ await test("a container's token can be in a variable, and a token file takes pre
   await startRelay(t, flags("container"), { ...inVariable, AWS_CONTAINER_AUTHORIZATION_TOKEN: state.token });
   assert.match(bucket.calls[0].headers.authorization, /Credential=key-1\//);
   await startRelay(t, flags("container"), { ...env, AWS_CONTAINER_AUTHORIZATION_TOKEN: "stale" });
-  await assert.rejects(startRelay(t, flags("container"), { ...inVariable, AWS_CONTAINER_AUTHORIZATION_TOKEN: "stale" }), /403/);
+  await assert.rejects(
+    startRelay(t, flags("container"), { ...inVariable, AWS_CONTAINER_AUTHORIZATION_TOKEN: "stale" }),
+    /403/,
+  );
 });
 
 await test("without the option, no credential service is contacted", async (t) => {
@@ -96,7 +124,10 @@ await test("without the option, no credential service is contacted", async (t) =
   await startRelay(t, ["--attachments", "s3://files"], env);
   assert.match(bucket.calls[0].headers.authorization, /Credential=static\//);
   const keyless = { ...env, AWS_ACCESS_KEY_ID: "", AWS_SECRET_ACCESS_KEY: "" };
-  await assert.rejects(startRelay(t, ["--attachments", "s3://files"], keyless), /AWS_ACCESS_KEY_ID, or a role through --s3-credentials/);
+  await assert.rejects(
+    startRelay(t, ["--attachments", "s3://files"], keyless),
+    /AWS_ACCESS_KEY_ID, or a role through --s3-credentials/,
+  );
   assert.equal(state.requests, 0);
 });
 
@@ -110,8 +141,13 @@ await test("an incomplete source stops the start and names the problem", async (
     ["web-identity", { AWS_WEB_IDENTITY_TOKEN_FILE: absent }, new RegExp(`token file '${absent}'`)],
     ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: absent }, new RegExp(`token file '${absent}'`)],
     ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: scratch("two\nlines") }, /must hold one line/],
-    ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN: "two\nlines" }, /AWS_CONTAINER_AUTHORIZATION_TOKEN must hold one line/],
-  ]) await assert.rejects(startRelay(t, flags(source), Object.assign({}, env, changed)), problem);
+    [
+      "container",
+      { AWS_CONTAINER_AUTHORIZATION_TOKEN: "two\nlines" },
+      /AWS_CONTAINER_AUTHORIZATION_TOKEN must hold one line/,
+    ],
+  ])
+    await assert.rejects(startRelay(t, flags(source), Object.assign({}, env, changed)), problem);
   assert.equal(state.requests, 0);
 });
 

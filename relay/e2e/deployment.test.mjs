@@ -8,7 +8,20 @@ import { join } from "node:path";
 import { test } from "node:test";
 import Provider from "oidc-provider";
 import { chromium } from "playwright-core";
-import { certificate, chromiumPath, installed, listen, missing, root, scratch, serveApp, service, signingKey, startRelay, until } from "./support.mjs";
+import {
+  certificate,
+  chromiumPath,
+  installed,
+  listen,
+  missing,
+  root,
+  scratch,
+  serveApp,
+  service,
+  signingKey,
+  startRelay,
+  until,
+} from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("playwright-core").Page} Page */
@@ -22,14 +35,23 @@ async function startNginx(t, upstream) {
   const host = `127.0.0.1:${await listen(t, placeholder)}`;
   const { cert, key } = await certificate();
   let site = /```nginx\s(.*?)```/s.exec(readFileSync(join(root, "docs/relay/hosting.md"), "utf8"))[1];
-  for (const [documented, ours] of [["443", host], ["127.0.0.1:4455;", `${upstream};`], ["/etc/ssl/relay/fullchain.pem", cert], ["/etc/ssl/relay/privkey.pem", key]]) {
+  for (const [documented, ours] of [
+    ["443", host],
+    ["127.0.0.1:4455;", `${upstream};`],
+    ["/etc/ssl/relay/fullchain.pem", cert],
+    ["/etc/ssl/relay/privkey.pem", key],
+  ]) {
     assert.ok(site.includes(documented), documented);
     site = site.replace(documented, ours);
   }
   const folder = scratch();
   mkdirSync(folder);
-  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${name};`).join(" ");
-  const config = scratch(`daemon off; master_process off; pid nginx.pid; events {} http { access_log off; ${temporary} ${site} }`);
+  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+    .map((name) => `${name}_temp_path ${name};`)
+    .join(" ");
+  const config = scratch(
+    `daemon off; master_process off; pid nginx.pid; events {} http { access_log off; ${temporary} ${site} }`,
+  );
   await once(placeholder.close(), "close");
   const child = spawn(nginx, ["-p", folder, "-c", config, "-e", "stderr"], { stdio: ["ignore", "ignore", "inherit"] });
   t.after(() => child.kill("SIGKILL"));
@@ -44,7 +66,14 @@ async function startProvider(t, origin) {
   /** Replaces the signing key. Sessions and refresh tokens survive in the provider's memory store. */
   const rotateKey = () => {
     const provider = new Provider(issuer, {
-      clients: [{ client_id: "notes", redirect_uris: [`${origin}/`], token_endpoint_auth_method: "none", grant_types: ["authorization_code", "refresh_token"] }],
+      clients: [
+        {
+          client_id: "notes",
+          redirect_uris: [`${origin}/`],
+          token_endpoint_auth_method: "none",
+          grant_types: ["authorization_code", "refresh_token"],
+        },
+      ],
       jwks: { keys: [signingKey("RS256").privateJwk] },
       cookies: { keys: ["test"] },
       features: { devInteractions: { enabled: false } },
@@ -71,7 +100,8 @@ async function startProvider(t, origin) {
 }
 
 /** @param {Page} page @param {string} text */
-const shows = (page, text) => until(`the page shows "${text}"`, async () => (await page.inputValue("textarea")) === text);
+const shows = (page, text) =>
+  until(`the page shows "${text}"`, async () => (await page.inputValue("textarea")) === text);
 
 /** Waits for an error, then clears the page's list. @param {Page} page @param {string} code */
 async function reports(page, code) {
@@ -91,11 +121,26 @@ await test("an app behind nginx with an OpenID provider", { skip }, async (t) =>
   const backend = signingKey();
   const admin = backend.token({ sub: "backend", aud: "notes", docs: [{ prefix: "", right: "admin" }] });
   const relay = await startRelay(t, [
-    "--auth-issuer", issuer, "--auth-audience", "notes", "--auth-key", backend.file, "--allow-origin", origin,
-    "--authorize-url", authorizer.url, "--authorize-cache-seconds", "3600", "--trusted-proxy", "127.0.0.1",
+    "--auth-issuer",
+    issuer,
+    "--auth-audience",
+    "notes",
+    "--auth-key",
+    backend.file,
+    "--allow-origin",
+    origin,
+    "--authorize-url",
+    authorizer.url,
+    "--authorize-cache-seconds",
+    "3600",
+    "--trusted-proxy",
+    "127.0.0.1",
   ]);
   const proxy = await startNginx(t, relay.host);
-  const browser = await chromium.launch({ executablePath: chromiumPath, args: ["--disable-gpu", "--disable-quic", "--disable-background-networking"] });
+  const browser = await chromium.launch({
+    executablePath: chromiumPath,
+    args: ["--disable-gpu", "--disable-quic", "--disable-background-networking"],
+  });
   t.after(() => browser.close());
 
   /** @param {string} user */

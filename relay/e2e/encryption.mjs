@@ -57,7 +57,8 @@ export function refusalOf(doc, text) {
 
 /** @param {Relay[]} relays */
 export function logsNoFailure(relays) {
-  for (const relay of relays) assert.doesNotMatch(relay.log(), /ERROR|damaged|set aside|failed|cannot (check|record|review)/);
+  for (const relay of relays)
+    assert.doesNotMatch(relay.log(), /ERROR|damaged|set aside|failed|cannot (check|record|review)/);
 }
 
 /** @param {Test} t @param {Relay[]} relays */
@@ -65,21 +66,27 @@ export async function staysSmallWhileThreeUsersType(t, relays) {
   const [vault, each] = [newVault(), FULL_SCALE ? 33_334 : 700];
   let received = 0;
   const reader = await openOn(t, await startBalancer(t, [relays[1]], (bytes) => (received += bytes.length)), { vault });
-  const typed = await Promise.all([0, 1, 2].map(async (user) => {
-    const text = (await openOn(t, relays[user % 2], { vault })).text(`text${user}`);
-    for (let index = 0; index < each; index++) {
-      const change = text.insert(index, String.fromCharCode(randomInt(97, 123)));
-      await (index % 10 === 0 ? change.saved("relay") : setImmediate());
-    }
-    return text.toString();
-  }));
+  const typed = await Promise.all(
+    [0, 1, 2].map(async (user) => {
+      const text = (await openOn(t, relays[user % 2], { vault })).text(`text${user}`);
+      for (let index = 0; index < each; index++) {
+        const change = text.insert(index, String.fromCharCode(randomInt(97, 123)));
+        await (index % 10 === 0 ? change.saved("relay") : setImmediate());
+      }
+      return text.toString();
+    }),
+  );
   for (const doc of [reader, await openOn(t, relays[0], { vault }), await openOn(t, relays[1], { vault })]) {
     await until("all texts arrive", () => typed.every((text, user) => doc.text(`text${user}`).toString() === text));
   }
   // Without compaction, a keystroke takes over 100 bytes.
   const bytesMax = (FULL_SCALE ? 700 : 150) * 1024;
-  for (const relay of relays) await until(`the document takes under ${bytesMax} bytes`, async () => (await listed(relay)).bytes < bytesMax);
-  const [sizes, perKeystroke] = [await Promise.all(relays.map(async (relay) => (await listed(relay)).bytes)), Math.round(received / (3 * each))];
+  for (const relay of relays)
+    await until(`the document takes under ${bytesMax} bytes`, async () => (await listed(relay)).bytes < bytesMax);
+  const [sizes, perKeystroke] = [
+    await Promise.all(relays.map(async (relay) => (await listed(relay)).bytes)),
+    Math.round(received / (3 * each)),
+  ];
   t.diagnostic(`${3 * each} keystrokes: ${sizes.join(" and ")} bytes stored, ${perKeystroke} bytes received for each`);
   // Fewer bytes would mean that keystrokes shared records, which is an easier case.
   assert.ok(perKeystroke > 80 && perKeystroke < 400);
@@ -113,14 +120,16 @@ export async function retiresAKey(t, relays) {
 export async function freesOnlyDiscardedFiles(t, relays) {
   const vault = newVault();
   const notes = await workspaceOn(t, relays[0], vault);
-  const [live, deleted, discarded] = await Promise.all(["live", "deleted", "discarded"].map(async (title) => {
-    const note = await notes.open(SCOPE + title);
-    const ref = await note.attach(new Blob([title]));
-    await note.map("files").set("file", ref).saved("relay");
-    for (const relay of relays) await until("the file is stored", () => hasFile(relay, note.name, ref));
-    await note.close();
-    return { name: SCOPE + title, title, ref };
-  }));
+  const [live, deleted, discarded] = await Promise.all(
+    ["live", "deleted", "discarded"].map(async (title) => {
+      const note = await notes.open(SCOPE + title);
+      const ref = await note.attach(new Blob([title]));
+      await note.map("files").set("file", ref).saved("relay");
+      for (const relay of relays) await until("the file is stored", () => hasFile(relay, note.name, ref));
+      await note.close();
+      return { name: SCOPE + title, title, ref };
+    }),
+  );
   await notes.delete(deleted.name);
   await notes.synced();
   const { version } = await listed(relays[0], deleted.name);
@@ -179,8 +188,15 @@ export async function countsALargeDiscard(t, flags) {
   const body = Buffer.concat([backup.subarray(27, end), randomBytes(100_000)]);
   backup.writeUInt32LE(body.length, 19);
   backup.writeUInt32LE(crc32(body), 23);
-  await prints(["restore", scratch(Buffer.concat([backup.subarray(0, 27), body, backup.subarray(end)])), ...flags], /2 documents/);
-  const relay = await startRelay(t, [...flags, ...EXPIRE, ...prefixes.flatMap((prefix) => ["--quota", `${prefix}:documents=1`])]);
+  await prints(
+    ["restore", scratch(Buffer.concat([backup.subarray(0, 27), body, backup.subarray(end)])), ...flags],
+    /2 documents/,
+  );
+  const relay = await startRelay(t, [
+    ...flags,
+    ...EXPIRE,
+    ...prefixes.flatMap((prefix) => ["--quota", `${prefix}:documents=1`]),
+  ]);
   await until("the small discard leaves its quota", async () => (await relay.write("small/next", 1)).status === 200);
   assert.match((await relay.write("large/next", 1)).text, /QUOTA_DOCUMENTS/);
 }
@@ -203,11 +219,17 @@ export async function storesNoMarker(t, relay, flags, holds, env = {}) {
   await doc.text("body").insert(0, marker).saved("relay");
   assert.equal(await holds(marker), false);
 
-  assert.match((await run(["verify", ...flags], env)).output, /2 documents in \d+ deltas, 0 damaged\n1 attachments, 0 damaged/);
+  assert.match(
+    (await run(["verify", ...flags], env)).output,
+    /2 documents in \d+ deltas, 0 damaged\n1 attachments, 0 damaged/,
+  );
   assert.match((await run(["backup", file, ...flags], env)).output, /2 documents/);
   const backup = readFileSync(file);
   assert.equal(backup.toString("latin1", 0, 19), "driftwood-backup 6\n");
-  assert.deepEqual([backup.includes(marker), backup.includes(control), relay.log().includes(marker)], [false, true, false]);
+  assert.deepEqual(
+    [backup.includes(marker), backup.includes(control), relay.log().includes(marker)],
+    [false, true, false],
+  );
   // Compression could hide the marker, so every record must have the sealed form, which is never compressed.
   const [start, forms] = [`\0${String.fromCharCode(NAME.length)}${NAME}`, new Set()];
   for (const record of backup.toString("latin1").split(start).slice(1)) forms.add(record.charCodeAt(0));
@@ -217,7 +239,10 @@ export async function storesNoMarker(t, relay, flags, holds, env = {}) {
     /** @param {Relay} restored */
     async isWholeOn(restored) {
       const copy = await openOn(t, restored, { vault });
-      assert.deepEqual([copy.text("body").toString(), await (await copy.attachment(ref)).text()], [marker + marker, marker]);
+      assert.deepEqual(
+        [copy.text("body").toString(), await (await copy.attachment(ref)).text()],
+        [marker + marker, marker],
+      );
     },
   };
 }

@@ -5,8 +5,22 @@ import { join } from "node:path";
 import { describe, it } from "node:test";
 import { reseal } from "../../wasm/dist/encryption.js";
 import {
-  countsALargeDiscard, EXPIRE, freesAFullQuota, freesOnlyDiscardedFiles, letters, listed, logsNoFailure, NAME, newVault, openOn, QUOTA, refusalOf, retiresAKey, SCOPE,
-  staysSmallWhileThreeUsersType, storesNoMarker,
+  countsALargeDiscard,
+  EXPIRE,
+  freesAFullQuota,
+  freesOnlyDiscardedFiles,
+  letters,
+  listed,
+  logsNoFailure,
+  NAME,
+  newVault,
+  openOn,
+  QUOTA,
+  refusalOf,
+  retiresAKey,
+  SCOPE,
+  staysSmallWhileThreeUsersType,
+  storesNoMarker,
 } from "./encryption.mjs";
 import { deleteNote, expired, hasFile } from "./expiry.mjs";
 import { routes } from "./history.mjs";
@@ -20,7 +34,8 @@ async function mesh(t, flags = []) {
 }
 
 await describe("encrypted documents", { concurrency: 4 }, () => {
-  void it("a document stays small while three users type", async (t) => staysSmallWhileThreeUsersType(t, await mesh(t)));
+  void it("a document stays small while three users type", async (t) =>
+    staysSmallWhileThreeUsersType(t, await mesh(t)));
   void it("the new key alone suffices soon after a reseal", async (t) => retiresAKey(t, await mesh(t)));
   void it("expiry frees only the files of a discarded document", async (t) => {
     // In a mesh, each expiry waits until the peer has been heard again.
@@ -31,9 +46,14 @@ await describe("encrypted documents", { concurrency: 4 }, () => {
 
   void it("neither the folder nor its backup holds content, and the backup restores", async (t) => {
     const [data, copy] = [scratch(), scratch()];
-    const files = () => readdirSync(data, { recursive: true }).map((name) => join(data, name)).filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile());
+    const files = () =>
+      readdirSync(data, { recursive: true })
+        .map((name) => join(data, name))
+        .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile());
     const relay = await startRelay(t, ["--data", data, "--history", SCOPE]);
-    const backup = await storesNoMarker(t, relay, ["--data", data], (text) => files().some((path) => readFileSync(path).includes(text)));
+    const backup = await storesNoMarker(t, relay, ["--data", data], (text) =>
+      files().some((path) => readFileSync(path).includes(text)),
+    );
     await prints(["restore", backup.file, "--data", copy], /2 documents/);
     const restored = await startRelay(t, ["--data", copy, "--history", SCOPE]);
     await backup.isWholeOn(restored);
@@ -43,10 +63,18 @@ await describe("encrypted documents", { concurrency: 4 }, () => {
 
   void it("JSON and history are refused, while listing, webhooks and purge work", async (t) => {
     const hook = await service(t);
-    const relay = await startRelay(t, ["--history", "*", "--webhook", hook.url, "--webhook-key", scratch(JSON.stringify({ kty: "oct", alg: "HS256", k: "A".repeat(43) }))]);
+    const relay = await startRelay(t, [
+      "--history",
+      "*",
+      "--webhook",
+      hook.url,
+      "--webhook-key",
+      scratch(JSON.stringify({ kty: "oct", alg: "HS256", k: "A".repeat(43) })),
+    ]);
     await (await openOn(t, relay, { vault: newVault() })).text("body").insert(0, "Milk").saved("relay");
     for (const name of [NAME, `${SCOPE}unknown`]) {
-      for (const { status, text } of [await relay.read(name), await relay.write(name, 1)]) assert.deepEqual([status, text.includes("--plain-prefix")], [409, true]);
+      for (const { status, text } of [await relay.read(name), await relay.write(name, 1)])
+        assert.deepEqual([status, text.includes("--plain-prefix")], [409, true]);
       const { status, code } = await routes(relay, "", name).call("GET", "");
       assert.deepEqual([status, code], [501, "HISTORY_UNSUPPORTED"]);
     }
@@ -59,7 +87,8 @@ await describe("encrypted documents", { concurrency: 4 }, () => {
   void it("the key grants no rights", async (t) => {
     const [key, vault] = [signingKey(), newVault()];
     const relay = await startRelay(t, ["--auth-key", key.file]);
-    const as = (/** @type {string} */ right, prefix = SCOPE) => openOn(t, relay, { vault, token: key.token({ sub: right, docs: [{ prefix, right }] }) });
+    const as = (/** @type {string} */ right, prefix = SCOPE) =>
+      openOn(t, relay, { vault, token: key.token({ sub: right, docs: [{ prefix, right }] }) });
     await (await as("write")).text("body").insert(0, "Milk").saved("relay");
     assert.match(await refusalOf(await as("read"), "No "), /FORBIDDEN/);
     await assert.rejects(as("write", "other/"), { code: /FORBIDDEN/ });
@@ -102,7 +131,10 @@ await describe("encrypted documents", { concurrency: 4 }, () => {
     assert.equal(readFileSync(join(flags[1], "FORMAT"), "utf8"), "driftwood-store 4\n");
 
     const after = await startRelay(t, flags, { DRIFTWOOD_PLAIN_PREFIX: `other.e2ee/;${SCOPE}` });
-    await prints(["doctor", ...flags, "--config", scratch(`plain-prefix = ["${SCOPE}"]`)], /ok +`team.e2ee\/plan` is plain/);
+    await prints(
+      ["doctor", ...flags, "--config", scratch(`plain-prefix = ["${SCOPE}"]`)],
+      /ok +`team.e2ee\/plan` is plain/,
+    );
     assert.equal((await openOn(t, after, { plain: true })).map("m").get("value"), "kept");
     assert.ok((await routes(after, "", NAME).list()).some(({ label }) => label === "with the photo"));
     assert.ok(await hasFile(after, NAME, ref));
@@ -117,7 +149,11 @@ await describe("encrypted documents", { concurrency: 4 }, () => {
     await doc.map("m").set("value", ref).saved("relay");
     await until("the file is stored", () => hasFile(before, NAME, ref));
     await before.stop();
-    await refusesToStart(t, [...flags, "--plain-prefix", "old/", "--plain-prefix", "team"], /--plain-prefix.*`team.e2ee\/plan` is encrypted/);
+    await refusesToStart(
+      t,
+      [...flags, "--plain-prefix", "old/", "--plain-prefix", "team"],
+      /--plain-prefix.*`team.e2ee\/plan` is encrypted/,
+    );
     await prints(["doctor", ...flags, "--plain-prefix", SCOPE], /WRONG +`team.e2ee\/plan` is encrypted/, false);
     assert.deepEqual((await openOn(t, await startRelay(t, flags), { vault })).map("m").get("value"), ref);
   });

@@ -49,7 +49,10 @@ export async function pausesAndResumes(t, flags, start) {
   const first = await start();
   assert.ok((await run(["expiry", "pause", ...flags])).ok);
   await deleteNote(t, first);
-  await inspects(flags, /next run +deleted document notes\/old\n +\d+ bytes would be freed by the next run\nexpiry is paused/);
+  await inspects(
+    flags,
+    /next run +deleted document notes\/old\n +\d+ bytes would be freed by the next run\nexpiry is paused/,
+  );
   await first.stop();
   const second = await start();
   await until("the warning", () => second.log().includes("expiry is paused"));
@@ -59,7 +62,10 @@ export async function pausesAndResumes(t, flags, start) {
 }
 
 export async function hasFile(relay, name, { sha256 }) {
-  const response = await fetch(`http://${relay.host}/api/attachments/${sha256}?document=${name}`, { method: "HEAD", headers: { connection: "close" } });
+  const response = await fetch(`http://${relay.host}/api/attachments/${sha256}?document=${name}`, {
+    method: "HEAD",
+    headers: { connection: "close" },
+  });
   return response.status === 200;
 }
 
@@ -80,7 +86,10 @@ export async function recoversAnOfflineEdit(t, first, second, storage) {
   await ada.lists("notes/plan");
   for (const it of [ada, bob]) await it.shows("notes/plan", ", eggs");
   await until("the event", () => announced.length > 0);
-  assert.deepEqual([announced, await bob.notes.expiredNames(), await ada.notes.expiredNames()], [["notes/plan"], ["notes/plan"], []]);
+  assert.deepEqual(
+    [announced, await bob.notes.expiredNames(), await ada.notes.expiredNames()],
+    [["notes/plan"], ["notes/plan"], []],
+  );
   assert.equal(await ada.notes.recover("notes/plan"), false);
   await ada.edit("notes/plan", (note) => note.text("body").insert(6, "!").saved("relay"));
   assert.equal(await bob.notes.recover("notes/plan"), true);
@@ -90,8 +99,14 @@ export async function recoversAnOfflineEdit(t, first, second, storage) {
 
 /** The relays need `--expire notes/:deleted=1s`. */
 export async function recoversOnceFromSeveralDevices(t, first, second) {
-  const [name, ada, old, bob, cy] = ["notes/soup", ...(await Promise.all([first, first, first, second].map((relay) => device(t, relay))))];
-  for (const [index, text, others] of [[0, "Leeks.", [old]], [5, " and salt", [bob, cy]]]) {
+  const [name, ada, old, bob, cy] = [
+    "notes/soup",
+    ...(await Promise.all([first, first, first, second].map((relay) => device(t, relay)))),
+  ];
+  for (const [index, text, others] of [
+    [0, "Leeks.", [old]],
+    [5, " and salt", [bob, cy]],
+  ]) {
     await ada.edit(name, (note) => {
       note.text("body").insert(index, text);
       note.counter("likes").add(2);
@@ -130,14 +145,18 @@ export async function recoversOnceFromSeveralDevices(t, first, second) {
 
 export async function listsNoDiscardedDocumentAsDeleted(t, first, second) {
   const [ada, bob] = [await device(t, first), await device(t, second)];
-  for (const name of ["notes/gone", "notes/kept"]) await ada.edit(name, (note) => void note.text("body").insert(0, "Draft"));
+  for (const name of ["notes/gone", "notes/kept"])
+    await ada.edit(name, (note) => void note.text("body").insert(0, "Draft"));
   await bob.lists("notes/gone", "notes/kept");
   ada.notes.offline(true);
   for (const name of ada.notes.names()) await ada.notes.delete(name);
   await ada.notes.delete("notes/gone", { discard: true });
   assert.deepEqual(ada.notes.deletedNames(), ["notes/kept"]);
   ada.notes.offline(false);
-  await until("the trash", () => bob.notes.names().length === 0 && isDeepStrictEqual(bob.notes.deletedNames(), ["notes/kept"]));
+  await until(
+    "the trash",
+    () => bob.notes.names().length === 0 && isDeepStrictEqual(bob.notes.deletedNames(), ["notes/kept"]),
+  );
   const { notes } = await device(t, second);
   await notes.synced();
   assert.deepEqual([notes.names(), notes.deletedNames()], [[], ["notes/kept"]]);
@@ -149,8 +168,12 @@ export async function freesOnlyUnusedFiles(t, first, second) {
   const note = await notes.open("notes/album");
   t.after(() => note.close());
   const attach = () => note.attach(new Blob([randomBytes(100)]));
-  const everywhere = (ref, wanted) => until(`the file is ${wanted ? "stored" : "gone"}`, async () =>
-    (await hasFile(first, note.name, ref)) === wanted && (await hasFile(second, note.name, ref)) === wanted);
+  const everywhere = (ref, wanted) =>
+    until(
+      `the file is ${wanted ? "stored" : "gone"}`,
+      async () =>
+        (await hasFile(first, note.name, ref)) === wanted && (await hasFile(second, note.name, ref)) === wanted,
+    );
 
   // The reference to this file reaches the relay before the file.
   const late = { bytes: randomBytes(100) };

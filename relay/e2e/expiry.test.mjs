@@ -13,12 +13,21 @@ const body = async (relay) => JSON.parse((await relay.read("notes/old")).text).b
 
 /** Two relays that hold the deleted note, and have stopped. The second one dials the first. */
 async function stoppedMesh(t) {
-  const [main, spare] = [["--data", scratch()], ["--data", scratch()]];
+  const [main, spare] = [
+    ["--data", scratch()],
+    ["--data", scratch()],
+  ];
   const first = await startRelay(t, main);
   const second = await startRelay(t, [...spare, "--peer", first.url]);
   const ada = await deleteNote(t, first);
   await ada.edit("notes/old", (note) => note.saved("replicated"));
-  await until("the first relay knows its peer", () => { try { return readFileSync(`${main[1]}/expiry-clock.json`); } catch { return false; } });
+  await until("the first relay knows its peer", () => {
+    try {
+      return readFileSync(`${main[1]}/expiry-clock.json`);
+    } catch {
+      return false;
+    }
+  });
   await second.stop();
   return { main, spare, first, ada };
 }
@@ -60,11 +69,19 @@ await describe("expiry on doubtful evidence", { concurrency: 3 }, () => {
     assert.ok((await run(["expiry", "pause", ...main])).ok);
     const line = createServer((inner) => {
       const outer = connect(Number(first.host.split(":")[1]), "127.0.0.1");
-      for (const [from, to] of [[inner, outer], [outer, inner]]) from.on("error", () => {}).pipe(to);
+      for (const [from, to] of [
+        [inner, outer],
+        [outer, inner],
+      ])
+        from.on("error", () => {}).pipe(to);
       sockets.push(inner, outer);
     });
-    await new Promise((resolve) => { line.listen(0, "127.0.0.1", resolve); });
-    t.after(() => { for (const socket of sockets) socket.destroy(); });
+    await new Promise((resolve) => {
+      line.listen(0, "127.0.0.1", resolve);
+    });
+    t.after(() => {
+      for (const socket of sockets) socket.destroy();
+    });
     const second = await startRelay(t, ["--peer", `ws://127.0.0.1:${line.address().port}/sync`]);
     const ada = await deleteNote(t, second);
     await inspects(main, /next run +deleted document notes\/old\n/);
@@ -95,7 +112,13 @@ await describe("expiry on doubtful evidence", { concurrency: 3 }, () => {
     const [folder, copy] = [scratch(), scratch()];
     const first = await startRelay(t, flags(folder));
     const ada = await deleteNote(t, first);
-    const read = (path) => { try { return readFileSync(`${path}/expiry.json`, "utf8"); } catch { return ""; } };
+    const read = (path) => {
+      try {
+        return readFileSync(`${path}/expiry.json`, "utf8");
+      } catch {
+        return "";
+      }
+    };
     await until("the note is stored", () => read(folder));
     await Promise.all([ada.notes.close(), first.stop()]);
     // The period has ended in both folders: on the stored clock in the copy, and by the Unix times of format 1 in the original.
@@ -103,7 +126,12 @@ await describe("expiry on doubtful evidence", { concurrency: 3 }, () => {
     const clock = readFileSync(`${copy}/expiry-clock.json`, "utf8");
     writeFileSync(`${copy}/expiry-clock.json`, clock.replace(/"now_ms":\d+/, `"now_ms":${31 * 86_400_000}`));
     await inspects(["--data", copy], /next run/);
-    writeFileSync(`${folder}/expiry.json`, read(folder).replace(`"format":2`, `"format":1`).replace(/"clock":\d+,/, ""));
+    writeFileSync(
+      `${folder}/expiry.json`,
+      read(folder)
+        .replace(`"format":2`, `"format":1`)
+        .replace(/"clock":\d+,/, ""),
+    );
     for (const path of [copy, folder]) {
       const before = read(path);
       // The second rule makes passes frequent.
@@ -117,7 +145,13 @@ await describe("expiry on doubtful evidence", { concurrency: 3 }, () => {
   for (const isOpen of [true, false]) {
     void it(`a file is uploaded again if its reference arrives after the period, from ${isOpen ? "an open" : "a closed"} document`, async (t) => {
       const flags = ["--data", scratch()];
-      const strict = await startRelay(t, [...flags, "--max-document-bytes", "64KiB", "--expire", "notes/:attachments=1s"]);
+      const strict = await startRelay(t, [
+        ...flags,
+        "--max-document-bytes",
+        "64KiB",
+        "--expire",
+        "notes/:attachments=1s",
+      ]);
       const { notes } = await device(t, strict);
       notes.on("error", () => {});
       const note = await notes.open("notes/album");
@@ -158,7 +192,10 @@ await it("undo does not take apart a record that was recovered after an expiry",
 
 await it("a late offline recovery brings back nothing that users have erased, in the document or in a version", async (t) => {
   const relay = await startRelay(t, ["--expire", "notes/:deleted=1s", "--history", "notes/"]);
-  const [name, ada, first, late] = ["notes/keys", ...(await Promise.all([relay, relay, relay].map((it) => device(t, it))))];
+  const [name, ada, first, late] = [
+    "notes/keys",
+    ...(await Promise.all([relay, relay, relay].map((it) => device(t, it)))),
+  ];
   await ada.edit(name, (note) => note.text("body").insert(0, "Door 4711").saved("relay"));
   for (const other of [first, late]) {
     await other.shows(name, "Door 4711");

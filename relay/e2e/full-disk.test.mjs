@@ -19,7 +19,9 @@ async function populated(t) {
   const values = Array.from({ length: 6 }, () => randomBytes(300_000).toString("base64"));
   for (const [index, value] of values.entries()) {
     for (const name of ["notes/old", "notes/kept"]) {
-      const { status } = await site.relay.request(`/api/documents/${name}`, key.admin, { changes: [{ op: "set", at: ["m"], key: `${index}`, value }] });
+      const { status } = await site.relay.request(`/api/documents/${name}`, key.admin, {
+        changes: [{ op: "set", at: ["m"], key: `${index}`, value }],
+      });
       assert.equal(status, 200);
     }
   }
@@ -27,7 +29,8 @@ async function populated(t) {
   return {
     ...site,
     /** @param {number} status */
-    isReady: (status) => until(`/readyz responds with ${status}`, async () => (await site.relay.request("/readyz")).status === status),
+    isReady: (status) =>
+      until(`/readyz responds with ${status}`, async () => (await site.relay.request("/readyz")).status === status),
     keepsTheOtherNote: async () => {
       const { m } = JSON.parse((await site.relay.read("notes/kept", key.admin)).text);
       assert.ok(Object.values(m).join() === values.join());
@@ -37,7 +40,10 @@ async function populated(t) {
 }
 
 await describe("a full disk", { skip: needsSmallDisk, concurrency: 2 }, () => {
-  for (const [state, left, ballast] of [["within the relay's reserve", 63.875 * MIB, 0], ["to the last byte", 0, 16 * MIB]]) {
+  for (const [state, left, ballast] of [
+    ["within the relay's reserve", 63.875 * MIB, 0],
+    ["to the last byte", 0, 16 * MIB],
+  ]) {
     void it(`filled ${state} fails /readyz and refuses edits, but a discard frees space`, async (t) => {
       const { relay, free, leave, clear, isReady, keepsTheOtherNote } = await populated(t);
       const { notes } = await device(t, relay, undefined, key.admin);
@@ -60,7 +66,10 @@ await describe("a full disk", { skip: needsSmallDisk, concurrency: 2 }, () => {
       const { relay, data, free, leave, isReady, keepsTheOtherNote } = await populated(t);
       const body = randomBytes(2 * MIB);
       const url = `http://${relay.host}/api/attachments/${createHash("sha256").update(body).digest("hex")}?document=notes/old&size=${body.length}`;
-      assert.equal((await fetch(url, { method: "PUT", body, headers: { authorization: `Bearer ${key.admin}` } })).status, 200);
+      assert.equal(
+        (await fetch(url, { method: "PUT", body, headers: { authorization: `Bearer ${key.admin}` } })).status,
+        200,
+      );
       leave(left);
       await isReady(503);
       const { ok, output } = await run(["purge", "notes/old", "--data", data]);
@@ -89,7 +98,13 @@ await describe("a full disk", { skip: needsSmallDisk, concurrency: 2 }, () => {
     const put = async (file, part) => {
       const url = `http://${relay.host}/api/attachments/${createHash("sha256").update(file).digest("hex")}?document=notes/a&size=${file.length}`;
       const [first, end] = [part * partBytes, (part + 1) * partBytes];
-      return (await fetch(url, { method: "PUT", body: file.subarray(first, end), headers: { connection: "close", "upload-offset": String(first) } })).ok;
+      return (
+        await fetch(url, {
+          method: "PUT",
+          body: file.subarray(first, end),
+          headers: { connection: "close", "upload-offset": String(first) },
+        })
+      ).ok;
     };
     for (const file of files) assert.ok(await put(file, 0));
     leave(128 * MIB);

@@ -27,7 +27,9 @@ export async function connect(t, relay) {
 
 /** @param {Relay} relay @param {string} name @param {number} value */
 export const reports = (relay, name, value) =>
-  until(`${name} is ${value}`, async () => (await relay.request("/metrics")).text.includes(`\ndriftwood_${name} ${value}\n`));
+  until(`${name} is ${value}`, async () =>
+    (await relay.request("/metrics")).text.includes(`\ndriftwood_${name} ${value}\n`),
+  );
 
 /** Whether a new backup contains a string. @param {string[]} flags @param {string} text */
 export async function backupHolds(flags, text) {
@@ -45,7 +47,8 @@ export async function stopsAloudAndStillErases(t, { flags, start, holds }) {
   await doc.map("m").set("secret", secret).saved("relay");
   const named = await history.name("Outline");
   // One delta of this size would block the process for seconds, and relays would close the connections of concurrent tests.
-  for (let picture = 0; picture < 8; picture++) await doc.map("pictures").set(`${picture}`, noise(470_000)).saved("relay");
+  for (let picture = 0; picture < 8; picture++)
+    await doc.map("pictures").set(`${picture}`, noise(470_000)).saved("relay");
   await doc.text("body").insert(0, chapter).saved("relay");
   const versions = await history.list();
   await doc.text("body").insert(0, noise(600_000)).saved("relay");
@@ -53,7 +56,11 @@ export async function stopsAloudAndStillErases(t, { flags, start, holds }) {
   const listed = await history.call("GET", "");
   assert.deepEqual(listed.versions, versions);
   assert.match(listed.stopped, /raise --memory/);
-  for (const request of [["POST", `/versions/${named.id}/restore`], ["PUT", "/versions/now/name", {}, { label: "Late" }], ["GET", "", { limit: 1 }]]) {
+  for (const request of [
+    ["POST", `/versions/${named.id}/restore`],
+    ["PUT", "/versions/now/name", {}, { label: "Late" }],
+    ["GET", "", { limit: 1 }],
+  ]) {
     const { status, code } = await history.call(...request);
     assert.deepEqual([status, code], [507, "HISTORY_TOO_LARGE"], request[1]);
   }
@@ -90,7 +97,11 @@ export async function erasesAfterMemoryIsLowered(t, { start, holds }) {
   await doc.map("m").set("second", second).saved("relay");
   await routes(relay).list();
   for (let round = 0; round < 9; round++) {
-    for (const key of ["left", "right"]) await doc.map("m").set(key, round < 8 ? noise(500_000) : "").saved("relay");
+    for (const key of ["left", "right"])
+      await doc
+        .map("m")
+        .set(key, round < 8 ? noise(500_000) : "")
+        .saved("relay");
     await routes(relay).list();
   }
 

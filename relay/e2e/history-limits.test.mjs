@@ -3,7 +3,15 @@ import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, readFileSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
 import { describe, it } from "node:test";
-import { backupHolds, connect, erasesAfterMemoryIsLowered, noise, reports, SMALL, stopsAloudAndStillErases } from "./history-limits.mjs";
+import {
+  backupHolds,
+  connect,
+  erasesAfterMemoryIsLowered,
+  noise,
+  reports,
+  SMALL,
+  stopsAloudAndStillErases,
+} from "./history-limits.mjs";
 import { HISTORY, routes } from "./history.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
 
@@ -11,7 +19,10 @@ import { run, scratch, startRelay, until } from "./support.mjs";
 function site(t) {
   const data = scratch();
   const [flags, folder] = [["--data", data], join(data, "history")];
-  const files = () => readdirSync(folder).filter((name) => /^[0-9a-f]{32}$/.test(name)).map((name) => join(folder, name));
+  const files = () =>
+    readdirSync(folder)
+      .filter((name) => /^[0-9a-f]{32}$/.test(name))
+      .map((name) => join(folder, name));
   return {
     flags,
     files,
@@ -23,7 +34,8 @@ function site(t) {
 await describe("the limits of a history", { concurrency: 2 }, () => {
   void it("stops aloud at the memory limit, still erases, and resumes", (t) => stopsAloudAndStillErases(t, site(t)));
 
-  void it("keeps its versions when --memory is lowered, and is deleted only if an erasure cannot reach it", (t) => erasesAfterMemoryIsLowered(t, site(t)));
+  void it("keeps its versions when --memory is lowered, and is deleted only if an erasure cannot reach it", (t) =>
+    erasesAfterMemoryIsLowered(t, site(t)));
 
   void it("keeps today's versions at the size limit, and resumes after forget", async (t) => {
     const { flags, start } = site(t);
@@ -31,13 +43,19 @@ await describe("the limits of a history", { concurrency: 2 }, () => {
     const relay = await start(limits);
     const [doc, history] = [await connect(t, relay), routes(relay)];
     for (let round = 0; round < 4; round++) {
-      await doc.map("m").set("picture", new Uint8Array(Buffer.from(noise(400_000), "base64"))).saved("relay");
+      await doc
+        .map("m")
+        .set("picture", new Uint8Array(Buffer.from(noise(400_000), "base64")))
+        .saved("relay");
       await history.list();
     }
     const { versions, stopped } = await history.call("GET", "");
     assert.deepEqual([versions.length, stopped.includes("--max-document-bytes")], [3, true]);
     await relay.stop();
-    assert.match((await run(["doctor", ...flags, ...limits])).output, /WRONG .*gets no new versions.*--max-document-bytes/);
+    assert.match(
+      (await run(["doctor", ...flags, ...limits])).output,
+      /WRONG .*gets no new versions.*--max-document-bytes/,
+    );
     const again = routes(await start(limits));
     await again.forget(versions[0].id);
     assert.equal((await again.call("GET", "", { limit: 1 })).status, 200);

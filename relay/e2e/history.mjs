@@ -13,7 +13,14 @@ import { EVERYTHING, execute, root, scratch, signingKey, until } from "./support
 
 export const key = signingKey();
 export const HISTORY = ["--history", "notes/"];
-export const AUTH = ["--auth-key", key.file, "--auth-rule", "*:write", "--peer-token", scratch(key.token({ sub: "peer", role: "relay", docs: EVERYTHING }))];
+export const AUTH = [
+  "--auth-key",
+  key.file,
+  "--auth-rule",
+  "*:write",
+  "--peer-token",
+  scratch(key.token({ sub: "peer", role: "relay", docs: EVERYTHING })),
+];
 export const NAME = "notes/plan";
 const KILLS = process.env.DRIFTWOOD_FULL_SCALE ? 100 : 6;
 
@@ -21,7 +28,11 @@ const KILLS = process.env.DRIFTWOOD_FULL_SCALE ? 100 : 6;
 export function routes(relay, token = key.admin, document = NAME) {
   const call = async (method, path, query, body) => {
     const url = `http://${relay.host}/api/history${path}?${new URLSearchParams({ document, ...query })}`;
-    const response = await fetch(url, { method, headers: { connection: "close", authorization: `Bearer ${token}` }, body: body && JSON.stringify(body) });
+    const response = await fetch(url, {
+      method,
+      headers: { connection: "close", authorization: `Bearer ${token}` },
+      body: body && JSON.stringify(body),
+    });
     return { status: response.status, ...(await response.json()) };
   };
   const ok = async (...request) => {
@@ -51,7 +62,12 @@ export function routes(relay, token = key.admin, document = NAME) {
 }
 
 export async function signedIn(t, relay, sub) {
-  const doc = await open(NAME, { relay: relay.url, token: key.token({ sub }), namespace: randomUUID(), storage: "memory" });
+  const doc = await open(NAME, {
+    relay: relay.url,
+    token: key.token({ sub }),
+    namespace: randomUUID(),
+    storage: "memory",
+  });
   t.after(() => doc.close());
   await doc.synced();
   return doc;
@@ -73,19 +89,35 @@ export async function creditsEveryKindOfWrite(t, first, second) {
   const cy = await signedIn(t, second, "cy");
   await cy.import(closed.export()).saved("relay");
   await closed.close();
-  for (const [sub, index, insert] of [["bot", 6, "dddd"], ["cron", 10, "e"], ["bot", 11, "ff"]]) {
-    const written = await second.request(`/api/documents/${NAME}`, key.token({ sub }), { changes: [{ op: "text", at: ["body"], index, insert }] });
+  for (const [sub, index, insert] of [
+    ["bot", 6, "dddd"],
+    ["cron", 10, "e"],
+    ["bot", 11, "ff"],
+  ]) {
+    const written = await second.request(`/api/documents/${NAME}`, key.token({ sub }), {
+      changes: [{ op: "text", at: ["body"], index, insert }],
+    });
     assert.equal(written.status, 200, written.text);
   }
   await shows(ada, "abbcccddddeff");
   const draft = await routes(second).name("Draft");
   await ada.text("body").delete(1, 2).saved("relay");
 
-  const expected = [["ada", 1], ["cy?", 3], ["bot", 4], ["cron", 1], ["bot", 2]];
-  for (const relay of [first, second]) await until("the authors", async () => isDeepStrictEqual(await routes(relay).blame(), expected));
+  const expected = [
+    ["ada", 1],
+    ["cy?", 3],
+    ["bot", 4],
+    ["cron", 1],
+    ["bot", 2],
+  ];
+  for (const relay of [first, second])
+    await until("the authors", async () => isDeepStrictEqual(await routes(relay).blame(), expected));
   const [now, ...older] = await routes(first).list();
   assert.deepEqual(await routes(second).list(), [now, ...older]);
-  assert.deepEqual([now.users, now.verified, older[0].label, older[0].verified], [["ada"], true, "Draft", !older[0].users.includes("cy")]);
+  assert.deepEqual(
+    [now.users, now.verified, older[0].label, older[0].verified],
+    [["ada"], true, "Draft", !older[0].users.includes("cy")],
+  );
   assert.deepEqual(new Set(older.flatMap((it) => it.users)), new Set(["ada", "bob", "bot", "cron", "cy"]));
   const [{ kind, removed, user, verified }] = await routes(second).diff(draft.id, now.id);
   assert.deepEqual([kind, removed, user, verified], ["remove", "bb", "ada", true]);
@@ -111,7 +143,12 @@ export async function restoresOnce(t, first, second) {
     ada.text("body").update("Oops");
     for (const doc of docs) await shows(doc, "Oops");
     const restore = (doc) => historyOf(doc).restore(id, { only: [doc.text("body"), doc.counter("votes")] });
-    const [{ status }] = await Promise.all([script(round), restore(ada), restore(bob), cy.list("log").push(round).saved("relay")]);
+    const [{ status }] = await Promise.all([
+      script(round),
+      restore(ada),
+      restore(bob),
+      cy.list("log").push(round).saved("relay"),
+    ]);
     await Promise.all(docs.map((doc) => doc.saved("relay")));
     await until("the same version", () => new Set(docs.map((doc) => doc.version().join())).size === 1);
     assert.deepEqual([status, cy.toJSON()], [200, { body: "Agreed", votes: 40, log: [0, 1, 2].slice(0, round + 1) }]);
@@ -128,7 +165,10 @@ export async function erasesAndPurgesEveryVersion(t, first, second, holds) {
   doc.map("m").delete("other");
   await doc.map("m").set("secret", "newer").saved("relay");
   await history.list();
-  assert.deepEqual([await history.read(named.id), await holds(erased)], [{ m: { other: purged, secret: erased } }, true]);
+  assert.deepEqual(
+    [await history.read(named.id), await holds(erased)],
+    [{ m: { other: purged, secret: erased } }, true],
+  );
 
   await doc.map("m").erase("secret").saved("relay");
   assert.deepEqual(await history.read(named.id), { m: { other: purged } });
@@ -136,7 +176,10 @@ export async function erasesAndPurgesEveryVersion(t, first, second, holds) {
   await until("the erased value leaves the history", async () => !(await holds(erased)));
   assert.ok(await holds(purged));
 
-  const response = await fetch(`http://${first.host}/api/documents/${NAME}`, { method: "DELETE", headers: { authorization: `Bearer ${key.admin}` } });
+  const response = await fetch(`http://${first.host}/api/documents/${NAME}`, {
+    method: "DELETE",
+    headers: { authorization: `Bearer ${key.admin}` },
+  });
   assert.ok(response.ok);
   await until("the history is refused", async () => (await history.call("GET", "")).code === "PURGED");
   await until("the history is deleted", async () => !(await holds(purged)));
@@ -147,10 +190,16 @@ export async function keepsTheFilesOfNamedVersions(t, first, second) {
   const { notes } = await device(t, second);
   const [note, history] = [await notes.open(NAME), routes(second)];
   t.after(() => note.close());
-  const everywhere = (ref, wanted) => until(`the file is ${wanted ? "stored" : "gone"}`, async () =>
-    (await hasFile(first, NAME, ref)) === wanted && (await hasFile(second, NAME, ref)) === wanted);
+  const everywhere = (ref, wanted) =>
+    until(
+      `the file is ${wanted ? "stored" : "gone"}`,
+      async () => (await hasFile(first, NAME, ref)) === wanted && (await hasFile(second, NAME, ref)) === wanted,
+    );
   notes.offline(true);
-  const [named, unused] = [await note.attach(new Blob([randomBytes(99)])), await note.attach(new Blob([randomBytes(99)]))];
+  const [named, unused] = [
+    await note.attach(new Blob([randomBytes(99)])),
+    await note.attach(new Blob([randomBytes(99)])),
+  ];
   note.map("files").set("cover", named);
   notes.offline(false);
   await note.saved("relay");
@@ -185,7 +234,8 @@ export async function dropsTheVersionsOfAReusedName(t, relay) {
 
 /** `loseChanges` runs an edit, and then returns a relay whose document lacks that edit, while its history has it. */
 export async function refillsADocumentFromItsHistory(relay, loseChanges) {
-  const write = (to, insert) => to.request(`/api/documents/${NAME}`, undefined, { changes: [{ op: "text", at: ["body"], index: 0, insert }] });
+  const write = (to, insert) =>
+    to.request(`/api/documents/${NAME}`, undefined, { changes: [{ op: "text", at: ["body"], index: 0, insert }] });
   await write(relay, "first");
   let second;
   const behind = await loseChanges(async (current) => {
@@ -196,7 +246,10 @@ export async function refillsADocumentFromItsHistory(relay, loseChanges) {
   const third = await routes(behind).name("Third");
   const { body } = JSON.parse((await behind.request(`/api/documents/${NAME}`)).text);
   assert.deepEqual(body.split(" ").toSorted(), ["first", "second", "third"]);
-  assert.deepEqual([await routes(behind).read(second.id), await routes(behind).read(third.id)], [{ body: "second first" }, { body }]);
+  assert.deepEqual(
+    [await routes(behind).read(second.id), await routes(behind).read(third.id)],
+    [{ body: "second first" }, { body }],
+  );
 }
 
 /** The first release's `open`, or today's if its package is not at hand. */
@@ -230,7 +283,12 @@ export async function losesNoConfirmedName(t, count, start) {
         if (written.status !== 200) continue;
         // Two relays can name the same present, so each label goes to a version that is named for the first time.
         const [version] = await routes(relays[index]).list();
-        if (version.label !== undefined || confirmed.has(version.id) || Number.parseInt(version.id.at(-1), 16) % count !== index) continue;
+        if (
+          version.label !== undefined ||
+          confirmed.has(version.id) ||
+          Number.parseInt(version.id.at(-1), 16) % count !== index
+        )
+          continue;
         if (confirmed.size < 900) confirmed.set((await routes(relays[index]).name(label, version.id)).id, label);
       } catch (error) {
         if (error instanceof assert.AssertionError && !/UNAVAILABLE/.test(error.message)) throw error;
@@ -256,7 +314,10 @@ export async function losesNoConfirmedName(t, count, start) {
   const history = routes(relays.at(-1));
   const versions = await history.list();
   const labels = new Map(versions.map(({ id, label }) => [id, label]));
-  assert.deepEqual([...confirmed].filter(([id, label]) => labels.get(id) !== label), []);
+  assert.deepEqual(
+    [...confirmed].filter(([id, label]) => labels.get(id) !== label),
+    [],
+  );
   assert.equal((await history.read(versions[0].id)).edits, number);
   t.diagnostic(`${KILLS} kills, ${confirmed.size} names`);
 }

@@ -5,10 +5,27 @@ import { join } from "node:path";
 import { describe, it } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { device } from "./expiry.mjs";
-import { AUTH, creditsEveryKindOfWrite, dropsTheVersionsOfAReusedName, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, key, losesNoConfirmedName, NAME, refillsADocumentFromItsHistory, restoresOnce, routes, signedIn } from "./history.mjs";
+import {
+  AUTH,
+  creditsEveryKindOfWrite,
+  dropsTheVersionsOfAReusedName,
+  erasesAndPurgesEveryVersion,
+  HISTORY,
+  keepsTheFilesOfNamedVersions,
+  key,
+  losesNoConfirmedName,
+  NAME,
+  refillsADocumentFromItsHistory,
+  restoresOnce,
+  routes,
+  signedIn,
+} from "./history.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
 
-const files = (folder) => readdirSync(folder, { recursive: true, withFileTypes: true }).filter((it) => it.isFile()).map((it) => join(it.parentPath, it.name));
+const files = (folder) =>
+  readdirSync(folder, { recursive: true, withFileTypes: true })
+    .filter((it) => it.isFile())
+    .map((it) => join(it.parentPath, it.name));
 const histories = (data) => files(join(data, "history")).filter((path) => /[0-9a-f]{32}$/.test(path));
 
 function holds(folder, text) {
@@ -71,7 +88,12 @@ await describe("version history", { concurrency: 3 }, () => {
     ada.offline(true);
     ada.text("body").insert(1, "bb");
     admin.import(ada.export());
-    await until("the authors", async () => isDeepStrictEqual(await routes(relay).blame(), [["ada", 1], ["ada?", 2]]));
+    await until("the authors", async () =>
+      isDeepStrictEqual(await routes(relay).blame(), [
+        ["ada", 1],
+        ["ada?", 2],
+      ]),
+    );
   });
 
   void it("does not verify another user's changes with which a user refills an emptied relay", async (t) => {
@@ -84,7 +106,10 @@ await describe("version history", { concurrency: 3 }, () => {
     await lost.stop();
     const emptied = await startRelay(t, [...AUTH, ...HISTORY, "--listen", `127.0.0.1:${lost.port}`]);
     await bob.text("body").insert(3, "b").saved("relay");
-    assert.deepEqual(await routes(emptied).blame(), [["bob?", 1], ["bob", 3]]);
+    assert.deepEqual(await routes(emptied).blame(), [
+      ["bob?", 1],
+      ["bob", 3],
+    ]);
   });
 
   void it("drops the versions of a discarded document whose name was reused offline", async (t) => {
@@ -120,7 +145,9 @@ await describe("version history", { concurrency: 3 }, () => {
     const versions = await routes(relay).list();
     await succeeds("backup", backup, "--data", data);
     await succeeds("restore", backup, "--data", restored);
-    await until("the versions are older than the schedule", () => versions.every(({ time }) => Date.now() > time + 1_000));
+    await until("the versions are older than the schedule", () =>
+      versions.every(({ time }) => Date.now() > time + 1_000),
+    );
     const again = await startRelay(t, [...HISTORY, "--history-keep", "all=1s", "--data", restored]);
     assert.deepEqual([versions.length, await routes(again).list()], [3, versions]);
   });
@@ -140,7 +167,13 @@ await describe("version history", { concurrency: 3 }, () => {
 
   void it("refuses a request that a browser sends for a foreign page without its origin", async (t) => {
     const relay = await startRelay(t, [...HISTORY, "--allow-origin", "https://app.example"]);
-    const list = async (headers, mode) => (await fetch(`http://${relay.host}/api/history?document=${NAME}`, { mode, headers: { connection: "close", ...headers } })).status;
+    const list = async (headers, mode) =>
+      (
+        await fetch(`http://${relay.host}/api/history?document=${NAME}`, {
+          mode,
+          headers: { connection: "close", ...headers },
+        })
+      ).status;
     for (const site of ["cross-site", "same-site"]) {
       await relay.write(NAME, site);
       assert.equal(await list({ "sec-fetch-site": site }, "no-cors"), 403);
@@ -163,7 +196,9 @@ await describe("version history", { concurrency: 3 }, () => {
 
   void it("loses no confirmed name when the relay is killed", async (t) => {
     const data = scratch();
-    await losesNoConfirmedName(t, 1, (_, port) => startRelay(t, [...HISTORY, "--data", data, "--listen", `127.0.0.1:${port}`]));
+    await losesNoConfirmedName(t, 1, (_, port) =>
+      startRelay(t, [...HISTORY, "--data", data, "--listen", `127.0.0.1:${port}`]),
+    );
   });
 
   void it("starts with existing documents, ends versions after a pause, and drops the history of a discarded one", async (t) => {
@@ -178,7 +213,11 @@ await describe("version history", { concurrency: 3 }, () => {
       await until(`the version ${value}`, () => holds(join(data, "history"), value));
     }
     const versions = await routes(relay).list();
-    assert.deepEqual(await Promise.all(versions.map(async ({ id }) => (await routes(relay).read(id)).m.value)), ["newest", "newer", "old"]);
+    assert.deepEqual(await Promise.all(versions.map(async ({ id }) => (await routes(relay).read(id)).m.value)), [
+      "newest",
+      "newer",
+      "old",
+    ]);
     const { notes, lists } = await device(t, relay);
     await lists(NAME);
     await notes.delete(NAME, { discard: true });
@@ -191,7 +230,8 @@ await describe("version history", { concurrency: 3 }, () => {
     await relay.write(NAME, 1);
     await routes(relay).name("Kept");
     await relay.stop();
-    for (const flags of [[], ["--history", "other/"]]) await assert.rejects(startRelay(t, ["--data", data, ...flags]), /notes\/plan.*--history-drop/);
+    for (const flags of [[], ["--history", "other/"]])
+      await assert.rejects(startRelay(t, ["--data", data, ...flags]), /notes\/plan.*--history-drop/);
     assert.equal(histories(data).length, 1);
     await startRelay(t, ["--data", data, "--history-drop"]);
     assert.equal(histories(data).length, 0);
@@ -215,13 +255,21 @@ await describe("version history", { concurrency: 3 }, () => {
 
   void it("lets readers see the history only with --history-access read", async (t) => {
     const reader = key.token({ sub: "guest", docs: [{ prefix: "", right: "read" }] });
-    for (const [flags, status] of [[[], 403], [["--history-access", "read"], 200]]) {
+    for (const [flags, status] of [
+      [[], 403],
+      [["--history-access", "read"], 200],
+    ]) {
       const relay = await startRelay(t, ["--auth-key", key.file, ...HISTORY, ...flags]);
       await relay.write(NAME, 1, key.admin);
       const [{ id }] = await routes(relay).list();
       const { call } = routes(relay, reader);
       assert.equal((await call("GET", `/versions/${id}`)).status, status);
-      for (const request of [["POST", `/versions/${id}/restore`], ["PUT", `/versions/${id}/name`, {}, { label: "x" }], ["DELETE", "", { before: id }], ["POST", "/peer", {}, {}]]) {
+      for (const request of [
+        ["POST", `/versions/${id}/restore`],
+        ["PUT", `/versions/${id}/name`, {}, { label: "x" }],
+        ["DELETE", "", { before: id }],
+        ["POST", "/peer", {}, {}],
+      ]) {
         assert.equal((await call(...request)).code, "HISTORY_FORBIDDEN", request[1]);
       }
     }

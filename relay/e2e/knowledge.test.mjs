@@ -11,8 +11,13 @@ globalThis.WebSocket ??= WebSocket;
 const key = signingKey();
 
 const stored = () => ({ namespace: randomUUID(), storage: fileStorage(scratch()) });
-const purge = (relay, name) => fetch(`http://${relay.host}/api/documents/${name}`, { method: "DELETE", headers: { connection: "close" } });
-const outcome = (promise) => promise.then((value) => value, ({ code }) => code);
+const purge = (relay, name) =>
+  fetch(`http://${relay.host}/api/documents/${name}`, { method: "DELETE", headers: { connection: "close" } });
+const outcome = (promise) =>
+  promise.then(
+    (value) => value,
+    ({ code }) => code,
+  );
 
 async function device(t, relay, options = stored()) {
   const notes = await workspace("notes/", { relay: relay.url, ...options });
@@ -23,7 +28,9 @@ async function device(t, relay, options = stored()) {
 /** Returns the text that a bulk edit sees in each document, or the code of its failure. */
 async function seenByUpdate(notes, names) {
   const seen = {};
-  const { failed } = await notes.update(names, (note, name) => { seen[name] = note.text("body").toString(); });
+  const { failed } = await notes.update(names, (note, name) => {
+    seen[name] = note.text("body").toString();
+  });
   for (const { name, error } of failed) seen[name] = error.code;
   return names.map((name) => seen[name]);
 }
@@ -39,10 +46,20 @@ await describe("what a device knows", { concurrency: 3 }, () => {
     await author.synced();
 
     for (const options of [stored(), { ...stored(), keep: "opened" }, { namespace: randomUUID() }]) {
-      assert.deepEqual(await seenByUpdate(await device(t, relay, options), names), ["Text", "Text", "", ""], "before the listing");
+      assert.deepEqual(
+        await seenByUpdate(await device(t, relay, options), names),
+        ["Text", "Text", "", ""],
+        "before the listing",
+      );
     }
-    for (const [isOffline, updated, read] of [[false, ["Text", "Text", "", ""], { body: "Text" }], [true, ["OFFLINE", "OFFLINE", "", ""], "OFFLINE"]]) {
-      const [editor, reader] = [await device(t, relay, { ...stored(), keep: "opened" }), await device(t, relay, { ...stored(), keep: "opened" })];
+    for (const [isOffline, updated, read] of [
+      [false, ["Text", "Text", "", ""], { body: "Text" }],
+      [true, ["OFFLINE", "OFFLINE", "", ""], "OFFLINE"],
+    ]) {
+      const [editor, reader] = [
+        await device(t, relay, { ...stored(), keep: "opened" }),
+        await device(t, relay, { ...stored(), keep: "opened" }),
+      ];
       for (const notes of [editor, reader]) {
         await notes.synced();
         notes.offline(isOffline);
@@ -78,8 +95,14 @@ await describe("what a device knows", { concurrency: 3 }, () => {
     await note.synced();
     let shown = note.status;
     const wipes = [];
-    note.on("status", (status) => { shown = status; });
-    const { failed } = await notes.update(names, (it) => it.counter("edits").add(1), { onProgress() { wipes[0] ??= wipe(account); } });
+    note.on("status", (status) => {
+      shown = status;
+    });
+    const { failed } = await notes.update(names, (it) => it.counter("edits").add(1), {
+      onProgress() {
+        wipes[0] ??= wipe(account);
+      },
+    });
     await Promise.all(wipes);
     assert.ok(failed.length > 0);
     assert.deepEqual([await list(account), shown.synced], [[], false]);
@@ -90,10 +113,16 @@ await describe("what a device knows", { concurrency: 3 }, () => {
     for (let run = 0; run < 5; run++) {
       const notes = await device(t, relay, { namespace: randomUUID() });
       await notes.synced();
-      await notes.update(["notes/job"], (note) => { note.counter("runs").add(1); replicas.add(note.replica); });
+      await notes.update(["notes/job"], (note) => {
+        note.counter("runs").add(1);
+        replicas.add(note.replica);
+      });
       if (run === 4) {
         await notes.delete("notes/job");
-        assert.deepEqual([(await relay.read("notes/job?deleted=hide")).status, JSON.parse((await relay.read("notes/job")).text)], [404, { runs: 5 }]);
+        assert.deepEqual(
+          [(await relay.read("notes/job?deleted=hide")).status, JSON.parse((await relay.read("notes/job")).text)],
+          [404, { runs: 5 }],
+        );
       }
       await notes.close();
     }
@@ -108,7 +137,12 @@ await describe("what a device knows", { concurrency: 3 }, () => {
     t.after(() => doc.close());
     const write = doc.text("body").insert(0, "Text");
     const [patient, options] = [write.saved("relay"), { rejectOnRefusal: true }];
-    assert.deepEqual(await Promise.all([write.saved("relay", options), doc.saved("relay", options), write.saved("local", options)].map(outcome)), ["FORBIDDEN", "FORBIDDEN", undefined]);
+    assert.deepEqual(
+      await Promise.all(
+        [write.saved("relay", options), doc.saved("relay", options), write.saved("local", options)].map(outcome),
+      ),
+      ["FORBIDDEN", "FORBIDDEN", undefined],
+    );
     assert.equal(await outcome(doc.saved("relay", { reject: true })), "INVALID_ARGUMENT");
     doc.setToken(tokenWith("write"));
     await patient;

@@ -19,22 +19,34 @@ await test("as root, the entrypoint prepares a data folder only if there is one"
     writeFileSync(join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   }
   /** @param {object} env */
-  const start = (env) => execFileSync("sh", [join(root, "relay/deploy/entrypoint.sh"), "doctor"], { encoding: "utf8", env: { PATH: `${bin}:${process.env.PATH}`, ...env } });
-  for (const env of [{}, { DRIFTWOOD_DATA: "" }]) assert.match(start(env), /^--reuid 4455 .* driftwood-relay doctor\n$/);
+  const start = (env) =>
+    execFileSync("sh", [join(root, "relay/deploy/entrypoint.sh"), "doctor"], {
+      encoding: "utf8",
+      env: { PATH: `${bin}:${process.env.PATH}`, ...env },
+    });
+  for (const env of [{}, { DRIFTWOOD_DATA: "" }])
+    assert.match(start(env), /^--reuid 4455 .* driftwood-relay doctor\n$/);
   assert.match(start({ DRIFTWOOD_DATA: data }), /^chown\n--reuid 4455 /);
   assert.ok(existsSync(data));
 });
 
-await test("a checkout on Windows keeps the line ends of scripts and deployment files", { skip: missing({ git: installed("--version", "git") }) }, () => {
-  const [source, checkout] = [scratch(), scratch()];
-  for (const path of [".gitattributes", "relay/deploy", "packaging"]) cpSync(join(root, path), join(source, path), { recursive: true });
-  /** @param {string[]} args */
-  const git = (...args) => execFileSync("git", ["-c", "core.autocrlf=true", ...args], { cwd: source, encoding: "utf8", stdio: "pipe" });
-  git("init");
-  git("add", ".");
-  git("checkout-index", "--all", `--prefix=${checkout}/`);
-  for (const path of git("ls-files").trim().split("\n")) assert.ok(!readFileSync(join(checkout, path)).includes("\r"), path);
-});
+await test(
+  "a checkout on Windows keeps the line ends of scripts and deployment files",
+  { skip: missing({ git: installed("--version", "git") }) },
+  () => {
+    const [source, checkout] = [scratch(), scratch()];
+    for (const path of [".gitattributes", "relay/deploy", "packaging"])
+      cpSync(join(root, path), join(source, path), { recursive: true });
+    /** @param {string[]} args */
+    const git = (...args) =>
+      execFileSync("git", ["-c", "core.autocrlf=true", ...args], { cwd: source, encoding: "utf8", stdio: "pipe" });
+    git("init");
+    git("add", ".");
+    git("checkout-index", "--all", `--prefix=${checkout}/`);
+    for (const path of git("ls-files").trim().split("\n"))
+      assert.ok(!readFileSync(join(checkout, path)).includes("\r"), path);
+  },
+);
 
 /** Installs the launcher with the relay as its platform package, and returns the command that starts it. */
 function launcher() {
@@ -54,20 +66,29 @@ await test("under nohup, the launcher's relay survives a hang-up", { skip }, asy
   // A shell signals the whole process group.
   for (const target of [child.pid, -Number(child.pid)]) {
     process.kill(target, "SIGHUP");
-    for (let round = 0; round < 20; round++) assert.equal((await fetch(`http://${host}/readyz`, { headers: { connection: "close" } })).status, 200);
+    for (let round = 0; round < 20; round++)
+      assert.equal((await fetch(`http://${host}/readyz`, { headers: { connection: "close" } })).status, 200);
   }
   child.kill("SIGTERM");
   assert.deepEqual(await exited, [0, null]);
 });
 
-await test("on a terminal, a hang-up stops the launcher's relay", { skip: skip || missing({ script: installed("--version", "script") }) }, async (t) => {
-  const command = `echo "pid $$"; exec ${launcher().map((word) => `'${word}'`).join(" ")}`;
-  const terminal = spawn("script", ["--quiet", "--return", "--command", command, "/dev/null"], { env: { ...process.env, SHELL: "/bin/sh" } });
-  t.after(() => terminal.kill());
-  let output = "";
-  terminal.stdout.on("data", (bytes) => (output += bytes));
-  await until("the relay listens", () => output.includes("listening on ws:"));
-  process.kill(Number(/pid (\d+)/.exec(output)[1]), "SIGHUP");
-  await until("the launcher exits", () => terminal.exitCode !== null);
-  assert.equal(terminal.exitCode, 0);
-});
+await test(
+  "on a terminal, a hang-up stops the launcher's relay",
+  { skip: skip || missing({ script: installed("--version", "script") }) },
+  async (t) => {
+    const command = `echo "pid $$"; exec ${launcher()
+      .map((word) => `'${word}'`)
+      .join(" ")}`;
+    const terminal = spawn("script", ["--quiet", "--return", "--command", command, "/dev/null"], {
+      env: { ...process.env, SHELL: "/bin/sh" },
+    });
+    t.after(() => terminal.kill());
+    let output = "";
+    terminal.stdout.on("data", (bytes) => (output += bytes));
+    await until("the relay listens", () => output.includes("listening on ws:"));
+    process.kill(Number(/pid (\d+)/.exec(output)[1]), "SIGHUP");
+    await until("the launcher exits", () => terminal.exitCode !== null);
+    assert.equal(terminal.exitCode, 0);
+  },
+);

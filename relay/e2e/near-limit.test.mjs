@@ -13,7 +13,10 @@ await test("a document near its decoded limit counts after a restart, and no lon
   const second = await startRelay(t, [...flags, "--listen", first.host]);
   const counts = (count) => reports(second, 'documents_near_limit{kind="size"}', count);
   await counts(1);
-  await doc.text("body").delete(10, doc.text("body").length - 10).saved("relay");
+  await doc
+    .text("body")
+    .delete(10, doc.text("body").length - 10)
+    .saved("relay");
   await counts(0);
 });
 
@@ -23,6 +26,9 @@ await test("a large document that is far from its limit is merged once most of i
   const stored = async () => JSON.parse((await relay.request("/api/documents?prefix=notes/")).text).documents[0].bytes;
   await doc.text("body").insert(0, noise(1_000).repeat(5_000)).saved("relay");
   assert.ok((await stored()) > 500_000);
-  await doc.text("body").delete(10, doc.text("body").length - 10).saved("relay");
+  await doc
+    .text("body")
+    .delete(10, doc.text("body").length - 10)
+    .saved("relay");
   await until("the checkpoint", async () => (await stored()) < 50_000);
 });

@@ -35,13 +35,18 @@ async function setUp(t, flags = []) {
 
 async function write(names, options, value = 1) {
   const queue = [...names];
-  await Promise.all(Array.from({ length: 32 }, async () => {
-    while (queue.length > 0) {
-      const doc = await open(queue.pop(), options);
-      await doc.map("m").set("value", value).saved(options.relay ? "relay" : "local");
-      await doc.close();
-    }
-  }));
+  await Promise.all(
+    Array.from({ length: 32 }, async () => {
+      while (queue.length > 0) {
+        const doc = await open(queue.pop(), options);
+        await doc
+          .map("m")
+          .set("value", value)
+          .saved(options.relay ? "relay" : "local");
+        await doc.close();
+      }
+    }),
+  );
 }
 
 /** Opens a document that only keeps the client connected. */
@@ -81,7 +86,8 @@ await test("an interrupted refill keeps the remaining documents unsent, and cont
   await home.close();
   const listed = new Set(await unsent(world.options));
   assert.ok(listed.has("notes/99"), "the last name is still unsent");
-  for (const name of names) assert.ok(listed.has(name) || (await world.valueOf(name)) === 1, `${name} is neither unsent nor on the relay`);
+  for (const name of names)
+    assert.ok(listed.has(name) || (await world.valueOf(name)) === 1, `${name} is neither unsent nor on the relay`);
 
   await connect(t, world.options);
   await refilled(world, "notes/99");
@@ -91,7 +97,9 @@ await test("an interrupted refill keeps the remaining documents unsent, and cont
 await test("a data folder that is copied back is refilled, although another device has written since", async (t) => {
   const [world, copy] = [await setUp(t), scratch()];
   await write(["note"], world.options, 1);
-  await world.restart(world.data, () => cpSync(world.data, copy, { recursive: true, filter: (path) => !path.endsWith(".sock") }));
+  await world.restart(world.data, () =>
+    cpSync(world.data, copy, { recursive: true, filter: (path) => !path.endsWith(".sock") }),
+  );
   await write(["note"], world.options, 2);
   await world.restart(copy);
   await write(namesOf(5), { ...world.options, storage: "memory" });
@@ -102,7 +110,9 @@ await test("a data folder that is copied back is refilled, although another devi
 
 await test("one document with lost changes reveals a rollback that the relay cannot detect", async (t) => {
   const [world, copy] = [await setUp(t), scratch()];
-  await world.restart(world.data, () => cpSync(world.data, copy, { recursive: true, filter: (path) => !path.endsWith(".sock") }));
+  await world.restart(world.data, () =>
+    cpSync(world.data, copy, { recursive: true, filter: (path) => !path.endsWith(".sock") }),
+  );
   await write(["home", "note"], world.options);
   // Without this file the relay sees no sign of a copy, as after a disk snapshot.
   rmSync(join(copy, "identity"));

@@ -27,9 +27,16 @@ async function device(t, relay) {
   async function refuses(name, code) {
     await until("the error event", () => errors.includes("UPLOAD_FAILED"));
     await assert.rejects(notes.synced(), { code: "UPLOAD_FAILED", message: new RegExp(code) });
-    assert.deepEqual(notes.status.refused.map((it) => [it.name, it.code]), [[name, code]]);
+    assert.deepEqual(
+      notes.status.refused.map((it) => [it.name, it.code]),
+      [[name, code]],
+    );
   }
-  const recovers = () => until("a synced workspace", () => notes.status.synced && notes.status.refused.length === 0 && notes.status.unsent === 0);
+  const recovers = () =>
+    until(
+      "a synced workspace",
+      () => notes.status.synced && notes.status.refused.length === 0 && notes.status.unsent === 0,
+    );
   return { notes, errors, write, refuses, recovers };
 }
 

@@ -17,7 +17,8 @@ async function succeeds(args, env) {
 }
 
 /** @param {import("./support.mjs").Relay} relay @param {RegExp} line */
-const serves = (relay, line) => until(`the metrics have ${line}`, async () => line.test((await relay.request("/metrics")).text));
+const serves = (relay, line) =>
+  until(`the metrics have ${line}`, async () => line.test((await relay.request("/metrics")).text));
 
 /** @param {string[]} flags */
 const isPaused = async (flags) => (await succeeds(["inspect", ...flags])).includes("expiry is paused");
@@ -73,7 +74,10 @@ await describe("restore and migrate", { concurrency: 3 }, () => {
     const output = await succeeds(["restore", file, ...flags(scratch())], bucket.env);
     assert.match(output, /uploaded after the backup.*: 1 in `later`\n/);
     assert.match(output, /purged or had expired after the backup are back: 1 in `secret`\n/);
-    assert.match(output, /the backup is \d+[sm] old, and a restore cannot know[^]*Revoked users[^]*Purged documents[^]*attachments[^]*pause/);
+    assert.match(
+      output,
+      /the backup is \d+[sm] old, and a restore cannot know[^]*Revoked users[^]*Purged documents[^]*attachments[^]*pause/,
+    );
     assert.doesNotMatch(await succeeds(["restore", file, ...flags(scratch(), "new")], bucket.env), /after the backup/);
     assert.match(await succeeds(["restore", join(root, "tests/fixtures/format-1.backup")]), /records neither its time/);
   });
@@ -90,10 +94,20 @@ await describe("restore and migrate", { concurrency: 3 }, () => {
     await succeeds(["purge", "secret", "--data", target]);
     await empty.stop();
 
-    assert.match(await succeeds(["restore", file, "--data", target]), /has 1 revocations that the backup lacks.*\n.*has 1 purge records/);
+    assert.match(
+      await succeeds(["restore", file, "--data", target]),
+      /has 1 revocations that the backup lacks.*\n.*has 1 purge records/,
+    );
     const relay = await start(target);
-    const statuses = [await relay.read("plan", eve), await relay.read("plan", key.admin), await relay.read("secret", key.admin)];
-    assert.deepEqual(statuses.map(({ status }) => status), [401, 200, 410]);
+    const statuses = [
+      await relay.read("plan", eve),
+      await relay.read("plan", key.admin),
+      await relay.read("secret", key.admin),
+    ];
+    assert.deepEqual(
+      statuses.map(({ status }) => status),
+      [401, 200, 410],
+    );
   });
 });
 
@@ -108,7 +122,10 @@ await it("a damaged expiry-clock.json or last-backup is named with its remedy", 
     assert.ok(output.includes(`${clock} is damaged; delete it`), output);
   }
   const relay = await startRelay(t, ["--data", data]);
-  await until("both warnings", () => relay.log().includes(clock) && relay.log().includes("last-backup must hold a Unix time in seconds"));
+  await until(
+    "both warnings",
+    () => relay.log().includes(clock) && relay.log().includes("last-backup must hold a Unix time in seconds"),
+  );
   await until("the clock is replaced", () => readFileSync(clock, "utf8").endsWith("}"));
   await succeeds(["inspect", "--data", data]);
   assert.doesNotMatch((await relay.request("/metrics")).text, /backup_age/);

@@ -10,11 +10,17 @@ import { begin, filePath, stalledDownload, stalledUpload, storeFile } from "./tr
 /** @typedef {import("./support.mjs").Relay} Relay */
 
 const key = signingKey();
-const PEER = ["--auth-key", key.file, "--peer-token", scratch(key.token({ sub: "peer", role: "relay", docs: EVERYTHING }))];
+const PEER = [
+  "--auth-key",
+  key.file,
+  "--peer-token",
+  scratch(key.token({ sub: "peer", role: "relay", docs: EVERYTHING })),
+];
 const OPEN = [...PEER, "--auth-rule", "*:write"];
 
 /** @param {Relay} relay @param {object} body */
-const post = async (relay, body) => assert.equal((await relay.request("/api/revocations", key.admin, body)).status, 200);
+const post = async (relay, body) =>
+  assert.equal((await relay.request("/api/revocations", key.admin, body)).status, 200);
 /** @param {Relay} relay @param {string} token */
 const status = async (relay, token) => (await relay.request("/api/documents", token)).status;
 /** @param {string[]} args */
@@ -28,19 +34,29 @@ await test("revoke ends a user's stalled transfers on both relays, and nobody el
   const near = await startRelay(t, OPEN);
   const far = await startRelay(t, [...OPEN, "--peer", near.url]);
   await storeFile(near, "plan", key.admin);
-  await until("the file is replicated", async () => JSON.parse((await far.request(filePath("plan", "/status"), key.admin)).text).stored);
+  await until(
+    "the file is replicated",
+    async () => JSON.parse((await far.request(filePath("plan", "/status"), key.admin)).text).stored,
+  );
   const [eve, undated] = [key.token({ sub: "eve" }), key.token({ sub: "eve", iat: undefined })];
-  const downloads = [await stalledDownload(t, near, filePath("plan"), eve), await stalledDownload(t, far, filePath("plan"), undated)];
-  const uploads = await Promise.all([near, far].map((relay) => stalledUpload(t, relay, `PUT ${filePath("draft")}`, eve)));
+  const downloads = [
+    await stalledDownload(t, near, filePath("plan"), eve),
+    await stalledDownload(t, far, filePath("plan"), undated),
+  ];
+  const uploads = await Promise.all(
+    [near, far].map((relay) => stalledUpload(t, relay, `PUT ${filePath("draft")}`, eve)),
+  );
   const bystander = await stalledDownload(t, far, filePath("plan"), key.token());
   const start = Date.now();
   const posted = post(near, { action: "revoke", user: "eve" });
   for (const download of downloads) await download.isCut();
-  for (const upload of uploads) assert.match(await upload.response(), /^HTTP.1.1 401[^]*allow-origin: \*[^]*UNAUTHENTICATED.*revoked/);
+  for (const upload of uploads)
+    assert.match(await upload.response(), /^HTTP.1.1 401[^]*allow-origin: \*[^]*UNAUTHENTICATED.*revoked/);
   t.diagnostic(`the transfers ended after ${Date.now() - start} ms`);
   await posted;
   await bystander.completes();
-  for (const relay of [near, far]) await until("the token without iat cannot resume", async () => (await status(relay, undated)) === 401);
+  for (const relay of [near, far])
+    await until("the token without iat cannot resume", async () => (await status(relay, undated)) === 401);
 });
 
 await test("revoke ends a long poll, a large read, and changes whose bodies are still arriving", async (t) => {
@@ -53,7 +69,9 @@ await test("revoke ends a long poll, a large read, and changes whose bodies are 
   const eve = key.token({ sub: "eve", docs: EVERYTHING });
   const poll = begin(t, relay, `GET ${filePath("plan", "/status")}&wait=stored`, eve);
   const read = await stalledDownload(t, relay, "/api/documents/large", eve);
-  const changes = await Promise.all(["documents/plan", "revocations"].map((path) => stalledUpload(t, relay, `POST /api/${path}`, eve, 100)));
+  const changes = await Promise.all(
+    ["documents/plan", "revocations"].map((path) => stalledUpload(t, relay, `POST /api/${path}`, eve, 100)),
+  );
   await post(relay, { action: "revoke", user: "eve" });
   await read.isCut();
   assert.match(String(await poll.rest()), /^HTTP.1.1 401/);
@@ -113,13 +131,19 @@ await test("relays catch up on stored revocations through each other, keep them,
   const middle = await startRelay(t, OPEN);
   const far = await startRelay(t, [...OPEN, "--data", last, "--peer", middle.url]);
   const fresh = key.token({ sub: "eve" });
-  const [ended, kept] = [await stalledUpload(t, far, `PUT ${filePath("a")}`, old), await stalledUpload(t, far, `PUT ${filePath("b")}`, fresh, 1 << 20)];
+  const [ended, kept] = [
+    await stalledUpload(t, far, `PUT ${filePath("a")}`, old),
+    await stalledUpload(t, far, `PUT ${filePath("b")}`, fresh, 1 << 20),
+  ];
   await startRelay(t, [...OPEN, "--data", origin, "--peer", middle.url]);
   assert.match(await ended.response(), /^HTTP.1.1 401/);
   kept.socket.write(Buffer.alloc(1 << 20));
   assert.match(await kept.response(), /^HTTP.1.1 200/);
-  for (const relay of [middle, far]) assert.deepEqual([await status(relay, old), await status(relay, fresh)], [401, 200]);
-  await until("the revocation is stored", async () => (await succeeds("backup", scratch(), "--data", last)).includes("1 revocations"));
+  for (const relay of [middle, far])
+    assert.deepEqual([await status(relay, old), await status(relay, fresh)], [401, 200]);
+  await until("the revocation is stored", async () =>
+    (await succeeds("backup", scratch(), "--data", last)).includes("1 revocations"),
+  );
   await far.stop();
   const alone = await startRelay(t, [...OPEN, "--data", last]);
   assert.deepEqual([await status(alone, old), await status(alone, fresh)], [401, 200]);
@@ -132,7 +156,9 @@ await test("a relay that is restored from an older backup gets its later revocat
   const peer = await startRelay(t, [...OPEN, "--data", peerData, "--peer", relay.url]);
   await succeeds("backup", backup, "--data", data);
   await post(relay, { action: "revoke", user: "eve" });
-  await until("the peer stores it", async () => (await succeeds("backup", scratch(), "--data", peerData)).includes("1 revocations"));
+  await until("the peer stores it", async () =>
+    (await succeeds("backup", scratch(), "--data", peerData)).includes("1 revocations"),
+  );
   await Promise.all([relay.stop(), peer.stop()]);
   await succeeds("restore", backup, "--data", restored);
   const again = await startRelay(t, [...OPEN, "--data", restored]);
@@ -146,7 +172,11 @@ await test("a damaged revocations.json stops the relay and a backup, with its ca
   await (await startRelay(t, [...OPEN, "--data", data])).stop();
   const text = '{"users": {"eve": 1,}, "tokens": []}';
   writeFileSync(join(data, "revocations.json"), text);
-  for (const args of [[...OPEN, "--listen", "127.0.0.1:0"], ["backup", scratch()], ["migrate", "--from", data, "--to", scratch()]]) {
+  for (const args of [
+    [...OPEN, "--listen", "127.0.0.1:0"],
+    ["backup", scratch()],
+    ["migrate", "--from", data, "--to", scratch()],
+  ]) {
     const { ok, output } = await run([...args, "--data", data]);
     assert.ok(!ok && /revocations.json.*line 1 has a trailing comma/.test(output), output);
   }
@@ -161,7 +191,9 @@ await test("backups of formats 1 and 2, written by a released relay, restore who
     const relay = await startRelay(t, ["--data", data]);
     assert.deepEqual(JSON.parse((await relay.read("plan")).text), { m: { value: "kept" } });
     assert.equal((await relay.read("gone")).status, 410);
-    const photo = await relay.request(`/api/attachments/${createHash("sha256").update("photo").digest("hex")}?document=plan`);
+    const photo = await relay.request(
+      `/api/attachments/${createHash("sha256").update("photo").digest("hex")}?document=plan`,
+    );
     assert.equal(photo.text === "photo", format === 2);
   }
 });

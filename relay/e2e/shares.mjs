@@ -21,15 +21,30 @@ export async function checkShares(t, start) {
     if (document !== undefined) return { right: shares.get(document) ?? "none" };
     return { right: "none", prefix: "", documents: Array.from(shares, ([name, right]) => ({ name, right })) };
   });
-  const { first, second } = await start(["--auth-key", key.file, "--authorize-url", app.url, "--authorize-cache-seconds", "3600"]);
+  const { first, second } = await start([
+    "--auth-key",
+    key.file,
+    "--authorize-url",
+    app.url,
+    "--authorize-cache-seconds",
+    "3600",
+  ]);
   const share = async (/** @type {string} */ document, /** @type {string} */ right) => {
     shares.set(document, right);
-    assert.equal((await first.request("/api/revocations", key.admin, { action: "recheck", user: "guest", document })).status, 200);
+    assert.equal(
+      (await first.request("/api/revocations", key.admin, { action: "recheck", user: "guest", document })).status,
+      200,
+    );
   };
   for (const name of ["issues/1", "issues/2", "issues/3", "plans/1"]) await first.write(name, 1, key.admin);
 
   const token = key.token({ sub: "guest" });
-  const issues = await workspace("issues/", { relay: second.url, token, namespace: randomUUID(), storage: fileStorage(scratch()) });
+  const issues = await workspace("issues/", {
+    relay: second.url,
+    token,
+    namespace: randomUUID(),
+    storage: fileStorage(scratch()),
+  });
   t.after(() => issues.close());
   /** @type {string[]} */
   const errors = [];
@@ -41,10 +56,19 @@ export async function checkShares(t, start) {
   await issues.synced();
   assert.deepEqual(issues.names(), []);
 
-  for (const [name, right] of [["plans/1", "read"], ["issues/1", "read"], ["issues/2", "write"], ["issues/4", "read"]]) await share(name, right);
+  for (const [name, right] of [
+    ["plans/1", "read"],
+    ["issues/1", "read"],
+    ["issues/2", "write"],
+    ["issues/4", "read"],
+  ])
+    await share(name, right);
   await lists("issues/1", "issues/2");
   const { documents } = JSON.parse((await second.request("/api/documents?prefix=issues/", token)).text);
-  assert.deepEqual(documents.map((/** @type {{ name: string }} */ { name }) => name), ["issues/1", "issues/2"]);
+  assert.deepEqual(
+    documents.map((/** @type {{ name: string }} */ { name }) => name),
+    ["issues/1", "issues/2"],
+  );
 
   for (const name of ["issues/3", "issues/1", "issues/4"]) await first.write(name, 2, key.admin);
   await lists("issues/1", "issues/2", "issues/4");
@@ -57,7 +81,12 @@ export async function checkShares(t, start) {
 
   await share("issues/1", "none");
   await lists("issues/2", "issues/4");
-  assert.deepEqual((await issues.update(["issues/1"], (issue) => issue.map("m").set("value", 3))).failed.map(({ error }) => error.code), ["FORBIDDEN"]);
+  assert.deepEqual(
+    (await issues.update(["issues/1"], (issue) => issue.map("m").set("value", 3))).failed.map(
+      ({ error }) => error.code,
+    ),
+    ["FORBIDDEN"],
+  );
   const open = await issues.open("issues/2");
   await open.synced();
   await share("issues/2", "none");

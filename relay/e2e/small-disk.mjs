@@ -9,13 +9,22 @@ export const MIB = 2 ** 20;
 /** A command that mounts the file system in a private namespace, which ends with the process. @param {string} folder */
 function launcher(folder) {
   mkdirSync(folder);
-  return ["unshare", "--map-root-user", "--mount", "sh", "-c", 'mount -t tmpfs -o size=300m tmpfs "$0" && exec "$@"', folder];
+  return [
+    "unshare",
+    "--map-root-user",
+    "--mount",
+    "sh",
+    "-c",
+    'mount -t tmpfs -o size=300m tmpfs "$0" && exec "$@"',
+    folder,
+  ];
 }
 
 const [command, ...probe] = launcher(scratch());
 
 /** The `skip` option of a test that needs such a file system. */
-export const needsSmallDisk = spawnSync(command, [...probe, "true"]).status !== 0 && "needs Linux with `unshare`, and root or user namespaces";
+export const needsSmallDisk =
+  spawnSync(command, [...probe, "true"]).status !== 0 && "needs Linux with `unshare`, and root or user namespaces";
 
 /** @param {import("./support.mjs").Test} t @param {string[]} [flags] */
 export async function relayOnSmallDisk(t, flags = []) {
@@ -27,7 +36,8 @@ export async function relayOnSmallDisk(t, flags = []) {
     return bavail * bsize;
   };
   return {
-    relay, free,
+    relay,
+    free,
     data: join(disk, "data"),
     /** Fills the disk with a foreign file until `bytes` are left. @param {number} bytes */
     leave: (bytes) => {

@@ -15,8 +15,11 @@ import { promisify } from "node:util";
 /** @typedef {Awaited<ReturnType<typeof startRelay>>} Relay */
 
 export const root = fileURLToPath(new URL("../..", import.meta.url));
-export const program = process.env.DRIFTWOOD_RELAY_BIN ?? resolve(root, process.env.CARGO_TARGET_DIR ?? "target", "debug/driftwood-relay");
-const browsers = process.env.PATH.split(delimiter).flatMap((folder) => ["chromium-headless-shell", "chromium"].map((name) => join(folder, name)));
+export const program =
+  process.env.DRIFTWOOD_RELAY_BIN ?? resolve(root, process.env.CARGO_TARGET_DIR ?? "target", "debug/driftwood-relay");
+const browsers = process.env.PATH.split(delimiter).flatMap((folder) =>
+  ["chromium-headless-shell", "chromium"].map((name) => join(folder, name)),
+);
 export const chromiumPath = process.env.CHROMIUM_PATH ?? browsers.find((path) => existsSync(path));
 export const EVERYTHING = [{ prefix: "", right: "admin" }];
 
@@ -38,7 +41,9 @@ export const temporaryRoot = !FULL_SCALE && freeBytes("/dev/shm") >= 4 * 2 ** 30
 const folder = mkdtempSync(join(temporaryRoot, "driftwood-e2e-"));
 process.on("exit", () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
 
-const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(AWS_|DRIFTWOOD_|OTEL_|PORT$)|_proxy$/i.test(name)));
+const inherited = Object.fromEntries(
+  Object.entries(process.env).filter(([name]) => !/^(AWS_|DRIFTWOOD_|OTEL_|PORT$)|_proxy$/i.test(name)),
+);
 
 /** A new temporary path, with `content` if given. @param {string | Buffer} [content] */
 export function scratch(content) {
@@ -84,7 +89,8 @@ export const execute = promisify(execFile);
 /** A self-signed certificate for 127.0.0.1 and `service.test`. */
 export async function certificate() {
   const [cert, key] = [scratch(), scratch()];
-  const options = "req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1,DNS:service.test";
+  const options =
+    "req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1,DNS:service.test";
   const config = scratch("[req]\ndistinguished_name=name\n[name]\n");
   await execute("openssl", [...options.split(" "), "-config", config, "-out", cert, "-keyout", key]);
   return { cert, key };
@@ -99,13 +105,27 @@ export function signingKey(alg = "EdDSA") {
   /** @param {object} claims @param {object} header */
   const token = (claims = {}, header = {}) => {
     const iat = Math.floor(Date.now() / 1000);
-    const parts = [{ alg, kid: jwk.kid, ...header }, { sub: "ada", iat, exp: iat + 3600, ...claims }];
+    const parts = [
+      { alg, kid: jwk.kid, ...header },
+      { sub: "ada", iat, exp: iat + 3600, ...claims },
+    ];
     const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
-    const signature = sign(alg === "EdDSA" ? null : "sha256", Buffer.from(signed), { key: privateKey, dsaEncoding: "ieee-p1363", ...padding });
+    const signature = sign(alg === "EdDSA" ? null : "sha256", Buffer.from(signed), {
+      key: privateKey,
+      dsaEncoding: "ieee-p1363",
+      ...padding,
+    });
     return `${signed}.${signature.toString("base64url")}`;
   };
   const privateJwk = { ...jwk, ...privateKey.export({ format: "jwk" }) };
-  return { jwk, privateJwk, publicKey, token, file: scratch(JSON.stringify(jwk)), admin: token({ sub: "backend", docs: EVERYTHING }) };
+  return {
+    jwk,
+    privateJwk,
+    publicKey,
+    token,
+    file: scratch(JSON.stringify(jwk)),
+    admin: token({ sub: "backend", docs: EVERYTHING }),
+  };
 }
 
 /** Listens until the test ends, and returns the port. @param {Test} t @param {import("node:http").Server} server */
@@ -124,10 +144,12 @@ export async function service(t, handler = () => ({}), server = createServer()) 
   /** @type {{ url: string, method: string, body: string, headers: import("node:http").IncomingHttpHeaders }[]} */
   const requests = [];
   server.on("request", (request, response) => {
-    text(request).then(async (body) => {
-      requests.push({ url: request.url, method: request.method, headers: request.headers, body });
-      response.end(JSON.stringify(await handler({ url: request.url, body }, response)));
-    }).catch(() => response.destroy());
+    text(request)
+      .then(async (body) => {
+        requests.push({ url: request.url, method: request.method, headers: request.headers, body });
+        response.end(JSON.stringify(await handler({ url: request.url, body }, response)));
+      })
+      .catch(() => response.destroy());
   });
   const port = await listen(t, server);
   return { url: `http://127.0.0.1:${port}`, port, requests, server };
@@ -138,7 +160,12 @@ export async function service(t, handler = () => ({}), server = createServer()) 
  * @param {Test} t @param {string} app The file's path in the repository. @param {() => object} settings The JSON at `/settings`.
  */
 export async function serveApp(t, app, settings = () => ({})) {
-  const types = { ".html": "text/html", ".js": "text/javascript", ".mjs": "text/javascript", ".wasm": "application/wasm" };
+  const types = {
+    ".html": "text/html",
+    ".js": "text/javascript",
+    ".mjs": "text/javascript",
+    ".wasm": "application/wasm",
+  };
   const server = createServer(({ url }, response) => {
     const { pathname } = new URL(url, "http://localhost");
     const file = pathname.startsWith("/dist/") ? join(root, "wasm", pathname) : join(root, app);
@@ -151,13 +178,17 @@ export async function serveApp(t, app, settings = () => ({})) {
 /** Runs the relay program to its end. @param {string[]} args @param {object} env @returns {Promise<{ ok: boolean, output: string }>} */
 export function run(args, env = {}) {
   const options = { env: { ...inherited, DRIFTWOOD_DATA: scratch(), ...env }, timeout: 60_000 };
-  return new Promise((done) => execFile(program, args, options, (error, out, log) => done({ ok: !error, output: out + log })));
+  return new Promise((done) =>
+    execFile(program, args, options, (error, out, log) => done({ ok: !error, output: out + log })),
+  );
 }
 
 /** @param {Test} t @param {string[]} args @param {object} env @param {string[]} launcher A command that replaces itself with its arguments. */
 export async function startRelay(t, args = [], env = {}, launcher = []) {
   const [command, ...rest] = [...launcher, program, ...args];
-  const child = spawn(command, rest, { env: { ...inherited, DRIFTWOOD_LISTEN: "127.0.0.1:0", DRIFTWOOD_DATA: scratch(), ...env } });
+  const child = spawn(command, rest, {
+    env: { ...inherited, DRIFTWOOD_LISTEN: "127.0.0.1:0", DRIFTWOOD_DATA: scratch(), ...env },
+  });
   const exited = once(child, "close");
   const stop = async () => {
     child.kill("SIGKILL");
@@ -172,17 +203,31 @@ export async function startRelay(t, args = [], env = {}, launcher = []) {
   const { host, port } = new URL(url);
   /** A GET, or a POST of `body`. @param {string} path @param {string} [token] @param {object} [body] @param {object} [more] */
   const request = async (path, token, body, more) => {
-    const headers = { connection: "close", "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }), ...more };
-    const response = await fetch(`http://${host}${path}`, { headers, ...(body && { method: "POST", body: JSON.stringify(body) }) });
+    const headers = {
+      connection: "close",
+      "content-type": "application/json",
+      ...(token && { authorization: `Bearer ${token}` }),
+      ...more,
+    };
+    const response = await fetch(`http://${host}${path}`, {
+      headers,
+      ...(body && { method: "POST", body: JSON.stringify(body) }),
+    });
     return { status: response.status, text: await response.text() };
   };
   return {
-    url, host, port: Number(port), pid: child.pid, stop, request,
+    url,
+    host,
+    port: Number(port),
+    pid: child.pid,
+    stop,
+    request,
     log: () => log,
     hasExited: () => child.exitCode !== null || child.signalCode !== null,
     /** @param {string} name @param {string} [token] */
     read: (name, token) => request(`/api/documents/${name}`, token),
     /** Sets `m.value`. @param {string} name @param {unknown} value @param {string} [token] */
-    write: (name, value, token) => request(`/api/documents/${name}`, token, { changes: [{ op: "set", at: ["m"], key: "value", value }] }),
+    write: (name, value, token) =>
+      request(`/api/documents/${name}`, token, { changes: [{ op: "set", at: ["m"], key: "value", value }] }),
   };
 }

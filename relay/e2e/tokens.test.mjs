@@ -10,19 +10,29 @@ async function provider(t, keys) {
     if (url === "/moved") response.writeHead(302, { location: "/keys" });
     return url === "/keys" ? { keys } : { issuer: `${server.url}/`, jwks_uri: `${server.url}/moved` };
   });
-  return { ...server, claims: { iss: `${server.url}/`, aud: "notes" }, flags: ["--auth-issuer", server.url, "--auth-audience", "notes"] };
+  return {
+    ...server,
+    claims: { iss: `${server.url}/`, aud: "notes" },
+    flags: ["--auth-issuer", server.url, "--auth-audience", "notes"],
+  };
 }
 
 await test("every algorithm verifies, with or without kid, and foreign claims are ignored", async (t) => {
   const keys = ["RS256", "PS256", "ES256", "EdDSA"].map((alg) => signingKey(alg));
-  const { flags, claims, requests } = await provider(t, keys.map((key) => key.jwk));
+  const { flags, claims, requests } = await provider(
+    t,
+    keys.map((key) => key.jwk),
+  );
   const relay = await startRelay(t, [...flags, "--auth-rule", "users/{sub}/*: write"]);
   for (const key of keys) {
     for (const header of [{ typ: "at+jwt", vendor: 7 }, { kid: undefined }]) {
       const token = key.token({ ...claims, role: "authenticated", aud: ["other", "notes"] }, header);
       assert.equal((await relay.write("users/ada/plan", 1, token)).status, 200);
       assert.equal((await relay.write("users/adam/plan", 1, token)).status, 403);
-      const altered = token.split(".").with(1, key.token({ ...claims, sub: "bob" }).split(".")[1]).join(".");
+      const altered = token
+        .split(".")
+        .with(1, key.token({ ...claims, sub: "bob" }).split(".")[1])
+        .join(".");
       assert.match((await relay.read("plan", altered)).text, /signature is invalid/);
     }
   }
@@ -32,7 +42,11 @@ await test("every algorithm verifies, with or without kid, and foreign claims ar
 
 await test("a 401 gives its reason in the response and the log", async (t) => {
   const [key, forEncryption, pss] = [signingKey("ES256"), signingKey("ES256"), signingKey("PS256")];
-  const { flags, claims } = await provider(t, [key.jwk, { ...forEncryption.jwk, use: "enc" }, { ...pss.jwk, alg: "RS256" }]);
+  const { flags, claims } = await provider(t, [
+    key.jwk,
+    { ...forEncryption.jwk, use: "enc" },
+    { ...pss.jwk, alg: "RS256" },
+  ]);
   const relay = await startRelay(t, flags);
   const cases = [
     ...[undefined, "https://other.example", 7].map((iss) => [key.token({ ...claims, iss }), /\(iss\)/]),
@@ -66,14 +80,20 @@ await test("an audience makes `aud` mandatory, unless the relay opts out", async
   const { url, flags: withIssuer, claims } = await provider(t, [published.jwk]);
   const flags = ["--auth-keys-url", `${url}/keys`, "--auth-key", local.file, "--auth-audience", "notes"];
   const peer = { role: "relay", docs: EVERYTHING };
-  const tokens = [published, local].flatMap((key) => [{ aud: "notes" }, { aud: "other" }, {}, peer].map((more) => key.token(more)));
+  const tokens = [published, local].flatMap((key) =>
+    [{ aud: "notes" }, { aud: "other" }, {}, peer].map((more) => key.token(more)),
+  );
   /** @param {import("./support.mjs").Relay} relay */
-  const statuses = (relay) => Promise.all(tokens.map(async (token) => (await relay.request("/api/documents", token)).status));
+  const statuses = (relay) =>
+    Promise.all(tokens.map(async (token) => (await relay.request("/api/documents", token)).status));
   const strict = await startRelay(t, flags);
   assert.deepEqual(await statuses(strict), [200, 401, 401, 401, 200, 401, 401, 200]);
   assert.match((await strict.read("plan", published.token())).text, /no audience \(aud\).*--auth-audience-optional/);
   for (const optOut of [["--auth-audience-optional"], ["--config", scratch("auth-audience-optional = true")]]) {
-    assert.deepEqual(await statuses(await startRelay(t, [...flags, ...optOut])), [200, 401, 200, 200, 200, 401, 200, 200]);
+    assert.deepEqual(
+      await statuses(await startRelay(t, [...flags, ...optOut])),
+      [200, 401, 200, 200, 200, 401, 200, 200],
+    );
   }
   const bound = await startRelay(t, [...withIssuer, "--auth-audience-optional"]);
   assert.equal((await bound.read("plan", published.token({ iss: claims.iss }))).status, 401);
@@ -86,17 +106,31 @@ await test("the log escapes control characters that a user supplies", async (t) 
   await relay.request("/api/revocations", key.admin, { action: "disconnect", user });
   await relay.stop();
   assert.deepEqual(relay.log().match(/(?!\n)[\p{Cc}\p{Zl}\p{Zp}]/gu), null);
-  assert.ok(relay.log().trim().split("\n").some((line) => JSON.parse(line).principal === user), relay.log());
+  assert.ok(
+    relay
+      .log()
+      .trim()
+      .split("\n")
+      .some((line) => JSON.parse(line).principal === user),
+    relay.log(),
+  );
 });
 
 await test("a wrong file in place of a key, a token, settings or a data folder is named", async () => {
   const huge = scratch("");
   truncateSync(huge, 17 << 20);
-  for (const flags of [["--auth-key", huge], ["--config", huge], ["--peer-token", huge]]) {
+  for (const flags of [
+    ["--auth-key", huge],
+    ["--config", huge],
+    ["--peer-token", huge],
+  ]) {
     const { ok, output } = await run([...flags, "--listen", "127.0.0.1:0"]);
     assert.ok(!ok && output.includes(huge) && output.includes("exceeds the limit of 16 MiB"), output);
   }
-  assert.match((await run(["migrate", "--from", huge, "--to", scratch()])).output, /is a file, not a data folder.*restore/);
+  assert.match(
+    (await run(["migrate", "--from", huge, "--to", scratch()])).output,
+    /is a file, not a data folder.*restore/,
+  );
 });
 
 await test("doctor fetches the key set and verifies the peer token", async (t) => {

@@ -13,7 +13,8 @@ export const FILE = randomBytes(16 << 20);
 const hash = createHash("sha256").update(FILE).digest("hex");
 
 /** The URL path of `FILE` in a document. @param {string} document */
-export const filePath = (document, suffix = "") => `/api/attachments/${hash}${suffix}?document=${document}&size=${FILE.length}`;
+export const filePath = (document, suffix = "") =>
+  `/api/attachments/${hash}${suffix}?document=${document}&size=${FILE.length}`;
 
 /** @param {Relay} relay @param {string} document @param {string} token */
 export async function storeFile(relay, document, token) {
@@ -29,7 +30,17 @@ export async function storeFile(relay, document, token) {
 export function begin(t, relay, line, token, ...headers) {
   const socket = connect(relay.port, "127.0.0.1").on("error", () => {});
   t.after(() => socket.destroy());
-  socket.write([`${line} HTTP/1.1`, `host: ${relay.host}`, `authorization: Bearer ${token}`, "connection: close", ...headers, "", ""].join("\r\n"));
+  socket.write(
+    [
+      `${line} HTTP/1.1`,
+      `host: ${relay.host}`,
+      `authorization: Bearer ${token}`,
+      "connection: close",
+      ...headers,
+      "",
+      "",
+    ].join("\r\n"),
+  );
   return {
     socket,
     /** Everything that arrives until the connection ends. */
@@ -57,7 +68,15 @@ export async function stalledDownload(t, relay, path, token) {
 
 /** A request whose body the relay is waiting for. @param {Test} t @param {Relay} relay @param {string} line @param {string} token */
 export async function stalledUpload(t, relay, line, token, length = FILE.length) {
-  const { socket, rest } = begin(t, relay, line, token, `content-length: ${length}`, "content-type: application/json", "expect: 100-continue");
+  const { socket, rest } = begin(
+    t,
+    relay,
+    line,
+    token,
+    `content-length: ${length}`,
+    "content-type: application/json",
+    "expect: 100-continue",
+  );
   assert.match(`${(await once(socket, "data"))[0]}`, /100 Continue/);
   socket.pause();
   return { socket, response: async () => String(await rest()) };

@@ -14,7 +14,12 @@ const key = signingKey();
 
 /** @param {import("./support.mjs").Test} t @param {import("./support.mjs").Relay} relay @param {string} [token] */
 async function device(t, relay, token) {
-  const notes = await workspace("notes/", { relay: relay.url, token, namespace: randomUUID(), storage: fileStorage(scratch()) });
+  const notes = await workspace("notes/", {
+    relay: relay.url,
+    token,
+    namespace: randomUUID(),
+    storage: fileStorage(scratch()),
+  });
   t.after(() => notes.close());
   /** @type {string[]} */
   const errors = [];
@@ -27,12 +32,24 @@ async function device(t, relay, token) {
 await test("a listing follows rules, the authorization endpoint and revocations", async (t) => {
   let right = "none";
   const app = await service(t, () => ({ right }));
-  const relay = await startRelay(t, ["--auth-key", key.file, "--auth-rule", "notes/{sub}/*:write", "--authorize-url", app.url, "--authorize-cache-seconds", "3600"]);
+  const relay = await startRelay(t, [
+    "--auth-key",
+    key.file,
+    "--auth-rule",
+    "notes/{sub}/*:write",
+    "--authorize-url",
+    app.url,
+    "--authorize-cache-seconds",
+    "3600",
+  ]);
   for (const name of ["notes/ada/1", "notes/bob/1", "other"]) await relay.write(name, 1, key.admin);
   const { notes, lists } = await device(t, relay, key.token());
   await notes.synced();
   assert.deepEqual(notes.names(), ["notes/ada/1"]);
-  assert.deepEqual(app.requests.map(({ body }) => JSON.parse(body)), [{ user: "ada", prefix: "notes/" }]);
+  assert.deepEqual(
+    app.requests.map(({ body }) => JSON.parse(body)),
+    [{ user: "ada", prefix: "notes/" }],
+  );
 
   const recheck = () => relay.request("/api/revocations", key.admin, { action: "recheck", prefix: "notes/bob/" });
   right = "read";
@@ -46,10 +63,11 @@ await test("a listing follows rules, the authorization endpoint and revocations"
   await lists("notes/ada/1", "notes/ada/2");
 });
 
-await test("a guest's workspace lists the documents that are shared one by one", (t) => checkShares(t, async (flags) => {
-  const relay = await startRelay(t, flags);
-  return { first: relay, second: relay };
-}));
+await test("a guest's workspace lists the documents that are shared one by one", (t) =>
+  checkShares(t, async (flags) => {
+    const relay = await startRelay(t, flags);
+    return { first: relay, second: relay };
+  }));
 
 await test("an invalid list of shared documents suspends the workspace until the endpoint corrects it", async (t) => {
   let right = "owner";

@@ -11,11 +11,16 @@ export function syntax(resolve, self = "Self", opaque = (bounds) => `impl ${boun
   const binder = (params) => (params.length > 0 ? `for${angled(params.map(({ name }) => name))} ` : "");
   const returning = (output) => (output ? ` -> ${type(output)}` : "");
   const trait = (bound) => binder(bound.generic_params) + (bound.modifier === "maybe" ? "?" : "") + path(bound.trait);
-  const bounds = (list) => list.filter((bound) => !bound.use).map((bound) => bound.outlives ?? trait(bound.trait_bound)).join(" + ");
+  const bounds = (list) =>
+    list
+      .filter((bound) => !bound.use)
+      .map((bound) => bound.outlives ?? trait(bound.trait_bound))
+      .join(" + ");
 
   function args(list) {
     if (!list) return "";
-    if (list.parenthesized) return `(${list.parenthesized.inputs.map(type).join(", ")})${returning(list.parenthesized.output)}`;
+    if (list.parenthesized)
+      return `(${list.parenthesized.inputs.map(type).join(", ")})${returning(list.parenthesized.output)}`;
     return angled([
       ...list.angle_bracketed.args.map((arg) => arg.lifetime ?? arg.const?.expr ?? type(arg.type)),
       ...list.angle_bracketed.constraints.map(({ name, binding }) =>
@@ -29,7 +34,8 @@ export function syntax(resolve, self = "Self", opaque = (bounds) => `impl ${boun
     array: (array) => `[${type(array.type)}; ${array.len}]`,
     borrowed_ref: (ref) => `&${ref.lifetime ? `${ref.lifetime} ` : ""}${ref.is_mutable ? "mut " : ""}${type(ref.type)}`,
     dyn_trait: (object) => `(dyn ${[...object.traits.map(trait), object.lifetime].filter(Boolean).join(" + ")})`,
-    function_pointer: ({ sig }) => `fn(${sig.inputs.map(([, input]) => type(input)).join(", ")})${returning(sig.output)}`,
+    function_pointer: ({ sig }) =>
+      `fn(${sig.inputs.map(([, input]) => type(input)).join(", ")})${returning(sig.output)}`,
     generic: (name) => (name === "Self" ? self : name),
     impl_trait: (list) => (list.length > 1 ? `(${opaque(bounds(list))})` : opaque(bounds(list))),
     primitive: (name) => name,
@@ -51,7 +57,9 @@ export function syntax(resolve, self = "Self", opaque = (bounds) => `impl ${boun
     const lifetimes = params.filter(({ kind }) => kind.lifetime).map(({ name }) => name);
     const types = params.filter(({ kind }) => !kind.lifetime);
     const declare = ({ name, kind }) =>
-      kind.const ? `const ${name}: ${type(kind.const.type)}` : [name, bounds(kind.type.bounds)].filter(Boolean).join(": ");
+      kind.const
+        ? `const ${name}: ${type(kind.const.type)}`
+        : [name, bounds(kind.type.bounds)].filter(Boolean).join(": ");
     const clauses = scopes
       .flatMap((scope) => scope.where_predicates.flatMap((clause) => clause.bound_predicate ?? []))
       .map((clause) => `${binder(clause.generic_params)}${type(clause.type)}: ${bounds(clause.bounds)}`);

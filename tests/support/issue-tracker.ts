@@ -74,7 +74,9 @@ export class Device {
 
   /** The description without the name tags of remote cursors. */
   text(): Promise<string> {
-    return this.description.evaluate((element: HTMLElement & { editor: { getText(): string } }) => element.editor.getText());
+    return this.description.evaluate((element: HTMLElement & { editor: { getText(): string } }) =>
+      element.editor.getText(),
+    );
   }
 
   /** Cuts or restores the browser's network, and waits until the app has noticed. */
@@ -88,18 +90,24 @@ export class Device {
   }
 }
 
-export const test = base.extend<{ signIn: (user: string, prepare?: () => void) => Promise<Device> }, { tracker: Tracker }>({
+export const test = base.extend<
+  { signIn: (user: string, prepare?: () => void) => Promise<Device> },
+  { tracker: Tracker }
+>({
   // oxlint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
-  tracker: [async ({}, use) => {
-    const tracker = new Tracker();
-    try {
-      await tracker.install();
-      await tracker.start();
-      await use(tracker);
-    } finally {
-      await tracker.project.dispose();
-    }
-  }, { scope: "worker" }],
+  tracker: [
+    async ({}, use) => {
+      const tracker = new Tracker();
+      try {
+        await tracker.install();
+        await tracker.start();
+        await use(tracker);
+      } finally {
+        await tracker.project.dispose();
+      }
+    },
+    { scope: "worker" },
+  ],
 
   signIn: async ({ browser, tracker }, use) => {
     const contexts: BrowserContext[] = [];
@@ -114,7 +122,9 @@ export const test = base.extend<{ signIn: (user: string, prepare?: () => void) =
       await expect(device.status).toHaveText("Synced");
       return device;
     });
-    const alerts = await Promise.all(contexts.flatMap((context) => context.pages()).map((page) => page.getByRole("alert").allTextContents()));
+    const alerts = await Promise.all(
+      contexts.flatMap((context) => context.pages()).map((page) => page.getByRole("alert").allTextContents()),
+    );
     await Promise.all(contexts.map((context) => context.close()));
     expect([...uncaught, ...alerts.flat()], "errors that the test did not expect").toEqual([]);
   },

@@ -38,7 +38,9 @@ export class Project {
   readonly env: NodeJS.ProcessEnv;
 
   constructor() {
-    const inherited = Object.entries(process.env).filter(([name]) => !/^(DRIFTWOOD_|FORCE_COLOR$|NODE_PATH$)/.test(name));
+    const inherited = Object.entries(process.env).filter(
+      ([name]) => !/^(DRIFTWOOD_|FORCE_COLOR$|NODE_PATH$)/.test(name),
+    );
     this.env = {
       ...Object.fromEntries(inherited),
       PATH: join(this.temporary, "bin"),
@@ -92,7 +94,12 @@ export class Project {
   /** Serves a folder's files unchanged, and resolves with the address. */
   async serve(folder: string): Promise<string> {
     const build = { outDir: join(this.folder, folder) };
-    const server = await preview({ root: this.temporary, configFile: false, build, preview: { host: "127.0.0.1", port: 0 } });
+    const server = await preview({
+      root: this.temporary,
+      configFile: false,
+      build,
+      preview: { host: "127.0.0.1", port: 0 },
+    });
     this.cleanups.push(() => server.close());
     return server.resolvedUrls!.local[0]!;
   }
@@ -106,7 +113,8 @@ export class Project {
     const child = spawn("sh", ["-ec", script], { cwd: this.folder, env: this.env, detached: true });
     let output = "";
     let running = true;
-    for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", (text: string) => (output += text));
+    for (const stream of [child.stdout, child.stderr])
+      stream.setEncoding("utf8").on("data", (text: string) => (output += text));
     const exitCode = new Promise<number | null>((done) => child.on("close", done)).finally(() => (running = false));
     const stop = async (signal: NodeJS.Signals = "SIGINT"): Promise<void> => {
       if (running) process.kill(-child.pid!, signal);

@@ -14,7 +14,13 @@ interface DatabaseDump {
 
 /** Runs in the page. Recreates the databases of a JSON dump, in which binary values and objects are tagged. */
 export async function restoreIndexedDb(json: string): Promise<void> {
-  type Tagged = { buffer?: number[]; bytes?: number[]; blob?: number[]; type: string; fields?: [string, unknown][] } | null;
+  type Tagged = {
+    buffer?: number[];
+    bytes?: number[];
+    blob?: number[];
+    type: string;
+    fields?: [string, unknown][];
+  } | null;
   const dumps: DatabaseDump[] = JSON.parse(json, (_key, value: Tagged) => {
     if (value?.buffer) return Uint8Array.from(value.buffer).buffer;
     if (value?.bytes) return Uint8Array.from(value.bytes);
@@ -86,9 +92,13 @@ export const test = base.extend<Fixtures>({
       }
       const programs = process.env["DRIFTWOOD_POSTGRES_BIN"];
       base.skip(!programs, "needs PostgreSQL in DRIFTWOOD_POSTGRES_BIN");
-      const { startServer }: PostgresSupport = await import(pathToFileURL(join(repository, "relay/e2e/postgres/support.mjs")).href);
+      const { startServer }: PostgresSupport = await import(
+        pathToFileURL(join(repository, "relay/e2e/postgres/support.mjs")).href
+      );
       const { url, flags } = await startServer({ after: (stop) => stops.push(stop) });
-      execFileSync(join(programs!, "psql"), ["-Xq", "-v", "ON_ERROR_STOP=1", "-f", "postgres.sql", url], { cwd: project.folder });
+      execFileSync(join(programs!, "psql"), ["-Xq", "-v", "ON_ERROR_STOP=1", "-f", "postgres.sql", url], {
+        cwd: project.folder,
+      });
       return flags.join(" ");
     });
     for (const stop of stops) await stop();

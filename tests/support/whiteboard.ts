@@ -75,9 +75,19 @@ export class Device {
 
   /** The scene, from back to front. */
   shapes(): Promise<Shape[]> {
-    return this.page.evaluate(() => excalidraw.getSceneElements().map(
-      ({ id, type, x, y, width, height, index, backgroundColor, text }) => ({ id, type, x, y, width, height, index, backgroundColor, text }),
-    ));
+    return this.page.evaluate(() =>
+      excalidraw.getSceneElements().map(({ id, type, x, y, width, height, index, backgroundColor, text }) => ({
+        id,
+        type,
+        x,
+        y,
+        width,
+        height,
+        index,
+        backgroundColor,
+        text,
+      })),
+    );
   }
 
   /** The values of one of the document's maps. */
@@ -91,10 +101,13 @@ export class Device {
 
   /** The colour that the canvas shows at a point, as red, green and blue. */
   pixel(point: Point): Promise<number[]> {
-    return this.page.locator("canvas.static").evaluate(
-      (canvas: HTMLCanvasElement, [x, y]) => Array.from(canvas.getContext("2d")!.getImageData(x, y, 1, 1).data.subarray(0, 3)),
-      point,
-    );
+    return this.page
+      .locator("canvas.static")
+      .evaluate(
+        (canvas: HTMLCanvasElement, [x, y]) =>
+          Array.from(canvas.getContext("2d")!.getImageData(x, y, 1, 1).data.subarray(0, 3)),
+        point,
+      );
   }
 
   async press(point: Point): Promise<void> {
@@ -122,7 +135,9 @@ export class Device {
 
   /** Loads the default font's Latin letters. Excalidraw otherwise loads them on first use. */
   async loadFont(): Promise<void> {
-    await expect.poll(() => this.page.evaluate(async () => (await document.fonts.load("20px Excalifont", "a")).length)).toBeGreaterThan(0);
+    await expect
+      .poll(() => this.page.evaluate(async () => (await document.fonts.load("20px Excalifont", "a")).length))
+      .toBeGreaterThan(0);
   }
 
   /** Opens the text editor on the selected text, or on the selected shape's label. */
@@ -139,12 +154,15 @@ export class Device {
   }
 
   async drop([clientX, clientY]: Point, name: string, dataUrl: string): Promise<void> {
-    await this.page.locator("canvas.interactive").evaluate(async (canvas, { name, dataUrl, ...point }) => {
-      const blob = await (await fetch(dataUrl)).blob();
-      const dataTransfer = new DataTransfer();
-      dataTransfer.items.add(new File([blob], name, { type: blob.type }));
-      canvas.dispatchEvent(new DragEvent("drop", { bubbles: true, cancelable: true, dataTransfer, ...point }));
-    }, { name, dataUrl, clientX, clientY });
+    await this.page.locator("canvas.interactive").evaluate(
+      async (canvas, { name, dataUrl, ...point }) => {
+        const blob = await (await fetch(dataUrl)).blob();
+        const dataTransfer = new DataTransfer();
+        dataTransfer.items.add(new File([blob], name, { type: blob.type }));
+        canvas.dispatchEvent(new DragEvent("drop", { bubbles: true, cancelable: true, dataTransfer, ...point }));
+      },
+      { name, dataUrl, clientX, clientY },
+    );
   }
 
   /** Drops a red picture of 80 by 60, centred on a point. */
@@ -180,23 +198,30 @@ type Join = (name: string, options?: { serviceWorkers: "allow" }) => Promise<Dev
 
 export const test = base.extend<{ join: Join }, { whiteboard: Whiteboard }>({
   // oxlint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
-  whiteboard: [async ({}, use) => {
-    const whiteboard = new Whiteboard();
-    try {
-      await whiteboard.install();
-      await whiteboard.start("npm start");
-      await use(whiteboard);
-    } finally {
-      await whiteboard.project.dispose();
-    }
-  }, { scope: "worker" }],
+  whiteboard: [
+    async ({}, use) => {
+      const whiteboard = new Whiteboard();
+      try {
+        await whiteboard.install();
+        await whiteboard.start("npm start");
+        await use(whiteboard);
+      } finally {
+        await whiteboard.project.dispose();
+      }
+    },
+    { scope: "worker" },
+  ],
 
   /** Opens the test's own board. The service worker is blocked by default, because it downloads the whole app. */
   join: async ({ browser, whiteboard }, use, { testId }) => {
     const contexts: BrowserContext[] = [];
     const problems: unknown[] = [];
     await use(async (name, options) => {
-      const context = await browser.newContext({ viewport: { width: 1000, height: 600 }, serviceWorkers: "block", ...options });
+      const context = await browser.newContext({
+        viewport: { width: 1000, height: 600 },
+        serviceWorkers: "block",
+        ...options,
+      });
       contexts.push(context);
       context.on("request", (request) => {
         if (/^https?:\/\/(?!127\.0\.0\.1:)/.test(request.url())) problems.push(`a request for ${request.url()}`);
@@ -208,7 +233,9 @@ export const test = base.extend<{ join: Join }, { whiteboard: Whiteboard }>({
       await expect(device.status).toHaveText("Saved");
       return device;
     });
-    const toasts = await Promise.all(contexts.flatMap((context) => context.pages()).map((page) => page.locator(".Toast").allTextContents()));
+    const toasts = await Promise.all(
+      contexts.flatMap((context) => context.pages()).map((page) => page.locator(".Toast").allTextContents()),
+    );
     await Promise.all(contexts.map((context) => context.close()));
     expect([...problems, ...toasts.flat()], "errors and requests that the test did not expect").toEqual([]);
   },

@@ -31,7 +31,9 @@ export async function startWorker(project: Project, version: string, source: str
   );
   await project.run(`npm install "$DIST"/driftwood-sync-*.tgz "workerd@${version}" esbuild@0.28
     npx esbuild main.js --bundle --format=esm --conditions=workerd,worker,browser --external:*.wasm --outfile=worker.js`);
-  const { url, output } = await project.start(`echo http://127.0.0.1:${port}/\nnpx workerd serve config.capnp --verbose`);
+  const { url, output } = await project.start(
+    `echo http://127.0.0.1:${port}/\nnpx workerd serve config.capnp --verbose`,
+  );
   const request = async (path: string): Promise<string> => (await fetch(url + path)).text();
   await expect.poll(() => request("").catch(output)).toBe("done");
   return { request, output };

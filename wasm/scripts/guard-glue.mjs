@@ -21,7 +21,8 @@ export function guardGlue(glue, signatures) {
   // These must not be inlined; see `callExport`.
   const returnsObject = new Set(Array.from(signatures.matchAll(/const (\w+): .*=> any;/g), ([, name]) => name));
   const guarded = glue.replaceAll(/\bwasm\.(\w+)\(/g, (call, name) => {
-    if (CALLBACK.test(name)) return `callBack(${returnsObject.has(name) ? `new Proxy(wasm.${name}, {})` : `wasm.${name}`}, `;
+    if (CALLBACK.test(name))
+      return `callBack(${returnsObject.has(name) ? `new Proxy(wasm.${name}, {})` : `wasm.${name}`}, `;
     return GUARDED_BY_CALLER.test(name) && !returnsObject.has(name) ? call : `callExport(wasm.${name}, `;
   });
   return `import { finalizers } from "./finalizers.js";\nimport { callBack, callExport, untilPoisoned } from "./trap.js";\n${guarded}`

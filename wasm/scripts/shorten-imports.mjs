@@ -24,7 +24,12 @@ function readImports(module) {
   while (number() !== IMPORT_SECTION) bytes();
   const start = at;
   number();
-  const imports = Array.from({ length: number() }, () => ({ from: bytes().toString(), name: bytes().toString(), kind: number(), type: number() }));
+  const imports = Array.from({ length: number() }, () => ({
+    from: bytes().toString(),
+    name: bytes().toString(),
+    kind: number(),
+    type: number(),
+  }));
   return { imports, start, end: at };
 }
 
@@ -44,11 +49,26 @@ export function shortenImports(module, glue) {
   const { imports, start, end } = readImports(module);
   if (imports.some(({ from, kind }) => from !== imports[0].from || kind !== FUNCTION)) throw new Error(CHANGED);
   // A module of another release must fail to link, instead of calling the wrong functions.
-  const namespace = createHash("sha256").update(imports.map(({ name }) => name).join()).digest("hex").slice(0, 12);
-  const entries = imports.flatMap(({ type }, index) => [...encodeName(namespace), ...encodeName(String(index)), FUNCTION, ...leb128(type)]);
+  const namespace = createHash("sha256")
+    .update(imports.map(({ name }) => name).join())
+    .digest("hex")
+    .slice(0, 12);
+  const entries = imports.flatMap(({ type }, index) => [
+    ...encodeName(namespace),
+    ...encodeName(String(index)),
+    FUNCTION,
+    ...leb128(type),
+  ]);
   const section = [...leb128(imports.length), ...entries];
   return {
-    module: Buffer.concat([module.subarray(0, start), Buffer.from([...leb128(section.length), ...section]), module.subarray(end)]),
-    glue: imports.reduce((text, { name }, index) => renameKey(text, name, String(index)), renameKey(glue, `"${imports[0].from}"`, `"${namespace}"`)),
+    module: Buffer.concat([
+      module.subarray(0, start),
+      Buffer.from([...leb128(section.length), ...section]),
+      module.subarray(end),
+    ]),
+    glue: imports.reduce(
+      (text, { name }, index) => renameKey(text, name, String(index)),
+      renameKey(glue, `"${imports[0].from}"`, `"${namespace}"`),
+    ),
   };
 }

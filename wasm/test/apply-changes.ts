@@ -6,7 +6,9 @@ import type { VersionChange } from "driftwood-sync/history";
 /** Unlike `structuredClone`, it separates the objects that a snapshot shares. */
 function copy(value) {
   if (Array.isArray(value)) return value.map(copy);
-  return value?.constructor === Object ? Object.fromEntries(Object.entries(value).map(([key, inner]) => [key, copy(inner)])) : value;
+  return value?.constructor === Object
+    ? Object.fromEntries(Object.entries(value).map(([key, inner]) => [key, copy(inner)]))
+    : value;
 }
 
 export function applyChanges(json: object, changes: readonly VersionChange[]): object {
@@ -26,7 +28,10 @@ export function applyChanges(json: object, changes: readonly VersionChange[]): o
     let [holder, key] = [top, "root"];
     for (const step of change.path) {
       const container = holder[key];
-      [holder, key] = Array.isArray(container) && typeof step === "string" ? [findNode(container, step).node, "data"] : [container, step];
+      [holder, key] =
+        Array.isArray(container) && typeof step === "string"
+          ? [findNode(container, step).node, "data"]
+          : [container, step];
     }
     const container = holder[key];
     const { start, value, removed, id } = change;
@@ -70,7 +75,13 @@ export function applyChanges(json: object, changes: readonly VersionChange[]): o
       }
       case "tree insert":
       case "tree moveTo": {
-        const node = change.kind === "insert" ? { id, data: {}, children: [] } : detachedNodes.splice(detachedNodes.findIndex((other) => other.id === id), 1)[0];
+        const node =
+          change.kind === "insert"
+            ? { id, data: {}, children: [] }
+            : detachedNodes.splice(
+                detachedNodes.findIndex((other) => other.id === id),
+                1,
+              )[0];
         (change.parent === null ? container : findNode(container, change.parent).node.children).splice(start, 0, node);
         break;
       }

@@ -6,39 +6,79 @@ import { CellSelection, cellAround, mergeCells, moveTableColumn, moveTableRow } 
 import { describe, expect, test, vi } from "vitest";
 
 import { nodeOf } from "driftwood-sync/prosemirror";
-import { after, before, blockNotes, dragToEnd, linesOf, press, select, sync, tiptap, tiptaps, type, uniqueIds } from "./real-editors/node.js";
+import {
+  after,
+  before,
+  blockNotes,
+  dragToEnd,
+  linesOf,
+  press,
+  select,
+  sync,
+  tiptap,
+  tiptaps,
+  type,
+  uniqueIds,
+} from "./real-editors/node.js";
 import type { BlockNoteUser, TiptapUser, User } from "./real-editors/node.js";
 import { seedRandomness } from "./seeded.js";
 
 type Edit<U = TiptapUser> = (user: U) => unknown;
 
-const typeAfter = (words: string, typed: string): Edit<User> => (user) => {
-  select(user, after(user, words));
-  type(user, typed);
-};
-const pressBefore = (words: string, key: string): Edit<User> => (user) => {
-  select(user, before(user, words));
-  press(user, key);
-};
-const caretBefore = (words: string): Edit<User> => (user) => select(user, before(user, words));
-const typeBefore = (words: string, typed: string): Edit<User> => (user) => {
-  select(user, before(user, words));
-  type(user, typed);
-};
-const deleteWords = (words: string): Edit<User> => (user) => user.view.dispatch(user.view.state.tr.delete(before(user, words), after(user, words)));
-const pasteAcross = (first: string, last: string, pasted: string): Edit<User> => (user) => {
-  select(user, before(user, first), after(user, last));
-  user.view.pasteText(pasted, {} as ClipboardEvent);
-};
+const typeAfter =
+  (words: string, typed: string): Edit<User> =>
+  (user) => {
+    select(user, after(user, words));
+    type(user, typed);
+  };
+const pressBefore =
+  (words: string, key: string): Edit<User> =>
+  (user) => {
+    select(user, before(user, words));
+    press(user, key);
+  };
+const caretBefore =
+  (words: string): Edit<User> =>
+  (user) =>
+    select(user, before(user, words));
+const typeBefore =
+  (words: string, typed: string): Edit<User> =>
+  (user) => {
+    select(user, before(user, words));
+    type(user, typed);
+  };
+const deleteWords =
+  (words: string): Edit<User> =>
+  (user) =>
+    user.view.dispatch(user.view.state.tr.delete(before(user, words), after(user, words)));
+const pasteAcross =
+  (first: string, last: string, pasted: string): Edit<User> =>
+  (user) => {
+    select(user, before(user, first), after(user, last));
+    user.view.pasteText(pasted, {} as ClipboardEvent);
+  };
 const pasteOver = (words: string, pasted: string): Edit<User> => pasteAcross(words, words, pasted);
-const drag = (words: string): Edit<User> => (user) => dragToEnd(user, before(user, words));
-const dragToStart = (words: string): Edit<User> => (user) => {
-  const { tr, doc } = user.view.state;
-  const $pos = doc.resolve(before(user, words));
-  user.view.dispatch(tr.delete($pos.before(1), $pos.after(1)).insert(0, $pos.node(1)));
-};
-const all = <U>(...edits: Edit<U>[]): Edit<U> => (user) => edits.forEach((edit) => edit(user));
-const newItem = (words: string, typed: string): Edit<User> => all(typeAfter(words, ""), (user) => press(user, "Enter"), (user) => type(user, typed));
+const drag =
+  (words: string): Edit<User> =>
+  (user) =>
+    dragToEnd(user, before(user, words));
+const dragToStart =
+  (words: string): Edit<User> =>
+  (user) => {
+    const { tr, doc } = user.view.state;
+    const $pos = doc.resolve(before(user, words));
+    user.view.dispatch(tr.delete($pos.before(1), $pos.after(1)).insert(0, $pos.node(1)));
+  };
+const all =
+  <U>(...edits: Edit<U>[]): Edit<U> =>
+  (user) =>
+    edits.forEach((edit) => edit(user));
+const newItem = (words: string, typed: string): Edit<User> =>
+  all(
+    typeAfter(words, ""),
+    (user) => press(user, "Enter"),
+    (user) => type(user, typed),
+  );
 
 /** Syncs, checks that all editors display the stored page, and returns its lines. */
 async function merged(...users: User[]): Promise<string[]> {
@@ -56,41 +96,158 @@ const THREE = "<p>one</p><p>two words</p><p>three</p>";
 const SEEDS = [1, 2, 3];
 
 test.each<[string, string, Edit, Edit, string[] | RegExp]>([
-  ["two joins into a list item", ROPE, pressBefore("ten", "Backspace"), pressBefore("ten", "Backspace"), ["rope:ten metres", "end"]],
-  ["a join into a list item, and typing", ROPE, pressBefore("ten", "Backspace"), typeAfter("ten", " long"), ["rope:ten long metres", "end"]],
-  ["two numbers pasted over one", "<p>pay 1500 now</p>", pasteOver("1500", "1200"), pasteOver("1500", "1800"), /^pay (12001800|18001200) now$/],
   [
-    "a word pasted over a selection across blocks, and typing in the selection", "<p>starting</p><p>running late</p>",
-    pasteAcross("starting", "running", "sting"), typeAfter("start", "X"), /^(stingX|Xsting) late$/,
-  ],
-  ["two pastes over a selection up to the end of a block", "<p>pay now</p><p>or later</p>", pasteAcross("now", "later", "much later"), pasteAcross("now", "later", "a bit later"), /^pay (much latera bit later|a bit latermuch later)$/],
-  [
-    "two pastes over a selection up to the end of a list", "<p>pay now</p><ul><li>or later</li></ul><p>end</p>",
-    pasteAcross("now", "later", "much later"), pasteAcross("now", "later", "a bit later"), /^pay (much latera bit later|a bit latermuch later)\nend$/,
-  ],
-  ["two numbers changed by setContent", "<p>pay 1500 now</p>", ({ editor }) => editor.commands.setContent("<p>pay 1200 now</p>"), ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"), /^pay (12001800|18001200) now$/],
-  ["a digit added by setContent, and another number", "<p>pay 1500 now</p>", ({ editor }) => editor.commands.setContent("<p>pay 15000 now</p>"), ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"), /^pay (150001800|180015000) now$/],
-  ["a line break, and a change to code", "<p>a;b</p>", all(typeAfter("a;", ""), ({ editor }) => editor.commands.setHardBreak()), ({ editor }) => editor.commands.toggleCodeBlock(), ["a;", "b"]],
-  [
-    "two indented items, and a new item between them", "<ul><li>Europe</li><li>France</li><li>Lyon</li><li>Asia</li></ul>",
-    all(pressBefore("Lyon", "Tab"), pressBefore("France", "Tab")), newItem("France", "Spain"), ["Europe", "France", "Spain", "Lyon", "Asia"],
+    "two joins into a list item",
+    ROPE,
+    pressBefore("ten", "Backspace"),
+    pressBefore("ten", "Backspace"),
+    ["rope:ten metres", "end"],
   ],
   [
-    "typing in a deleted paragraph, and a new item above it", "<ul><li>pears</li></ul><p>maybe</p><p>end</p>", typeAfter("maybe", " ask"),
-    all((user) => user.editor.commands.deleteRange({ from: before(user, "maybe") - 1, to: after(user, "maybe") + 1 }), newItem("pears", "plums")), ["pears", "plums", " ask", "end"],
+    "a join into a list item, and typing",
+    ROPE,
+    pressBefore("ten", "Backspace"),
+    typeAfter("ten", " long"),
+    ["rope:ten long metres", "end"],
   ],
-  ["a move, and typing at the end of the block", THREE, drag("one"), typeAfter("one", " more"), ["two words", "three", "one more"]],
-  ["a move, and typing in three places", THREE, dragToStart("two"), all(caretBefore("two"), (user) => type(user, "A "), typeAfter("two", " long"), typeAfter("words", "!")), ["A two long words!", "one", "three"]],
+  [
+    "two numbers pasted over one",
+    "<p>pay 1500 now</p>",
+    pasteOver("1500", "1200"),
+    pasteOver("1500", "1800"),
+    /^pay (12001800|18001200) now$/,
+  ],
+  [
+    "a word pasted over a selection across blocks, and typing in the selection",
+    "<p>starting</p><p>running late</p>",
+    pasteAcross("starting", "running", "sting"),
+    typeAfter("start", "X"),
+    /^(stingX|Xsting) late$/,
+  ],
+  [
+    "two pastes over a selection up to the end of a block",
+    "<p>pay now</p><p>or later</p>",
+    pasteAcross("now", "later", "much later"),
+    pasteAcross("now", "later", "a bit later"),
+    /^pay (much latera bit later|a bit latermuch later)$/,
+  ],
+  [
+    "two pastes over a selection up to the end of a list",
+    "<p>pay now</p><ul><li>or later</li></ul><p>end</p>",
+    pasteAcross("now", "later", "much later"),
+    pasteAcross("now", "later", "a bit later"),
+    /^pay (much latera bit later|a bit latermuch later)\nend$/,
+  ],
+  [
+    "two numbers changed by setContent",
+    "<p>pay 1500 now</p>",
+    ({ editor }) => editor.commands.setContent("<p>pay 1200 now</p>"),
+    ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"),
+    /^pay (12001800|18001200) now$/,
+  ],
+  [
+    "a digit added by setContent, and another number",
+    "<p>pay 1500 now</p>",
+    ({ editor }) => editor.commands.setContent("<p>pay 15000 now</p>"),
+    ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"),
+    /^pay (150001800|180015000) now$/,
+  ],
+  [
+    "a line break, and a change to code",
+    "<p>a;b</p>",
+    all(typeAfter("a;", ""), ({ editor }) => editor.commands.setHardBreak()),
+    ({ editor }) => editor.commands.toggleCodeBlock(),
+    ["a;", "b"],
+  ],
+  [
+    "two indented items, and a new item between them",
+    "<ul><li>Europe</li><li>France</li><li>Lyon</li><li>Asia</li></ul>",
+    all(pressBefore("Lyon", "Tab"), pressBefore("France", "Tab")),
+    newItem("France", "Spain"),
+    ["Europe", "France", "Spain", "Lyon", "Asia"],
+  ],
+  [
+    "typing in a deleted paragraph, and a new item above it",
+    "<ul><li>pears</li></ul><p>maybe</p><p>end</p>",
+    typeAfter("maybe", " ask"),
+    all(
+      (user) => user.editor.commands.deleteRange({ from: before(user, "maybe") - 1, to: after(user, "maybe") + 1 }),
+      newItem("pears", "plums"),
+    ),
+    ["pears", "plums", " ask", "end"],
+  ],
+  [
+    "a move, and typing at the end of the block",
+    THREE,
+    drag("one"),
+    typeAfter("one", " more"),
+    ["two words", "three", "one more"],
+  ],
+  [
+    "a move, and typing in three places",
+    THREE,
+    dragToStart("two"),
+    all(caretBefore("two"), (user) => type(user, "A "), typeAfter("two", " long"), typeAfter("words", "!")),
+    ["A two long words!", "one", "three"],
+  ],
   ["two moves to one place", THREE, drag("two"), drag("two"), ["one", "three", "two words"]],
   ["two moves to different places", THREE, drag("two"), dragToStart("two"), ["two words", "one", "three"]],
-  ["two moves, with typing before and after the losing one", THREE, all(typeAfter("two", " long"), drag("two"), typeAfter("words", " here")), dragToStart("two"), ["two long words here", "one", "three"]],
-  ["two moves, and a deletion in the winner", THREE, drag("two"), all(dragToStart("two"), pasteOver("words", "things")), ["two things", "one", "three"]],
-  ["an undone move, and a move of the block with much more text", THREE, all(drag("two"), (user) => press(user, "Mod-z")), all(typeAfter("words", " and a great many more"), dragToStart("two")), ["two words and a great many more", "one", "three"]],
-  ["two moves, with typing at the start of the losing one", THREE, all(typeBefore("two", "just "), drag("two")), all(typeAfter("words", "!"), dragToStart("two")), ["just two words!", "one", "three"]],
-  ["two moves, with a word extended and the one before it deleted", THREE, all(typeAfter("words", "mith"), deleteWords("two "), drag("words")), dragToStart("two"), ["wordsmith", "one", "three"]],
-  ["two moves, with a word extended in the winner and typing after the loser", THREE, all(drag("two"), typeAfter("words", " here")), all(typeAfter("words", "mith"), dragToStart("two")), /^two words(mith here| heremith)\none\nthree$/],
-  ["two moves of a list", "<p>top</p><ul><li>a</li><li>b</li></ul><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
-  ["two moves of a table", "<p>top</p><table><tr><td>a</td><td>b</td></tr></table><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
+  [
+    "two moves, with typing before and after the losing one",
+    THREE,
+    all(typeAfter("two", " long"), drag("two"), typeAfter("words", " here")),
+    dragToStart("two"),
+    ["two long words here", "one", "three"],
+  ],
+  [
+    "two moves, and a deletion in the winner",
+    THREE,
+    drag("two"),
+    all(dragToStart("two"), pasteOver("words", "things")),
+    ["two things", "one", "three"],
+  ],
+  [
+    "an undone move, and a move of the block with much more text",
+    THREE,
+    all(drag("two"), (user) => press(user, "Mod-z")),
+    all(typeAfter("words", " and a great many more"), dragToStart("two")),
+    ["two words and a great many more", "one", "three"],
+  ],
+  [
+    "two moves, with typing at the start of the losing one",
+    THREE,
+    all(typeBefore("two", "just "), drag("two")),
+    all(typeAfter("words", "!"), dragToStart("two")),
+    ["just two words!", "one", "three"],
+  ],
+  [
+    "two moves, with a word extended and the one before it deleted",
+    THREE,
+    all(typeAfter("words", "mith"), deleteWords("two "), drag("words")),
+    dragToStart("two"),
+    ["wordsmith", "one", "three"],
+  ],
+  [
+    "two moves, with a word extended in the winner and typing after the loser",
+    THREE,
+    all(drag("two"), typeAfter("words", " here")),
+    all(typeAfter("words", "mith"), dragToStart("two")),
+    /^two words(mith here| heremith)\none\nthree$/,
+  ],
+  [
+    "two moves of a list",
+    "<p>top</p><ul><li>a</li><li>b</li></ul><p>end</p>",
+    drag("a"),
+    dragToStart("a"),
+    ["a", "b", "top", "end"],
+  ],
+  [
+    "two moves of a table",
+    "<p>top</p><table><tr><td>a</td><td>b</td></tr></table><p>end</p>",
+    drag("a"),
+    dragToStart("a"),
+    ["a", "b", "top", "end"],
+  ],
 ])("Tiptap merges %s", async (_, html, first, second, lines) => {
   for (const seed of SEEDS) {
     seedRandomness(seed);
@@ -104,9 +261,13 @@ test.each<[string, string, Edit, Edit, string[] | RegExp]>([
 });
 
 describe("a type or attribute that is set while someone else moves the block", () => {
-  const heading = (level: 1 | 2): Edit => all<TiptapUser>(caretBefore("two"), ({ editor }) => editor.commands.setHeading({ level }));
+  const heading = (level: 1 | 2): Edit =>
+    all<TiptapUser>(caretBefore("two"), ({ editor }) => editor.commands.setHeading({ level }));
   const paragraph = all<TiptapUser>(caretBefore("two"), ({ editor }) => editor.commands.setParagraph());
-  const last = ({ view }: User): unknown[] => [view.state.doc.lastChild!.type.name, view.state.doc.lastChild!.attrs["level"]];
+  const last = ({ view }: User): unknown[] => [
+    view.state.doc.lastChild!.type.name,
+    view.state.doc.lastChild!.attrs["level"],
+  ];
 
   test("follows the block", async () => {
     const [ada, bob] = await tiptaps(THREE);
@@ -135,9 +296,13 @@ describe("a type or attribute that is set while someone else moves the block", (
   });
 
   test("follows an item of a moved list", async () => {
-    const [ada, bob] = await tiptaps('<ul data-type="taskList"><li data-type="taskItem">tea</li><li data-type="taskItem">milk</li></ul><p>end</p>');
+    const [ada, bob] = await tiptaps(
+      '<ul data-type="taskList"><li data-type="taskItem">tea</li><li data-type="taskItem">milk</li></ul><p>end</p>',
+    );
     drag("tea")(ada!);
-    all<TiptapUser>(caretBefore("milk"), ({ editor }) => editor.commands.updateAttributes("taskItem", { checked: true }))(bob!);
+    all<TiptapUser>(caretBefore("milk"), ({ editor }) =>
+      editor.commands.updateAttributes("taskItem", { checked: true }),
+    )(bob!);
     expect(await merged(ada!, bob!)).toEqual(["end", "tea", "milk"]);
     expect(ada!.view.state.doc.lastChild!.children.map(({ attrs }) => attrs["checked"])).toEqual([false, true]);
   });
@@ -161,7 +326,10 @@ test("a block stays once when one of two concurrent moves is undone", async () =
   expect(await merged(ada!, bob!)).toEqual(["one", "three", "two words"]);
 });
 
-test.each([["without", false], ["with", true]])("undoing a move takes along what someone else has typed in the block since, %s UniqueID", async (_, hasIds) => {
+test.each([
+  ["without", false],
+  ["with", true],
+])("undoing a move takes along what someone else has typed in the block since, %s UniqueID", async (_, hasIds) => {
   const [ada, bob] = await tiptaps(THREE, 2, { extensions: hasIds ? [uniqueIds()] : [] });
   dragToStart("two")(ada!);
   await sync(ada!, bob!);
@@ -173,7 +341,11 @@ test.each([["without", false], ["with", true]])("undoing a move takes along what
 
 test.each<[string, Edit, string[]]>([
   ["splits the block", pressBefore("words", "Enter"), ["one", "three", "two", "words"]],
-  ["joins the next block to it", all(typeAfter("words", " here"), pressBefore("one", "Backspace")), ["here", "one", "three", "two", "words"]],
+  [
+    "joins the next block to it",
+    all(typeAfter("words", " here"), pressBefore("one", "Backspace")),
+    ["here", "one", "three", "two", "words"],
+  ],
 ])("undoing a move loses no text while someone else %s", async (_, edit, words) => {
   const [ada, bob] = await tiptaps(THREE);
   dragToStart("two")(ada!);
@@ -194,36 +366,58 @@ test("a moved block stays once when an undone move restores it behind a line who
     pressBefore("two", "Enter")(bob!);
     pressBefore("three", "Backspace")(cy!);
     const text = (await merged(ada!, bob!, cy!)).join(" ");
-    for (const word of ["one", "two", "moved", "three", "end"]) expect(text.split(word), `seed ${seed}: ${text}`).toHaveLength(2);
+    for (const word of ["one", "two", "moved", "three", "end"])
+      expect(text.split(word), `seed ${seed}: ${text}`).toHaveLength(2);
   }
 });
 
 describe("beside a table", () => {
   const page = "<p>top</p><p>intro</p><table><tr><td>tea</td></tr><tr><td>milk</td></tr></table><p>end</p>";
   const moveAndUndo = (words: string): Edit<User> => all(dragToStart(words), (user) => press(user, "Mod-z"));
-  const deleteRow = (words: string): Edit => all<TiptapUser>(caretBefore(words), ({ editor }) => editor.commands.deleteRow());
-  const splitLastCell = all(typeAfter("mi", ""), (user) => press(user, "Enter"), (user) => type(user, "new"));
+  const deleteRow = (words: string): Edit =>
+    all<TiptapUser>(caretBefore(words), ({ editor }) => editor.commands.deleteRow());
+  const splitLastCell = all(
+    typeAfter("mi", ""),
+    (user) => press(user, "Enter"),
+    (user) => type(user, "new"),
+  );
 
   test.each<[string, Edit]>([
     ["is deleted", all(moveAndUndo("tea"), deleteRow("milk"))],
     ["stays", moveAndUndo("tea")],
-  ])("the next paragraph stays outside the table when a move of the table is undone, the last cell is split and its row %s", async (_, edit) => {
-    for (const seed of SEEDS) {
-      seedRandomness(seed);
-      const [ada, bob] = await tiptaps(page);
-      edit(ada!);
-      splitLastCell(bob!);
-      await merged(ada!, bob!);
-      expect(ada!.view.state.doc.lastChild!.toString(), `seed ${seed}`).toBe('paragraph("end")');
-    }
-  });
+  ])(
+    "the next paragraph stays outside the table when a move of the table is undone, the last cell is split and its row %s",
+    async (_, edit) => {
+      for (const seed of SEEDS) {
+        seedRandomness(seed);
+        const [ada, bob] = await tiptaps(page);
+        edit(ada!);
+        splitLastCell(bob!);
+        await merged(ada!, bob!);
+        expect(ada!.view.state.doc.lastChild!.toString(), `seed ${seed}`).toBe('paragraph("end")');
+      }
+    },
+  );
 
-  const deleteIntro: Edit = (user) => user.editor.commands.deleteRange({ from: before(user, "intro") - 1, to: after(user, "intro") + 1 });
+  const deleteIntro: Edit = (user) =>
+    user.editor.commands.deleteRange({ from: before(user, "intro") - 1, to: after(user, "intro") + 1 });
 
   test.each<[string, Edit, Edit]>([
-    ["its move is undone and the cell is split", all(moveAndUndo("intro"), deleteRow("tea")), all(typeBefore("intro", "typed"), typeAfter("te", ""), (user) => press(user, "Enter"))],
-    ["its move is undone and the typing is at its start", all(moveAndUndo("intro"), deleteRow("tea")), typeBefore("intro", "typed")],
-    ["its move is undone and the typing is inside it", all(moveAndUndo("intro"), deleteRow("tea")), typeAfter("in", "typed")],
+    [
+      "its move is undone and the cell is split",
+      all(moveAndUndo("intro"), deleteRow("tea")),
+      all(typeBefore("intro", "typed"), typeAfter("te", ""), (user) => press(user, "Enter")),
+    ],
+    [
+      "its move is undone and the typing is at its start",
+      all(moveAndUndo("intro"), deleteRow("tea")),
+      typeBefore("intro", "typed"),
+    ],
+    [
+      "its move is undone and the typing is inside it",
+      all(moveAndUndo("intro"), deleteRow("tea")),
+      typeAfter("in", "typed"),
+    ],
     ["it is deleted first", all(deleteIntro, deleteRow("tea")), typeAfter("in", "typed")],
     ["it is deleted afterwards", all(deleteRow("tea"), deleteIntro), typeAfter("in", "typed")],
     ["it is moved", all(drag("intro"), deleteRow("tea")), typeAfter("in", "typed")],
@@ -237,27 +431,45 @@ describe("beside a table", () => {
     }
   });
 
-  test.each([typeBefore("tea", "typed"), typeAfter("te", "typed")])("typing in the first row is deleted with it", async (typing) => {
-    const [ada, bob] = await tiptaps(page);
-    deleteRow("tea")(ada!);
-    typing(bob!);
-    expect(await merged(ada!, bob!)).toEqual(["top", "intro", "milk", "end"]);
-  });
+  test.each([typeBefore("tea", "typed"), typeAfter("te", "typed")])(
+    "typing in the first row is deleted with it",
+    async (typing) => {
+      const [ada, bob] = await tiptaps(page);
+      deleteRow("tea")(ada!);
+      typing(bob!);
+      expect(await merged(ada!, bob!)).toEqual(["top", "intro", "milk", "end"]);
+    },
+  );
 });
 
 describe("moving rows and columns", () => {
-  const html = (grid: string): string => `<p>top</p><table>${grid.split(" / ").map((row) => `<tr><td>${row.replaceAll("|", "</td><td>")}</td></tr>`).join("")}</table><p>end</p>`;
+  const html = (grid: string): string =>
+    `<p>top</p><table>${grid
+      .split(" / ")
+      .map((row) => `<tr><td>${row.replaceAll("|", "</td><td>")}</td></tr>`)
+      .join("")}</table><p>end</p>`;
   const GRID = html("Name|City|Owes / Ann|Oslo|100 / Bob|Rome|250");
-  const move = (command: typeof moveTableRow) => (from: number, to: number): Edit<User> => all(caretBefore("Name"), ({ view }) => command({ from, to })(view.state, view.dispatch));
+  const move =
+    (command: typeof moveTableRow) =>
+    (from: number, to: number): Edit<User> =>
+      all(caretBefore("Name"), ({ view }) => command({ from, to })(view.state, view.dispatch));
   const [column, row] = [move(moveTableColumn), move(moveTableRow)];
-  const run = (words: string, name: "addRowAfter" | "addColumnAfter" | "deleteRow" | "deleteColumn"): Edit => all<TiptapUser>(caretBefore(words), ({ editor }) => editor.commands[name]());
+  const run = (words: string, name: "addRowAfter" | "addColumnAfter" | "deleteRow" | "deleteColumn"): Edit =>
+    all<TiptapUser>(caretBefore(words), ({ editor }) => editor.commands[name]());
 
   /** Syncs, checks that no text has left the table, and returns its cells. */
   async function mergedGrid(...users: User[]): Promise<string> {
     await merged(...users);
     const { doc } = users[0]!.view.state;
-    expect(doc.children.map((node) => (node.isTextblock ? node.textContent : node.type.name))).toEqual(["top", "table", "end"]);
-    return doc.child(1).children.map(({ children }) => children.map(({ textContent }) => textContent).join("|")).join(" / ");
+    expect(doc.children.map((node) => (node.isTextblock ? node.textContent : node.type.name))).toEqual([
+      "top",
+      "table",
+      "end",
+    ]);
+    return doc
+      .child(1)
+      .children.map(({ children }) => children.map(({ textContent }) => textContent).join("|"))
+      .join(" / ");
   }
 
   async function expectMerge(_: string, first: Edit, second: Edit, ...grids: string[]): Promise<void> {
@@ -271,15 +483,28 @@ describe("moving rows and columns", () => {
   }
 
   test.each<[string, Edit, Edit, ...string[]]>([
-    ["a column moved right and left", column(1, 2), column(1, 0), "City|Name|Owes / Oslo|Ann|100 / Rome|Bob|250", "Name|Owes|City / Ann|100|Oslo / Bob|250|Rome"],
+    [
+      "a column moved right and left",
+      column(1, 2),
+      column(1, 0),
+      "City|Name|Owes / Oslo|Ann|100 / Rome|Bob|250",
+      "Name|Owes|City / Ann|100|Oslo / Bob|250|Rome",
+    ],
     ["two equal column moves", column(1, 2), column(1, 2), "Name|Owes|City / Ann|100|Oslo / Bob|250|Rome"],
     ["two equal row moves", row(0, 2), row(0, 2), "Ann|Oslo|100 / Bob|Rome|250 / Name|City|Owes"],
     ["a column move and a row move", column(0, 2), row(2, 0), "Rome|250|Bob / City|Owes|Name / Oslo|100|Ann"],
-    ["a column move and the column's deletion", column(0, 2), run("Ann", "deleteColumn"), "City|Owes / Oslo|100 / Rome|250"],
+    [
+      "a column move and the column's deletion",
+      column(0, 2),
+      run("Ann", "deleteColumn"),
+      "City|Owes / Oslo|100 / Rome|250",
+    ],
     ["a row move and the row's deletion", row(2, 0), run("Bob", "deleteRow"), "Name|City|Owes / Ann|Oslo|100"],
   ])("keeps each cell once after %s", expectMerge);
 
-  const typeEverywhere = all(...["Name", "City", "Owes", "Ann", "Oslo", "100", "Bob", "Rome", "250"].map((word, i) => typeAfter(word, `.${i}`)));
+  const typeEverywhere = all(
+    ...["Name", "City", "Owes", "Ann", "Oslo", "100", "Bob", "Rome", "250"].map((word, i) => typeAfter(word, `.${i}`)),
+  );
   /** Types a letter into each empty cell. */
   const fill: Edit<User> = ({ view }) => {
     const empty: number[] = [];
@@ -290,14 +515,54 @@ describe("moving rows and columns", () => {
   };
 
   test.each<[string, Edit, Edit, string]>([
-    ["a column move and typing in every cell", column(1, 2), typeEverywhere, "Name.0|Owes.2|City.1 / Ann.3|100.5|Oslo.4 / Bob.6|250.8|Rome.7"],
-    ["a move of the first column and typing in every cell", column(0, 2), typeEverywhere, "City.1|Owes.2|Name.0 / Oslo.4|100.5|Ann.3 / Rome.7|250.8|Bob.6"],
-    ["a move of the last column and typing in every cell", column(2, 0), typeEverywhere, "Owes.2|Name.0|City.1 / 100.5|Ann.3|Oslo.4 / 250.8|Bob.6|Rome.7"],
-    ["a row move and typing in every cell", row(0, 2), typeEverywhere, "Ann.3|Oslo.4|100.5 / Bob.6|Rome.7|250.8 / Name.0|City.1|Owes.2"],
-    ["a column move and typing at the start of cells", column(0, 2), all(typeBefore("Name", "a"), typeBefore("Ann", "b"), typeBefore("Oslo", "c")), "City|Owes|aName / cOslo|100|bAnn / Rome|250|Bob"],
-    ["two column moves with typing before each", all(typeAfter("Ann", " Lee"), column(0, 2)), all(typeAfter("Bob", " Ray"), column(0, 2)), "City|Owes|Name / Oslo|100|Ann Lee / Rome|250|Bob Ray"],
-    ["a column move and a new row", column(1, 2), all(run("Ann", "addRowAfter"), fill), "Name|Owes|City / Ann|100|Oslo / x|z|y / Bob|250|Rome"],
-    ["a row move and a new column", row(0, 2), all(run("Ann", "addColumnAfter"), fill), "Ann|y|Oslo|100 / Bob|z|Rome|250 / Name|x|City|Owes"],
+    [
+      "a column move and typing in every cell",
+      column(1, 2),
+      typeEverywhere,
+      "Name.0|Owes.2|City.1 / Ann.3|100.5|Oslo.4 / Bob.6|250.8|Rome.7",
+    ],
+    [
+      "a move of the first column and typing in every cell",
+      column(0, 2),
+      typeEverywhere,
+      "City.1|Owes.2|Name.0 / Oslo.4|100.5|Ann.3 / Rome.7|250.8|Bob.6",
+    ],
+    [
+      "a move of the last column and typing in every cell",
+      column(2, 0),
+      typeEverywhere,
+      "Owes.2|Name.0|City.1 / 100.5|Ann.3|Oslo.4 / 250.8|Bob.6|Rome.7",
+    ],
+    [
+      "a row move and typing in every cell",
+      row(0, 2),
+      typeEverywhere,
+      "Ann.3|Oslo.4|100.5 / Bob.6|Rome.7|250.8 / Name.0|City.1|Owes.2",
+    ],
+    [
+      "a column move and typing at the start of cells",
+      column(0, 2),
+      all(typeBefore("Name", "a"), typeBefore("Ann", "b"), typeBefore("Oslo", "c")),
+      "City|Owes|aName / cOslo|100|bAnn / Rome|250|Bob",
+    ],
+    [
+      "two column moves with typing before each",
+      all(typeAfter("Ann", " Lee"), column(0, 2)),
+      all(typeAfter("Bob", " Ray"), column(0, 2)),
+      "City|Owes|Name / Oslo|100|Ann Lee / Rome|250|Bob Ray",
+    ],
+    [
+      "a column move and a new row",
+      column(1, 2),
+      all(run("Ann", "addRowAfter"), fill),
+      "Name|Owes|City / Ann|100|Oslo / x|z|y / Bob|250|Rome",
+    ],
+    [
+      "a row move and a new column",
+      row(0, 2),
+      all(run("Ann", "addColumnAfter"), fill),
+      "Ann|y|Oslo|100 / Bob|z|Rome|250 / Name|x|City|Owes",
+    ],
   ])("keeps edits in their cells after %s", expectMerge);
 
   test.each<[string, Edit, string]>([
@@ -312,32 +577,99 @@ describe("moving rows and columns", () => {
     expect(await mergedGrid(ada!, bob!)).toBe(grid);
   });
 
-  const setGrid = (grid: string): Edit => ({ editor }) => editor.commands.setContent(html(grid));
+  const setGrid =
+    (grid: string): Edit =>
+    ({ editor }) =>
+      editor.commands.setContent(html(grid));
   const typeInCorners = all(typeAfter("Name", "s"), typeAfter("Ann", " Lee"), typeAfter("250", "0"));
 
   test.each<[string, Edit, Edit, string]>([
-    ["moves a column and changes a cell", setGrid("City|Owes|Name / Bonn|100|Ann / Rome|250|Bob"), typeInCorners, "City|Owes|Names / Bonn|100|Ann Lee / Rome|2500|Bob"],
-    ["moves a row and changes one of its cells", setGrid("Bob|Bonn|250 / Name|City|Owes / Ann|Oslo|100"), typeInCorners, "Bob|Bonn|2500 / Names|City|Owes / Ann Lee|Oslo|100"],
-    ["moves a row and a column", setGrid("City|Owes|Name / Rome|250|Bob / Oslo|100|Ann"), typeInCorners, "City|Owes|Names / Rome|2500|Bob / Oslo|100|Ann Lee"],
-    ["moves a column and adds a row", setGrid("City|Owes|Name / Oslo|100|Ann / Bonn|7|Cy / Rome|250|Bob"), typeInCorners, "City|Owes|Names / Oslo|100|Ann Lee / Bonn|7|Cy / Rome|2500|Bob"],
-    ["moves a row and deletes a column", setGrid("Bob|250 / Name|Owes / Ann|100"), typeInCorners, "Bob|2500 / Names|Owes / Ann Lee|100"],
-    ["only exchanges two values", setGrid("Name|City|Owes / Ann|Rome|100 / Bob|Oslo|250"), typeInCorners, "Names|City|Owes / Ann Lee|Rome|100 / Bob|Oslo|2500"],
+    [
+      "moves a column and changes a cell",
+      setGrid("City|Owes|Name / Bonn|100|Ann / Rome|250|Bob"),
+      typeInCorners,
+      "City|Owes|Names / Bonn|100|Ann Lee / Rome|2500|Bob",
+    ],
+    [
+      "moves a row and changes one of its cells",
+      setGrid("Bob|Bonn|250 / Name|City|Owes / Ann|Oslo|100"),
+      typeInCorners,
+      "Bob|Bonn|2500 / Names|City|Owes / Ann Lee|Oslo|100",
+    ],
+    [
+      "moves a row and a column",
+      setGrid("City|Owes|Name / Rome|250|Bob / Oslo|100|Ann"),
+      typeInCorners,
+      "City|Owes|Names / Rome|2500|Bob / Oslo|100|Ann Lee",
+    ],
+    [
+      "moves a column and adds a row",
+      setGrid("City|Owes|Name / Oslo|100|Ann / Bonn|7|Cy / Rome|250|Bob"),
+      typeInCorners,
+      "City|Owes|Names / Oslo|100|Ann Lee / Bonn|7|Cy / Rome|2500|Bob",
+    ],
+    [
+      "moves a row and deletes a column",
+      setGrid("Bob|250 / Name|Owes / Ann|100"),
+      typeInCorners,
+      "Bob|2500 / Names|Owes / Ann Lee|100",
+    ],
+    [
+      "only exchanges two values",
+      setGrid("Name|City|Owes / Ann|Rome|100 / Bob|Oslo|250"),
+      typeInCorners,
+      "Names|City|Owes / Ann Lee|Rome|100 / Bob|Oslo|2500",
+    ],
   ])("keeps typing in its cells when one transaction %s", expectMerge);
 
-  const merge = (first: string, last: string, offset = 0): Edit<User> => (user) => {
-    const { view } = user;
-    const cell = (pos: number) => cellAround(view.state.doc.resolve(pos))!;
-    view.dispatch(view.state.tr.setSelection(new CellSelection(cell(before(user, first)), cell(before(user, last) + offset))));
-    expect(mergeCells(view.state, view.dispatch)).toBe(true);
-  };
+  const merge =
+    (first: string, last: string, offset = 0): Edit<User> =>
+    (user) => {
+      const { view } = user;
+      const cell = (pos: number) => cellAround(view.state.doc.resolve(pos))!;
+      view.dispatch(
+        view.state.tr.setSelection(new CellSelection(cell(before(user, first)), cell(before(user, last) + offset))),
+      );
+      expect(mergeCells(view.state, view.dispatch)).toBe(true);
+    };
 
   test.each<[string, Edit, Edit, string]>([
-    ["side by side", merge("Ann", "Oslo"), typeEverywhere, "Name.0|City.1|Owes.2 / Ann.3Oslo.4|100.5 / Bob.6|Rome.7|250.8"],
-    ["of a column", merge("City", "Rome"), typeEverywhere, "Name.0|City.1Oslo.4Rome.7|Owes.2 / Ann.3|100.5 / Bob.6|250.8"],
-    ["of two whole rows", merge("Ann", "250"), typeEverywhere, "Name.0|City.1|Owes.2 / Ann.3Oslo.4100.5Bob.6Rome.7250.8 / "],
-    ["of two whole columns", merge("Name", "Rome"), typeEverywhere, "Name.0City.1Ann.3Oslo.4Bob.6Rome.7|Owes.2 / 100.5 / 250.8"],
-    ["at whose start it was typed", merge("City", "Rome"), all(typeBefore("Oslo", "a"), typeBefore("Rome", "b")), "Name|CityaOslobRome|Owes / Ann|100 / Bob|250"],
-    ["that the typist merges too", merge("City", "Oslo"), all(typeAfter("Oslo", " West"), merge("City", "Oslo")), "Name|CityOslo West|Owes / Ann|100 / Bob|Rome|250"],
+    [
+      "side by side",
+      merge("Ann", "Oslo"),
+      typeEverywhere,
+      "Name.0|City.1|Owes.2 / Ann.3Oslo.4|100.5 / Bob.6|Rome.7|250.8",
+    ],
+    [
+      "of a column",
+      merge("City", "Rome"),
+      typeEverywhere,
+      "Name.0|City.1Oslo.4Rome.7|Owes.2 / Ann.3|100.5 / Bob.6|250.8",
+    ],
+    [
+      "of two whole rows",
+      merge("Ann", "250"),
+      typeEverywhere,
+      "Name.0|City.1|Owes.2 / Ann.3Oslo.4100.5Bob.6Rome.7250.8 / ",
+    ],
+    [
+      "of two whole columns",
+      merge("Name", "Rome"),
+      typeEverywhere,
+      "Name.0City.1Ann.3Oslo.4Bob.6Rome.7|Owes.2 / 100.5 / 250.8",
+    ],
+    [
+      "at whose start it was typed",
+      merge("City", "Rome"),
+      all(typeBefore("Oslo", "a"), typeBefore("Rome", "b")),
+      "Name|CityaOslobRome|Owes / Ann|100 / Bob|250",
+    ],
+    [
+      "that the typist merges too",
+      merge("City", "Oslo"),
+      all(typeAfter("Oslo", " West"), merge("City", "Oslo")),
+      "Name|CityOslo West|Owes / Ann|100 / Bob|Rome|250",
+    ],
   ])("keeps typing when someone merges cells %s", expectMerge);
 
   test.each<[string, string, Edit, string]>([
@@ -356,13 +688,19 @@ describe("moving rows and columns", () => {
 
   test("keeps typing in a cell that a paste across the end of the table replaces", async () => {
     const rows = [{ cells: ["Name", "City"] }, { cells: ["Ann", "Oslo"] }];
-    const [ada, bob] = await blockNotes([{ type: "table", content: { type: "tableContent", rows } }, { content: "the end" }]);
+    const [ada, bob] = await blockNotes([
+      { type: "table", content: { type: "tableContent", rows } },
+      { content: "the end" },
+    ]);
     select(ada!, after(ada!, "Ann"), before(ada!, "end"));
     ada!.view.pasteText("ual ", {} as ClipboardEvent);
     typeBefore("Oslo", "typed")(bob!);
     bob!.editor.insertBlocks([{ content: "new" }], bob!.editor.document[0]!, "after");
     await merged(ada!, bob!);
-    expect(ada!.view.state.doc.nodeAt(2)!.lastChild!.children.map(({ textContent }) => textContent)).toEqual(["Annual end", "typed"]);
+    expect(ada!.view.state.doc.nodeAt(2)!.lastChild!.children.map(({ textContent }) => textContent)).toEqual([
+      "Annual end",
+      "typed",
+    ]);
   });
 
   test("keeps typing in its cell when one transaction changes a cell and swaps the columns around an empty one", async () => {
@@ -374,7 +712,11 @@ describe("moving rows and columns", () => {
 
   test("keeps a BlockNote table whole when it is moved while one of its columns is moved", async () => {
     const rows = [{ cells: ["Name", "City"] }, { cells: ["Ann", "Oslo"] }];
-    const [ada, bob] = await blockNotes([{ type: "table", content: { type: "tableContent", rows } }, { content: "middle" }, { content: "end" }]);
+    const [ada, bob] = await blockNotes([
+      { type: "table", content: { type: "tableContent", rows } },
+      { content: "middle" },
+      { content: "end" },
+    ]);
     column(0, 1)(ada!);
     caretBefore("Name")(bob!);
     bob!.editor.moveBlocksDown();
@@ -395,7 +737,10 @@ describe("moving rows and columns", () => {
 
   test("keeps typing when BlockNote merges cells, and when that is undone", async () => {
     const rows = [{ cells: ["Name", "City"] }, { cells: ["Ann", "Oslo"] }];
-    const [ada, bob] = await blockNotes([{ type: "table", content: { type: "tableContent", rows } }, { content: "end" }]);
+    const [ada, bob] = await blockNotes([
+      { type: "table", content: { type: "tableContent", rows } },
+      { content: "end" },
+    ]);
     merge("Name", "Ann")(ada!);
     typeAfter("Ann", " Lee")(bob!);
     expect(await merged(ada!, bob!)).toEqual(["Name", "Ann Lee", "City", "Oslo", "end"]);
@@ -414,12 +759,21 @@ describe("moving rows and columns", () => {
   });
 
   test("keeps typing in its cell when BlockNote reorders the columns", async () => {
-    const content = (...rows: string[]) => ({ type: "tableContent" as const, rows: rows.map((cells) => ({ cells: cells.split("|") })) });
-    const [ada, bob] = await blockNotes([{ id: "table", type: "table", content: content("Name|City|Owes", "Ann|Oslo|100") }, { content: "end" }]);
+    const content = (...rows: string[]) => ({
+      type: "tableContent" as const,
+      rows: rows.map((cells) => ({ cells: cells.split("|") })),
+    });
+    const [ada, bob] = await blockNotes([
+      { id: "table", type: "table", content: content("Name|City|Owes", "Ann|Oslo|100") },
+      { content: "end" },
+    ]);
     ada!.editor.updateBlock("table", { content: content("City|Owes|Name", "Oslo|100|Ann") });
     all(typeAfter("Name", "s"), typeAfter("Ann", " Lee"), typeAfter("100", "0"))(bob!);
     expect(await merged(ada!, bob!)).toEqual(["City", "Owes", "Names", "Oslo", "1000", "Ann Lee", "end"]);
-    expect(ada!.editor.document.map(({ type: name, children }) => [name, children.length])).toEqual([["table", 0], ["paragraph", 0]]);
+    expect(ada!.editor.document.map(({ type: name, children }) => [name, children.length])).toEqual([
+      ["table", 0],
+      ["paragraph", 0],
+    ]);
   });
 
   test("stores the cells in their new order, which is what format 1 displays", async () => {
@@ -429,7 +783,9 @@ describe("moving rows and columns", () => {
   });
 
   test("keeps headers in place, and merged cells whole", async () => {
-    const [ada, bob] = await tiptaps('<p>top</p><table><tr><th>Name</th><td colspan="2">Trip</td></tr><tr><th>Ann</th><td>Oslo</td><td>Rome</td></tr></table><p>end</p>');
+    const [ada, bob] = await tiptaps(
+      '<p>top</p><table><tr><th>Name</th><td colspan="2">Trip</td></tr><tr><th>Ann</th><td>Oslo</td><td>Rome</td></tr></table><p>end</p>',
+    );
     for (const user of [ada!, bob!]) column(0, 2)(user);
     const moved = ada!.view.state.doc.toJSON();
     expect(await mergedGrid(ada!, bob!)).toBe("Trip|Name / Oslo|Rome|Ann");
@@ -439,7 +795,11 @@ describe("moving rows and columns", () => {
 
 test("a rule that two users moved is still there after the winning move is undone", async () => {
   const [ada, bob] = await tiptaps("<p>a</p><hr><p>b</p>");
-  for (const [{ view }, target] of [[ada!, 6], [bob!, 0]] as const) view.dispatch(view.state.tr.delete(3, 4).insert(target, view.state.doc.child(1)));
+  for (const [{ view }, target] of [
+    [ada!, 6],
+    [bob!, 0],
+  ] as const)
+    view.dispatch(view.state.tr.delete(3, 4).insert(target, view.state.doc.child(1)));
   await sync(ada!, bob!);
   typeAfter("a", "!")(ada!);
   await sync(ada!, bob!);
@@ -459,7 +819,16 @@ test("two users can edit a block whose text a merge has interleaved with that of
   const [ada, bob] = [await tiptap(), await tiptap()];
   const start = (id: string, insert: string) => ({ insert, attributes: { "block:start": id } });
   const end = (id: string) => ({ insert: "\n", attributes: { block: { ids: [id] } } });
-  ada.text.applyDelta([start("b", "early "), start("a", "one"), end("a"), start("c", "late "), start("b", "two"), end("b"), { insert: "three" }, end("c")]);
+  ada.text.applyDelta([
+    start("b", "early "),
+    start("a", "one"),
+    end("a"),
+    start("c", "late "),
+    start("b", "two"),
+    end("b"),
+    { insert: "three" },
+    end("c"),
+  ]);
   expect(await merged(ada, bob)).toEqual(["one", "early two", "late three"]);
   typeBefore("early", "very ")(ada);
   typeAfter("two", "!")(bob);
@@ -467,29 +836,50 @@ test("two users can edit a block whose text a merge has interleaved with that of
 });
 
 test("deleting from a paragraph into a table adds no column", async () => {
-  const [ada] = await tiptaps("<p>Prices today</p><table><tr><td>Item</td><td>Cost</td></tr><tr><td>Tea</td><td>3</td></tr></table><p>end</p>", 1);
+  const [ada] = await tiptaps(
+    "<p>Prices today</p><table><tr><td>Item</td><td>Cost</td></tr><tr><td>Tea</td><td>3</td></tr></table><p>end</p>",
+    1,
+  );
   select(ada!, after(ada!, "Prices"), after(ada!, "Item"));
   press(ada!, "Backspace");
   await merged(ada!);
   expect(ada!.view.state.doc.child(1).children.map(({ childCount }) => childCount)).toEqual([2, 2]);
 });
 
-test.each(["Wear", "Open", "Keep"])("Enter after %s keeps every block in a container that the schema lacks", async (word) => {
-  const box = Node.create({ name: "warning", group: "block", content: "block+", parseHTML: () => [{ tag: "aside" }], renderHTML: () => ["aside", 0] });
-  const [newer, older] = [await tiptap({ extensions: [box] }), await tiptap()];
-  newer.editor.commands.setContent("<aside><p>Wear</p><p>Open</p><p>Keep dry</p></aside><p>end</p>");
-  await sync(newer, older);
-  newItem(word, "new")(older);
-  await merged(newer, older);
-  expect(newer.view.state.doc.children.map((node) => [node.type.name, node.childCount])).toEqual([["warning", 4], ["paragraph", 1]]);
-});
+test.each(["Wear", "Open", "Keep"])(
+  "Enter after %s keeps every block in a container that the schema lacks",
+  async (word) => {
+    const box = Node.create({
+      name: "warning",
+      group: "block",
+      content: "block+",
+      parseHTML: () => [{ tag: "aside" }],
+      renderHTML: () => ["aside", 0],
+    });
+    const [newer, older] = [await tiptap({ extensions: [box] }), await tiptap()];
+    newer.editor.commands.setContent("<aside><p>Wear</p><p>Open</p><p>Keep dry</p></aside><p>end</p>");
+    await sync(newer, older);
+    newItem(word, "new")(older);
+    await merged(newer, older);
+    expect(newer.view.state.doc.children.map((node) => [node.type.name, node.childCount])).toEqual([
+      ["warning", 4],
+      ["paragraph", 1],
+    ]);
+  },
+);
 
 describe("a selection", () => {
   test.each<[string, string, string, Edit, string[]]>([
     ["stays at the end of a word that is replaced", "", "teh", pasteOver("teh", "the"), ["a theX door", "end"]],
     ["does not grow over what is typed before it", "teh", "teh", typeAfter("a ", "big "), ["a big X door", "end"]],
     ["does not grow over what is typed after it", "teh", "teh", typeAfter("teh", " big"), ["a X big door", "end"]],
-    ["does not grow over what is typed before it at the start of a block", "a teh", "a teh", all(caretBefore("a teh"), (user) => type(user, "See ")), ["See X door", "end"]],
+    [
+      "does not grow over what is typed before it at the start of a block",
+      "a teh",
+      "a teh",
+      all(caretBefore("a teh"), (user) => type(user, "See ")),
+      ["See X door", "end"],
+    ],
     ["follows a block that is moved", "teh", "teh", drag("teh"), ["end", "a X door"]],
   ])("%s", async (_, from, to, edit, lines) => {
     const [ada, bob] = await tiptaps("<p>a teh door</p><p>end</p>");
@@ -509,7 +899,9 @@ describe("a selection", () => {
     press(bob!, "Mod-z");
     await sync(ada!, bob!);
     const { doc, selection } = ada!.view.state;
-    expect([doc.textBetween(selection.from, selection.to), comment.map((cursor) => ada!.text.resolve(cursor))]).toEqual(["red", [2, 5]]);
+    expect([doc.textBetween(selection.from, selection.to), comment.map((cursor) => ada!.text.resolve(cursor))]).toEqual(
+      ["red", [2, 5]],
+    );
   });
 
   test("follows typing into a moved block", async () => {
@@ -619,7 +1011,11 @@ describe("BlockNote", () => {
   });
 
   test("displays what only the losing copy of a moved table has in the winner's cell", async () => {
-    const users = await blockNotes([compass[0]!, { type: "table", content: { type: "tableContent", rows: [{ cells: ["boat"] }] } }, ...compass.slice(1)]);
+    const users = await blockNotes([
+      compass[0]!,
+      { type: "table", content: { type: "tableContent", rows: [{ cells: ["boat"] }] } },
+      ...compass.slice(1),
+    ]);
     const [ada, bob] = users;
     typeBefore("boat", "big banana")(ada!);
     ada!.editor.moveBlocksDown();

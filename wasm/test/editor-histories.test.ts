@@ -5,7 +5,16 @@ import { describe, expect, test } from "vitest";
 
 import { nodeOf } from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
-import { BLOCKNOTE, HISTORY, TIPTAP, act, blockNotePage, tiptapPage, words, type Actions } from "./real-editors/actions.js";
+import {
+  BLOCKNOTE,
+  HISTORY,
+  TIPTAP,
+  act,
+  blockNotePage,
+  tiptapPage,
+  words,
+  type Actions,
+} from "./real-editors/actions.js";
 import { Ledger, type Anomaly } from "./real-editors/ledger.js";
 import { blockNote, blockNotes, closeAll, sync, tiptap, tiptaps, uniqueIds, type User } from "./real-editors/node.js";
 import { seedRandomness } from "./seeded.js";
@@ -34,30 +43,40 @@ interface Kind {
 }
 
 const KINDS: [string, Kind][] = [
-  ["Tiptap", {
-    actions: TIPTAP as Actions<User>,
-    bound: (word, number) => tiptaps(tiptapPage(word), number, { extensions: [uniqueIds()], trailingNode: true }),
-    async unbound(word) {
-      const user = await tiptap({ extensions: [uniqueIds()], trailingNode: true, bound: false });
-      user.editor.commands.setContent(tiptapPage(word));
-      return user;
+  [
+    "Tiptap",
+    {
+      actions: TIPTAP as Actions<User>,
+      bound: (word, number) => tiptaps(tiptapPage(word), number, { extensions: [uniqueIds()], trailingNode: true }),
+      async unbound(word) {
+        const user = await tiptap({ extensions: [uniqueIds()], trailingNode: true, bound: false });
+        user.editor.commands.setContent(tiptapPage(word));
+        return user;
+      },
     },
-  }],
-  ["BlockNote", {
-    actions: BLOCKNOTE as Actions<User>,
-    bound: (word, number) => blockNotes(blockNotePage(word), number),
-    async unbound(word) {
-      const user = await blockNote({ bound: false });
-      user.editor.replaceBlocks(user.editor.document, blockNotePage(word));
-      return user;
+  ],
+  [
+    "BlockNote",
+    {
+      actions: BLOCKNOTE as Actions<User>,
+      bound: (word, number) => blockNotes(blockNotePage(word), number),
+      async unbound(word) {
+        const user = await blockNote({ bound: false });
+        user.editor.replaceBlocks(user.editor.document, blockNotePage(word));
+        return user;
+      },
     },
-  }],
+  ],
 ];
 
-const withoutIds = (doc: Node): string => JSON.stringify(doc, (name, value: unknown) => (name === "id" ? undefined : value));
+const withoutIds = (doc: Node): string =>
+  JSON.stringify(doc, (name, value: unknown) => (name === "id" ? undefined : value));
 
 /** Runs one history. Returns what is wrong at its end, the documented anomalies that it shows, and its steps. */
-async function runHistory({ actions, bound }: Kind, seed: number): Promise<{ problems: string[]; anomalies: Set<Anomaly>; log: string[] }> {
+async function runHistory(
+  { actions, bound }: Kind,
+  seed: number,
+): Promise<{ problems: string[]; anomalies: Set<Anomaly>; log: string[] }> {
   const source = { random: dice(seed), word: words() };
   const users = await bound(source.word, 3);
   const [ledger, log] = [new Ledger(users[0]!), [] as string[]];
@@ -87,16 +106,25 @@ async function runHistory({ actions, bound }: Kind, seed: number): Promise<{ pro
   const deviations = ledger.deviations(doc);
   const problems = [
     ...users.flatMap(({ errors }) => errors),
-    ...users.flatMap(({ view: { state } }, i) => (nodeOf(state.schema, users[0]!.text).eq(state.doc) ? [] : `editor ${i} differs from the stored page`)),
+    ...users.flatMap(({ view: { state } }, i) =>
+      nodeOf(state.schema, users[0]!.text).eq(state.doc) ? [] : `editor ${i} differs from the stored page`,
+    ),
     ...(new Set(ids).size < ids.length ? ["an ID is repeated"] : []),
     ...deviations.flatMap(({ problem, anomaly }) => (anomaly ? [] : problem)),
   ];
-  return { problems, anomalies: new Set(deviations.flatMap(({ anomaly }) => anomaly ?? [])), log: [...log, doc.toString()] };
+  return {
+    problems,
+    anomalies: new Set(deviations.flatMap(({ anomaly }) => anomaly ?? [])),
+    log: [...log, doc.toString()],
+  };
 }
 
 /** Runs commands in an editor with the binding and in one without. Returns the first difference, if there is one. */
 async function runCommands({ actions, bound, unbound }: Kind, seed: number): Promise<string | undefined> {
-  const [own, reference] = [{ random: dice(seed), word: words() }, { random: dice(seed), word: words() }];
+  const [own, reference] = [
+    { random: dice(seed), word: words() },
+    { random: dice(seed), word: words() },
+  ];
   const [user, plain] = [(await bound(own.word, 1))[0]!, await unbound(reference.word)];
   for (let step = 0; step < COMMANDS; step += 1) {
     const [expected, actual] = [act(plain, actions, reference), act(user, actions, own)];
@@ -105,7 +133,9 @@ async function runCommands({ actions, bound, unbound }: Kind, seed: number): Pro
     const problems = [
       ...user.errors,
       ...(actual === expected ? [] : [actual]),
-      ...(withoutIds(doc) === withoutIds(plain.view.state.doc) ? [] : [`the page is ${doc.toString()}, not ${plain.view.state.doc.toString()}`]),
+      ...(withoutIds(doc) === withoutIds(plain.view.state.doc)
+        ? []
+        : [`the page is ${doc.toString()}, not ${plain.view.state.doc.toString()}`]),
       ...(nodeOf(schema, user.text).eq(doc) ? [] : ["the editor differs from the stored page"]),
     ];
     if (problems.length > 0) return `step ${step}, ${expected}: ${problems.join(", ")}`;
@@ -114,33 +144,42 @@ async function runCommands({ actions, bound, unbound }: Kind, seed: number): Pro
 }
 
 describe.each(KINDS)("%s", (name, kind) => {
-  test("three editors converge, equal a fresh read, keep IDs unique and hold every undeleted word once", async () => {
-    const failures: string[] = [];
-    const seeds: Partial<Record<Anomaly, number[]>> = {};
-    for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS; seed += 1) {
-      seedRandomness(seed);
-      try {
-        const { problems, anomalies, log } = await runHistory(kind, seed);
-        if (problems.length > 0) failures.push(`seed ${seed}: ${problems.join(", ")}\n${log.join("\n")}`);
-        for (const anomaly of anomalies) (seeds[anomaly] ??= []).push(seed);
-      } catch (error) {
-        failures.push(`seed ${seed}: ${(error as Error).stack}`);
+  test(
+    "three editors converge, equal a fresh read, keep IDs unique and hold every undeleted word once",
+    async () => {
+      const failures: string[] = [];
+      const seeds: Partial<Record<Anomaly, number[]>> = {};
+      for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS; seed += 1) {
+        seedRandomness(seed);
+        try {
+          const { problems, anomalies, log } = await runHistory(kind, seed);
+          if (problems.length > 0) failures.push(`seed ${seed}: ${problems.join(", ")}\n${log.join("\n")}`);
+          for (const anomaly of anomalies) (seeds[anomaly] ??= []).push(seed);
+        } catch (error) {
+          failures.push(`seed ${seed}: ${(error as Error).stack}`);
+        }
+        await closeAll();
       }
-      await closeAll();
-    }
-    console.info(`${name}: the seeds with a documented anomaly, of ${RUNS}: ${JSON.stringify(seeds)}`);
-    expect(failures.join("\n\n")).toBe("");
-    for (const [anomaly, found] of Object.entries(seeds)) expect(found.length, anomaly).toBeLessThanOrEqual(Math.ceil(CEILINGS[anomaly as Anomaly] * RUNS));
-  }, 30_000 * RUNS);
+      console.info(`${name}: the seeds with a documented anomaly, of ${RUNS}: ${JSON.stringify(seeds)}`);
+      expect(failures.join("\n\n")).toBe("");
+      for (const [anomaly, found] of Object.entries(seeds))
+        expect(found.length, anomaly).toBeLessThanOrEqual(Math.ceil(CEILINGS[anomaly as Anomaly] * RUNS));
+    },
+    30_000 * RUNS,
+  );
 
-  test("one user gets the same page from every command with the binding as without it", async () => {
-    const failures: string[] = [];
-    for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS / 5; seed += 1) {
-      seedRandomness(seed);
-      const difference = await runCommands(kind, seed).catch((error: Error) => error.stack);
-      if (difference) failures.push(`seed ${seed}: ${difference}`);
-      await closeAll();
-    }
-    expect(failures.join("\n\n")).toBe("");
-  }, 30_000 * RUNS);
+  test(
+    "one user gets the same page from every command with the binding as without it",
+    async () => {
+      const failures: string[] = [];
+      for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS / 5; seed += 1) {
+        seedRandomness(seed);
+        const difference = await runCommands(kind, seed).catch((error: Error) => error.stack);
+        if (difference) failures.push(`seed ${seed}: ${difference}`);
+        await closeAll();
+      }
+      expect(failures.join("\n\n")).toBe("");
+    },
+    30_000 * RUNS,
+  );
 });

@@ -22,7 +22,9 @@ Object.assign(globalThis, { WebSocket });
 const [PART, SEALED_PART, MIB] = [65_536, 65_552, 1 << 20];
 const [SCOPE, NOTE, SIBLING] = ["team.e2ee/", "team.e2ee/note", "team.e2ee/sibling"];
 const vault = new Vault(SCOPE, [generateKey()]);
-const vectors: { length: number; key: string; size: number; sha256: string }[] = JSON.parse(readFileSync(join(import.meta.dirname, "../../vectors/encryption-v1.json"), "utf8")).files;
+const vectors: { length: number; key: string; size: number; sha256: string }[] = JSON.parse(
+  readFileSync(join(import.meta.dirname, "../../vectors/encryption-v1.json"), "utf8"),
+).files;
 const packages = join(import.meta.dirname, "../../../shared/released");
 
 const bytesOf = async (blob: Blob): Promise<Buffer<ArrayBuffer>> => Buffer.from(await blob.arrayBuffer());
@@ -37,20 +39,29 @@ async function device(name: string, options: object = {}): Promise<Doc> {
 }
 
 describe("the file format", () => {
-  test.each([0, 1, PART - 1, PART, PART + 1, 2 * PART, MIB - 257, MIB, MIB + 1, 17 * MIB])("a file of %i bytes is sealed, and reads back with its type", async (size) => {
-    const [doc, bytes] = [await device(NOTE, { vault }), randomBytes(size)];
-    const ref = await doc.attach(new File([bytes], "plan.pdf", { type: "application/pdf" }));
-    expect(ref).toMatchObject({ size: 1 + size + 16 * Math.max(1, Math.ceil(size / PART)), type: "application/pdf", name: "plan.pdf" });
-    const blob = await doc.attachment(pictureRef(pictureSource(ref))!);
-    expect([blob.type, bytes.equals(await bytesOf(blob))]).toEqual(["application/pdf", true]);
-  });
+  test.each([0, 1, PART - 1, PART, PART + 1, 2 * PART, MIB - 257, MIB, MIB + 1, 17 * MIB])(
+    "a file of %i bytes is sealed, and reads back with its type",
+    async (size) => {
+      const [doc, bytes] = [await device(NOTE, { vault }), randomBytes(size)];
+      const ref = await doc.attach(new File([bytes], "plan.pdf", { type: "application/pdf" }));
+      expect(ref).toMatchObject({
+        size: 1 + size + 16 * Math.max(1, Math.ceil(size / PART)),
+        type: "application/pdf",
+        name: "plan.pdf",
+      });
+      const blob = await doc.attachment(pictureRef(pictureSource(ref))!);
+      expect([blob.type, bytes.equals(await bytesOf(blob))]).toEqual(["application/pdf", true]);
+    },
+  );
 
   test("each attach has a new key, reads at most one MiB at a time, and lets other tasks run", async () => {
     const [doc, blob] = [await device(NOTE, { vault }), new Blob([new Uint8Array(3 * MIB)])];
     let [inThisTask, most] = [0, 0];
     blob.slice = (start, end) => {
       most = Math.max(most, (inThisTask += end! - start!));
-      setImmediate(() => { inThisTask = 0; });
+      setImmediate(() => {
+        inThisTask = 0;
+      });
       return Blob.prototype.slice.call(blob, start, end);
     };
     const [one, two] = [await doc.attach(blob), await doc.attach(blob)];
@@ -59,7 +70,9 @@ describe("the file format", () => {
 
   test.each(vectors)("the vector of $length bytes is reproduced", async ({ length, key, size, sha256 }) => {
     const [doc, bytes] = [await device(NOTE, { vault }), Uint8Array.from({ length }, (_, index) => index % 251)];
-    const random = vi.spyOn(crypto, "getRandomValues").mockReturnValueOnce(new Uint8Array(Buffer.from(key, "base64url")));
+    const random = vi
+      .spyOn(crypto, "getRandomValues")
+      .mockReturnValueOnce(new Uint8Array(Buffer.from(key, "base64url")));
     const ref = await doc.attach(new Blob([bytes])).finally(() => random.mockRestore());
     expect(ref).toEqual({ key: key + sha256.slice(0, 16), size, sha256, type: "" });
     expect((await bytesOf(await doc.attachment(ref))).equals(bytes)).toBe(true);
@@ -80,11 +93,24 @@ describe("the file format", () => {
     const [header, a, b, c] = [sealed.subarray(0, 1), part(0), part(1), part(2)];
     expect((await read([header, a, b, c])).size).toBe(3 * PART);
 
-    const altered = [0, 1, SEALED_PART, SEALED_PART + 1, sealed.length - 1].map((at) => [sealed.map((byte, index) => byte ^ Number(index === at))]);
-    const truncated = [0, 1, 9, 17, 1 + SEALED_PART, 17 + SEALED_PART, 1 + 2 * SEALED_PART, sealed.length - 1].map((length) => [sealed.subarray(0, length)]);
-    const rearranged = [[header, b, a, c], [header, a, c], [header, a, a, c], [header, c], [sealed, c], [sealed, header]];
-    for (const parts of [...altered, ...truncated, ...rearranged]) await expect(read(parts)).rejects.toMatchObject({ code: "DECRYPTION_FAILED" });
-    for (const wrong of [randomBytes(32).toString("base64url"), key!.slice(1)]) await expect(read([sealed], wrong)).rejects.toMatchObject({ code: "DECRYPTION_FAILED" });
+    const altered = [0, 1, SEALED_PART, SEALED_PART + 1, sealed.length - 1].map((at) => [
+      sealed.map((byte, index) => byte ^ Number(index === at)),
+    ]);
+    const truncated = [0, 1, 9, 17, 1 + SEALED_PART, 17 + SEALED_PART, 1 + 2 * SEALED_PART, sealed.length - 1].map(
+      (length) => [sealed.subarray(0, length)],
+    );
+    const rearranged = [
+      [header, b, a, c],
+      [header, a, c],
+      [header, a, a, c],
+      [header, c],
+      [sealed, c],
+      [sealed, header],
+    ];
+    for (const parts of [...altered, ...truncated, ...rearranged])
+      await expect(read(parts)).rejects.toMatchObject({ code: "DECRYPTION_FAILED" });
+    for (const wrong of [randomBytes(32).toString("base64url"), key!.slice(1)])
+      await expect(read([sealed], wrong)).rejects.toMatchObject({ code: "DECRYPTION_FAILED" });
     expect(await (await read([Buffer.from("plain")], "the app's own field")).text()).toBe("plain");
   });
 
@@ -95,7 +121,10 @@ describe("the file format", () => {
       const read = () => doc.attachment(ref).then((blob) => blob.size, (error) => error.code);
       console.log(JSON.stringify([await read(), await import("driftwood-sync/encryption").then(read)]));
       await doc.close();`;
-    const output = execFileSync(process.execPath, ["--input-type=module", "-e", script], { cwd: import.meta.dirname, encoding: "utf8" });
+    const output = execFileSync(process.execPath, ["--input-type=module", "-e", script], {
+      cwd: import.meta.dirname,
+      encoding: "utf8",
+    });
     expect(JSON.parse(output)).toEqual(["ENCRYPTION_NOT_IMPORTED", 1]);
   });
 });
@@ -106,7 +135,10 @@ describe("with a relay", () => {
   let [relay, data, requests] = ["", "", [] as string[]];
   let server: { url: string; host: string; stop(): Promise<void> };
   const startEmptyRelay = async (listen: string): Promise<void> => {
-    server = await startRelay({ after: () => undefined }, [], { DRIFTWOOD_DATA: (data = scratch()), DRIFTWOOD_LISTEN: listen });
+    server = await startRelay({ after: () => undefined }, [], {
+      DRIFTWOOD_DATA: (data = scratch()),
+      DRIFTWOOD_LISTEN: listen,
+    });
     relay = server.url;
   };
   const stored = (): object => ({ relay, namespace: "device", storage: fileStorage(temporaryFolder()) });
@@ -120,7 +152,9 @@ describe("with a relay", () => {
     requests = [];
     const send = fetch;
     vi.stubGlobal("fetch", (url: string, init?: RequestInit) => {
-      requests.push(`${init?.method} ${url} ${JSON.stringify(init?.headers)} ${Buffer.from((init?.body ?? "") as string).toString("latin1")}`);
+      requests.push(
+        `${init?.method} ${url} ${JSON.stringify(init?.headers)} ${Buffer.from((init?.body ?? "") as string).toString("latin1")}`,
+      );
       return send(url, init);
     });
     return async () => {
@@ -132,7 +166,10 @@ describe("with a relay", () => {
   test("shared keys open a document's file, but not a sibling's, and the relay learns nothing of either", async () => {
     const [doc, sibling] = [await device(NOTE, { relay, vault }), await device(SIBLING, { relay, vault })];
     const [ref, other] = [await doc.attach(file), await sibling.attach(file)];
-    await Promise.all([doc.map("files").set("a", ref).saved("relay"), sibling.map("files").set("a", other).saved("relay")]);
+    await Promise.all([
+      doc.map("files").set("a", ref).saved("relay"),
+      sibling.map("files").set("a", other).saved("relay"),
+    ]);
     const guest = await device(NOTE, { relay, vault: new Vault(NOTE, vault.share(NOTE)) });
     await guest.synced();
     const blob = await guest.attachment(guest.map("files").get("a") as AttachmentRef);
@@ -142,7 +179,9 @@ describe("with a relay", () => {
     outsider.on("error", () => undefined);
     await expect(outsider.synced()).rejects.toMatchObject({ code: "KEY_MISSING" });
     expect(outsider.map("files").size).toBe(0);
-    await expect(sibling.attachment({ ...other, key: ref.key!.slice(0, 43) + other.key!.slice(43) })).rejects.toMatchObject({ code: "DECRYPTION_FAILED" });
+    await expect(
+      sibling.attachment({ ...other, key: ref.key!.slice(0, 43) + other.key!.slice(43) }),
+    ).rejects.toMatchObject({ code: "DECRYPTION_FAILED" });
     expect(requests.filter((request) => request.startsWith("PUT"))).toHaveLength(2);
     expectNoLeak(ref.key!, other.key!);
   });
@@ -164,11 +203,18 @@ describe("with a relay", () => {
 
   test("a closed document's upload and a refill send its sealed file, and nothing of a plain file that it refers to", async () => {
     const options = stored();
-    const [source, doc] = [await device("source", { ...options, relay: undefined }), await device(NOTE, { ...options, vault })];
+    const [source, doc] = [
+      await device("source", { ...options, relay: undefined }),
+      await device(NOTE, { ...options, vault }),
+    ];
     const warnings: string[] = [];
     doc.on("warning", ({ code }) => warnings.push(code));
     const plain = await source.attach(file);
-    for (const [index, value] of [{ ...plain, key: randomBytes(32).toString("base64url") + "0".repeat(16) }, pictureSource(plain), plain].entries()) {
+    for (const [index, value] of [
+      { ...plain, key: randomBytes(32).toString("base64url") + "0".repeat(16) },
+      pictureSource(plain),
+      plain,
+    ].entries()) {
       await doc.map("files").set("plain", value).saved("relay");
       await until("a warning", () => warnings.length > index);
     }
@@ -193,20 +239,34 @@ describe("with a relay", () => {
     }
   });
 
-  test.skipIf(!existsSync(packages)).each([["0.1.1", "6e1fd041"], ["0.1.2", "90f7e4cc"]])("release %s on the same storage finds only the sealed file to upload", async (_, commit) => {
+  test.skipIf(!existsSync(packages)).each([
+    ["0.1.1", "6e1fd041"],
+    ["0.1.2", "90f7e4cc"],
+  ])("release %s on the same storage finds only the sealed file to upload", async (_, commit) => {
     const [folder, cwd] = [temporaryFolder(), temporaryFolder()];
     const options = { namespace: "device", storage: fileStorage(folder) };
     const [source, doc] = [await device("source", options), await device(NOTE, { ...options, relay, vault })];
     doc.offline(true);
     doc.on("warning", () => undefined);
     const refs = [await source.attach(file), await doc.attach(file)] as const;
-    await doc.map("files").set("both", [...refs]).saved();
+    await doc
+      .map("files")
+      .set("both", [...refs])
+      .saved();
     await Promise.all([doc.close(), source.close()]);
     await released(folder);
 
-    execFileSync("tar", ["-xzf", join(packages, `${commit}-driftwood-sync.tgz`), "--no-same-owner", "--strip-components=1"], { cwd });
+    execFileSync(
+      "tar",
+      ["-xzf", join(packages, `${commit}-driftwood-sync.tgz`), "--no-same-owner", "--strip-components=1"],
+      { cwd },
+    );
     const load = createRequire(join(cwd, "package.json"));
-    const home: Doc = await load("./dist/index.node.js").open("home", { relay, namespace: "device", storage: load("./dist/file-storage.js").fileStorage(folder) });
+    const home: Doc = await load("./dist/index.node.js").open("home", {
+      relay,
+      namespace: "device",
+      storage: load("./dist/file-storage.js").fileStorage(folder),
+    });
     home.on("error", () => undefined);
     expect(await textOf(await device(NOTE, { relay, vault }), refs[1])).toBe(CONTENT);
     await home.close();
@@ -245,14 +305,21 @@ describe("with a relay", () => {
     expect((await importYjs(doc, ydoc, { attachAbove: 0 })).changed).toBe(false);
     await doc.saved("relay");
     expect((await exportYjs(await device(NOTE, { relay, vault }))).getArray("pictures").toJSON()).toEqual(urls);
-    const keys = doc.list("pictures").toJSON().map((source) => pictureRef(source)!.key!);
+    const keys = doc
+      .list("pictures")
+      .toJSON()
+      .map((source) => pictureRef(source)!.key!);
     expect(new Set(keys).size).toBe(2);
     expectNoLeak(...keys);
   });
 
   test("concurrent Yjs imports leave one copy of the content", async () => {
     const ydoc = new Y.Doc();
-    const delta = [{ insert: "before" }, { insert: { image: `data:image/png;base64,${btoa(CONTENT)}` } }, { insert: "after" }];
+    const delta = [
+      { insert: "before" },
+      { insert: { image: `data:image/png;base64,${btoa(CONTENT)}` } },
+      { insert: "after" },
+    ];
     ydoc.getText("t").applyDelta(delta);
     const devices = [stored(), stored()];
     for (const options of devices) {

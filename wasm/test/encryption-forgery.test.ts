@@ -6,7 +6,21 @@ import { history } from "driftwood-sync/history";
 import { preview } from "driftwood-sync/preview";
 
 import {
-  append, body, device, errorCodes, eventually, hasSeenSecret, newVault, openDoc, openWorkspace, SECRET, startProxy, startRelay, syncedDoc, TAG, uploads,
+  append,
+  body,
+  device,
+  errorCodes,
+  eventually,
+  hasSeenSecret,
+  newVault,
+  openDoc,
+  openWorkspace,
+  SECRET,
+  startProxy,
+  startRelay,
+  syncedDoc,
+  TAG,
+  uploads,
 } from "./encryption-support.js";
 
 const FAILED = "DECRYPTION_FAILED";
@@ -64,7 +78,15 @@ describe.each(Object.entries(FORGERIES))("%s", (_, forge) => {
       if (message[0] === TAG.delta) return [Buffer.concat([message.subarray(0, 2), forged])];
       if (message[0] !== TAG.documents) return [message];
       downloads += 1;
-      return [Buffer.concat([message.subarray(0, 2), Buffer.of(1), withLength(Buffer.from(name)), Buffer.of(1), withLength(forged)])];
+      return [
+        Buffer.concat([
+          message.subarray(0, 2),
+          Buffer.of(1),
+          withLength(Buffer.from(name)),
+          Buffer.of(1),
+          withLength(forged),
+        ]),
+      ];
     };
     const notes = await openWorkspace(name, { ...device(proxy), vault });
     const codes = errorCodes(notes);
@@ -78,10 +100,20 @@ describe.each(Object.entries(FORGERIES))("%s", (_, forge) => {
 test("previews and the shared history send no request", async () => {
   const [proxy, { vault, name }] = [await startProxy(relay), newVault()];
   proxy.json = { body: "forged", versions: [] };
-  for (const options of [{}, { vault }, { vault, plain: true }]) expect(await preview(name, { ...device(proxy), ...options })).toBeUndefined();
+  for (const options of [{}, { vault }, { vault, plain: true }])
+    expect(await preview(name, { ...device(proxy), ...options })).toBeUndefined();
   const doc = await syncedDoc(name, { ...device(proxy), vault });
   const past = history(doc);
-  const calls = [past.list(), past.read("a"), past.diff("a", "b"), past.restore("a"), past.name(SECRET), past.name(SECRET, "a"), past.blame(doc.text("body")), past.forget({ before: "a" })];
+  const calls = [
+    past.list(),
+    past.read("a"),
+    past.diff("a", "b"),
+    past.restore("a"),
+    past.name(SECRET),
+    past.name(SECRET, "a"),
+    past.blame(doc.text("body")),
+    past.forget({ before: "a" }),
+  ];
   await Promise.all(calls.map((call) => expect(call).rejects.toMatchObject({ code: "HISTORY_UNSUPPORTED" })));
   expect(proxy.requests).toEqual([]);
   expect((await preview(name, { ...device(proxy), plain: true, timeoutMs: 60_000 }))?.value).toEqual(proxy.json);
@@ -94,7 +126,8 @@ test.each([true, false])("a lent replica ID is used only without a vault (vault:
   await append(ada, "a");
   // After its count, a version with one entry has the layout of a loan.
   const loan = ada.version().subarray(1);
-  proxy.rewrite = (message) => (message[0] === TAG.status ? [message, Buffer.concat([Buffer.of(TAG.lend, message[1]!), loan])] : [message]);
+  proxy.rewrite = (message) =>
+    message[0] === TAG.status ? [message, Buffer.concat([Buffer.of(TAG.lend, message[1]!), loan])] : [message];
   const bob = await syncedDoc(name, { ...device(proxy), ...options });
   bob.text("body").insert(1, "b");
   expect(bob.replica === ada.replica).toBe(!isEncrypted);
@@ -112,6 +145,8 @@ test("a relay that claims an older protocol gets no content", async () => {
     await expect(refused.synced()).rejects.toMatchObject({ code: "ENCRYPTION_UNSUPPORTED" });
     expect(refused.status.refusal?.code).toBe("ENCRYPTION_UNSUPPORTED");
   }
-  await eventually(() => expect([codes, workspaceCodes]).toEqual([["ENCRYPTION_UNSUPPORTED"], ["ENCRYPTION_UNSUPPORTED"]]));
+  await eventually(() =>
+    expect([codes, workspaceCodes]).toEqual([["ENCRYPTION_UNSUPPORTED"], ["ENCRYPTION_UNSUPPORTED"]]),
+  );
   expect([body(doc), uploads(proxy), hasSeenSecret(proxy)]).toEqual([SECRET, [], false]);
 });

@@ -6,7 +6,20 @@ import { generateKey, Vault } from "driftwood-sync/encryption";
 import { fileStorage } from "driftwood-sync/node";
 
 import { released, temporaryFolder } from "./folders.js";
-import { append, body, device, eventually, newVault, openDoc, openWorkspace, startProxy, startRelay, syncedDoc, uploads, writeOffline } from "./encryption-support.js";
+import {
+  append,
+  body,
+  device,
+  eventually,
+  newVault,
+  openDoc,
+  openWorkspace,
+  startProxy,
+  startRelay,
+  syncedDoc,
+  uploads,
+  writeOffline,
+} from "./encryption-support.js";
 
 const [relay, emptyRelay] = await Promise.all([startRelay(), startRelay()]);
 const KEY_MISSING = { code: "KEY_MISSING", message: expect.stringContaining("this device has used") };
@@ -39,19 +52,27 @@ describe.each(["a folder", "memory"])("in %s", (kind) => {
     await eventually(() => expect(body(reader)).toBe("private"));
   });
 
-  test.each(["old", "staged", "narrow", "link"] as const)("an edit from after a rotation is not sealed under the old key (%s)", async (path) => {
-    const { proxy, options, write, vault, name } = await setUp();
-    const key = generateKey();
-    const outdated = { old: vault, staged: new Vault(vault.scope, [...vault.keys, key]), narrow: new Vault(name, vault.keys), link: new Vault(name, vault.share(name)) }[path];
-    await write(name, vault, "before");
-    await write(name, new Vault(vault.scope, [key, ...vault.keys]), "after, ");
-    await expect(syncedDoc(name, { ...options, vault: outdated })).rejects.toMatchObject(KEY_MISSING);
-    expect(uploads(proxy)).toEqual([]);
+  test.each(["old", "staged", "narrow", "link"] as const)(
+    "an edit from after a rotation is not sealed under the old key (%s)",
+    async (path) => {
+      const { proxy, options, write, vault, name } = await setUp();
+      const key = generateKey();
+      const outdated = {
+        old: vault,
+        staged: new Vault(vault.scope, [...vault.keys, key]),
+        narrow: new Vault(name, vault.keys),
+        link: new Vault(name, vault.share(name)),
+      }[path];
+      await write(name, vault, "before");
+      await write(name, new Vault(vault.scope, [key, ...vault.keys]), "after, ");
+      await expect(syncedDoc(name, { ...options, vault: outdated })).rejects.toMatchObject(KEY_MISSING);
+      expect(uploads(proxy)).toEqual([]);
 
-    outdated.setKeys([key]);
-    const reader = await openDoc(name, { ...device(relay), vault: outdated });
-    await eventually(() => expect(body(reader)).toBe("after, before"));
-  });
+      outdated.setKeys([key]);
+      const reader = await openDoc(name, { ...device(relay), vault: outdated });
+      await eventually(() => expect(body(reader)).toBe("after, before"));
+    },
+  );
 
   test("a wipe forgets the inner scopes", async () => {
     const { options, write, vault: team } = await setUp();
@@ -79,13 +100,18 @@ describe.each(["a folder", "memory"])("in %s", (kind) => {
 
 test("an outer workspace does not fill an empty relay with the downloads of an inner one", async () => {
   const [proxy, folder, { vault: team }] = [await startProxy(emptyRelay), temporaryFolder(), newVault()];
-  const [vault, options] = [new Vault(`${team.scope}private/`, [generateKey()]), { ...device(relay), storage: fileStorage(folder) }];
+  const [vault, options] = [
+    new Vault(`${team.scope}private/`, [generateKey()]),
+    { ...device(relay), storage: fileStorage(folder) },
+  ];
   await append(await openDoc(`${vault.scope}diary`, { ...device(relay), vault }), "private");
   const notes = await workspace(vault.scope, { ...options, vault });
   await notes.synced();
   await notes.close();
   await released(folder);
-  await expect((await openWorkspace(team.scope, { ...options, relay: proxy.url, vault: team })).synced()).rejects.toMatchObject({ code: "KEY_MISSING" });
+  await expect(
+    (await openWorkspace(team.scope, { ...options, relay: proxy.url, vault: team })).synced(),
+  ).rejects.toMatchObject({ code: "KEY_MISSING" });
   expect(uploads(proxy)).toEqual([]);
 });
 

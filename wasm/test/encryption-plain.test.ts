@@ -10,7 +10,21 @@ import * as current from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 
 import {
-  append, body, device, errorCodes, eventually, hasSeenSecret, newVault, openDoc, openWorkspace, SECRET, startProxy, startRelay, syncedDoc, uploads, writeOffline,
+  append,
+  body,
+  device,
+  errorCodes,
+  eventually,
+  hasSeenSecret,
+  newVault,
+  openDoc,
+  openWorkspace,
+  SECRET,
+  startProxy,
+  startRelay,
+  syncedDoc,
+  uploads,
+  writeOffline,
 } from "./encryption-support.js";
 import { released, temporaryFolder } from "./folders.js";
 
@@ -41,16 +55,25 @@ test("a vault wins over plain on its connection, whatever its keys become", asyn
   await openWorkspace(vault.scope, { ...options, plain: true });
   await append(doc, SECRET);
   vault.setKeys(vault.share(name));
-  await expect(doc.text("body").insert(0, SECRET).saved("relay", { rejectOnRefusal: true })).rejects.toMatchObject({ code: "KEY_MISSING" });
+  await expect(doc.text("body").insert(0, SECRET).saved("relay", { rejectOnRefusal: true })).rejects.toMatchObject({
+    code: "KEY_MISSING",
+  });
   expect(hasSeenSecret(proxy)).toBe(false);
 });
 
 // Version 0.1.0 has no storage in Node. `tests/released-tabs.spec.ts` runs all releases on IndexedDB.
-describe.runIf(existsSync(packages)).each([["0.1.1", "6e1fd041"], ["0.1.2", "90f7e4cc"]])("with the folder of version %s", (_, commit) => {
+describe.runIf(existsSync(packages)).each([
+  ["0.1.1", "6e1fd041"],
+  ["0.1.2", "90f7e4cc"],
+])("with the folder of version %s", (_, commit) => {
   let [cwd, old] = ["", { ...current, fileStorage }];
   beforeAll(() => {
     cwd = mkdtempSync(join(tmpdir(), "driftwood-"));
-    execFileSync("tar", ["-xzf", join(packages, `${commit}-driftwood-sync.tgz`), "--no-same-owner", "--strip-components=1"], { cwd });
+    execFileSync(
+      "tar",
+      ["-xzf", join(packages, `${commit}-driftwood-sync.tgz`), "--no-same-owner", "--strip-components=1"],
+      { cwd },
+    );
     const require = createRequire(join(cwd, "package.json"));
     old = { ...require("./dist/index.node.js"), ...require("./dist/file-storage.js") } as typeof old;
   });
@@ -66,13 +89,16 @@ describe.runIf(existsSync(packages)).each([["0.1.1", "6e1fd041"], ["0.1.2", "90f
     await writeOffline(name, { ...options, vault, journal: true }, SECRET);
     await notes.close();
     await released(folder);
-    await expect(current.open(downloaded, { ...options, relay: [], plain: true })).rejects.toMatchObject({ code: "KEY_MISSING" });
+    await expect(current.open(downloaded, { ...options, relay: [], plain: true })).rejects.toMatchObject({
+      code: "KEY_MISSING",
+    });
 
     Object.assign(target, plainRelay);
     const oldOptions = { ...options, storage: old.fileStorage(folder) };
     const oldNotes = await old.workspace(vault.scope, oldOptions);
     await expect(oldNotes.synced()).rejects.toMatchObject({ code: "UPLOAD_FAILED" });
-    for (const each of [name, downloaded]) await expect(old.open(each, oldOptions)).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
+    for (const each of [name, downloaded])
+      await expect(old.open(each, oldOptions)).rejects.toMatchObject({ code: "FORMAT_TOO_NEW" });
     await oldNotes.close();
     await released(folder);
     expect(uploads(proxy)).toEqual([]);
@@ -90,7 +116,10 @@ describe.runIf(existsSync(packages)).each([["0.1.1", "6e1fd041"], ["0.1.2", "90f
     written.offline(true);
     written.text("body").insert(0, "old");
     await written.close();
-    await expect(current.open(name, { ...options, relay: [], vault })).rejects.toMatchObject({ code: "DECRYPTION_FAILED", message: expect.stringContaining("plain: true") });
+    await expect(current.open(name, { ...options, relay: [], vault })).rejects.toMatchObject({
+      code: "DECRYPTION_FAILED",
+      message: expect.stringContaining("plain: true"),
+    });
 
     // The connection tries the upload before it has the setting.
     const codes = errorCodes(await openDoc("unrelated", options));

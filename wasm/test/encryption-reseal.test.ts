@@ -38,7 +38,9 @@ test("reseal covers open, deleted and discarded documents, and continues after a
 
 test("reseal refuses a plain, local or closed workspace", async () => {
   const { vault } = newVault();
-  await expect(reseal(await openWorkspace("plain/", device(relay)))).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  await expect(reseal(await openWorkspace("plain/", device(relay)))).rejects.toMatchObject({
+    code: "INVALID_ARGUMENT",
+  });
   const local = await openWorkspace(vault.scope, { storage: "memory", vault });
   await expect(reseal(local)).rejects.toMatchObject({ code: "NO_RELAY" });
   await local.close();

@@ -3,7 +3,19 @@ import { expect, test } from "vitest";
 
 import { generateKey, reseal, Vault } from "driftwood-sync/encryption";
 
-import { append, body, device, eventually, newVault, SEALED, startProxy, startRelay, syncedDoc, TAG, uploads } from "./encryption-support.js";
+import {
+  append,
+  body,
+  device,
+  eventually,
+  newVault,
+  SEALED,
+  startProxy,
+  startRelay,
+  syncedDoc,
+  TAG,
+  uploads,
+} from "./encryption-support.js";
 
 const relay = await startRelay();
 
@@ -12,7 +24,9 @@ test("an up-to-date copy uploads nothing under a wrong key", async () => {
   const [doc, { keys }] = [await syncedDoc(name, { ...device(proxy), vault }), vault];
   await append(doc, "one");
   vault.setKeys([generateKey()]);
-  await expect(doc.text("body").insert(3, " two").saved("relay", { rejectOnRefusal: true })).rejects.toMatchObject({ code: "KEY_MISSING" });
+  await expect(doc.text("body").insert(3, " two").saved("relay", { rejectOnRefusal: true })).rejects.toMatchObject({
+    code: "KEY_MISSING",
+  });
   expect(uploads(proxy)).toHaveLength(1);
 
   vault.setKeys(keys);
@@ -37,7 +51,9 @@ test("reseal also replaces a change under the old key that crosses its state", a
   await append(bob, " two");
   await eventually(() => expect(held.map(([tag]) => tag)).toContain(TAG.delta));
   await reseal(ada);
-  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe("one two");
+  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe(
+    "one two",
+  );
 });
 
 test("synced rejects if an unsent edit of an up-to-date copy has a wrong key", async () => {
@@ -57,7 +73,9 @@ test("a full quota does not prevent a reseal", async () => {
   await append(doc, "x".repeat(750));
   // Each reseal adds a marker, so ten of them exceed the quota.
   for (let round = 0; round < 10; round++) await reseal(doc);
-  await expect(doc.text("body").insert(0, "y".repeat(100)).saved("relay", { rejectOnRefusal: true })).rejects.toMatchObject({ code: "QUOTA_BYTES" });
+  await expect(
+    doc.text("body").insert(0, "y".repeat(100)).saved("relay", { rejectOnRefusal: true }),
+  ).rejects.toMatchObject({ code: "QUOTA_BYTES" });
 });
 
 test("reseal starts again after its change was discarded", async () => {
@@ -75,5 +93,7 @@ test("reseal starts again after its change was discarded", async () => {
     };
   });
   await Promise.all([reseal(doc), dropped.then(() => doc.discardUnsent())]);
-  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe("one");
+  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe(
+    "one",
+  );
 });

@@ -28,7 +28,17 @@ export interface RecordingProxy {
   json?: object;
 }
 
-export const TAG = { hello: 0x01, delta: 0x04, part: 0x0d, presence: 0x0a, next: 0x15, status: 0x16, documents: 0x1d, packedDelta: 0x22, lend: 0x25 };
+export const TAG = {
+  hello: 0x01,
+  delta: 0x04,
+  part: 0x0d,
+  presence: 0x0a,
+  next: 0x15,
+  status: 0x16,
+  documents: 0x1d,
+  packedDelta: 0x22,
+  lend: 0x25,
+};
 export const SEALED = 0x21;
 export const SECRET = "Zq7xSecretMarker";
 
@@ -43,16 +53,26 @@ afterAll(() => Promise.all(stops.map((stop) => stop())));
 
 let count = 0;
 
-export const startRelay = (...args: string[]): Promise<Relay> => support.startRelay({ after: (stop) => stops.push(stop) }, args);
+export const startRelay = (...args: string[]): Promise<Relay> =>
+  support.startRelay({ after: (stop) => stops.push(stop) }, args);
 
 export async function startProxy(relay: Relay): Promise<RecordingProxy> {
-  const server = createServer((request, response) => void buffer(request).then((body) => {
-    const { url: path, method, headers } = request;
-    proxy.requests.push(`${path} ${JSON.stringify(headers)} ${body.toString("latin1")}`);
-    if (proxy.json !== undefined) return response.setHeader("content-type", "application/json").end(JSON.stringify(proxy.json));
-    const upstream = forward({ host: "127.0.0.1", port: relay.port, path, method, headers }, (answer) => answer.pipe(response.writeHead(answer.statusCode!, answer.headers)));
-    return upstream.on("error", () => response.destroy()).end(body);
-  }, () => response.destroy()));
+  const server = createServer(
+    (request, response) =>
+      void buffer(request).then(
+        (body) => {
+          const { url: path, method, headers } = request;
+          proxy.requests.push(`${path} ${JSON.stringify(headers)} ${body.toString("latin1")}`);
+          if (proxy.json !== undefined)
+            return response.setHeader("content-type", "application/json").end(JSON.stringify(proxy.json));
+          const upstream = forward({ host: "127.0.0.1", port: relay.port, path, method, headers }, (answer) =>
+            answer.pipe(response.writeHead(answer.statusCode!, answer.headers)),
+          );
+          return upstream.on("error", () => response.destroy()).end(body);
+        },
+        () => response.destroy(),
+      ),
+  );
   const sockets = new WebSocketServer({ server }).on("connection", (client) => {
     const upstream = new WebSocket(`ws://127.0.0.1:${relay.port}/sync`);
     const opened = new Promise((resolve) => upstream.on("open", resolve));
@@ -75,14 +95,21 @@ export async function startProxy(relay: Relay): Promise<RecordingProxy> {
     for (const client of sockets.clients) client.terminate();
     server.close().closeAllConnections();
   });
-  const proxy: RecordingProxy = { url: `ws://127.0.0.1:${(server.address() as AddressInfo).port}`, sent: [], requests: [], rewrite: (message) => [message] };
+  const proxy: RecordingProxy = {
+    url: `ws://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    sent: [],
+    requests: [],
+    rewrite: (message) => [message],
+  };
   return proxy;
 }
 
 /** The messages with which clients have sent changes. */
-export const uploads = ({ sent }: RecordingProxy): Buffer[] => sent.filter(([tag]) => [TAG.delta, TAG.part, TAG.next, TAG.packedDelta].includes(tag!));
+export const uploads = ({ sent }: RecordingProxy): Buffer[] =>
+  sent.filter(([tag]) => [TAG.delta, TAG.part, TAG.next, TAG.packedDelta].includes(tag!));
 
-export const hasSeenSecret = ({ sent, requests }: RecordingProxy): boolean => [...sent, ...requests].some((item) => item.includes(SECRET));
+export const hasSeenSecret = ({ sent, requests }: RecordingProxy): boolean =>
+  [...sent, ...requests].some((item) => item.includes(SECRET));
 
 /** A vault with a new scope, and a name in it. */
 export function newVault(): { vault: Vault; name: string } {
@@ -91,7 +118,11 @@ export function newVault(): { vault: Vault; name: string } {
 }
 
 /** The options of a new device, which has its own connection. */
-export const device = ({ url }: { url: string }): { relay: string; namespace: string; storage: "memory" } => ({ relay: url, namespace: `device-${count++}`, storage: "memory" });
+export const device = ({ url }: { url: string }): { relay: string; namespace: string; storage: "memory" } => ({
+  relay: url,
+  namespace: `device-${count++}`,
+  storage: "memory",
+});
 
 /** Opens a document until the test ends. */
 export async function openDoc(name: string, options: OpenOptions): Promise<Doc> {
@@ -122,12 +153,16 @@ export async function writeOffline(name: string, options: OpenOptions, text: str
 
 export const body = (doc: Doc): string => doc.text("body").toString();
 
-export const append = (doc: Doc, text: string): Promise<void> => doc.text("body").insert(doc.text("body").length, text).saved("relay");
+export const append = (doc: Doc, text: string): Promise<void> =>
+  doc.text("body").insert(doc.text("body").length, text).saved("relay");
 
-export const eventually = (assertion: () => unknown): Promise<unknown> => vi.waitFor(assertion, { timeout: 20_000, interval: 10 });
+export const eventually = (assertion: () => unknown): Promise<unknown> =>
+  vi.waitFor(assertion, { timeout: 20_000, interval: 10 });
 
 /** Collects the codes of `error` events. */
-export function errorCodes(source: { on(event: "error", listener: (error: { code: string }) => void): unknown }): string[] {
+export function errorCodes(source: {
+  on(event: "error", listener: (error: { code: string }) => void): unknown;
+}): string[] {
   const codes: string[] = [];
   source.on("error", ({ code }) => codes.push(code));
   return codes;

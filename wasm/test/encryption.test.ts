@@ -11,7 +11,22 @@ import { fileStorage } from "driftwood-sync/node";
 import { importYjs } from "driftwood-sync/yjs";
 
 import {
-  append, body, device, errorCodes, eventually, hasSeenSecret, newVault, openDoc, openWorkspace, SEALED, SECRET, startProxy, startRelay, syncedDoc, uploads, writeOffline,
+  append,
+  body,
+  device,
+  errorCodes,
+  eventually,
+  hasSeenSecret,
+  newVault,
+  openDoc,
+  openWorkspace,
+  SEALED,
+  SECRET,
+  startProxy,
+  startRelay,
+  syncedDoc,
+  uploads,
+  writeOffline,
 } from "./encryption-support.js";
 import { released, temporaryFolder } from "./folders.js";
 
@@ -20,26 +35,32 @@ const KEY_MISSING = { code: "KEY_MISSING" };
 
 const relay = await startRelay();
 
-test.each([true, false])("text, keys, marks, presence and files are readable in transit only without a vault (vault: %s)", async (isEncrypted) => {
-  const [proxy, { vault, name: reserved }] = [await startProxy(relay), newVault()];
-  const [name, options] = isEncrypted ? [reserved, { vault }] : ["plain", {}];
-  const ada = await syncedDoc(name, { ...device(proxy), ...options, presence: SECRET });
-  await append(ada, SECRET);
-  ada.text("body").mark(0, 3, SECRET, SECRET);
-  const file = await ada.attach(new File([SECRET], SECRET));
-  await ada.map(SECRET).set(SECRET, file).saved("relay");
+test.each([true, false])(
+  "text, keys, marks, presence and files are readable in transit only without a vault (vault: %s)",
+  async (isEncrypted) => {
+    const [proxy, { vault, name: reserved }] = [await startProxy(relay), newVault()];
+    const [name, options] = isEncrypted ? [reserved, { vault }] : ["plain", {}];
+    const ada = await syncedDoc(name, { ...device(proxy), ...options, presence: SECRET });
+    await append(ada, SECRET);
+    ada.text("body").mark(0, 3, SECRET, SECRET);
+    const file = await ada.attach(new File([SECRET], SECRET));
+    await ada.map(SECRET).set(SECRET, file).saved("relay");
 
-  const bob = await syncedDoc(name, { ...device(proxy), ...options });
-  expect([bob.toJSON(), bob.text("body").toDelta()]).toEqual([ada.toJSON(), ada.text("body").toDelta()]);
-  expect(await (await bob.attachment(file)).text()).toBe(SECRET);
-  await eventually(() => expect([...bob.presence.others.values()]).toEqual([SECRET]));
-  expect(hasSeenSecret(proxy)).toBe(!isEncrypted);
-  expect(uploads(proxy).every((message) => message[2] === SEALED)).toBe(isEncrypted);
-});
+    const bob = await syncedDoc(name, { ...device(proxy), ...options });
+    expect([bob.toJSON(), bob.text("body").toDelta()]).toEqual([ada.toJSON(), ada.text("body").toDelta()]);
+    expect(await (await bob.attachment(file)).text()).toBe(SECRET);
+    await eventually(() => expect([...bob.presence.others.values()]).toEqual([SECRET]));
+    expect(hasSeenSecret(proxy)).toBe(!isEncrypted);
+    expect(uploads(proxy).every((message) => message[2] === SEALED)).toBe(isEncrypted);
+  },
+);
 
 test("presence holds 3,900 bytes", async () => {
   const { vault, name } = newVault();
-  const [ada, bob] = [await syncedDoc(name, { ...device(relay), vault }), await syncedDoc(name, { ...device(relay), vault })];
+  const [ada, bob] = [
+    await syncedDoc(name, { ...device(relay), vault }),
+    await syncedDoc(name, { ...device(relay), vault }),
+  ];
   const longest = "x".repeat(3_898);
   ada.presence.set(longest);
   expect(() => ada.presence.set(`${longest}x`)).toThrow(expect.objectContaining({ code: "LIMIT_PRESENCE" }));
@@ -57,20 +78,23 @@ test("equal and random letters upload equally long frames", async () => {
   expect(await lengths(() => String.fromCharCode(randomInt(97, 123)))).toEqual(equal);
 });
 
-test.each(["a folder", "memory"])("a closed document in %s is uploaded once the connection has its vault, and sealed", async (kind) => {
-  const [proxy, { vault, name }] = [await startProxy(relay), newVault()];
-  const folder = temporaryFolder();
-  const options = { ...device(proxy), ...(kind === "a folder" && { storage: fileStorage(folder) }) };
-  await writeOffline(name, { ...options, vault }, SECRET);
-  await released(folder);
-  await (await openWorkspace("teams/", options)).synced();
-  expect([uploads(proxy), await unsent(options)]).toEqual([[], [name]]);
+test.each(["a folder", "memory"])(
+  "a closed document in %s is uploaded once the connection has its vault, and sealed",
+  async (kind) => {
+    const [proxy, { vault, name }] = [await startProxy(relay), newVault()];
+    const folder = temporaryFolder();
+    const options = { ...device(proxy), ...(kind === "a folder" && { storage: fileStorage(folder) }) };
+    await writeOffline(name, { ...options, vault }, SECRET);
+    await released(folder);
+    await (await openWorkspace("teams/", options)).synced();
+    expect([uploads(proxy), await unsent(options)]).toEqual([[], [name]]);
 
-  await openDoc(`${name}2`, { ...options, vault });
-  const reader = await openDoc(name, { ...device(relay), vault });
-  await eventually(() => expect(body(reader)).toBe(SECRET));
-  expect(hasSeenSecret(proxy)).toBe(false);
-});
+    await openDoc(`${name}2`, { ...options, vault });
+    const reader = await openDoc(name, { ...device(relay), vault });
+    await eventually(() => expect(body(reader)).toBe(SECRET));
+    expect(hasSeenSecret(proxy)).toBe(false);
+  },
+);
 
 test("an outdated device uploads nothing until setKeys, and after reseal the new key suffices", async () => {
   const [proxy, { vault, name }] = [await startProxy(relay), newVault()];
@@ -86,14 +110,21 @@ test("an outdated device uploads nothing until setKeys, and after reseal the new
   bob.offline(false);
   await expect(bob.synced()).rejects.toMatchObject(KEY_MISSING);
   await expect(reseal(bob)).rejects.toMatchObject(KEY_MISSING);
-  expect([bob.status.refusal?.code, codes, body(bob), uploads(proxy)]).toEqual(["KEY_MISSING", ["KEY_MISSING"], "offline old", []]);
+  expect([bob.status.refusal?.code, codes, body(bob), uploads(proxy)]).toEqual([
+    "KEY_MISSING",
+    ["KEY_MISSING"],
+    "offline old",
+    [],
+  ]);
 
   outdated.setKeys(vault.keys);
   await bob.synced();
   expect(bob.status.refusal).toBeUndefined();
   await eventually(() => expect(body(ada)).toBe("offline old new"));
   await reseal(ada);
-  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe("offline old new");
+  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe(
+    "offline old new",
+  );
 });
 
 test("a workspace reports a missing key, syncs its other documents, and recovers with setKeys", async () => {
@@ -110,7 +141,9 @@ test("a workspace reports a missing key, syncs its other documents, and recovers
   await eventually(() => expect(notes.status.stored).toBe(1));
   await eventually(async () => expect(await notes.read(readable.name)).toEqual({ body: "older" }));
   expect([notes.status.refusal?.code, codes]).toEqual(["KEY_MISSING", ["KEY_MISSING"]]);
-  expect((await notes.update([name], (doc) => doc.text("body").insert(0, "blind"))).failed).toMatchObject([{ error: KEY_MISSING }]);
+  expect((await notes.update([name], (doc) => doc.text("body").insert(0, "blind"))).failed).toMatchObject([
+    { error: KEY_MISSING },
+  ]);
 
   outdated.setKeys(vault.keys);
   await notes.synced();
@@ -123,7 +156,9 @@ test("setKeys makes a replaced vault the latest again", async () => {
   await (await syncedDoc(`${name}-2`, { ...options, vault: new Vault(vault.scope, vault.keys) })).close();
   vault.setKeys([generateKey(), ...vault.keys]);
   await append(doc, "text");
-  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe("text");
+  expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe(
+    "text",
+  );
 });
 
 test("a connection keeps the latest vault of a scope", async () => {
@@ -149,7 +184,9 @@ test("shared keys open their document, but no sibling", async () => {
   await append(await syncedDoc(name, { ...device(relay), vault: new Vault(name, keys) }), "guest");
   await eventually(() => expect(body(ada)).toBe("before guest"));
   await expect(open(sibling, { vault: new Vault(name, keys) })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
-  await expect(syncedDoc(sibling, { ...device(relay), vault: new Vault(sibling, keys) })).rejects.toMatchObject(KEY_MISSING);
+  await expect(syncedDoc(sibling, { ...device(relay), vault: new Vault(sibling, keys) })).rejects.toMatchObject(
+    KEY_MISSING,
+  );
 });
 
 test.each(["open", "workspace"])("an outdated share link does not outlive a rotation (%s)", async (path) => {
@@ -166,13 +203,20 @@ test.each(["open", "workspace"])("an outdated share link does not outlive a rota
 test("a stale key does not upload a plain file that starts like a sealed one", async () => {
   const [proxy, { vault, name }, warnings] = [await startProxy(relay), newVault(), [] as string[]];
   const options = { ...device(proxy), storage: fileStorage(temporaryFolder()) };
-  const file = await (await openDoc("local", { namespace: options.namespace, storage: options.storage })).attach(new Blob([`\x01${SECRET}`]));
+  const file = await (
+    await openDoc("local", { namespace: options.namespace, storage: options.storage })
+  ).attach(new Blob([`\x01${SECRET}`]));
   const doc = await syncedDoc(name, { ...options, vault });
   doc.on("warning", ({ code }) => warnings.push(code));
-  await doc.map("files").set("file", { ...(await doc.attach(new Blob(["other"]))), ...file }).saved("relay");
+  await doc
+    .map("files")
+    .set("file", { ...(await doc.attach(new Blob(["other"]))), ...file })
+    .saved("relay");
   await eventually(() => expect(warnings).toContain("ATTACHMENT_MISSING"));
   const reader = await syncedDoc(name, { ...device(proxy), vault });
-  await expect(reader.attachment(reader.map("files").get("file") as unknown as typeof file)).rejects.toMatchObject({ code: "ATTACHMENT_MISSING" });
+  await expect(reader.attachment(reader.map("files").get("file") as unknown as typeof file)).rejects.toMatchObject({
+    code: "ATTACHMENT_MISSING",
+  });
   expect([hasSeenSecret(proxy), proxy.requests.join().includes(file.sha256)]).toEqual([false, false]);
 });
 
@@ -193,10 +237,18 @@ test("the picture keys and the replica ID of a Yjs import depend on the vault's 
 
 test(`a passphrase unlocks ${NOTES} notes on a new device, which then receives a bulk edit`, async () => {
   const vectors = readFileSync(join(import.meta.dirname, "../../vectors/encryption-v1.json"), "utf8");
-  const { scope, keys, wrapped } = JSON.parse(vectors) as { scope: string; keys: string[]; wrapped: { blob: string; passphrase: string } };
+  const { scope, keys, wrapped } = JSON.parse(vectors) as {
+    scope: string;
+    keys: string[];
+    wrapped: { blob: string; passphrase: string };
+  };
   const proxy = await startProxy(await startRelay());
   const names = Array.from({ length: NOTES }, (_, index) => `${scope}${index}`);
-  const ada = await openWorkspace(scope, { ...device(proxy), storage: fileStorage(temporaryFolder()), vault: new Vault(scope, keys) });
+  const ada = await openWorkspace(scope, {
+    ...device(proxy),
+    storage: fileStorage(temporaryFolder()),
+    vault: new Vault(scope, keys),
+  });
   await ada.synced();
   await ada.update(names, (doc, name) => doc.text("body").insert(0, name));
   await ada.synced();
@@ -222,7 +274,8 @@ test("a workspace above the scope omits encrypted names", async () => {
   for (const all of [before, await openWorkspace("teams", options)]) {
     await all.synced();
     expect([all.names(), all.revision(name), all.status.bytes, changes]).toEqual([[], undefined, 0, []]);
-    for (const method of ["read", "open", "delete"] as const) await expect(all[method](name)).rejects.toMatchObject(KEY_MISSING);
+    for (const method of ["read", "open", "delete"] as const)
+      await expect(all[method](name)).rejects.toMatchObject(KEY_MISSING);
   }
 });
 

@@ -31,16 +31,45 @@ describe("conformance", () => {
   test.each<[string, (real: StorageConnection) => Partial<StorageConnection>]>([
     ["grants a lock", () => ({ tryLock: async () => () => undefined })],
     ["keeps the data and the epoch", () => ({ epoch: crypto.randomUUID() })],
-    ["lists keys", (real) => ({ transact: (run) => real.transact((reader) => run({ ...reader, keys: async (first, last) => (await reader.keys(first, last)).filter((key) => key !== last) })) })],
+    [
+      "lists keys",
+      (real) => ({
+        transact: (run) =>
+          real.transact((reader) =>
+            run({
+              ...reader,
+              keys: async (first, last) => (await reader.keys(first, last)).filter((key) => key !== last),
+            }),
+          ),
+      }),
+    ],
   ])("a faulty adapter fails the test that %s", async (name, fault) => {
     const adapter = fileStorage(temporaryFolder());
-    const tests = storageConformance(() => ({ name, open: (namespace) => adapter.open(namespace).then((real) => ({ ...real, ...fault(real) })) }));
+    const tests = storageConformance(() => ({
+      name,
+      open: (namespace) => adapter.open(namespace).then((real) => ({ ...real, ...fault(real) })),
+    }));
     await expect(tests.find((candidate) => candidate.name.startsWith(name))!.run()).rejects.toThrow("expected");
   });
 });
 
 test("encoded keys keep IndexedDB's order", () => {
-  const keys = [[], ["a"], ["a", 2], ["a", 10], ["a", ""], ["a", "b"], ["a\n"], ["a!"], ["a%0021"], ["a&"], ["a}"], ["a~"], ["aé"], ["a😀"]];
+  const keys = [
+    [],
+    ["a"],
+    ["a", 2],
+    ["a", 10],
+    ["a", ""],
+    ["a", "b"],
+    ["a\n"],
+    ["a!"],
+    ["a%0021"],
+    ["a&"],
+    ["a}"],
+    ["a~"],
+    ["aé"],
+    ["a😀"],
+  ];
   expect(keys.map(encodeKey).sort().map(decodeKey)).toEqual(keys);
   expect(keys.map(encodeKey).join("")).toMatch(/^[!-~]+$/);
 });
@@ -74,10 +103,15 @@ describe("the replica ID", () => {
     expect(await append(copy, "d")).toEqual({ text: "acd", replica: copied.replica });
   });
 
-  test.each([["all files are", ""], ["only the log is", "log"]])("changes when %s restored in place", async (_, suffix) => {
+  test.each([
+    ["all files are", ""],
+    ["only the log is", "log"],
+  ])("changes when %s restored in place", async (_, suffix) => {
     const folder = temporaryFolder();
     const { replica } = await append(folder, "a");
-    const backup = filesUnder(folder).filter((file) => file.endsWith(suffix)).map((file) => [file, readFileSync(file)] as const);
+    const backup = filesUnder(folder)
+      .filter((file) => file.endsWith(suffix))
+      .map((file) => [file, readFileSync(file)] as const);
     await append(folder, "b");
     for (const [file, bytes] of backup) writeFileSync(file, bytes);
     expect(await append(folder, "c")).toEqual({ text: "ac", replica: expect.not.stringMatching(replica) });
@@ -104,7 +138,9 @@ test("a change is not saved until fsync has succeeded", async () => {
   const doc = await open("note", { storage: fileStorage(folder) });
   const events: string[] = [];
   doc.on("storage", ({ code }) => events.push(code));
-  const fsync = vi.spyOn(fs, "fsync").mockImplementationOnce((_, done) => done(Object.assign(new Error("no space"), { code: "ENOSPC" })));
+  const fsync = vi
+    .spyOn(fs, "fsync")
+    .mockImplementationOnce((_, done) => done(Object.assign(new Error("no space"), { code: "ENOSPC" })));
   syncBuiltinESMExports();
   onTestFinished(() => {
     fsync.mockRestore();
@@ -120,11 +156,19 @@ test.each<[string, string, (log: Buffer) => Buffer]>([
   ["is truncated", "STORE_CORRUPT", (log) => log.subarray(0, -1)],
   ["is damaged at byte 28", "STORE_CORRUPT", (log) => log.fill(0, 40, 41)],
   ["has a damaged header", "STORE_CORRUPT", (log) => log.fill(9, 8, 9)],
-  ["was converted as text", "STORE_CORRUPT", (log) => Buffer.from(log.toString("latin1").replaceAll("\n", "\r\n"), "latin1")],
-  ["was written by a newer", "FORMAT_TOO_NEW", (log) => {
-    log.writeUInt32LE(crc32(log.fill(2, 8, 9).subarray(0, 24)), 24);
-    return log;
-  }],
+  [
+    "was converted as text",
+    "STORE_CORRUPT",
+    (log) => Buffer.from(log.toString("latin1").replaceAll("\n", "\r\n"), "latin1"),
+  ],
+  [
+    "was written by a newer",
+    "FORMAT_TOO_NEW",
+    (log) => {
+      log.writeUInt32LE(crc32(log.fill(2, 8, 9).subarray(0, 24)), 24);
+      return log;
+    },
+  ],
 ])("a log is refused and left untouched: %s", async (problem, code, damage) => {
   const folder = temporaryFolder();
   await append(folder, "a");
@@ -140,7 +184,11 @@ test("a damaged record is reported, and its replica ID does not continue", async
   const { replica } = await append(folder, "marker");
   writeFileSync(logOf(folder), readFileSync(logOf(folder), "latin1").replace("marker", "market"), "latin1");
   const doc = await open("note", { storage: fileStorage(folder) });
-  expect(await new Promise((resolve) => { doc.on("storage", resolve); })).toMatchObject({ code: "STORE_CORRUPT" });
+  expect(
+    await new Promise((resolve) => {
+      doc.on("storage", resolve);
+    }),
+  ).toMatchObject({ code: "STORE_CORRUPT" });
   expect([doc.toJSON(), doc.replica === replica]).toEqual([{ body: "a" }, false]);
   await doc.close();
 });
@@ -148,30 +196,39 @@ test("a damaged record is reported, and its replica ID does not continue", async
 test("an unusable folder or adapter is an error", async () => {
   const file = join(temporaryFolder(), "file");
   writeFileSync(file, "");
-  await expect(open("note", { storage: fileStorage(file) })).rejects.toMatchObject({ code: "STORAGE_UNAVAILABLE", message: expect.stringContaining(file) });
+  await expect(open("note", { storage: fileStorage(file) })).rejects.toMatchObject({
+    code: "STORAGE_UNAVAILABLE",
+    message: expect.stringContaining(file),
+  });
   await expect(open("note", { storage: "./data" as never })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
   expect(() => fileStorage("")).toThrow("path");
 });
 
-test.skipIf(process.platform === "win32").each(["EIO", "ENOTSUP", "EPERM"])("a folder that refuses sockets with %s is explained", async (code) => {
-  const folder = temporaryFolder();
-  const listen = vi.spyOn(Server.prototype, "listen").mockImplementation(function (this: Server) {
-    process.nextTick(() => this.emit("error", Object.assign(new Error(`listen ${code}`), { code })));
-    return this;
-  });
-  onTestFinished(() => listen.mockRestore());
-  const message = expect.stringMatching(`Unix socket that locks ${folder}.*${code}.*named volume`);
-  await expect(append(folder, "a")).rejects.toMatchObject({ code: "STORAGE_UNAVAILABLE", message });
-  listen.mockRestore();
-  expect((await append(folder, "b")).text).toBe("b");
-});
+test.skipIf(process.platform === "win32").each(["EIO", "ENOTSUP", "EPERM"])(
+  "a folder that refuses sockets with %s is explained",
+  async (code) => {
+    const folder = temporaryFolder();
+    const listen = vi.spyOn(Server.prototype, "listen").mockImplementation(function (this: Server) {
+      process.nextTick(() => this.emit("error", Object.assign(new Error(`listen ${code}`), { code })));
+      return this;
+    });
+    onTestFinished(() => listen.mockRestore());
+    const message = expect.stringMatching(`Unix socket that locks ${folder}.*${code}.*named volume`);
+    await expect(append(folder, "a")).rejects.toMatchObject({ code: "STORAGE_UNAVAILABLE", message });
+    listen.mockRestore();
+    expect((await append(folder, "b")).text).toBe("b");
+  },
+);
 
 test("list, destroy and wipe cover one namespace of one folder, and remove content from the disk", async () => {
   const folder = temporaryFolder();
   const options = { storage: fileStorage(folder), namespace: "account" };
   const elsewhere = await open("../first é", { ...options, storage: fileStorage(temporaryFolder()) });
   await append(folder, "kept");
-  for (const [name, content] of [["../first é", "secret-1"], ["second", "secret-2"]] as const) {
+  for (const [name, content] of [
+    ["../first é", "secret-1"],
+    ["second", "secret-2"],
+  ] as const) {
     const doc = await open(name, options);
     await doc.text("body").insert(0, content).saved();
     expect(doc.status).toMatchObject({ persistent: true, evictable: false });

@@ -14,15 +14,22 @@ export function temporaryFolder(): string {
 }
 
 export function filesUnder(folder: string): string[] {
-  return readdirSync(folder, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile()).map((entry) => join(entry.parentPath, entry.name));
+  return readdirSync(folder, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => join(entry.parentPath, entry.name));
 }
 
 /** The bytes of all files, as one string. */
 export function dump(folder: string): string {
-  return filesUnder(folder).map((file) => readFileSync(file, "latin1")).join();
+  return filesUnder(folder)
+    .map((file) => readFileSync(file, "latin1"))
+    .join();
 }
 
 /** Waits until no connection uses the folder. */
 export async function released(folder: string): Promise<void> {
-  await vi.waitUntil(() => !filesUnder(folder).some((file) => /locks.open\./.test(file)), { interval: 5, timeout: 10_000 });
+  await vi.waitUntil(() => !filesUnder(folder).some((file) => /locks.open\./.test(file)), {
+    interval: 5,
+    timeout: 10_000,
+  });
 }

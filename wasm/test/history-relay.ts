@@ -21,10 +21,21 @@ afterAll(() => Promise.all(stops.map((stop) => stop())));
 let count = 0;
 
 export async function historyRelay(...args: string[]) {
-  const relay = await startRelay({ after: (stop) => stops.push(stop) }, ["--auth-key", key.file, "--history", "notes/", ...args]);
+  const relay = await startRelay({ after: (stop) => stops.push(stop) }, [
+    "--auth-key",
+    key.file,
+    "--history",
+    "notes/",
+    ...args,
+  ]);
   /** Opens a document on a new device, and closes it after the test. */
   const join = async (name: string, user: string, right = "write", options = {}): Promise<Doc> => {
-    const doc = await open(name, { relay: relay.url, token: tokenOf(user, right), namespace: `device-${count++}`, ...options });
+    const doc = await open(name, {
+      relay: relay.url,
+      token: tokenOf(user, right),
+      namespace: `device-${count++}`,
+      ...options,
+    });
     onTestFinished(() => doc.close());
     return doc;
   };
@@ -43,20 +54,29 @@ export async function historyRelay(...args: string[]) {
   return { ...relay, join, team };
 }
 
-export const tokenOf = (user: string, right = "write", claims = {}): string => key.token({ sub: user, docs: [{ prefix: "", right }], ...claims });
+export const tokenOf = (user: string, right = "write", claims = {}): string =>
+  key.token({ sub: user, docs: [{ prefix: "", right }], ...claims });
 
 /** Waits until the relay and all these copies have the same changes. */
 export async function settle(...docs: Doc[]): Promise<void> {
   await Promise.all(docs.map((doc) => doc.saved("relay")));
-  while (new Set(docs.map((doc) => doc.version().join())).size > 1) await new Promise((resolve) => setTimeout(resolve, 5));
+  while (new Set(docs.map((doc) => doc.version().join())).size > 1)
+    await new Promise((resolve) => setTimeout(resolve, 5));
 }
 
 /** The address of a proxy that forwards WebSockets to a relay, and answers all other requests itself. */
 export async function behindProxy(port: number, answer: RequestListener): Promise<string> {
   const server = createServer(answer).on("upgrade", ({ method, url, headers }, socket) => {
     const upstream = connect(port, "127.0.0.1").on("error", () => socket.destroy());
-    upstream.write(`${method} ${url} HTTP/1.1\r\n${Object.entries(headers).map((header) => `${header.join(": ")}\r\n`).join("")}\r\n`);
-    socket.on("error", () => upstream.destroy()).pipe(upstream).pipe(socket);
+    upstream.write(
+      `${method} ${url} HTTP/1.1\r\n${Object.entries(headers)
+        .map((header) => `${header.join(": ")}\r\n`)
+        .join("")}\r\n`,
+    );
+    socket
+      .on("error", () => upstream.destroy())
+      .pipe(upstream)
+      .pipe(socket);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   onTestFinished(() => server.close().closeAllConnections());

@@ -12,7 +12,12 @@ test("decodeVersion uses the replica IDs of the rest of the API, and rejects oth
   doc.text("body").insert(1, "b".repeat(20_000));
   expect([...decodeVersion(doc.version())]).toEqual([[doc.text("body").blame()[0]!.replica, before + 20_000]]);
 
-  for (const bytes of [new Uint8Array(), doc.version().slice(0, -1), Uint8Array.of(0, 0), new Uint8Array(40).fill(255)]) {
+  for (const bytes of [
+    new Uint8Array(),
+    doc.version().slice(0, -1),
+    Uint8Array.of(0, 0),
+    new Uint8Array(40).fill(255),
+  ]) {
     expect(() => decodeVersion(bytes)).toThrow(expect.objectContaining({ code: "BAD_BYTES" }));
   }
   await doc.close();
@@ -21,10 +26,15 @@ test("decodeVersion uses the replica IDs of the rest of the API, and rejects oth
 test("the floating panel shows nested conflicts as text, and can be removed", async () => {
   const [doc, other] = await Promise.all([open("inspector-one"), open("inspector-two")]);
   doc.map("shapes").map("a").set("fill", "<b>red</b>");
-  other.map("shapes").map("a").set("fill", [2n ** 60n]);
+  other
+    .map("shapes")
+    .map("a")
+    .set("fill", [2n ** 60n]);
   for (const copy of [doc, other]) copy.map("shapes").set("agreed", 1);
   const remove = inspect(doc);
-  const conflicts = document.querySelector(".driftwood-inspector")!.shadowRoot!.querySelector("details [aria-label=Conflicts]")!;
+  const conflicts = document
+    .querySelector(".driftwood-inspector")!
+    .shadowRoot!.querySelector("details [aria-label=Conflicts]")!;
   expect(conflicts.textContent).toContain("None");
 
   doc.import(other.export());

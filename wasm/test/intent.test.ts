@@ -37,13 +37,17 @@ interface Replica {
   close(): unknown;
 }
 
-const viewOf = (doc: Node, plugins: Plugin[]): EditorView => headlessView(EditorState.create({ doc, plugins: [...plugins, tableEditing()] }));
+const viewOf = (doc: Node, plugins: Plugin[]): EditorView =>
+  headlessView(EditorState.create({ doc, plugins: [...plugins, tableEditing()] }));
 
 async function driftwoodReplica(): Promise<Replica> {
   const doc = await openPage();
   const text = doc.text("page");
   seedPage(doc, text, schema, PAGE);
-  const view = viewOf(nodeOf(schema, text), driftwood(doc, text, { cursors: false, onRefused: (error) => expect.unreachable(String(error)) }));
+  const view = viewOf(
+    nodeOf(schema, text),
+    driftwood(doc, text, { cursors: false, onRefused: (error) => expect.unreachable(String(error)) }),
+  );
   return { view, export: () => doc.export(), import: (update) => doc.import(update), close: () => doc.close() };
 }
 
@@ -56,11 +60,20 @@ function yjsReplica(): Replica {
   const fragment = doc.getXmlFragment("page");
   const { doc: page, mapping } = initProseMirrorDoc(fragment, schema);
   const view = viewOf(page, [ySyncPlugin(fragment, { mapping }) as Plugin]);
-  return { view, export: () => Y.encodeStateAsUpdate(doc), import: (update) => Y.applyUpdate(doc, update), close: () => doc.destroy() };
+  return {
+    view,
+    export: () => Y.encodeStateAsUpdate(doc),
+    import: (update) => Y.applyUpdate(doc, update),
+    close: () => doc.destroy(),
+  };
 }
 
 /** Returns the broken rule and the commands, unless the merge is right. */
-async function trial(create: () => Replica | Promise<Replica>, authors: number, seed: number): Promise<[rule: string, details: string] | undefined> {
+async function trial(
+  create: () => Replica | Promise<Replica>,
+  authors: number,
+  seed: number,
+): Promise<[rule: string, details: string] | undefined> {
   const random = dice(seed);
   seedRandomness(seed);
   const replicas: Replica[] = [];
@@ -81,10 +94,17 @@ async function trial(create: () => Replica | Promise<Replica>, authors: number, 
     await replica.close();
   }
   const changed = merged.children.filter((block) => !block.textContent || !PAGE.children.some((old) => old.eq(block)));
-  return rule === undefined ? undefined : [rule, `seed ${seed}: ${rule}: ${commands.join(" + ")} -> ${changed.join(" ")}`];
+  return rule === undefined
+    ? undefined
+    : [rule, `seed ${seed}: ${rule}: ${commands.join(" + ")} -> ${changed.join(" ")}`];
 }
 
-async function failures(name: string, create: () => Replica | Promise<Replica>, authors: number, seeds: number): Promise<string[]> {
+async function failures(
+  name: string,
+  create: () => Replica | Promise<Replica>,
+  authors: number,
+  seeds: number,
+): Promise<string[]> {
   const counts: Record<string, number> = {};
   const details: string[] = [];
   for (let seed = 1; seed <= seeds; seed += 1) {
@@ -97,11 +117,18 @@ async function failures(name: string, create: () => Replica | Promise<Replica>, 
   return details;
 }
 
-test.each([[2, 1_000, 1], [3, 300, 2]])("concurrent commands of %i authors keep their intent", async (authors, seeds, anomaliesMax) => {
-  const ours = await failures("Driftwood", driftwoodReplica, authors, seeds * SCALE);
-  expect(ours.filter((failure) => !KNOWN_ANOMALIES.some((known) => known.test(failure)))).toEqual([]);
-  if (SCALE <= 1) expect(ours.length).toBeLessThanOrEqual(anomaliesMax);
-  if (!RUNS_PEER) return;
-  const theirs = await failures("y-prosemirror", yjsReplica, authors, seeds * SCALE);
-  expect(ours.length).toBeLessThan(theirs.length);
-}, 1_200_000 * Math.max(SCALE, 1));
+test.each([
+  [2, 1_000, 1],
+  [3, 300, 2],
+])(
+  "concurrent commands of %i authors keep their intent",
+  async (authors, seeds, anomaliesMax) => {
+    const ours = await failures("Driftwood", driftwoodReplica, authors, seeds * SCALE);
+    expect(ours.filter((failure) => !KNOWN_ANOMALIES.some((known) => known.test(failure)))).toEqual([]);
+    if (SCALE <= 1) expect(ours.length).toBeLessThanOrEqual(anomaliesMax);
+    if (!RUNS_PEER) return;
+    const theirs = await failures("y-prosemirror", yjsReplica, authors, seeds * SCALE);
+    expect(ours.length).toBeLessThan(theirs.length);
+  },
+  1_200_000 * Math.max(SCALE, 1),
+);

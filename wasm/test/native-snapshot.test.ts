@@ -11,14 +11,17 @@ async function openDocument() {
   return doc;
 }
 
-test.each(["", "local"])("a snapshot saved by the native engine merges into a document with the text %j", async (text) => {
-  const doc = await openDocument();
-  doc.text("own").insert(0, text);
-  doc.import(snapshot);
-  expect(doc.list("list").toJSON()).toHaveLength(2100);
-  expect(Object.keys(doc.map("map").toJSON())).toHaveLength(2100);
-  expect(doc.text("own").toString()).toBe(text);
-});
+test.each(["", "local"])(
+  "a snapshot saved by the native engine merges into a document with the text %j",
+  async (text) => {
+    const doc = await openDocument();
+    doc.text("own").insert(0, text);
+    doc.import(snapshot);
+    expect(doc.list("list").toJSON()).toHaveLength(2100);
+    expect(Object.keys(doc.map("map").toJSON())).toHaveLength(2100);
+    expect(doc.text("own").toString()).toBe(text);
+  },
+);
 
 test("a truncated snapshot is refused with the cause", async () => {
   const doc = await openDocument();

@@ -34,7 +34,8 @@ function applied(value, change: ObservedChange, [step, ...rest]: readonly (strin
   const isTree = Array.isArray(value) && typeof step === "string";
   if (step === undefined) {
     if (change.type === "set") return structuredClone(change.value);
-    if (change.type === "text") return value.slice(0, change.at) + change.inserted + value.slice(change.at + change.deleted);
+    if (change.type === "text")
+      return value.slice(0, change.at) + change.inserted + value.slice(change.at + change.deleted);
     if (change.type === "splice") value.splice(change.at, change.deleted, ...structuredClone(change.inserted));
     else expect([change.type, typeof value]).toEqual(["marks", "string"]);
   } else if (rest.length === 0 && change.type === "move") {
@@ -54,8 +55,10 @@ function applied(value, change: ObservedChange, [step, ...rest]: readonly (strin
   return value;
 }
 
-const childOf = (parent, key: string | number, kind: Kind): Container => parent[kind === "set" && "kind" in parent ? "setOf" : kind](key);
-const nodesOf = (tree: Container & { kind: "tree" }, parent: string | null = null): string[] => tree.children(parent).flatMap((id) => [id, ...nodesOf(tree, id)]);
+const childOf = (parent, key: string | number, kind: Kind): Container =>
+  parent[kind === "set" && "kind" in parent ? "setOf" : kind](key);
+const nodesOf = (tree: Container & { kind: "tree" }, parent: string | null = null): string[] =>
+  tree.children(parent).flatMap((id) => [id, ...nodesOf(tree, id)]);
 
 /** Walks down from a root, into containers that may or may not exist. */
 function pick(doc: Doc, random: Random): Container {
@@ -63,7 +66,8 @@ function pick(doc: Doc, random: Random): Container {
   let container = childOf(doc, random(12) > 0 ? kind : "shared", kind);
   for (let depth = 0; depth < 3 && random(2) > 0; depth++) {
     let child: unknown;
-    if (container.kind === "map") child = random(3) > 0 ? container.get(KEYS[random(3)]!) : childOf(container, KEYS[random(3)]!, KINDS[random(6)]!);
+    if (container.kind === "map")
+      child = random(3) > 0 ? container.get(KEYS[random(3)]!) : childOf(container, KEYS[random(3)]!, KINDS[random(6)]!);
     else if (container.kind === "list") child = container.get(random(container.length + 1));
     else if (container.kind === "tree") child = nodesOf(container).map(container.data.bind(container))[random(4)];
     if (typeof (child as Container | undefined)?.observe !== "function") break;
@@ -73,7 +77,11 @@ function pick(doc: Doc, random: Random): Container {
 }
 
 function edit(container, random: Random): void {
-  const [key, kind, value] = [KEYS[random(3)], KINDS[random(6)]!, [random(9), "v", { n: [random(3)] }, null][random(4)]];
+  const [key, kind, value] = [
+    KEYS[random(3)],
+    KINDS[random(6)]!,
+    [random(9), "v", { n: [random(3)] }, null][random(4)],
+  ];
   const remove = random(8) === 0 ? "erase" : "delete";
   const length: number = container.length ?? 0;
   const at = random(length + 1);
@@ -82,26 +90,41 @@ function edit(container, random: Random): void {
   const [node, other] = [0, 1].map(() => nodes[random(nodes.length + 1)] ?? null);
   const actions: Record<Kind, (() => unknown)[]> = {
     map: [
-      () => container.set(key, value), () => container[remove](key), () => container.create(key, kind),
-      () => container.assign({ ...container.toJSON(), a: value, [key!]: { a: random(3), b: "x" } }, { depth: random(2) }),
+      () => container.set(key, value),
+      () => container[remove](key),
+      () => container.create(key, kind),
+      () =>
+        container.assign({ ...container.toJSON(), a: value, [key!]: { a: random(3), b: "x" } }, { depth: random(2) }),
     ],
     list: [
-      () => container.insert(at, value, random(9)), () => container[remove](at, count), () => container.move(at, random(length + 1)),
+      () => container.insert(at, value, random(9)),
+      () => container[remove](at, count),
+      () => container.move(at, random(length + 1)),
       () => edit(container[`insert${kind[0]!.toUpperCase()}${kind.slice(1)}`](at), random),
     ],
-    text: [() => container.insert(at, ["x", "😀", "word "][random(3)]), () => container[remove](at, count), () => container.mark(at, at + count, "bold", random(2) > 0 || null)],
+    text: [
+      () => container.insert(at, ["x", "😀", "word "][random(3)]),
+      () => container[remove](at, count),
+      () => container.mark(at, at + count, "bold", random(2) > 0 || null),
+    ],
     set: [() => container.add(value), () => container[remove](value)],
     counter: [() => container.add(random(5) - 2)],
     tree: [
-      () => container.create(node, 0), () => container.data(container.create(node)).assign({ a: 1, b: value }),
-      () => node && container.move(node, other, 0), () => node && container.move(node, other), () => node && container[remove](node),
+      () => container.create(node, 0),
+      () => container.data(container.create(node)).assign({ a: 1, b: value }),
+      () => node && container.move(node, other, 0),
+      () => node && container.move(node, other),
+      () => node && container[remove](node),
     ],
   };
   const choices = actions[container.kind as Kind];
   try {
     choices[random(choices.length)]!();
   } catch (error) {
-    if (!["WRONG_KIND", "OUT_OF_RANGE", "SPLIT_SURROGATE", "CYCLE", "DELETED"].includes((error as { code: string }).code)) throw error;
+    if (
+      !["WRONG_KIND", "OUT_OF_RANGE", "SPLIT_SURROGATE", "CYCLE", "DELETED"].includes((error as { code: string }).code)
+    )
+      throw error;
   }
 }
 
@@ -115,60 +138,73 @@ function pull(doc: Doc, from: Doc): void {
   }
 }
 
-test("a copy that follows observe equals the document, for every kind of container, under merges and undo", { timeout: 3_600_000 }, async () => {
-  const reached = new Set<string>();
-  for (let seed = 1; seed <= SEEDS; seed++) {
-    seedRandomness(seed);
-    const random = dice(seed);
-    const docs = await Promise.all([0, 1, 2].map((index) => open(`observe-${seed}-${index}`)));
-    const managers = docs.map((doc) => doc.undoManager({ groupMs: 0 }));
-    const copies: { source: Doc | Container; value: unknown }[] = [];
-    const failures: unknown[] = [];
-    const follow = (source: Doc | Container): void => {
-      const copy = { source, value: structuredClone(source.toJSON()) };
-      copies.push(copy);
-      source.observe(({ origin, undo, changes }) => {
-        try {
-          for (const change of changes) {
-            reached.add(`${undo ?? origin} ${change.type}`);
-            copy.value = applied(copy.value, change);
+test(
+  "a copy that follows observe equals the document, for every kind of container, under merges and undo",
+  { timeout: 3_600_000 },
+  async () => {
+    const reached = new Set<string>();
+    for (let seed = 1; seed <= SEEDS; seed++) {
+      seedRandomness(seed);
+      const random = dice(seed);
+      const docs = await Promise.all([0, 1, 2].map((index) => open(`observe-${seed}-${index}`)));
+      const managers = docs.map((doc) => doc.undoManager({ groupMs: 0 }));
+      const copies: { source: Doc | Container; value: unknown }[] = [];
+      const failures: unknown[] = [];
+      const follow = (source: Doc | Container): void => {
+        const copy = { source, value: structuredClone(source.toJSON()) };
+        copies.push(copy);
+        source.observe(({ origin, undo, changes }) => {
+          try {
+            for (const change of changes) {
+              reached.add(`${undo ?? origin} ${change.type}`);
+              copy.value = applied(copy.value, change);
+            }
+          } catch (error) {
+            failures.push([error, changes]);
           }
-        } catch (error) {
-          failures.push([error, changes]);
+        });
+      };
+      // The third document gets its observers late, so it also starts from content that it has only merged.
+      docs.slice(0, 2).forEach(follow);
+      const act = (depth: number): void => {
+        const me = random(3);
+        const [doc, manager] = [docs[me]!, managers[me]!];
+        const action = random(20);
+        if (action < 10) edit(pick(doc, random), random);
+        else if (action < 14) pull(doc, docs[(me + 1 + random(2)) % 3]!);
+        else if (action < 16) expect(manager.canUndo).toBe(manager.undo());
+        else if (action < 17) expect(manager.canRedo).toBe(manager.redo());
+        else if (action < 18) follow(random(4) > 0 ? pick(doc, random) : doc);
+        else if (depth < 2) {
+          const container = pick(doc, random);
+          doc.transact(
+            () => {
+              for (let left = random(9); left > 0; left--) {
+                if (random(2) > 0) edit(container, random);
+                else act(depth + 1);
+              }
+            },
+            { tag: [undefined, depth][random(2)] },
+          );
         }
-      });
-    };
-    // The third document gets its observers late, so it also starts from content that it has only merged.
-    docs.slice(0, 2).forEach(follow);
-    const act = (depth: number): void => {
-      const me = random(3);
-      const [doc, manager] = [docs[me]!, managers[me]!];
-      const action = random(20);
-      if (action < 10) edit(pick(doc, random), random);
-      else if (action < 14) pull(doc, docs[(me + 1 + random(2)) % 3]!);
-      else if (action < 16) expect(manager.canUndo).toBe(manager.undo());
-      else if (action < 17) expect(manager.canRedo).toBe(manager.redo());
-      else if (action < 18) follow(random(4) > 0 ? pick(doc, random) : doc);
-      else if (depth < 2) {
-        const container = pick(doc, random);
-        doc.transact(() => {
-          for (let left = random(9); left > 0; left--) {
-            if (random(2) > 0) edit(container, random);
-            else act(depth + 1);
-          }
-        }, { tag: [undefined, depth][random(2)] });
+      };
+      for (let step = 0; step < STEPS; step++) {
+        act(0);
+        if (random(8) === 0) await Promise.resolve();
+        expect(failures, `seed ${seed}, step ${step}`).toEqual([]);
+        // A snapshot changes which events the module sends, so some seeds read none until the end.
+        if (seed % 2 === 0 && step < STEPS - 1) continue;
+        for (const { source, value } of copies) expect(value, `seed ${seed}, step ${step}`).toEqual(source.toJSON());
       }
-    };
-    for (let step = 0; step < STEPS; step++) {
-      act(0);
-      if (random(8) === 0) await Promise.resolve();
-      expect(failures, `seed ${seed}, step ${step}`).toEqual([]);
-      // A snapshot changes which events the module sends, so some seeds read none until the end.
-      if (seed % 2 === 0 && step < STEPS - 1) continue;
-      for (const { source, value } of copies) expect(value, `seed ${seed}, step ${step}`).toEqual(source.toJSON());
+      await Promise.all(docs.map((doc) => doc.close()));
     }
-    await Promise.all(docs.map((doc) => doc.close()));
-  }
-  const types = ["set", "delete", "splice", "text", "move"];
-  expect([...reached]).toEqual(expect.arrayContaining(["local marks", "remote marks", ...["local", "remote", "undo"].flatMap((cause) => types.map((type) => `${cause} ${type}`))]));
-});
+    const types = ["set", "delete", "splice", "text", "move"];
+    expect([...reached]).toEqual(
+      expect.arrayContaining([
+        "local marks",
+        "remote marks",
+        ...["local", "remote", "undo"].flatMap((cause) => types.map((type) => `${cause} ${type}`)),
+      ]),
+    );
+  },
+);

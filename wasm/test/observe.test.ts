@@ -52,7 +52,14 @@ describe("observe", () => {
     const unlabelled = { tag: undefined, undo: undefined };
     expect(events).toEqual([
       { origin: "local", ...unlabelled, changes: [{ type: "set", path: ["a"], value: { x: 0, y: 0 } }] },
-      { origin: "remote", ...unlabelled, changes: [{ type: "set", path: ["a", "x"], value: 5 }, { type: "delete", path: ["a", "y"] }] },
+      {
+        origin: "remote",
+        ...unlabelled,
+        changes: [
+          { type: "set", path: ["a", "x"], value: 5 },
+          { type: "delete", path: ["a", "y"] },
+        ],
+      },
     ]);
     expect(changesOf(all).map(({ path }) => path)).toEqual([["shapes"], ["shapes", "a", "x"], ["shapes", "a", "y"]]);
     expect(snapshots).not.toHaveBeenCalled();
@@ -69,7 +76,10 @@ describe("observe", () => {
       list.delete(1, 2);
       list.insert(1, "z");
     });
-    expect(changesOf(events)).toEqual([{ type: "splice", path: [], at: 0, deleted: 1, inserted: ["x", "z"] }, { type: "set", path: [3, "done"], value: true }]);
+    expect(changesOf(events)).toEqual([
+      { type: "splice", path: [], at: 0, deleted: 1, inserted: ["x", "z"] },
+      { type: "set", path: [3, "done"], value: true },
+    ]);
   });
 
   test("reports typing, also a remote keystroke, and the range of changed marks", () => {
@@ -80,7 +90,10 @@ describe("observe", () => {
     other.on("delta", (delta) => doc.import(delta));
     other.transact(() => other.text("t").insert(11, "!"));
     text.mark(6, 11, "bold", true);
-    expect(changesOf(events)).toEqual([{ type: "text", path: [], at: 11, deleted: 0, inserted: "!" }, { type: "marks", path: [], start: 6, end: 11 }]);
+    expect(changesOf(events)).toEqual([
+      { type: "text", path: [], at: 11, deleted: 0, inserted: "!" },
+      { type: "marks", path: [], start: 6, end: 11 },
+    ]);
   });
 
   test("reports the tree nodes that a concurrent deletion and its undo move", () => {
@@ -91,10 +104,16 @@ describe("observe", () => {
     other.tree("t").delete(parent);
     const events = record(doc.tree("t"));
     sync();
-    expect(changesOf(events)).toEqual([{ type: "move", path: [child], parent: null, after: null }, { type: "delete", path: [parent] }]);
+    expect(changesOf(events)).toEqual([
+      { type: "move", path: [child], parent: null, after: null },
+      { type: "delete", path: [parent] },
+    ]);
     undo.undo();
     sync();
-    expect(changesOf(events)).toEqual([{ type: "move", path: [parent], parent: null, after: null }, { type: "move", path: [child], parent, after: null }]);
+    expect(changesOf(events)).toEqual([
+      { type: "move", path: [parent], parent: null, after: null },
+      { type: "move", path: [child], parent, after: null },
+    ]);
   });
 
   test("keeps tags, undos and imports apart, and calls observers after the outermost transaction", () => {
@@ -127,18 +146,32 @@ describe("observe", () => {
     map.observe(({ tag }) => tag === "app" && map.set("derived", true));
     const events = record(map);
     doc.transact(() => map.set("a", 1), { tag: "app" });
-    expect(events.map(({ tag, changes }) => [tag, changes[0]?.path])).toEqual([["app", ["a"]], [undefined, ["derived"]]]);
+    expect(events.map(({ tag, changes }) => [tag, changes[0]?.path])).toEqual([
+      ["app", ["a"]],
+      [undefined, ["derived"]],
+    ]);
   });
 
   test("reports the writes of a transaction that throws, and a seed, but nothing after the end", () => {
     const observer = vi.fn();
     const stop = doc.map("m").observe(observer);
-    expect(() => doc.transact(() => { doc.map("m").set("a", 1); throw new Error("app"); }, { tag: "t" })).toThrow("app");
+    expect(() =>
+      doc.transact(
+        () => {
+          doc.map("m").set("a", 1);
+          throw new Error("app");
+        },
+        { tag: "t" },
+      ),
+    ).toThrow("app");
     doc.seed("s", (seed) => seed.map("m").set("b", 2));
     stop();
     stop();
     doc.map("m").set("c", 3);
-    expect(observer.mock.calls.map(([{ tag, changes }]) => [tag, changes[0].path])).toEqual([["t", ["a"]], [undefined, ["b"]]]);
+    expect(observer.mock.calls.map(([{ tag, changes }]) => [tag, changes[0].path])).toEqual([
+      ["t", ["a"]],
+      [undefined, ["b"]],
+    ]);
     expect(codeOf(() => doc.observe(null as never))).toBe("INVALID_ARGUMENT");
     expect(codeOf(() => doc.seed("t", (seed) => void seed.map("m").observe(observer)))).toBe("INVALID_ARGUMENT");
   });
@@ -148,18 +181,31 @@ test("observers follow a relay's changes, and the reset of discardUnsent", async
   const [writer, reader] = [await relay.join("observed", "ada"), await relay.join("observed", "guest", "read")];
   await reader.synced();
   const events = [reader, reader.map("m"), reader.list("l"), reader.text("t")].map(record);
-  await writer.transact(() => [writer.map("m").set("theirs", 1), writer.list("l").push(1), writer.text("t").insert(0, "a")][0]!).saved("relay");
+  await writer
+    .transact(() => [writer.map("m").set("theirs", 1), writer.list("l").push(1), writer.text("t").insert(0, "a")][0]!)
+    .saved("relay");
   await expect.poll(() => events.map(({ length }) => length)).toEqual([1, 1, 1, 1]);
-  reader.transact(() => [reader.map("m").set("mine", 1), reader.list("l").push(2), reader.text("t").insert(1, "b"), reader.counter("c").add()]);
+  reader.transact(() => [
+    reader.map("m").set("mine", 1),
+    reader.list("l").push(2),
+    reader.text("t").insert(1, "b"),
+    reader.counter("c").add(),
+  ]);
   events.forEach(changesOf);
   await reader.discardUnsent();
   expect(events[0]?.map(({ origin }) => origin)).toEqual(["remote"]);
   const [all, ...containers] = events.map(changesOf);
   expect(all).toContainEqual({ type: "delete", path: ["c"] });
   expect(containers).toEqual([
-    [{ type: "delete", path: ["mine"] }, { type: "set", path: ["theirs"], value: 1 }],
+    [
+      { type: "delete", path: ["mine"] },
+      { type: "set", path: ["theirs"], value: 1 },
+    ],
     [{ type: "splice", path: [], at: 0, deleted: 2, inserted: [1] }],
-    [{ type: "text", path: [], at: 0, deleted: 2, inserted: "" }, { type: "text", path: [], at: 0, deleted: 0, inserted: "a" }],
+    [
+      { type: "text", path: [], at: 0, deleted: 2, inserted: "" },
+      { type: "text", path: [], at: 0, deleted: 0, inserted: "a" },
+    ],
   ]);
 });
 
@@ -172,7 +218,10 @@ describe("assign", () => {
     const events = record(shape);
     shape.assign({ position: { x: 1, y: 0 }, colour: "red", old: undefined } as never);
     expect(events).toHaveLength(1);
-    expect(changesOf(events)).toEqual([{ type: "delete", path: ["old"] }, { type: "set", path: ["position"], value: { x: 1, y: 0 } }]);
+    expect(changesOf(events)).toEqual([
+      { type: "delete", path: ["old"] },
+      { type: "set", path: ["position"], value: { x: 1, y: 0 } },
+    ]);
     sync();
     expect(shape.toJSON()).toEqual({ position: { x: 1, y: 0 }, colour: "blue" });
     const version = doc.version();
@@ -196,20 +245,43 @@ describe("assign", () => {
     theirs.setOf("set").add("z");
     theirs.counter("count").add(10);
     theirs.map("map").set("b", 2);
-    map.assign({ text: "one three", list: [1, { a: 2, b: 1 }, 4, 5, 3], set: ["y"], count: 3, map: { a: 2 }, gone: null });
+    map.assign({
+      text: "one three",
+      list: [1, { a: 2, b: 1 }, 4, 5, 3],
+      set: ["y"],
+      count: 3,
+      map: { a: 2 },
+      gone: null,
+    });
     sync();
-    expect(map.toJSON()).toEqual({ text: ">one three", list: [1, { a: 2, b: 2 }, 4, 5, 3], set: ["y", "z"], count: 13, map: { a: 2, b: 2 }, gone: null });
+    expect(map.toJSON()).toEqual({
+      text: ">one three",
+      list: [1, { a: 2, b: 2 }, 4, 5, 3],
+      set: ["y", "z"],
+      count: 13,
+      map: { a: 2, b: 2 },
+      gone: null,
+    });
   });
 
   test("keeps concurrent edits on their rows when it drops, edits and adds rows of a list", () => {
     const map = doc.map("m");
     const row = (name: string, size = 0) => ({ name, size });
-    for (const name of ["d", "c", "b", "a"]) map.list("rows").insertMap(0).assign(row(name, name.charCodeAt(0)));
+    for (const name of ["d", "c", "b", "a"])
+      map
+        .list("rows")
+        .insertMap(0)
+        .assign(row(name, name.charCodeAt(0)));
     sync();
     for (const at of [1, 2, 3]) other.map("m").list("rows").map(at).set("note", at);
     map.assign({ rows: [row("b", 1), row("c", 99), row("new"), row("d", 2)] });
     sync();
-    expect(map.list("rows").toJSON()).toEqual([{ ...row("b", 1), note: 1 }, { ...row("c", 99), note: 2 }, row("new"), { ...row("d", 2), note: 3 }]);
+    expect(map.list("rows").toJSON()).toEqual([
+      { ...row("b", 1), note: 1 },
+      { ...row("c", 99), note: 2 },
+      row("new"),
+      { ...row("d", 2), note: 3 },
+    ]);
   });
 
   test("gives a list the assigned elements, whatever it held", () => {
@@ -218,7 +290,12 @@ describe("assign", () => {
     for (let round = 0; round < 300; round++) {
       list.insertMap(random(list.length + 1)).assign({ a: random(2), b: random(2) });
       const length = round % 100 === 99 ? 700 : random(8);
-      const content = { list: Array.from({ length }, () => [null, random(3), { a: random(2), b: random(2) }, { id: random(3) }][random(4)]!) };
+      const content = {
+        list: Array.from(
+          { length },
+          () => [null, random(3), { a: random(2), b: random(2) }, { id: random(3) }][random(4)]!,
+        ),
+      };
       map.assign(content);
       expect(map.toJSON()).toEqual(content);
     }
@@ -242,18 +319,28 @@ describe("assign", () => {
     cyclic["self"] = cyclic;
     const [before, version] = [map.toJSON(), doc.version()];
     const cases: [string, object, number?][] = [
-      ["INVALID_VALUE", { z: new Date() }], ["LIMIT_VALUE", { z: "x".repeat(1 << 20) }], ["LIMIT_KEY", { ["k".repeat(2000)]: 1 }],
-      ["SPLIT_SURROGATE", { z: "\ud800" }], ["SPLIT_SURROGATE", { text: "\ud800" }], ["LIMIT_DEPTH", cyclic], ["LIMIT_DEPTH", cyclic, 1000],
-      ["WRONG_KIND", { tree: [] }], ["INVALID_VALUE", { count: 1.5 }], ["INVALID_ARGUMENT", {}, -1],
+      ["INVALID_VALUE", { z: new Date() }],
+      ["LIMIT_VALUE", { z: "x".repeat(1 << 20) }],
+      ["LIMIT_KEY", { ["k".repeat(2000)]: 1 }],
+      ["SPLIT_SURROGATE", { z: "\ud800" }],
+      ["SPLIT_SURROGATE", { text: "\ud800" }],
+      ["LIMIT_DEPTH", cyclic],
+      ["LIMIT_DEPTH", cyclic, 1000],
+      ["WRONG_KIND", { tree: [] }],
+      ["INVALID_VALUE", { count: 1.5 }],
+      ["INVALID_ARGUMENT", {}, -1],
     ];
-    for (const [code, fields, depth = 0] of cases) expect(codeOf(() => map.assign({ first: 1, ...before, ...fields }, { depth }))).toBe(code);
+    for (const [code, fields, depth = 0] of cases)
+      expect(codeOf(() => map.assign({ first: 1, ...before, ...fields }, { depth }))).toBe(code);
     expect(codeOf(() => map.assign([] as never))).toBe("INVALID_ARGUMENT");
     expect(doc.version()).toEqual(version);
   });
 
   test("is checked against a schema as a whole", async () => {
     const shape = z.object({ from: z.number(), to: z.number() }).refine(({ from, to }) => from <= to);
-    const checked = await open(`observe-${count++}-schema`, { schema: z.object({ shapes: z.record(z.string(), shape) }) });
+    const checked = await open(`observe-${count++}-schema`, {
+      schema: z.object({ shapes: z.record(z.string(), shape) }),
+    });
     const a = checked.map("shapes").map("a");
     a.assign({ from: 1, to: 2 });
     a.assign({ from: 5, to: 6 });
@@ -274,7 +361,10 @@ test("create makes an empty container that others see, and leaves an existing on
   map.create("label", "text");
   expect(subscriber).toHaveBeenCalledTimes(4);
   map.set("plain", 1);
-  expect([codeOf(() => map.create("plain", "map")), codeOf(() => map.create("a", "array" as never))]).toEqual(["WRONG_KIND", "INVALID_ARGUMENT"]);
+  expect([codeOf(() => map.create("plain", "map")), codeOf(() => map.create("a", "array" as never))]).toEqual([
+    "WRONG_KIND",
+    "INVALID_ARGUMENT",
+  ]);
   sync();
   for (const each of [doc, other]) expect(each.toJSON()).toEqual({ m: { tags: [], style: {}, label: "x", plain: 1 } });
 });

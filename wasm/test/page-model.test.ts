@@ -3,7 +3,15 @@
 import { deleteSelection, joinBackward, joinForward, splitBlock } from "prosemirror-commands";
 import { Schema, type Node } from "prosemirror-model";
 import { EditorState, NodeSelection, Plugin, TextSelection, type Command, type Transaction } from "prosemirror-state";
-import { CellSelection, cellAround, deleteTable, fixTables, mergeCells, splitCell, toggleHeaderRow } from "prosemirror-tables";
+import {
+  CellSelection,
+  cellAround,
+  deleteTable,
+  fixTables,
+  mergeCells,
+  splitCell,
+  toggleHeaderRow,
+} from "prosemirror-tables";
 import { Decoration, DecorationSet } from "prosemirror-view";
 import { describe, expect, test, vi } from "vitest";
 
@@ -23,7 +31,10 @@ async function editor(page?: Node, plugins: Plugin[] = []): Promise<Editor & { e
   const errors: string[] = [];
   doc.on("error", ({ code, message }) => errors.push(`${code}: ${message}`));
   if (page) seedPage(doc, text, schema, page);
-  const state = EditorState.create({ doc: nodeOf(schema, text), plugins: [...driftwood(doc, text, { cursors: false }), ...plugins] });
+  const state = EditorState.create({
+    doc: nodeOf(schema, text),
+    plugins: [...driftwood(doc, text, { cursors: false }), ...plugins],
+  });
   return closeAfter({ doc, text, errors, view: headlessView(state) });
 }
 
@@ -32,49 +43,183 @@ const list = (...items: string[]): Node => node("list", ...items.map((text) => n
 const table = (...rows: string[]): Node => node("table", ...rows.map((cells) => row(...cells.split("|"))));
 const atom = (name: string, attrs: object = {}): Node => schema.node(name, { src: "a.png", ...attrs });
 const marked = (name: string, attrs: object): Node => p(schema.text("ab", [schema.mark(name, attrs)]));
-const edit = (change: (tr: Transaction) => Transaction): Edit => ({ view }) => view.dispatch(change(view.state.tr));
+const edit =
+  (change: (tr: Transaction) => Transaction): Edit =>
+  ({ view }) =>
+    view.dispatch(change(view.state.tr));
 
 /** Puts the caret `offset` positions after the start of `text`, then runs commands and named actions. Any other string is typed. */
-const at = (text: string, offset: number, ...steps: (string | Command)[]): Edit => (one) => {
-  go(one, text);
-  edit((tr) => tr.setSelection(TextSelection.create(tr.doc, tr.selection.from + offset)))(one);
-  for (const step of steps) {
-    if (typeof step !== "string") step(one.view.state, one.view.dispatch);
-    else if (step in ACTIONS) ACTIONS[step]!(one.view, () => "+");
-    else type(one, step);
-  }
-};
-const deleteBlock: Command = ({ tr, selection: { $from } }, dispatch) => (dispatch!(tr.delete($from.before(), $from.after())), true);
+const at =
+  (text: string, offset: number, ...steps: (string | Command)[]): Edit =>
+  (one) => {
+    go(one, text);
+    edit((tr) => tr.setSelection(TextSelection.create(tr.doc, tr.selection.from + offset)))(one);
+    for (const step of steps) {
+      if (typeof step !== "string") step(one.view.state, one.view.dispatch);
+      else if (step in ACTIONS) ACTIONS[step]!(one.view, () => "+");
+      else type(one, step);
+    }
+  };
+const deleteBlock: Command = ({ tr, selection: { $from } }, dispatch) => (
+  dispatch!(tr.delete($from.before(), $from.after())),
+  true
+);
 
 const [three, prices] = [[p("one"), p("two"), p("three")], [table("tea|3", "milk|2", "100|9")]];
 const both = { align: "left", colour: "red" };
 
 test.each<[string, Node[], Edit, Edit, Node[]]>([
-  ["typing at the end of a block, and Enter there", three, at("one", 3, "!"), at("one", 3, "Enter", "new"), [p("one!"), p("new"), p("two"), p("three")]],
-  ["typing at the start of a block, and a new block before it", three, at("two", 0, "a", "b"), at("one", 3, "Enter", "new"), [p("one"), p("new"), p("abtwo"), p("three")]],
+  [
+    "typing at the end of a block, and Enter there",
+    three,
+    at("one", 3, "!"),
+    at("one", 3, "Enter", "new"),
+    [p("one!"), p("new"), p("two"), p("three")],
+  ],
+  [
+    "typing at the start of a block, and a new block before it",
+    three,
+    at("two", 0, "a", "b"),
+    at("one", 3, "Enter", "new"),
+    [p("one"), p("new"), p("abtwo"), p("three")],
+  ],
   ["typing in a deleted block", three, at("two", 1, "!"), at("two", 0, deleteBlock), [p("one"), p("!"), p("three")]],
-  ["typing in a deleted first block", three, at("one", 1, "!"), at("one", 0, deleteBlock), [p("!"), p("two"), p("three")]],
+  [
+    "typing in a deleted first block",
+    three,
+    at("one", 1, "!"),
+    at("one", 0, deleteBlock),
+    [p("!"), p("two"), p("three")],
+  ],
   ["joining a deleted block", three, at("two", 0, joinBackward), at("two", 0, deleteBlock), [p("one"), p("three")]],
   ["splitting at the same place", [p("ab")], at("b", 0, splitBlock), at("b", 0, splitBlock), [p("a"), p("b")]],
-  ["two joins", [node("heading", "a"), p("b"), p("c")], at("b", 0, joinBackward), at("c", 0, joinBackward), [node("heading", "abc")]],
-  ["a join, and a change of type", [p("a"), p("b")], at("b", 0, joinBackward), at("a", 0, "set type"), [node("heading", "ab")]],
-  ["Backspace and Delete in one empty line", [p("a"), p(), p("b")], at("a", 3, joinBackward), at("a", 3, joinForward), [p("a"), p("b")]],
-  ["a tick, and a split of its item", [list("ab")], at("a", 0, "tick"), at("b", 0, "Enter"), [node("list", schema.node("item", { done: true }, p("a")), node("item", p("b")))]],
-  ["a new last item, and a paragraph after the list", [list("a")], at("a", 1, "Enter", "b"), at("a", 1, "Enter", "lift", "c"), [list("a", "b"), p("c")]],
-  ["a new first item, and a paragraph before the list", [list("a")], edit((tr) => tr.insert(1, node("item", p("b")))), edit((tr) => tr.insert(0, p("c"))), [p("c"), list("b", "a")]],
-  ["a new item, and a split of its list", [list("a", "b", "c", "d")], at("c", 1, "Enter", "n"), at("b", 0, "lift"), [list("a"), p("b"), list("c", "n", "d")]],
-  ["a new block among blocks that are wrapped", three, at("one", 3, "Enter", "n"), (one) => write(one, page(node("quote", ...three))), [node("quote", p("one"), p("n"), p("two"), p("three"))]],
-  ["two pictures in one empty line", [p("a"), p()], at("a", 3, "picture"), at("a", 3, "picture"), [p("a"), atom("picture", { src: "+" }), atom("picture", { src: "+" })]],
-  ["two attributes of a block", [atom("picture")], edit((tr) => tr.setNodeAttribute(0, "align", "left")), edit((tr) => tr.setNodeMarkup(0, null, { src: "a.png", colour: "red" })), [atom("picture", both)]],
-  ["two attributes of an inline node", [p(atom("icon"))], edit((tr) => tr.setNodeAttribute(1, "align", "left")), edit((tr) => tr.setNodeMarkup(1, null, { src: "a.png", colour: "red" })), [p(atom("icon", both))]],
-  ["two attributes of a mark", [marked("link", { href: "x" })], edit((tr) => tr.addMark(1, 3, schema.mark("link", { href: "y" }))), edit((tr) => tr.addMark(1, 3, schema.mark("link", { href: "x", title: "t" }))), [marked("link", { href: "y", title: "t" })]],
-  ["two attributes of a new mark", [p("ab")], edit((tr) => tr.addMark(1, 3, schema.mark("style", { align: "left" }))), edit((tr) => tr.addMark(1, 3, schema.mark("style", { colour: "red" }))), [marked("style", both)]],
-  ["a mark on a block, and typing in it", [p("a")], edit((tr) => tr.addNodeMark(0, schema.mark("link", { href: "x" }))), at("a", 1, "b"), [p("ab").mark([schema.mark("link", { href: "x" })])]],
-  ["setting the page, and typing", three, (one) => write(one, page(p("first"), p("one"), p("two"), p("3"))), at("two", 3, "!"), [p("first"), p("one"), p("two!"), p("3")]],
-  ["a new row, and a new column", prices, at("tea", 0, "row after"), at("tea", 0, "column after"), [table("tea|+|3", "+||+", "milk|+|2", "100|+|9")]],
-  ["a new row, and a deleted column", prices, at("tea", 0, "row after"), at("tea", 0, "delete column"), [table("3", "+", "2", "9")]],
+  [
+    "two joins",
+    [node("heading", "a"), p("b"), p("c")],
+    at("b", 0, joinBackward),
+    at("c", 0, joinBackward),
+    [node("heading", "abc")],
+  ],
+  [
+    "a join, and a change of type",
+    [p("a"), p("b")],
+    at("b", 0, joinBackward),
+    at("a", 0, "set type"),
+    [node("heading", "ab")],
+  ],
+  [
+    "Backspace and Delete in one empty line",
+    [p("a"), p(), p("b")],
+    at("a", 3, joinBackward),
+    at("a", 3, joinForward),
+    [p("a"), p("b")],
+  ],
+  [
+    "a tick, and a split of its item",
+    [list("ab")],
+    at("a", 0, "tick"),
+    at("b", 0, "Enter"),
+    [node("list", schema.node("item", { done: true }, p("a")), node("item", p("b")))],
+  ],
+  [
+    "a new last item, and a paragraph after the list",
+    [list("a")],
+    at("a", 1, "Enter", "b"),
+    at("a", 1, "Enter", "lift", "c"),
+    [list("a", "b"), p("c")],
+  ],
+  [
+    "a new first item, and a paragraph before the list",
+    [list("a")],
+    edit((tr) => tr.insert(1, node("item", p("b")))),
+    edit((tr) => tr.insert(0, p("c"))),
+    [p("c"), list("b", "a")],
+  ],
+  [
+    "a new item, and a split of its list",
+    [list("a", "b", "c", "d")],
+    at("c", 1, "Enter", "n"),
+    at("b", 0, "lift"),
+    [list("a"), p("b"), list("c", "n", "d")],
+  ],
+  [
+    "a new block among blocks that are wrapped",
+    three,
+    at("one", 3, "Enter", "n"),
+    (one) => write(one, page(node("quote", ...three))),
+    [node("quote", p("one"), p("n"), p("two"), p("three"))],
+  ],
+  [
+    "two pictures in one empty line",
+    [p("a"), p()],
+    at("a", 3, "picture"),
+    at("a", 3, "picture"),
+    [p("a"), atom("picture", { src: "+" }), atom("picture", { src: "+" })],
+  ],
+  [
+    "two attributes of a block",
+    [atom("picture")],
+    edit((tr) => tr.setNodeAttribute(0, "align", "left")),
+    edit((tr) => tr.setNodeMarkup(0, null, { src: "a.png", colour: "red" })),
+    [atom("picture", both)],
+  ],
+  [
+    "two attributes of an inline node",
+    [p(atom("icon"))],
+    edit((tr) => tr.setNodeAttribute(1, "align", "left")),
+    edit((tr) => tr.setNodeMarkup(1, null, { src: "a.png", colour: "red" })),
+    [p(atom("icon", both))],
+  ],
+  [
+    "two attributes of a mark",
+    [marked("link", { href: "x" })],
+    edit((tr) => tr.addMark(1, 3, schema.mark("link", { href: "y" }))),
+    edit((tr) => tr.addMark(1, 3, schema.mark("link", { href: "x", title: "t" }))),
+    [marked("link", { href: "y", title: "t" })],
+  ],
+  [
+    "two attributes of a new mark",
+    [p("ab")],
+    edit((tr) => tr.addMark(1, 3, schema.mark("style", { align: "left" }))),
+    edit((tr) => tr.addMark(1, 3, schema.mark("style", { colour: "red" }))),
+    [marked("style", both)],
+  ],
+  [
+    "a mark on a block, and typing in it",
+    [p("a")],
+    edit((tr) => tr.addNodeMark(0, schema.mark("link", { href: "x" }))),
+    at("a", 1, "b"),
+    [p("ab").mark([schema.mark("link", { href: "x" })])],
+  ],
+  [
+    "setting the page, and typing",
+    three,
+    (one) => write(one, page(p("first"), p("one"), p("two"), p("3"))),
+    at("two", 3, "!"),
+    [p("first"), p("one"), p("two!"), p("3")],
+  ],
+  [
+    "a new row, and a new column",
+    prices,
+    at("tea", 0, "row after"),
+    at("tea", 0, "column after"),
+    [table("tea|+|3", "+||+", "milk|+|2", "100|+|9")],
+  ],
+  [
+    "a new row, and a deleted column",
+    prices,
+    at("tea", 0, "row after"),
+    at("tea", 0, "delete column"),
+    [table("3", "+", "2", "9")],
+  ],
   ["typing in a deleted row", prices, at("2", 1, "5"), at("2", 0, "delete row"), [table("tea|3", "100|9")]],
-  ["typing at the start of a deleted row", prices, at("milk", 0, "5"), at("2", 0, "delete row"), [table("tea|3", "100|9")]],
+  [
+    "typing at the start of a deleted row",
+    prices,
+    at("milk", 0, "5"),
+    at("2", 0, "delete row"),
+    [table("tea|3", "100|9")],
+  ],
   ["typing in a deleted column", prices, at("2", 1, "5"), at("2", 0, "delete column"), [table("tea", "milk", "100")]],
 ])("merges %s", async (_, blocks, first, second, merged) => {
   // Random replica IDs order concurrent insertions.
@@ -84,7 +229,8 @@ test.each<[string, Node[], Edit, Edit, Node[]]>([
     second(two);
     meet(one, two);
     expect(shown(one)).toBe(page(...merged).toString());
-    for (const doc of [one.view.state.doc, two.view.state.doc, nodeOf(schema, two.text)]) expect(doc.toJSON()).toEqual(page(...merged).toJSON());
+    for (const doc of [one.view.state.doc, two.view.state.doc, nodeOf(schema, two.text)])
+      expect(doc.toJSON()).toEqual(page(...merged).toJSON());
   }
 });
 
@@ -95,13 +241,17 @@ test("page attributes merge one by one, and survive when all content is replaced
   meet(one, two);
   write(one, page(atom("picture")));
   meet(one, two);
-  for (const { attrs } of [two.view.state.doc, nodeOf(schema, two.text)]) expect({ ...attrs }).toEqual({ lang: "en", theme: "dark" });
+  for (const { attrs } of [two.view.state.doc, nodeOf(schema, two.text)])
+    expect({ ...attrs }).toEqual({ lang: "en", theme: "dark" });
 });
 
 test("a node selection and a decoration survive changes on both sides", async () => {
   const start = page(p("top"), atom("picture"), p("middle"), p("end"));
   const plugin = new Plugin<DecorationSet>({
-    state: { init: (_, { doc }) => DecorationSet.create(doc, [Decoration.inline(8, 11, {})]), apply: (tr, set) => set.map(tr.mapping, tr.doc) },
+    state: {
+      init: (_, { doc }) => DecorationSet.create(doc, [Decoration.inline(8, 11, {})]),
+      apply: (tr, set) => set.map(tr.mapping, tr.doc),
+    },
   });
   const [one, two] = [await editor(start, [plugin]), await editor(start)];
   edit((tr) => tr.setSelection(NodeSelection.create(tr.doc, 5)))(one);
@@ -109,7 +259,12 @@ test("a node selection and a decoration survive changes on both sides", async ()
   meet(one, two);
   const { state } = one.view;
   expect(state.selection).toMatchObject({ node: { attrs: both } });
-  expect(plugin.getState(state)!.find().map(({ from, to }) => state.doc.textBetween(from, to))).toEqual(["idd"]);
+  expect(
+    plugin
+      .getState(state)!
+      .find()
+      .map(({ from, to }) => state.doc.textBetween(from, to)),
+  ).toEqual(["idd"]);
 });
 
 test("a keystroke costs no more in a changed block than in plain text", async () => {
@@ -173,7 +328,10 @@ describe("content that cannot be stored", () => {
   });
 
   test("is reported for an attribute that repeats an array, in an edit and in a seed", async () => {
-    const bad = page(p("before"), atom("picture", { src: Array.from({ length: 40 }).reduce((part) => [part, part], 1) }));
+    const bad = page(
+      p("before"),
+      atom("picture", { src: Array.from({ length: 40 }).reduce((part) => [part, part], 1) }),
+    );
     const one = await editor();
     write(one, bad);
     await vi.waitFor(() => expect(one.errors).toEqual([expect.stringContaining("LIMIT_VALUE")]));
@@ -190,14 +348,21 @@ describe("content that cannot be stored", () => {
 });
 
 describe("a new editor", () => {
-  test.each([[page(p("old"), p("end"))], [page(node("heading", "old"), p(), p("end"))], [page(list("old"), p("end"))]])("keeps what is typed before it displays %s", async (stored) => {
-    const { doc, text } = await editor(stored);
-    const one = { doc, text, view: headlessView(EditorState.create({ schema, plugins: driftwood(doc, text, { cursors: false }) })) };
-    for (const letter of "do ") type(one, letter);
-    await Promise.resolve();
-    expect(one.view.state.doc.textContent).toBe("do oldend");
-    expect(shown(one)).toBe(nodeOf(schema, text).toString());
-  });
+  test.each([[page(p("old"), p("end"))], [page(node("heading", "old"), p(), p("end"))], [page(list("old"), p("end"))]])(
+    "keeps what is typed before it displays %s",
+    async (stored) => {
+      const { doc, text } = await editor(stored);
+      const one = {
+        doc,
+        text,
+        view: headlessView(EditorState.create({ schema, plugins: driftwood(doc, text, { cursors: false }) })),
+      };
+      for (const letter of "do ") type(one, letter);
+      await Promise.resolve();
+      expect(one.view.state.doc.textContent).toBe("do oldend");
+      expect(shown(one)).toBe(nodeOf(schema, text).toString());
+    },
+  );
 
   test("does not store the ID of its placeholder paragraph", async () => {
     const one = await editor();
@@ -213,13 +378,19 @@ test("a seed appears once, from a node or from JSON, and is checked", async () =
   seedPage(two.doc, nested(two), schema, PAGE.toJSON() as object);
   meet(one, two);
   expect(nodeOf(schema, nested(one)).toJSON()).toEqual(PAGE.toJSON());
-  expect(() => seedPage(one.doc, one.text, schema, { type: "doc", content: [{ type: "video" }] })).toThrow(/not a document of this schema/);
+  expect(() => seedPage(one.doc, one.text, schema, { type: "doc", content: [{ type: "video" }] })).toThrow(
+    /not a document of this schema/,
+  );
 });
 
 test("a schema whose top node holds text is one line", async () => {
   const title = new Schema({ nodes: { doc: { content: "text*" }, text: {} } });
   const { doc, text } = await editor();
-  const one = { doc, text, view: headlessView(EditorState.create({ schema: title, plugins: driftwood(doc, text, { cursors: false }) })) };
+  const one = {
+    doc,
+    text,
+    view: headlessView(EditorState.create({ schema: title, plugins: driftwood(doc, text, { cursors: false }) })),
+  };
   for (const letter of "abc") type(one, letter);
   edit((tr) => tr.delete(0, 1))(one);
   expect([text.toString(), nodeOf(title, text).toString()]).toEqual(["bc\n", 'doc("bc")']);
@@ -229,7 +400,10 @@ test("a schema whose top node holds text is one line", async () => {
 function actOnRange(one: Editor, random: (n: number) => number): void {
   const { doc } = one.view.state;
   const from = random(doc.content.size);
-  const selection = TextSelection.between(doc.resolve(from), doc.resolve(Math.min(doc.content.size, from + random(25))));
+  const selection = TextSelection.between(
+    doc.resolve(from),
+    doc.resolve(Math.min(doc.content.size, from + random(25))),
+  );
   const [first, last] = [cellAround(selection.$from), cellAround(selection.$to)];
   if (first && first.node(-1) === last?.node(-1)) {
     edit((tr) => tr.setSelection(new CellSelection(first, last)))(one);
@@ -251,7 +425,13 @@ function actOnText({ text }: Editor, random: (n: number) => number): void {
   if (choice === 0) text.delete(from, to - from);
   else if (choice === 1) text.insert(from, ["\n", "raw", "a\nb"][random(3)]!);
   else if (choice === 2) text.applyDelta([{ retain: target }, ...text.toDelta(from, to)]);
-  else text.mark(from, to, ["block", "block:start", "block:~x:parent", "block:deleted:0"][random(4)]!, [7, "x", [1, { ids: ["x"] }], { ids: ["x"], type: "list", parent: "x" }][random(4)]!);
+  else
+    text.mark(
+      from,
+      to,
+      ["block", "block:start", "block:~x:parent", "block:deleted:0"][random(4)]!,
+      [7, "x", [1, { ids: ["x"] }], { ids: ["x"], type: "list", parent: "x" }][random(4)]!,
+    );
 }
 
 test("a page stays valid and editable whatever is written to its text", async () => {
@@ -266,34 +446,42 @@ test("a page stays valid and editable whatever is written to its text", async ()
       ACTIONS[["type", "icon", "picture", "set type"][random(4)]!]!(one.view, () => "+");
       const { textContent } = one.view.state.doc;
       await Promise.resolve();
-      expect([one.errors, one.view.state.doc.textContent, shown(one)], `seed ${seed}, step ${step}`).toEqual([[], textContent, nodeOf(schema, one.text).toString()]);
+      expect([one.errors, one.view.state.doc.textContent, shown(one)], `seed ${seed}, step ${step}`).toEqual([
+        [],
+        textContent,
+        nodeOf(schema, one.text).toString(),
+      ]);
     }
   }
 }, 300_000);
 
-test.each(SEEDS)("after any history of merges, an edit is stored exactly, and incremental reading equals a full read: seed %i", async (seed) => {
-  const random = dice(seed);
-  seedRandomness(seed);
-  const all = [await editor(PAGE), await editor(PAGE), await editor(PAGE)];
-  let next = 0x4e00;
-  const near = random(20);
-  for (let step = 0; step < 80; step += 1) {
-    const one = all[random(3)]!;
-    const [before, choice] = [shown(one), random(12)];
-    if (choice < 2) meet(one, all[random(3)]!);
-    else if (choice === 2) run(one, random(3) > 0 ? undo : redo);
-    else if (choice < 5) actOnRange(one, random);
-    else act(one.view, near + random(4), random, () => String.fromCharCode(next++));
-    const { state } = one.view;
-    const context = `seed ${seed}, step ${step}, choice ${choice}, from ${before}`;
-    const stored = nodeOf(schema, one.text);
-    stored.check();
-    expect(fixTables(EditorState.create({ doc: stored })) === undefined, context).toBe(true);
-    // Some commands of prosemirror-tables leave a malformed table, which is displayed repaired.
-    if (!fixTables(state) && !stored.eq(state.doc)) expect([stored.toString(), stored.toJSON()], context).toEqual([state.doc.toString(), state.doc.toJSON()]);
-    await Promise.resolve();
-    expect(one.errors.splice(0), context).toEqual([]);
-  }
-  meet(...all);
-  for (const one of all) expect(one.view.state.doc.eq(all[0]!.view.state.doc), `seed ${seed}`).toBe(true);
-});
+test.each(SEEDS)(
+  "after any history of merges, an edit is stored exactly, and incremental reading equals a full read: seed %i",
+  async (seed) => {
+    const random = dice(seed);
+    seedRandomness(seed);
+    const all = [await editor(PAGE), await editor(PAGE), await editor(PAGE)];
+    let next = 0x4e00;
+    const near = random(20);
+    for (let step = 0; step < 80; step += 1) {
+      const one = all[random(3)]!;
+      const [before, choice] = [shown(one), random(12)];
+      if (choice < 2) meet(one, all[random(3)]!);
+      else if (choice === 2) run(one, random(3) > 0 ? undo : redo);
+      else if (choice < 5) actOnRange(one, random);
+      else act(one.view, near + random(4), random, () => String.fromCharCode(next++));
+      const { state } = one.view;
+      const context = `seed ${seed}, step ${step}, choice ${choice}, from ${before}`;
+      const stored = nodeOf(schema, one.text);
+      stored.check();
+      expect(fixTables(EditorState.create({ doc: stored })) === undefined, context).toBe(true);
+      // Some commands of prosemirror-tables leave a malformed table, which is displayed repaired.
+      if (!fixTables(state) && !stored.eq(state.doc))
+        expect([stored.toString(), stored.toJSON()], context).toEqual([state.doc.toString(), state.doc.toJSON()]);
+      await Promise.resolve();
+      expect(one.errors.splice(0), context).toEqual([]);
+    }
+    meet(...all);
+    for (const one of all) expect(one.view.state.doc.eq(all[0]!.view.state.doc), `seed ${seed}`).toBe(true);
+  },
+);

@@ -6,7 +6,22 @@ import { open } from "driftwood-sync";
 import * as current from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
 import { p, schema } from "./intent/commands.js";
-import { editor, editors, join, linesOf, move, redo, remove, removeBlock, split, sync, typeAfter, typeBefore, undo, type Editor } from "./page-moves/editor.js";
+import {
+  editor,
+  editors,
+  join,
+  linesOf,
+  move,
+  redo,
+  remove,
+  removeBlock,
+  split,
+  sync,
+  typeAfter,
+  typeBefore,
+  undo,
+  type Editor,
+} from "./page-moves/editor.js";
 import { openPage } from "./pages.js";
 import { RELEASES, hasHistory, releasedBinding } from "./released-bindings.js";
 import { seedRandomness } from "./seeded.js";
@@ -25,16 +40,27 @@ function act(user: Editor, random: (n: number) => number, fresh: () => string): 
   const words = wordsOf(doc);
   const [word, target, choice] = [words[random(Math.max(1, words.length))], random(doc.childCount + 1), random(16)];
   if (word === undefined) return "nothing";
-  const startsBlock = doc.children.findIndex(({ textContent }) => textContent.includes(word)) > 0 && doc.children.find(({ textContent }) => textContent.includes(word))!.textContent.startsWith(word);
+  const startsBlock =
+    doc.children.findIndex(({ textContent }) => textContent.includes(word)) > 0 &&
+    doc.children.find(({ textContent }) => textContent.includes(word))!.textContent.startsWith(word);
   const [name, edit] =
-    choice < 5 ? [`move to ${target}`, move(word, target)]
-    : choice < 7 ? ["type after", typeAfter(word, fresh())]
-    : choice < 9 ? ["type before", typeBefore(word, fresh())]
-    : choice < 10 ? ["delete", remove(word)]
-    : choice < 12 ? (startsBlock ? ["join", join(word)] : ["split", split(word)])
-    : choice < 14 ? ["undo", undo]
-    : choice < 15 || doc.childCount < 4 ? ["redo", redo]
-    : ["delete the block", removeBlock(word)];
+    choice < 5
+      ? [`move to ${target}`, move(word, target)]
+      : choice < 7
+        ? ["type after", typeAfter(word, fresh())]
+        : choice < 9
+          ? ["type before", typeBefore(word, fresh())]
+          : choice < 10
+            ? ["delete", remove(word)]
+            : choice < 12
+              ? startsBlock
+                ? ["join", join(word)]
+                : ["split", split(word)]
+              : choice < 14
+                ? ["undo", undo]
+                : choice < 15 || doc.childCount < 4
+                  ? ["redo", redo]
+                  : ["delete the block", removeBlock(word)];
   edit(user);
   return `${name} ${word}`;
 }
@@ -63,7 +89,10 @@ async function reverting(source: Editor, seed: number): Promise<() => Promise<st
   doc.journal.name("merged");
   const page = read();
   return async () => {
-    const edits = { "later edits": () => doc.import(source.doc.export()), "a deletion": () => text.delete(0, text.length) };
+    const edits = {
+      "later edits": () => doc.import(source.doc.export()),
+      "a deletion": () => text.delete(0, text.length),
+    };
     const problems = Object.entries(edits).flatMap(([name, edit]) => {
       edit();
       doc.revert("merged");
@@ -71,7 +100,9 @@ async function reverting(source: Editor, seed: number): Promise<() => Promise<st
       doc.revert("merged");
       if (doc.version().join() !== version) return `a repeated revert after ${name} writes`;
       if (!read().eq(page)) inexactReverts.add(seed);
-      return wordsOf(read()).sort().join() === wordsOf(page).sort().join() ? [] : `a revert after ${name} gives ${linesOf(read())}, not ${linesOf(page)}`;
+      return wordsOf(read()).sort().join() === wordsOf(page).sort().join()
+        ? []
+        : `a revert after ${name} gives ${linesOf(read())}, not ${linesOf(page)}`;
     });
     await doc.close();
     return problems;
@@ -83,8 +114,16 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
   seedRandomness(seed);
   let count = 0;
   const [random, fresh] = [dice(seed), (): string => `w${count++}x `];
-  const users = await editors([1, 2, 3, 4].map(() => p(fresh() + fresh())), [current, current, third]);
-  const [written, deleted, restored, log] = [new Map<string, Editor | undefined>(), new Set<string>(), new Set<string>(), [] as string[]];
+  const users = await editors(
+    [1, 2, 3, 4].map(() => p(fresh() + fresh())),
+    [current, current, third],
+  );
+  const [written, deleted, restored, log] = [
+    new Map<string, Editor | undefined>(),
+    new Set<string>(),
+    new Set<string>(),
+    [] as string[],
+  ];
   for (const word of wordsOf(users[0].view.state.doc)) written.set(word, undefined);
   const deletedCopies: string[] = [];
   for (let step = 0; step < STEPS; step += 1) {
@@ -94,7 +133,12 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
     const action = act(user, random, fresh);
     const after = wordsOf(user.view.state.doc);
     // An undo must not remove the words of other users.
-    for (const word of before) if (!after.includes(word) && (action.startsWith("delete") || written.get(word) === user || user.binding !== current)) deleted.add(word);
+    for (const word of before)
+      if (
+        !after.includes(word) &&
+        (action.startsWith("delete") || written.get(word) === user || user.binding !== current)
+      )
+        deleted.add(word);
     // An older client's move can double a word. Two users may then delete one copy each, and each still sees the other copy.
     for (const word of third !== current && action.startsWith("delete") ? new Set(after) : []) {
       if (countOf(word, after) === countOf(word, before)) continue;
@@ -113,26 +157,41 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
   }
   await sync(...users);
   const problems = problemsOf(users, written, deleted, restored);
-  if (!(await collected(users[0])).eq(current.nodeOf(schema, users[0].text))) problems.push("collecting tombstones changes the page");
+  if (!(await collected(users[0])).eq(current.nodeOf(schema, users[0].text)))
+    problems.push("collecting tombstones changes the page");
   const revert = third === current ? await reverting(users[0], seed) : undefined;
   // Each of these edits first stores the page as it is displayed.
   for (const { view } of users.slice(0, 2)) view.dispatch(view.state.tr.insertText("!", 1));
   await sync(...users);
   problems.push(...((await revert?.()) ?? []));
-  return [[...problems, ...problemsOf(users, written, deleted, restored)], [...log, linesOf(users[0].view.state.doc)]];
+  return [
+    [...problems, ...problemsOf(users, written, deleted, restored)],
+    [...log, linesOf(users[0].view.state.doc)],
+  ];
 }
 
-function problemsOf(users: readonly Editor[], written: ReadonlyMap<string, unknown>, deleted: ReadonlySet<string>, restored: ReadonlySet<string>): string[] {
+function problemsOf(
+  users: readonly Editor[],
+  written: ReadonlyMap<string, unknown>,
+  deleted: ReadonlySet<string>,
+  restored: ReadonlySet<string>,
+): string[] {
   const [page, third] = [current.nodeOf(schema, users[0]!.text), users[2]!.binding];
   // An older client's word can land after the first letter of a moved block; see "Format 1" in docs/internals/page-format.md.
-  const lines = linesOf(page).replace(/(?<=^|\|)w(w\d+x )/g, (found, word: string) => (written.get(word) === users[2] ? `${word}w` : found));
+  const lines = linesOf(page).replace(/(?<=^|\|)w(w\d+x )/g, (found, word: string) =>
+    written.get(word) === users[2] ? `${word}w` : found,
+  );
   // An older client can carry a word to the other side of its space.
   const shown = third === current ? wordsOf(page) : (lines.match(/w\d+x/g) ?? []).map((word) => `${word} `);
   return [
-    ...users.slice(0, 2).flatMap(({ errors, view }) => (view.state.doc.eq(page) ? errors : "an editor differs from the stored page")),
+    ...users
+      .slice(0, 2)
+      .flatMap(({ errors, view }) => (view.state.doc.eq(page) ? errors : "an editor differs from the stored page")),
     ...[...written.keys()].flatMap((word) => (shown.includes(word) || deleted.has(word) ? [] : `${word}is lost`)),
     // An undone deletion of words has no link.
-    ...shown.flatMap((word, i) => (third === current && shown.indexOf(word) < i && !restored.has(word) ? `${word}is doubled` : [])),
+    ...shown.flatMap((word, i) =>
+      third === current && shown.indexOf(word) < i && !restored.has(word) ? `${word}is doubled` : [],
+    ),
   ];
 }
 
@@ -141,17 +200,28 @@ async function expectNoProblems(third: typeof current): Promise<void> {
   // The first open document draws the client's ID from the seeded numbers. Without this one, a seed would differ when it is replayed alone.
   await editor();
   for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS; seed += 1) {
-    const [problems, log] = await runHistory(third, seed).catch((error: Error): [string[], string[]] => [[error.stack!], []]);
+    const [problems, log] = await runHistory(third, seed).catch((error: Error): [string[], string[]] => [
+      [error.stack!],
+      [],
+    ]);
     if (problems.length > 0) failures.push(`seed ${seed}: ${problems.join(", ")}\n${log.join("\n")}`);
   }
   expect(failures.join("\n\n")).toBe("");
 }
 
-test("current clients lose and double no word, collecting tombstones changes nothing, and a revert restores the page", async () => {
-  await expectNoProblems(current);
-  expect(inexactReverts.size, `seeds ${[...inexactReverts].join()}`).toBeLessThanOrEqual(Math.ceil(0.15 * RUNS));
-}, 20_000 * RUNS);
+test(
+  "current clients lose and double no word, collecting tombstones changes nothing, and a revert restores the page",
+  async () => {
+    await expectNoProblems(current);
+    expect(inexactReverts.size, `seeds ${[...inexactReverts].join()}`).toBeLessThanOrEqual(Math.ceil(0.15 * RUNS));
+  },
+  20_000 * RUNS,
+);
 
-test.skipIf(!hasHistory).each(Object.entries(RELEASES))("a client of %s among them loses no word (needs the git history)", async (_, commit) => {
-  await expectNoProblems(await releasedBinding(commit));
-}, 20_000 * RUNS);
+test.skipIf(!hasHistory).each(Object.entries(RELEASES))(
+  "a client of %s among them loses no word (needs the git history)",
+  async (_, commit) => {
+    await expectNoProblems(await releasedBinding(commit));
+  },
+  20_000 * RUNS,
+);

@@ -10,12 +10,40 @@ import { WebSocket } from "ws";
 import { open, type Doc } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 import * as current from "driftwood-sync/prosemirror";
-import { applyToPage, cursorAt, mapPosition, nodeOf, positionAt, trackPosition, updatePage } from "driftwood-sync/prosemirror";
+import {
+  applyToPage,
+  cursorAt,
+  mapPosition,
+  nodeOf,
+  positionAt,
+  trackPosition,
+  updatePage,
+} from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
 import { meet } from "./editors.js";
 import { temporaryFolder } from "./folders.js";
 import { node, p, schema } from "./intent/commands.js";
-import { all, edit, editor, editors, format, join, linesOf, move, positionOf, redo, remove, removeBlock, replace, split, sync, tick, typeAfter, typeBefore, undo } from "./page-moves/editor.js";
+import {
+  all,
+  edit,
+  editor,
+  editors,
+  format,
+  join,
+  linesOf,
+  move,
+  positionOf,
+  redo,
+  remove,
+  removeBlock,
+  replace,
+  split,
+  sync,
+  tick,
+  typeAfter,
+  typeBefore,
+  undo,
+} from "./page-moves/editor.js";
 import type { Edit, Editor } from "./page-moves/editor.js";
 import { openPage } from "./pages.js";
 import { RELEASES, hasHistory, releasedBinding } from "./released-bindings.js";
@@ -26,7 +54,8 @@ const THREE = [p("top"), p("pay 10 euros"), p("end")];
 const SEEDS = [1, 2, 3];
 const MOVES = process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 1_000 : 100;
 const list = (...items: string[]): Node => node("list", ...items.map((text) => node("item", p(text))));
-const drag = (words: string, target: string): Edit => edit(words, (tr, from, to) => tr.delete(from, to).insertText(words, positionOf(tr.doc, target) + target.length));
+const drag = (words: string, target: string): Edit =>
+  edit(words, (tr, from, to) => tr.delete(from, to).insertText(words, positionOf(tr.doc, target) + target.length));
 const read = ({ doc }: { readonly doc: Doc }): Node => nodeOf(schema, doc.text("page"));
 
 /** Two editors of a page, once with each order of their replica IDs. That order breaks the ties of a merge. */
@@ -59,7 +88,9 @@ async function merged(...users: Editor[]): Promise<Node> {
   await sync(...users);
   for (const { view, errors } of users) expect([errors, view.state.doc.toJSON()]).toEqual([[], page.toJSON()]);
   typeAfter("top", "!")(users[0]!);
-  expect(users[0]!.text.toString().replace("!", "").split("\n").filter(Boolean)).toEqual(linesOf(page).split("|").filter(Boolean));
+  expect(users[0]!.text.toString().replace("!", "").split("\n").filter(Boolean)).toEqual(
+    linesOf(page).split("|").filter(Boolean),
+  );
   return page;
 }
 
@@ -67,25 +98,85 @@ test.each<[string, Edit, Edit, string]>([
   ["a correction", move("pay"), replace("10", "25"), "top|end|pay 25 euros"],
   ["a correction of the first word", move("pay", 0), replace("pay", "owe"), "owe 10 euros|top|end"],
   ["the deletion of all text", move("pay"), remove("pay 10 euros"), "top|end|"],
-  ["typing and a deletion among surrogate pairs", all(typeAfter("10", "😀😀"), move("pay")), all(typeAfter("euros", "🙂!?"), remove("!"), remove("pay ")), "top|end|10😀😀 euros🙂?"],
-  ["a correction, after three moves", all(move("pay"), move("pay", 0), move("pay")), replace("10", "25"), "top|end|pay 25 euros"],
-  ["a correction, after the block above was moved too", all(move("pay"), move("top")), replace("10", "25"), "end|pay 25 euros|top"],
-  ["typing in the last block, after the block above was moved too", all(move("end", 0), move("pay", 0)), typeAfter("en", "-"), "pay 10 euros|en-d|top"],
+  [
+    "typing and a deletion among surrogate pairs",
+    all(typeAfter("10", "😀😀"), move("pay")),
+    all(typeAfter("euros", "🙂!?"), remove("!"), remove("pay ")),
+    "top|end|10😀😀 euros🙂?",
+  ],
+  [
+    "a correction, after three moves",
+    all(move("pay"), move("pay", 0), move("pay")),
+    replace("10", "25"),
+    "top|end|pay 25 euros",
+  ],
+  [
+    "a correction, after the block above was moved too",
+    all(move("pay"), move("top")),
+    replace("10", "25"),
+    "end|pay 25 euros|top",
+  ],
+  [
+    "typing in the last block, after the block above was moved too",
+    all(move("end", 0), move("pay", 0)),
+    typeAfter("en", "-"),
+    "pay 10 euros|en-d|top",
+  ],
   ["a correction, after an undo", all(move("pay"), undo), replace("10", "25"), "top|pay 25 euros|end"],
   ["a correction, after an undo and a redo", all(move("pay"), undo, redo), replace("10", "25"), "top|end|pay 25 euros"],
-  ["typing at both ends, after an undo and another move", all(move("pay"), undo, move("pay", 0)), all(typeBefore("pay", "do "), typeAfter("euros", " now")), "do pay 10 euros now|top|end"],
-  ["typing, after the block was deleted and restored", all(removeBlock("pay"), undo), typeAfter("10", "0"), "top|pay 100 euros|end"],
-  ["a deletion and an undo of the same block", all(removeBlock("pay"), undo), all(removeBlock("pay"), undo), "top|pay 10 euros|end"],
+  [
+    "typing at both ends, after an undo and another move",
+    all(move("pay"), undo, move("pay", 0)),
+    all(typeBefore("pay", "do "), typeAfter("euros", " now")),
+    "do pay 10 euros now|top|end",
+  ],
+  [
+    "typing, after the block was deleted and restored",
+    all(removeBlock("pay"), undo),
+    typeAfter("10", "0"),
+    "top|pay 100 euros|end",
+  ],
+  [
+    "a deletion and an undo of the same block",
+    all(removeBlock("pay"), undo),
+    all(removeBlock("pay"), undo),
+    "top|pay 10 euros|end",
+  ],
   ["a split", move("pay"), all(split("euros"), typeBefore("euros", "in ")), "top|end|pay 10 |in euros"],
-  ["a split whose first half is then replaced", move("pay"), all(split("10"), typeAfter("pay ", "1"), remove("pay ")), "top|end|1|10 euros"],
+  [
+    "a split whose first half is then replaced",
+    move("pay"),
+    all(split("10"), typeAfter("pay ", "1"), remove("pay ")),
+    "top|end|1|10 euros",
+  ],
   ["a split in a copy that loses", move("pay", 0), all(move("pay"), split("euros")), "pay 10 |euros|top|end"],
-  ["a join of a copy that loses", all(move("pay"), move("pay", 0)), all(move("pay"), join("pay")), "pay 10 euros|top|end"],
+  [
+    "a join of a copy that loses",
+    all(move("pay"), move("pay", 0)),
+    all(move("pay"), join("pay")),
+    "pay 10 euros|top|end",
+  ],
   ["a drag of the same words into another block", drag("euros", "top"), drag("euros", "top"), "topeuros|pay 10 |end"],
-  ["a word that the mover has deleted and typed again", all(remove("10"), typeAfter("pay ", "10"), move("pay")), remove("10"), "top|end|pay 10 euros"],
+  [
+    "a word that the mover has deleted and typed again",
+    all(remove("10"), typeAfter("pay ", "10"), move("pay")),
+    remove("10"),
+    "top|end|pay 10 euros",
+  ],
   ["a deletion that was undone", move("pay"), all(remove("10"), undo), "top|end|pay 10 euros"],
   ["the deletion of the whole block, which survives", move("pay"), removeBlock("pay"), "top|end|pay 10 euros"],
-  ["typing at its start, after the mover has joined the blocks around it", all(move("pay", 0), join("end")), typeBefore("pay", "do "), "do pay 10 euros|topend"],
-  ["new lines beside the block, which stay", move("pay"), all(typeAfter("top", "A"), split("A"), typeBefore("end", "B")), "top|A|Bend|pay 10 euros"],
+  [
+    "typing at its start, after the mover has joined the blocks around it",
+    all(move("pay", 0), join("end")),
+    typeBefore("pay", "do "),
+    "do pay 10 euros|topend",
+  ],
+  [
+    "new lines beside the block, which stay",
+    move("pay"),
+    all(typeAfter("top", "A"), split("A"), typeBefore("end", "B")),
+    "top|A|Bend|pay 10 euros",
+  ],
 ])("a move merges with %s", async (_, first, second, lines) => {
   for await (const [ada, bob] of inBothOrders(THREE)) {
     first(ada);
@@ -95,8 +186,16 @@ test.each<[string, Edit, Edit, string]>([
 });
 
 test.each<[string, Edit, Edit]>([
-  ["join two blocks", all(move("bbb"), removeBlock("eee"), removeBlock("ccc"), join("aaa")), all(move("bbb"), join("eee"), typeBefore("eee", "rrr "))],
-  ["reorder words", all(join("ccc"), move("aaa"), move("bbb", 1), split("bbb"), join("aaa")), all(move("ddd"), move("ddd", 0))],
+  [
+    "join two blocks",
+    all(move("bbb"), removeBlock("eee"), removeBlock("ccc"), join("aaa")),
+    all(move("bbb"), join("eee"), typeBefore("eee", "rrr ")),
+  ],
+  [
+    "reorder words",
+    all(join("ccc"), move("aaa"), move("bbb", 1), split("bbb"), join("aaa")),
+    all(move("ddd"), move("ddd", 0)),
+  ],
 ])("two users keep every word once if storing the page as displayed would %s", async (_, first, second) => {
   for await (const [ada, bob] of inBothOrders([p("top"), p("aaa bbb "), p("ccc ddd "), p("eee fff ")])) {
     first(ada);
@@ -111,7 +210,10 @@ test.each<[string, Edit, Edit]>([
 });
 
 describe("typing follows a move whose deletion mark has lost its live characters", () => {
-  test.each<[string, Edit]>([["a new block", all()], ["a block that was moved before", all(move("buy"), move("buy", 0))]])("to another move, in %s", async (_, prepare) => {
+  test.each<[string, Edit]>([
+    ["a new block", all()],
+    ["a block that was moved before", all(move("buy"), move("buy", 0))],
+  ])("to another move, in %s", async (_, prepare) => {
     for await (const [ada, bob] of inBothOrders([p("buy milk"), p("call"), p("top of it"), p("end")])) {
       prepare(ada);
       await sync(ada, bob);
@@ -161,7 +263,13 @@ describe("two users who repair a page at once", () => {
 
   test.each(["new ", "a "])("keep %j once if they take it out of the middle of a block", async (word) => {
     for await (const [ada, bob] of inBothOrders([p("top"), p("aaa bbb "), p("ccc "), p("end")])) {
-      all(remove("aaa "), move("bbb", 3), typeBefore("bbb", "one two "), typeAfter("ccc ", "ddd "), move("bbb", 1))(ada);
+      all(
+        remove("aaa "),
+        move("bbb", 3),
+        typeBefore("bbb", "one two "),
+        typeAfter("ccc ", "ddd "),
+        move("bbb", 1),
+      )(ada);
       all(move("ccc", 0), typeAfter("aaa ", word))(bob);
       await sync(ada, bob);
       const before = filledLines(ada);
@@ -174,7 +282,10 @@ describe("two users who repair a page at once", () => {
   test("keep a word with its space if their pages differ", async () => {
     for (const seed of SEEDS) {
       seedRandomness(seed);
-      const [ada, bob, cy] = (await editors([p("top"), p("pay"), p("aaa bbb "), p("end")], [current, current, current])) as [Editor, Editor, Editor];
+      const [ada, bob, cy] = (await editors(
+        [p("top"), p("pay"), p("aaa bbb "), p("end")],
+        [current, current, current],
+      )) as [Editor, Editor, Editor];
       split("bbb")(ada);
       removeBlock("aaa")(cy);
       await sync(cy, ada);
@@ -188,7 +299,12 @@ describe("two users who repair a page at once", () => {
       move("pay")(cy);
       move("end", 2)(bob);
       await sync(ada, bob, cy);
-      expect(linesOf(read(ada)).match(/one |two /g)?.sort(), `seed ${seed}: ${linesOf(read(ada))}`).toEqual(["one ", "two "]);
+      expect(
+        linesOf(read(ada))
+          .match(/one |two /g)
+          ?.sort(),
+        `seed ${seed}: ${linesOf(read(ada))}`,
+      ).toEqual(["one ", "two "]);
     }
   });
 });
@@ -207,7 +323,9 @@ test("a new last item follows its moved list", async () => {
   const [ada, bob] = await editors([p("top"), list("tea", "milk"), p("end")]);
   move("tea", 0)(ada);
   edit("milk", (tr, from) => tr.insert(tr.doc.resolve(from).after(-1), node("item", p("rum"))))(bob);
-  expect((await merged(ada, bob)).toString()).toBe(node("doc", list("tea", "milk", "rum"), p("top"), p("end")).toString());
+  expect((await merged(ada, bob)).toString()).toBe(
+    node("doc", list("tea", "milk", "rum"), p("top"), p("end")).toString(),
+  );
 });
 
 test("typing keeps the formatting around it, and formatting that has followed a move can be removed", async () => {
@@ -320,7 +438,10 @@ test("a deletion that waits for write access follows a second move", async () =>
   await doc.close();
 });
 
-test.each([["at its end", typeAfter("two", "\nthree"), "one\ntwo\nthree"], ["in its middle", typeAfter("one", "\nhalf"), "one\nhalf\ntwo"]])("a new line %s stays in moved code", async (_, type, code) => {
+test.each([
+  ["at its end", typeAfter("two", "\nthree"), "one\ntwo\nthree"],
+  ["in its middle", typeAfter("one", "\nhalf"), "one\nhalf\ntwo"],
+])("a new line %s stays in moved code", async (_, type, code) => {
   for await (const [ada, bob] of inBothOrders([p("top"), node("heading", "one\ntwo"), p("end")])) {
     move("one")(ada);
     type(bob);
@@ -338,14 +459,28 @@ test("typing and a cursor follow an empty heading", async () => {
     ada.view.dispatch(ada.view.state.tr.delete(5, 7).insert(10, node("heading")));
     bob.view.dispatch(bob.view.state.tr.insertText("Title", 6));
     await sync(ada, bob);
-    expect([read(bob).toString(), positionAt(schema, bob.text, cursor)]).toEqual([node("doc", p("top"), p("end"), node("heading", "Title")).toString(), 16]);
+    expect([read(bob).toString(), positionAt(schema, bob.text, cursor)]).toEqual([
+      node("doc", p("top"), p("end"), node("heading", "Title")).toString(),
+      16,
+    ]);
   }
 });
 
 describe("edits made offline follow a move that arrives after a reload", () => {
-  const moved = node("doc", p("top"), p("end"), node("list", schema.node("item", { done: true }, p("buy oat ", schema.text("milk", [schema.mark("style")]), " eggs"))));
+  const moved = node(
+    "doc",
+    p("top"),
+    p("end"),
+    node(
+      "list",
+      schema.node("item", { done: true }, p("buy oat ", schema.text("milk", [schema.mark("style")]), " eggs")),
+    ),
+  );
 
-  test.each([["while no editor is open", false], ["and are still there after another reload", true]])("%s", async (_, reloads) => {
+  test.each([
+    ["while no editor is open", false],
+    ["and are still there after another reload", true],
+  ])("%s", async (_, reloads) => {
     const storage = fileStorage(temporaryFolder());
     const [ada] = await editors([p("top"), list("buy milk and eggs"), p("end")]);
     const bob = await editor(current, await open("offline", { storage }));
@@ -388,7 +523,10 @@ test("erased text does not return through a move, or through the undo of one", a
   expect(linesOf(await merged(ada, bob))).toBe("top|the word|end");
 });
 
-test.each([["after two moves", true], ["concurrently with them", false]])("text that is erased %s leaves the mover's undo stack and journal", async (_, isSynced) => {
+test.each([
+  ["after two moves", true],
+  ["concurrently with them", false],
+])("text that is erased %s leaves the mover's undo stack and journal", async (_, isSynced) => {
   const [ada, bob] = await editors([p("top"), p("the secret word"), p("end")]);
   await ada.doc.keepJournal();
   const versions: Uint8Array[] = [];
@@ -400,7 +538,15 @@ test.each([["after two moves", true], ["concurrently with them", false]])("text 
   if (isSynced) await sync(ada, bob);
   bob.text.erase(bob.text.toString().indexOf("secret"), "secret ".length);
   await sync(ada, bob);
-  for (const step of [undo, undo, ...versions.map((version): Edit => ({ doc }) => doc.revert(version))]) {
+  for (const step of [
+    undo,
+    undo,
+    ...versions.map(
+      (version): Edit =>
+        ({ doc }) =>
+          doc.revert(version),
+    ),
+  ]) {
     step(ada);
     expect(linesOf(read(ada))).toContain("the word");
   }
@@ -417,7 +563,9 @@ test("erasing the words beside a moved block's old place does not keep an undo f
 test(`a link stays below 300 bytes after ${MOVES} moves`, async () => {
   const [ada] = await editors(THREE);
   for (let count = 0; count < MOVES; count += 1) move("pay", count % 2 === 0 ? 3 : 0)(ada);
-  const links = ada.text.toDelta().flatMap(({ attributes }) => (attributes?.["block:copy"] ? JSON.stringify(attributes["block:copy"]).length : []));
+  const links = ada.text
+    .toDelta()
+    .flatMap(({ attributes }) => (attributes?.["block:copy"] ? JSON.stringify(attributes["block:copy"]).length : []));
   expect(links).not.toEqual([]);
   expect(Math.max(...links)).toBeLessThan(300);
 });
@@ -429,8 +577,20 @@ test("a page stays editable whatever its links say", async () => {
     const run = (count: number): string => `${ada.doc.replica}:${1 + random(40)}+${count}`;
     for (let step = 0; step < 6; step += 1) {
       const [count, from] = [1 + random(12), random(ada.text.length)];
-      const link = [run(count), run(count + Number(random(8) === 0)), random(3), "", ...[[], [""], ["x"], ["x", 0]][random(4)]!];
-      if (random(3) === 0) ada.text.mark(from, ada.text.length, "block:deleted:0", { ids: [], parent: "", keeps: run(2), links: [link, 7] });
+      const link = [
+        run(count),
+        run(count + Number(random(8) === 0)),
+        random(3),
+        "",
+        ...[[], [""], ["x"], ["x", 0]][random(4)]!,
+      ];
+      if (random(3) === 0)
+        ada.text.mark(from, ada.text.length, "block:deleted:0", {
+          ids: [],
+          parent: "",
+          keeps: run(2),
+          links: [link, 7],
+        });
       else ada.text.mark(from, ada.text.length, "block:copy", link);
       if (random(2) === 0) ada.text.delete(random(ada.text.length), 1);
     }
@@ -449,7 +609,9 @@ describe("a position", () => {
     for (const step of [split("euros"), move("euros"), move("euros", 0), undo]) {
       step(bob);
       await sync(ada, bob);
-      expect([tracked(), positionAt(schema, ada.text, cursor)]).toEqual(["ros", "euros"].map((words) => positionOf(ada.view.state.doc, words)));
+      expect([tracked(), positionAt(schema, ada.text, cursor)]).toEqual(
+        ["ros", "euros"].map((words) => positionOf(ada.view.state.doc, words)),
+      );
     }
   });
 
@@ -457,7 +619,12 @@ describe("a position", () => {
     ["the first word", all(remove("pay "), move("10")), "10 ", "10 "],
     ["a word in the middle", all(remove("10 "), move("pay")), "euros", "euros"],
     ["a word in a copy", all(move("pay"), remove("10 "), move("pay", 0)), "euros", "euros"],
-    ["a word, and then the next in a copy", all(remove("10 "), move("pay"), remove("eu"), move("pay", 0)), "euros", "ros"],
+    [
+      "a word, and then the next in a copy",
+      all(remove("10 "), move("pay"), remove("eu"), move("pay", 0)),
+      "euros",
+      "ros",
+    ],
   ])("follows its block although %s before it is deleted", async (_, change, words, rest) => {
     const [ada, bob] = await editors(THREE);
     const at = positionOf(ada.view.state.doc, words);
@@ -470,15 +637,26 @@ describe("a position", () => {
 
   test("outside the page is refused", async () => {
     const [{ text, view }] = await editors(THREE);
-    for (const call of [() => cursorAt(schema, text, 99), () => mapPosition(text, view.state.doc, 99)]) expect(call).toThrow(expect.objectContaining({ code: "OUT_OF_RANGE" }));
+    for (const call of [() => cursorAt(schema, text, 99), () => mapPosition(text, view.state.doc, 99)])
+      expect(call).toThrow(expect.objectContaining({ code: "OUT_OF_RANGE" }));
     expect(() => positionAt(schema, text, "?")).toThrow(expect.objectContaining({ code: "INVALID_ARGUMENT" }));
   });
 });
 
-test.each([["moved", all(move("one"), move("end", 0)), "a"], ["deleted", removeBlock("one"), undefined]])("the selection of a picture that is %s goes to no other picture", async (_, change, src) => {
+test.each([
+  ["moved", all(move("one"), move("end", 0)), "a"],
+  ["deleted", removeBlock("one"), undefined],
+])("the selection of a picture that is %s goes to no other picture", async (_, change, src) => {
   const picture = (name: string): Node => schema.node("picture", { src: name });
-  const [ada, bob] = await editors([p("top"), node("quote", p("one"), picture("a")), node("quote", p("two"), picture("b")), p("end")]);
-  ada.view.dispatch(ada.view.state.tr.setSelection(NodeSelection.create(ada.view.state.doc, positionOf(ada.view.state.doc, "one") + 4)));
+  const [ada, bob] = await editors([
+    p("top"),
+    node("quote", p("one"), picture("a")),
+    node("quote", p("two"), picture("b")),
+    p("end"),
+  ]);
+  ada.view.dispatch(
+    ada.view.state.tr.setSelection(NodeSelection.create(ada.view.state.doc, positionOf(ada.view.state.doc, "one") + 4)),
+  );
   change(bob);
   await sync(ada, bob);
   expect((ada.view.state.selection as Partial<NodeSelection>).node?.attrs["src"]).toBe(src);
@@ -487,7 +665,10 @@ test.each([["moved", all(move("one"), move("end", 0)), "a"], ["deleted", removeB
 describe("a script streams words into a block while a user edits and moves it", () => {
   const WORDS = ["a ", "b ", "c ", "d "];
 
-  async function stream(edits: readonly Edit[], begin: (bot: Pick<Editor, "doc" | "text">) => (words: string) => void): Promise<string> {
+  async function stream(
+    edits: readonly Edit[],
+    begin: (bot: Pick<Editor, "doc" | "text">) => (words: string) => void,
+  ): Promise<string> {
     const [ada] = await editors(THREE);
     const doc = await openPage();
     meet(ada, { doc });
@@ -503,35 +684,61 @@ describe("a script streams words into a block while a user edits and moves it", 
   }
 
   test("with a cursor", async () => {
-    const lines = await stream([typeBefore("pay", "do "), move("pay"), split("10"), move("euros", 0)], ({ doc, text }) => {
-      let cursor = cursorAt(schema, text, positionOf(nodeOf(schema, text), "euros"));
-      return (words) => {
-        const at = positionAt(schema, text, cursor);
-        applyToPage(doc, text, new Transform(nodeOf(schema, text)).insert(at, schema.text(words)));
-        cursor = cursorAt(schema, text, at + words.length);
-      };
-    });
+    const lines = await stream(
+      [typeBefore("pay", "do "), move("pay"), split("10"), move("euros", 0)],
+      ({ doc, text }) => {
+        let cursor = cursorAt(schema, text, positionOf(nodeOf(schema, text), "euros"));
+        return (words) => {
+          const at = positionAt(schema, text, cursor);
+          applyToPage(doc, text, new Transform(nodeOf(schema, text)).insert(at, schema.text(words)));
+          cursor = cursorAt(schema, text, at + words.length);
+        };
+      },
+    );
     expect(lines).toBe("10 a b c d euros|top|end|do pay ");
   });
 
   test("with mapped positions", async () => {
-    const lines = await stream([typeBefore("pay", "do "), move("pay"), typeAfter("10", "0"), move("euros", 0)], ({ doc, text }) => {
-      let page = nodeOf(schema, text);
-      let at = positionOf(page, "euros");
-      return (words) => {
-        const transform = new Transform(page).insert(at, schema.text(words));
-        page = applyToPage(doc, text, transform);
-        at = mapPosition(text, transform.doc, at + words.length);
-      };
-    });
+    const lines = await stream(
+      [typeBefore("pay", "do "), move("pay"), typeAfter("10", "0"), move("euros", 0)],
+      ({ doc, text }) => {
+        let page = nodeOf(schema, text);
+        let at = positionOf(page, "euros");
+        return (words) => {
+          const transform = new Transform(page).insert(at, schema.text(words));
+          page = applyToPage(doc, text, transform);
+          at = mapPosition(text, transform.doc, at + words.length);
+        };
+      },
+    );
     expect(lines).toBe("do pay 100 a b c d euros|top|end");
   });
 });
 
-describe.each([["IDs", true], ["unique texts", false]])("updatePage matches tasks by their %s", (_, hasIds) => {
-  const tasks = new Schema({ nodes: { doc: { content: "task+" }, task: { content: "paragraph", attrs: { id: { default: null }, done: { default: false } } }, paragraph: { content: "text*" }, text: {} } });
+describe.each([
+  ["IDs", true],
+  ["unique texts", false],
+])("updatePage matches tasks by their %s", (_, hasIds) => {
+  const tasks = new Schema({
+    nodes: {
+      doc: { content: "task+" },
+      task: { content: "paragraph", attrs: { id: { default: null }, done: { default: false } } },
+      paragraph: { content: "text*" },
+      text: {},
+    },
+  });
   const pageOf = (names: readonly string[], changed = ""): Node =>
-    tasks.node("doc", null, names.map((name) => tasks.node("task", { id: hasIds ? name : null }, tasks.node("paragraph", null, tasks.text(`Call ${name} ${name === changed ? "soon" : "today"}`)))));
+    tasks.node(
+      "doc",
+      null,
+      names.map((name) =>
+        tasks.node(
+          "task",
+          { id: hasIds ? name : null },
+          tasks.node("paragraph", null, tasks.text(`Call ${name} ${name === changed ? "soon" : "today"}`)),
+        ),
+      ),
+    );
 
   test("so a concurrent tick and typing stay with their task in any new order", async () => {
     const NAMES = ["Zoe", "Max", "Ann", "Eve", "Tom"];
@@ -541,16 +748,30 @@ describe.each([["IDs", true], ["unique texts", false]])("updatePage matches task
       const [server, user] = [await openPage(), await openPage()];
       updatePage(server, server.text("page"), tasks, pageOf(NAMES));
       await sync({ doc: server }, { doc: user });
-      const order = NAMES.map((name) => [random(100), name] as const).sort(([a], [b]) => a - b).map(([, name]) => name);
+      const order = NAMES.map((name) => [random(100), name] as const)
+        .sort(([a], [b]) => a - b)
+        .map(([, name]) => name);
       const [chosen, changed] = [NAMES[random(5)]!, hasIds ? NAMES[random(5)]! : ""];
       const kept = hasIds ? order.filter((name) => name === chosen || random(4) > 0) : order;
       updatePage(server, server.text("page"), tasks, pageOf(kept, changed));
       const page = nodeOf(tasks, user.text("page"));
       const at = positionOf(page, `Call ${chosen}`);
-      applyToPage(user, user.text("page"), new Transform(page).setNodeAttribute(at - 2, "done", true).insert(at + 4, tasks.text(" up")));
+      applyToPage(
+        user,
+        user.text("page"),
+        new Transform(page).setNodeAttribute(at - 2, "done", true).insert(at + 4, tasks.text(" up")),
+      );
       await sync({ doc: server }, { doc: user });
-      const expected = pageOf(kept, changed).children.map(({ textContent }, i) => (kept[i] === chosen ? [true, textContent.replace("Call", "Call up")] : [false, textContent]));
-      expect(nodeOf(tasks, server.text("page")).children.map(({ attrs, textContent }) => [attrs["done"] as boolean, textContent]), `seed ${seed}`).toEqual(expected);
+      const expected = pageOf(kept, changed).children.map(({ textContent }, i) =>
+        kept[i] === chosen ? [true, textContent.replace("Call", "Call up")] : [false, textContent],
+      );
+      expect(
+        nodeOf(tasks, server.text("page")).children.map(({ attrs, textContent }) => [
+          attrs["done"] as boolean,
+          textContent,
+        ]),
+        `seed ${seed}`,
+      ).toEqual(expected);
       for (const doc of [server, user]) await doc.close();
     }
   });
@@ -559,39 +780,77 @@ describe.each([["IDs", true], ["unique texts", false]])("updatePage matches task
 test("typing follows a block that updatePage both moves and gives another type", async () => {
   const block = { group: "block", content: "text*", attrs: { id: { default: null } } };
   const blocks = new Schema({ nodes: { doc: { content: "block+" }, paragraph: block, heading: block, text: {} } });
-  const pageOf = (...lines: [type: string, words: string][]): Node => blocks.node("doc", null, lines.map(([type, words]) => blocks.node(type, { id: words[0] }, blocks.text(words))));
+  const pageOf = (...lines: [type: string, words: string][]): Node =>
+    blocks.node(
+      "doc",
+      null,
+      lines.map(([type, words]) => blocks.node(type, { id: words[0] }, blocks.text(words))),
+    );
   const [server, user] = [await openPage(), await openPage()];
-  updatePage(server, server.text("page"), blocks, pageOf(["paragraph", "pay"], ["paragraph", "top"], ["paragraph", "end"]));
+  updatePage(
+    server,
+    server.text("page"),
+    blocks,
+    pageOf(["paragraph", "pay"], ["paragraph", "top"], ["paragraph", "end"]),
+  );
   await sync({ doc: server }, { doc: user });
-  updatePage(server, server.text("page"), blocks, pageOf(["paragraph", "top"], ["paragraph", "end"], ["heading", "pay"]));
+  updatePage(
+    server,
+    server.text("page"),
+    blocks,
+    pageOf(["paragraph", "top"], ["paragraph", "end"], ["heading", "pay"]),
+  );
   user.text("page").insert("pay".length, " now");
   await sync({ doc: server }, { doc: user });
-  expect(nodeOf(blocks, user.text("page")).toJSON()).toEqual(pageOf(["paragraph", "top"], ["paragraph", "end"], ["heading", "pay now"]).toJSON());
+  expect(nodeOf(blocks, user.text("page")).toJSON()).toEqual(
+    pageOf(["paragraph", "top"], ["paragraph", "end"], ["heading", "pay now"]).toJSON(),
+  );
   for (const doc of [server, user]) await doc.close();
 });
 
 describe.skipIf(!hasHistory)("with the released binding of format 3 (needs the git history)", () => {
-  test.each(["pay", "euros"])("both halves remain if it splits a block and moves the half with %s, while the whole block is moved", async (half) => {
-    const released = await releasedBinding(RELEASES["format 3"]);
-    for (const [seed, mine, theirs] of SEEDS.flatMap((one) => [[one, 0, 9], [one, 9, 0]] as const)) {
-      seedRandomness(seed);
-      const [ada, old, cy] = await editors(THREE, [current, released, current]);
-      move("pay", mine)(ada);
-      all(split("euros"), move(half, theirs))(old);
-      await sync(old, cy!);
-      await sync(ada, old, cy!);
-      for (const user of [ada, old]) typeAfter("top", "!")(user);
-      await sync(ada, old, cy!);
-      for (const { view } of [ada, old]) for (const words of ["pay 10", "euros"]) expect(linesOf(view.state.doc), `seed ${seed}`).toContain(words);
-    }
-  });
+  test.each(["pay", "euros"])(
+    "both halves remain if it splits a block and moves the half with %s, while the whole block is moved",
+    async (half) => {
+      const released = await releasedBinding(RELEASES["format 3"]);
+      for (const [seed, mine, theirs] of SEEDS.flatMap(
+        (one) =>
+          [
+            [one, 0, 9],
+            [one, 9, 0],
+          ] as const,
+      )) {
+        seedRandomness(seed);
+        const [ada, old, cy] = await editors(THREE, [current, released, current]);
+        move("pay", mine)(ada);
+        all(split("euros"), move(half, theirs))(old);
+        await sync(old, cy!);
+        await sync(ada, old, cy!);
+        for (const user of [ada, old]) typeAfter("top", "!")(user);
+        await sync(ada, old, cy!);
+        for (const { view } of [ada, old])
+          for (const words of ["pay 10", "euros"]) expect(linesOf(view.state.doc), `seed ${seed}`).toContain(words);
+      }
+    },
+  );
 
   test("edits without a move or a restored line are stored in the same bytes", async () => {
     const saved: Uint8Array[] = [];
     for (const binding of [current, await releasedBinding(RELEASES["format 3"])]) {
       seedRandomness(1);
       const [ada] = await editors([...THREE, list("tea", "milk")], [binding]);
-      all(replace("10", "25"), undo, split("euros"), join("euros"), undo, format("pay"), tick("tea"), removeBlock("end"), removeBlock("top"), typeAfter("milk", "!"))(ada);
+      all(
+        replace("10", "25"),
+        undo,
+        split("euros"),
+        join("euros"),
+        undo,
+        format("pay"),
+        tick("tea"),
+        removeBlock("end"),
+        removeBlock("top"),
+        typeAfter("milk", "!"),
+      )(ada);
       saved.push(ada.doc.export());
       ada.view.destroy();
       await ada.doc.close();
@@ -603,7 +862,13 @@ describe.skipIf(!hasHistory)("with the released binding of format 3 (needs the g
 test("stranded text keeps its place when tombstones are collected", async () => {
   const [ada, bob] = await editors(THREE);
   all(replace("10", "15"), move("pay"), move("pay", 0))(ada);
-  all(typeAfter("pay", " out"), remove(" out"), typeAfter("pay", " in"), typeAfter("euros", " now"), format("euros"))(bob);
+  all(
+    typeAfter("pay", " out"),
+    remove(" out"),
+    typeAfter("pay", " in"),
+    typeAfter("euros", " now"),
+    format("euros"),
+  )(bob);
   await sync(ada, bob);
   const doc = await openPage();
   const { length } = ada.doc.export();

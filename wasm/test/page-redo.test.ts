@@ -1,20 +1,53 @@
 /** Repeated undo and redo of a structural edit, in blocks that another user has edited. */
 import { setBlockType } from "prosemirror-commands";
 import type { Command } from "prosemirror-state";
-import { addColumnAfter, addRowAfter, deleteColumn, deleteRow, deleteTable, moveTableColumn, moveTableRow, setCellAttr, toggleHeaderCell } from "prosemirror-tables";
+import {
+  addColumnAfter,
+  addRowAfter,
+  deleteColumn,
+  deleteRow,
+  deleteTable,
+  moveTableColumn,
+  moveTableRow,
+  setCellAttr,
+  toggleHeaderCell,
+} from "prosemirror-tables";
 import { describe, expect, test } from "vitest";
 
 import { nodeOf } from "driftwood-sync/prosemirror";
 import { node, p, row, schema } from "./intent/commands.js";
-import { all, edit, editors, move, redo, remove, removeBlock, sync, tick, typeAfter, typeBefore, undo } from "./page-moves/editor.js";
+import {
+  all,
+  edit,
+  editors,
+  move,
+  redo,
+  remove,
+  removeBlock,
+  sync,
+  tick,
+  typeAfter,
+  typeBefore,
+  undo,
+} from "./page-moves/editor.js";
 import type { Edit, Editor } from "./page-moves/editor.js";
 import { seedRandomness } from "./seeded.js";
 
 const TABLE = node("table", row("a1", "b1", "c1"), row("a2", "b2", "c2"), row("a3", "b3", "😀c3"));
-const PAGE = [p("in😀tro"), p("two words"), TABLE, node("list", node("item", p("first")), node("item", p("second"))), p("end")];
+const PAGE = [
+  p("in😀tro"),
+  p("two words"),
+  TABLE,
+  node("list", node("item", p("first")), node("item", p("second"))),
+  p("end"),
+];
 const SEEDS = [1, 2];
 
-const run = (words: string, command: Command): Edit => all(edit(words, (tr) => tr), ({ view }) => expect(command(view.state, view.dispatch)).toBe(true));
+const run = (words: string, command: Command): Edit =>
+  all(
+    edit(words, (tr) => tr),
+    ({ view }) => expect(command(view.state, view.dispatch)).toBe(true),
+  );
 const heading = setBlockType(schema.nodes["heading"]!);
 const inCells = (command: Command): Edit => all(...["b2", "c2", "b3", "c3"].map((words) => run(words, command)));
 
@@ -44,10 +77,16 @@ const MOVES: [string, Edit][] = [
   ["a row", run("b2", moveTableRow({ from: 1, to: 2 }))],
   ["a table", move("b2")],
 ];
-const CHANGES: [string, Edit][] = [["cell types", inCells(toggleHeaderCell)], ["widths", inCells(setCellAttr("colwidth", [80]))], ["block types", inCells(heading)]];
+const CHANGES: [string, Edit][] = [
+  ["cell types", inCells(toggleHeaderCell)],
+  ["widths", inCells(setCellAttr("colwidth", [80]))],
+  ["block types", inCells(heading)],
+];
 
 describe.each<[string, Edit, Edit]>([
-  ...MOVES.flatMap(([moved, own]) => CHANGES.map(([changed, other]): [string, Edit, Edit] => [`${moved}, and new ${changed}`, own, other])),
+  ...MOVES.flatMap(([moved, own]) =>
+    CHANGES.map(([changed, other]): [string, Edit, Edit] => [`${moved}, and new ${changed}`, own, other]),
+  ),
   ["a paragraph, and a new type", move("two"), run("two", heading)],
   ["a list, and a new attribute", move("first", 0), tick("second")],
 ])("a move of %s", (_, own, other) => {
@@ -67,7 +106,10 @@ describe.each<[string, Edit, Edit]>([
   });
 });
 
-test.each([["column", addColumnAfter, 4], ["row", addRowAfter, 6]])("redo restores a changed cell of a new %s after a deletion beside it", async (_, add, distance) => {
+test.each([
+  ["column", addColumnAfter, 4],
+  ["row", addRowAfter, 6],
+])("redo restores a changed cell of a new %s after a deletion beside it", async (_, add, distance) => {
   const [a, b] = await editors(PAGE);
   run("c1", add)(a);
   await sync(a, b);
@@ -89,7 +131,11 @@ test.each<[string, Edit, Edit]>([
   ["a list, with typing inside", removeBlock("first"), typeAfter("sec", "BOB")],
   ["a row, with typing", run("b2", deleteRow), typeAfter("b2", "BOB")],
   ["a column, with typing", run("b2", deleteColumn), typeAfter("b2", "BOB")],
-  ["an item, with typing inside", edit("second", (tr, from, to) => tr.delete(from - 2, to + 2)), typeAfter("sec", "BOB")],
+  [
+    "an item, with typing inside",
+    edit("second", (tr, from, to) => tr.delete(from - 2, to + 2)),
+    typeAfter("sec", "BOB"),
+  ],
 ])("redo repeats the merged deletion of %s", async (_, own, other) => {
   for (const seed of SEEDS) {
     seedRandomness(seed);

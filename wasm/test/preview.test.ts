@@ -28,11 +28,20 @@ async function openOffline(): Promise<Doc> {
 }
 
 /** An editor that shows `base`, and a document with the text `live`. `bind` hands over. */
-async function previewed(base: string, live: string, opening = open(`preview-${count++}`), source: Preview["source"] = "device"): Promise<Editor<EditorView> & { bind(): Promise<void> }> {
+async function previewed(
+  base: string,
+  live: string,
+  opening = open(`preview-${count++}`),
+  source: Preview["source"] = "device",
+): Promise<Editor<EditorView> & { bind(): Promise<void> }> {
   const [doc, slot] = [await opening, new Compartment()];
   const text = doc.text("body");
   text.insert(0, live);
-  const view = new EditorView({ parent: document.body, doc: base, extensions: [previewEditor({ source }), slot.of([])] });
+  const view = new EditorView({
+    parent: document.body,
+    doc: base,
+    extensions: [previewEditor({ source }), slot.of([])],
+  });
   const bind = async (): Promise<void> => view.dispatch({ effects: slot.reconfigure(driftwood(doc, text)) });
   return closeAfter({ doc, text, view, bind });
 }
@@ -46,13 +55,24 @@ test("the entry point is under 2 KB gzipped and imports nothing", () => {
 });
 
 test("a preview resolves to undefined without IndexedDB, and for invalid options", async () => {
-  const previews = [preview("note"), previewWorkspace("notes/"), preview("note", { relay: "not a URL" }), preview("note", null as never)];
+  const previews = [
+    preview("note"),
+    previewWorkspace("notes/"),
+    preview("note", { relay: "not a URL" }),
+    preview("note", null as never),
+  ];
   expect(await Promise.all(previews)).toEqual([undefined, undefined, undefined, undefined]);
 });
 
 test("edits in a preview are merged with newer changes, and one undo reverts only those edits", async () => {
   const editor = await previewed("ebb and flow", "the ebb or flow");
-  editor.view.dispatch({ changes: [{ from: 3, insert: "ing" }, { from: 8, to: 12, insert: "tide" }], selection: { anchor: 6 } });
+  editor.view.dispatch({
+    changes: [
+      { from: 3, insert: "ing" },
+      { from: 8, to: 12, insert: "tide" },
+    ],
+    selection: { anchor: 6 },
+  });
   await editor.bind();
   expect(both(editor)).toEqual(["the ebbing or tide", "the ebbing or tide"]);
   expect(editor.view.state.selection.main.head).toBe(10);
@@ -97,9 +117,13 @@ test("a preview from a relay is read-only until it is bound, and one from the de
 
 test("the editor's entry point does not load the engine", () => {
   const entry = createRequire(import.meta.url).resolve("driftwood-sync/preview/codemirror");
-  const importsOf = (file: string): string[] => Array.from(readFileSync(file, "utf8").matchAll(/from"([^"]+)"/g), ([, name]) => name!);
+  const importsOf = (file: string): string[] =>
+    Array.from(readFileSync(file, "utf8").matchAll(/from"([^"]+)"/g), ([, name]) => name!);
   expect(importsOf(entry)).toEqual(["./early-edits.js"]);
-  expect(importsOf(entry.replace("preview-codemirror", "early-edits")).sort()).toEqual(["@codemirror/state", "@codemirror/view"]);
+  expect(importsOf(entry.replace("preview-codemirror", "early-edits")).sort()).toEqual([
+    "@codemirror/state",
+    "@codemirror/view",
+  ]);
 });
 
 test("CRLF line ends survive edits in a preview", async () => {
@@ -119,16 +143,25 @@ test("a stored copy that has never synced is bound while the device is offline",
 test("random insertions in a preview and in the live text each appear once", async () => {
   const roll = dice(7);
   const base = "ebb and flow\nhigh water at noon\nlow water at six";
-  const insert = (text: string, letters: string): string => letters.split("").reduce((result, letter) => {
-    const at = roll(result.length + 1);
-    return result.slice(0, at) + letter + result.slice(at);
-  }, text);
+  const insert = (text: string, letters: string): string =>
+    letters.split("").reduce((result, letter) => {
+      const at = roll(result.length + 1);
+      return result.slice(0, at) + letter + result.slice(at);
+    }, text);
   for (let round = 0; round < 20; round++) {
     const editor = await previewed(base, insert(base, "12345"));
-    for (const letter of "ABCDE") editor.view.dispatch({ changes: { from: roll(editor.view.state.doc.length + 1), insert: letter } });
+    for (const letter of "ABCDE")
+      editor.view.dispatch({ changes: { from: roll(editor.view.state.doc.length + 1), insert: letter } });
     await editor.bind();
     const [shown, stored] = both(editor);
-    expect([shown, stored!.replace(/[A-E\d]/g, ""), stored!.match(/[A-E\d]/g)?.sort().join("")]).toEqual([stored, base, "12345ABCDE"]);
+    expect([
+      shown,
+      stored!.replace(/[A-E\d]/g, ""),
+      stored!
+        .match(/[A-E\d]/g)
+        ?.sort()
+        .join(""),
+    ]).toEqual([stored, base, "12345ABCDE"]);
   }
 });
 

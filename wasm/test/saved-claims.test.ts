@@ -7,7 +7,8 @@ import { behindProxy, historyRelay, tokenOf } from "./history-relay.js";
 const relay = await historyRelay("--quota", "full/:documents=1");
 const admin = tokenOf("admin", "admin");
 const eventually = (read) => expect.poll(read, { timeout: 60_000 });
-const request = (path, method = "GET") => fetch(`http://${relay.host}/api/${path}`, { method, headers: { authorization: `Bearer ${admin}` } });
+const request = (path, method = "GET") =>
+  fetch(`http://${relay.host}/api/${path}`, { method, headers: { authorization: `Bearer ${admin}` } });
 const REJECT = { rejectOnRefusal: true };
 
 test("saved rejects for a write that was discarded before the call", async () => {
@@ -25,11 +26,14 @@ test("a purged document does not count as saved on the relay", async () => {
   await request("documents/purged", "DELETE");
   await eventually(() => doc.status.refusal?.code).toBe("PURGED");
   expect(doc.status.saved.relay).toBe(false);
-  for (const saved of [doc, write]) await expect(saved.saved("relay", REJECT)).rejects.toMatchObject({ code: "PURGED" });
+  for (const saved of [doc, write])
+    await expect(saved.saved("relay", REJECT)).rejects.toMatchObject({ code: "PURGED" });
 });
 
 test("rejectOnRefusal rejects while a refused login holds back only a file", async () => {
-  const doc = await relay.join("stalled", "leaver", "write", { relay: await behindProxy(relay.port, (_, response) => response.writeHead(503).end()) });
+  const doc = await relay.join("stalled", "leaver", "write", {
+    relay: await behindProxy(relay.port, (_, response) => response.writeHead(503).end()),
+  });
   doc.map("files").set("scan", await doc.attach(new Blob(["scan"])));
   await eventually(() => doc.status.unsaved).toBe(1);
   await relay.request("/api/revocations", admin, { action: "revoke", user: "leaver" });
@@ -64,7 +68,9 @@ test("onSaving stays at refused while a user types beyond a quota", async () => 
   for (let key = 0; key < 3; key++) {
     doc.text("body").insert(0, "x");
     // The edit is committed in a microtask, which ends the refusal.
-    await new Promise((resolve) => { setTimeout(resolve); });
+    await new Promise((resolve) => {
+      setTimeout(resolve);
+    });
     await eventually(() => doc.status.state).toBe("refused");
   }
   stop();

@@ -13,7 +13,8 @@ import { dice } from "./dice.js";
 
 const SEEDS = Number(process.env.DRIFTWOOD_SEEDS ?? 20);
 
-const isAscending = (ranks: readonly number[]): boolean => ranks.every((rank, index) => index === 0 || ranks[index - 1] <= rank);
+const isAscending = (ranks: readonly number[]): boolean =>
+  ranks.every((rank, index) => index === 0 || ranks[index - 1] <= rank);
 const validators = {
   Zod: z.object({
     shelves: z.record(z.string(), z.number().min(0)),
@@ -23,7 +24,14 @@ const validators = {
     cards: z.array(z.object({ name: z.string(), done: z.boolean() })).max(3),
     lines: z.array(z.string().min(1)),
     tags: z.array(z.string()).max(2),
-    outline: z.array(z.object({ data: z.object({ label: z.string().optional() }), children: z.array(z.object({ children: z.array(z.unknown()).max(0) })) })).max(3),
+    outline: z
+      .array(
+        z.object({
+          data: z.object({ label: z.string().optional() }),
+          children: z.array(z.object({ children: z.array(z.unknown()).max(0) })),
+        }),
+      )
+      .max(3),
   }),
   Valibot: v.object({
     shelves: v.record(v.string(), v.pipe(v.number(), v.minValue(0))),
@@ -33,7 +41,15 @@ const validators = {
     cards: v.pipe(v.array(v.object({ name: v.string(), done: v.boolean() })), v.maxLength(3)),
     lines: v.array(v.pipe(v.string(), v.minLength(1))),
     tags: v.pipe(v.array(v.string()), v.maxLength(2)),
-    outline: v.pipe(v.array(v.object({ data: v.object({ label: v.optional(v.string()) }), children: v.array(v.object({ children: v.pipe(v.array(v.unknown()), v.maxLength(0)) })) })), v.maxLength(3)),
+    outline: v.pipe(
+      v.array(
+        v.object({
+          data: v.object({ label: v.optional(v.string()) }),
+          children: v.array(v.object({ children: v.pipe(v.array(v.unknown()), v.maxLength(0)) })),
+        }),
+      ),
+      v.maxLength(3),
+    ),
   }),
 };
 
@@ -64,7 +80,11 @@ function randomWrite(doc: Doc, random: (n: number) => number): void {
   const nodes = outline.children().flatMap((id) => [id, ...outline.children(id)]);
   const [node, parent] = [nodes[random(nodes.length || 1)], nodes[random(nodes.length + 1)] ?? null];
   const writes = [
-    () => doc.map("shelves").counter("ab"[random(2)]).add(random(7) - 3),
+    () =>
+      doc
+        .map("shelves")
+        .counter("ab"[random(2)])
+        .add(random(7) - 3),
     () => doc.map("meta").set("title", `title ${random(3)}`),
     () => doc.map("meta")[random(2) ? "delete" : "erase"](random(3) ? "notes" : "title"),
     () => doc.map("meta").text("notes").insert(0, "abc"),
@@ -96,7 +116,8 @@ function randomTransaction(doc: Doc, undo: UndoManager, seed: number): void {
 }
 
 /** Node IDs name their replica. */
-const withoutIds = (doc: Doc): string => JSON.stringify(doc.toJSON(), (key, value: unknown) => (key === "id" ? undefined : value));
+const withoutIds = (doc: Doc): string =>
+  JSON.stringify(doc.toJSON(), (key, value: unknown) => (key === "id" ? undefined : value));
 
 describe.each(Object.entries(validators))("with %s", (_name, schema) => {
   test("an invalid transaction, move, tree edit, erasure or seed is refused and changes nothing", async () => {
@@ -125,7 +146,8 @@ describe.each(Object.entries(validators))("with %s", (_name, schema) => {
       () => doc.map("meta").erase("title"),
       () => doc.erase(doc.list("cards").map(0).text("name")),
       () => doc.seed("welcome", (seed) => seed.text("body").insert(0, "Far too long")),
-    ]) expectRefusal(doc, edit);
+    ])
+      expectRefusal(doc, edit);
   });
 
   test("a new element may start empty, and a transaction may leave a new record incomplete", async () => {
@@ -157,7 +179,9 @@ describe.each(Object.entries(validators))("with %s", (_name, schema) => {
 
   test("an invalid value leaves a transaction's earlier valid writes, as in 0.1.2", async () => {
     const doc = await device({ schema });
-    expect(() => doc.transact(() => [doc.map("meta").set("title", "Trip"), doc.map("meta").set("notes", "Far too long")])).toThrow("the schema refuses");
+    expect(() =>
+      doc.transact(() => [doc.map("meta").set("title", "Trip"), doc.map("meta").set("notes", "Far too long")]),
+    ).toThrow("the schema refuses");
     expectRefusal(doc, () => doc.map("meta").assign({ title: "Tour", notes: "Far too long" }));
     expect(doc.toJSON()).toEqual({ meta: { title: "Trip" } });
   });
@@ -184,46 +208,56 @@ describe.each(Object.entries(validators))("with %s", (_name, schema) => {
     expect(doc.list("cards").length).toBe(3);
   });
 
-  test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))("only valid content leaves, and a refusal leaves no trace, with seed %i", async (seed) => {
-    const random = dice(seed);
-    const [doc, peer] = [await device({ schema, journal: seed % 2 === 0 }), await device({ schema })];
-    // The twin has no schema, and makes only the transactions that were accepted.
-    const twin = await device();
-    for (const it of [doc, twin]) it.map("meta").set("title", "Trip");
-    peer.import(doc.export());
-    const [undo, twinUndo] = [doc, twin].map((it) => it.undoManager({ groupMs: 0 }));
-    let [notifications, refusals, shown] = [0, 0, doc.toJSON()];
-    doc.on("delta", (delta) => {
-      try {
-        peer.import(delta);
-      } catch (error) {
-        expect(error).toMatchObject({ code: "NEED_SKELETON" });
-        peer.import(doc.export());
+  test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))(
+    "only valid content leaves, and a refusal leaves no trace, with seed %i",
+    async (seed) => {
+      const random = dice(seed);
+      const [doc, peer] = [await device({ schema, journal: seed % 2 === 0 }), await device({ schema })];
+      // The twin has no schema, and makes only the transactions that were accepted.
+      const twin = await device();
+      for (const it of [doc, twin]) it.map("meta").set("title", "Trip");
+      peer.import(doc.export());
+      const [undo, twinUndo] = [doc, twin].map((it) => it.undoManager({ groupMs: 0 }));
+      let [notifications, refusals, shown] = [0, 0, doc.toJSON()];
+      doc.on("delta", (delta) => {
+        try {
+          peer.import(delta);
+        } catch (error) {
+          expect(error).toMatchObject({ code: "NEED_SKELETON" });
+          peer.import(doc.export());
+        }
+      });
+      doc.observe(() => {
+        notifications += 1;
+      });
+      doc.subscribe((snapshot) => {
+        [notifications, shown] = [notifications + 1, snapshot];
+      });
+      for (let round = 0; round < 60; round++) {
+        const trace = (): unknown[] => [doc.version(), doc.toJSON(), notifications, undo.canUndo, undo.canRedo];
+        const [before, choices] = [trace(), random(2 ** 30)];
+        try {
+          randomTransaction(doc, undo, choices);
+          randomTransaction(twin, twinUndo, choices);
+        } catch (error) {
+          expect(error, `round ${round}`).toMatchObject({ code: "INVALID_EDIT" });
+          expect(trace(), `round ${round}`).toEqual(before);
+          refusals += 1;
+        }
+        expect(withoutIds(doc), `round ${round}`).toBe(withoutIds(twin));
+        // Sometimes the next transaction meets edits that are not committed yet.
+        if (random(2) === 0) continue;
+        await expect.poll(() => peer.version(), { interval: 1 }).toEqual(doc.version());
+        expect([doc.toJSON(), shown], `round ${round}`).toEqual([peer.toJSON(), peer.toJSON()]);
+        // An undo may return to a record that lacks a field.
+        expect(
+          schemaStatus(peer).issues.filter(({ path }) => path.join() !== "meta,title"),
+          `round ${round}`,
+        ).toEqual([]);
       }
-    });
-    doc.observe(() => { notifications += 1; });
-    doc.subscribe((snapshot) => { [notifications, shown] = [notifications + 1, snapshot]; });
-    for (let round = 0; round < 60; round++) {
-      const trace = (): unknown[] => [doc.version(), doc.toJSON(), notifications, undo.canUndo, undo.canRedo];
-      const [before, choices] = [trace(), random(2 ** 30)];
-      try {
-        randomTransaction(doc, undo, choices);
-        randomTransaction(twin, twinUndo, choices);
-      } catch (error) {
-        expect(error, `round ${round}`).toMatchObject({ code: "INVALID_EDIT" });
-        expect(trace(), `round ${round}`).toEqual(before);
-        refusals += 1;
-      }
-      expect(withoutIds(doc), `round ${round}`).toBe(withoutIds(twin));
-      // Sometimes the next transaction meets edits that are not committed yet.
-      if (random(2) === 0) continue;
-      await expect.poll(() => peer.version(), { interval: 1 }).toEqual(doc.version());
-      expect([doc.toJSON(), shown], `round ${round}`).toEqual([peer.toJSON(), peer.toJSON()]);
-      // An undo may return to a record that lacks a field.
-      expect(schemaStatus(peer).issues.filter(({ path }) => path.join() !== "meta,title"), `round ${round}`).toEqual([]);
-    }
-    expect(refusals).toBeGreaterThan(0);
-  });
+      expect(refusals).toBeGreaterThan(0);
+    },
+  );
 });
 
 test("an editor returns to the shared text when the schema refuses its edit", async () => {
@@ -240,7 +274,12 @@ test("an editor returns to the shared text when the schema refuses its edit", as
 });
 
 test("a refused first transaction creates no document, and later edits are stored", async () => {
-  const all = await workspace("", { namespace: `device ${devices++}`, storage: "memory", schema: validators.Zod, summarize: ({ body }) => body });
+  const all = await workspace("", {
+    namespace: `device ${devices++}`,
+    storage: "memory",
+    schema: validators.Zod,
+    summarize: ({ body }) => body,
+  });
   onTestFinished(() => all.close());
   const write = (text: string) => all.update(["a"], (doc) => doc.transact(() => doc.text("body").insert(0, text)));
   expect(await write("Far too long")).toMatchObject({ failed: [{ error: { code: "INVALID_EDIT" } }] });
@@ -254,7 +293,12 @@ test("a workspace or another document does not commit an invalid transaction whe
   const all = await workspace("", { namespace: `device ${devices++}`, storage: "memory", schema: validators.Zod });
   const [doc, other] = [await all.open("a"), await all.open("b")];
   onTestFinished(() => Promise.all([doc.close(), other.close(), all.close()]));
-  for (const change of [() => all.offline(true), () => all.setToken("other"), () => other.offline(true), () => other.setToken("other")]) {
+  for (const change of [
+    () => all.offline(true),
+    () => all.setToken("other"),
+    () => other.offline(true),
+    () => other.setToken("other"),
+  ]) {
     expectRefusal(doc, () => doc.transact(() => [doc.map("shelves").counter("back").add(-5), change()]));
   }
 });

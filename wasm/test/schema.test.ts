@@ -45,7 +45,10 @@ function sync(...docs) {
 }
 
 /** Waits for the events that are already scheduled. */
-const events = () => new Promise((resolve) => { setTimeout(resolve); });
+const events = () =>
+  new Promise((resolve) => {
+    setTimeout(resolve);
+  });
 
 function expectRefusal(doc, code, edit) {
   const before = doc.export();
@@ -86,10 +89,14 @@ describe.each(Object.entries(validators))("with %s", (_name, schema) => {
       () => doc.counter("stock").add(-2),
       () => node.set("done", 1),
       () => doc.transact(() => element.set("done", 1)),
-    ]) expectRefusal(doc, "INVALID_EDIT", edit);
-    expect(() => element.set("done", 1)).toThrow(expect.objectContaining({
-      message: expect.stringContaining("queue.1.done"), cause: [{ path: ["queue", 1, "done"], message: expect.any(String) }],
-    }));
+    ])
+      expectRefusal(doc, "INVALID_EDIT", edit);
+    expect(() => element.set("done", 1)).toThrow(
+      expect.objectContaining({
+        message: expect.stringContaining("queue.1.done"),
+        cause: [{ path: ["queue", 1, "done"], message: expect.any(String) }],
+      }),
+    );
     doc.text("body").update("World");
     await events();
     expect(doc.errors).toEqual([]);
@@ -131,15 +138,45 @@ const isHttps = (url) => new URL(url).protocol === "https:";
 const hasRoom = ({ plan, guests }) => guests.length <= plan.seats;
 const ruled = {
   Zod: {
-    trip: z.object({ plan: z.object({ seats: z.number() }), guests: z.array(z.string()), title: z.string().min(1), views: z.number(), owner: z.object({ name: z.string() }) }).refine(hasRoom),
+    trip: z
+      .object({
+        plan: z.object({ seats: z.number() }),
+        guests: z.array(z.string()),
+        title: z.string().min(1),
+        views: z.number(),
+        owner: z.object({ name: z.string() }),
+      })
+      .refine(hasRoom),
     link: z.object({ body: z.string().max(5), meta: z.object({ url: z.url().refine(isHttps) }) }),
-    shapes: z.object({ shapes: z.record(z.string(), z.union(["radius", "width"].map((size) => z.object({ x: z.number(), y: z.number(), [size]: z.number() })))) }),
+    shapes: z.object({
+      shapes: z.record(
+        z.string(),
+        z.union(["radius", "width"].map((size) => z.object({ x: z.number(), y: z.number(), [size]: z.number() }))),
+      ),
+    }),
     integers: z.object({ ids: z.object({ small: z.array(z.number()), large: z.bigint() }).partial() }),
   },
   Valibot: {
-    trip: v.pipe(v.object({ plan: v.object({ seats: v.number() }), guests: v.array(v.string()), title: v.pipe(v.string(), v.minLength(1)), views: v.number(), owner: v.object({ name: v.string() }) }), v.check(hasRoom)),
-    link: v.object({ body: v.pipe(v.string(), v.maxLength(5)), meta: v.object({ url: v.pipe(v.string(), v.url(), v.check(isHttps)) }) }),
-    shapes: v.object({ shapes: v.record(v.string(), v.union(["radius", "width"].map((size) => v.object({ x: v.number(), y: v.number(), [size]: v.number() })))) }),
+    trip: v.pipe(
+      v.object({
+        plan: v.object({ seats: v.number() }),
+        guests: v.array(v.string()),
+        title: v.pipe(v.string(), v.minLength(1)),
+        views: v.number(),
+        owner: v.object({ name: v.string() }),
+      }),
+      v.check(hasRoom),
+    ),
+    link: v.object({
+      body: v.pipe(v.string(), v.maxLength(5)),
+      meta: v.object({ url: v.pipe(v.string(), v.url(), v.check(isHttps)) }),
+    }),
+    shapes: v.object({
+      shapes: v.record(
+        v.string(),
+        v.union(["radius", "width"].map((size) => v.object({ x: v.number(), y: v.number(), [size]: v.number() }))),
+      ),
+    }),
     integers: v.object({ ids: v.partial(v.object({ small: v.array(v.number()), large: v.bigint() })) }),
   },
 };
@@ -157,7 +194,10 @@ describe.each(Object.entries(ruled))("the rules of %s", (_name, schemas) => {
     expect(doc.errors).toEqual([]);
   });
 
-  test.each([["first write", undefined], ["repair", 1]])("do not block the %s that lets the validator run them", async (_write, name) => {
+  test.each([
+    ["first write", undefined],
+    ["repair", 1],
+  ])("do not block the %s that lets the validator run them", async (_write, name) => {
     const [doc, unchecked] = [await device({ schema: schemas.trip }), await device()];
     unchecked.map("plan").set("seats", 0);
     unchecked.list("guests").push("first");
@@ -184,7 +224,12 @@ describe.each(Object.entries(ruled))("the rules of %s", (_name, schemas) => {
     const doc = await device({ schema: schemas.shapes });
     const shape = doc.map("shapes").map("a");
     for (const field of ["x", "y", "width"]) shape.set(field, 1);
-    for (const edit of [() => shape.set("x", "left"), () => shape.delete("width"), () => doc.map("shapes").set("b", { x: 1 })]) expectRefusal(doc, "INVALID_EDIT", edit);
+    for (const edit of [
+      () => shape.set("x", "left"),
+      () => shape.delete("width"),
+      () => doc.map("shapes").set("b", { x: 1 }),
+    ])
+      expectRefusal(doc, "INVALID_EDIT", edit);
     await events();
     expect([doc.toJSON(), doc.errors]).toEqual([{ shapes: { a: { x: 1, y: 1, width: 1 } } }, []]);
   });
@@ -207,7 +252,9 @@ test("an incomplete record of a Zod union takes no invalid value", async () => {
 });
 
 test("a transaction may pass through invalid states, and an invalid result is refused", async () => {
-  const doc = await device({ schema: z.object({ trip: z.object({ from: z.number(), to: z.number() }).refine(({ from, to }) => from <= to) }) });
+  const doc = await device({
+    schema: z.object({ trip: z.object({ from: z.number(), to: z.number() }).refine(({ from, to }) => from <= to) }),
+  });
   const trip = doc.map("trip");
   trip.set("from", 1);
   trip.set("to", 2);
@@ -219,17 +266,29 @@ test("a transaction may pass through invalid states, and an invalid result is re
 });
 
 test("a higher version makes older clients read-only, and their unsent edits still merge", async () => {
-  const [old, next] = [await device({ schema: validators.Zod }), await device({ schema: validators.Zod, schemaVersion: 1 })];
+  const [old, next] = [
+    await device({ schema: validators.Zod }),
+    await device({ schema: validators.Zod, schemaVersion: 1 }),
+  ];
   const undo = old.undoManager();
   expect(next.toJSON()).toEqual({});
   old.text("body").insert(0, "old");
   addTodo(next, "a");
   sync(old, next);
   await events();
-  expect([old.codes(), schemaStatus(old).outdated, next.codes(), next.toJSON().body]).toEqual([["SCHEMA_TOO_NEW"], true, [], "old"]);
+  expect([old.codes(), schemaStatus(old).outdated, next.codes(), next.toJSON().body]).toEqual([
+    ["SCHEMA_TOO_NEW"],
+    true,
+    [],
+    "old",
+  ]);
   for (const edit of [
-    () => old.text("body").insert(1, "!"), () => old.map("todos").erase("a"), () => old.tree("outline").create(), () => undo.undo(),
-  ]) expectRefusal(old, "SCHEMA_TOO_NEW", edit);
+    () => old.text("body").insert(1, "!"),
+    () => old.map("todos").erase("a"),
+    () => old.tree("outline").create(),
+    () => undo.undo(),
+  ])
+    expectRefusal(old, "SCHEMA_TOO_NEW", edit);
 });
 
 test("the version travels in the first edit's delta, and undo does not remove it", async () => {
@@ -256,8 +315,14 @@ test("reverting to a state from before an upgrade keeps the version", async () =
 
 test("a rename by upgrading on read loses nothing when two devices and an old client work offline", async () => {
   const upgrade = ({ name, title, ...others }) => ({ ...others, title: title ?? name });
-  const schema = z.object({ todos: z.record(z.string(), z.object({ name: z.string(), title: z.string(), done: z.boolean() }).partial()) });
-  const docs = [await device({ schemaVersion: 1 }), await device({ schema, schemaVersion: 2 }), await device({ schema, schemaVersion: 2 })];
+  const schema = z.object({
+    todos: z.record(z.string(), z.object({ name: z.string(), title: z.string(), done: z.boolean() }).partial()),
+  });
+  const docs = [
+    await device({ schemaVersion: 1 }),
+    await device({ schema, schemaVersion: 2 }),
+    await device({ schema, schemaVersion: 2 }),
+  ];
   const [old, ann, ben] = docs;
   for (const id of ["a", "b", "c"]) old.map("todos").map(id).set("name", id);
   sync(...docs);
@@ -266,7 +331,11 @@ test("a rename by upgrading on read loses nothing when two devices and an old cl
   old.map("todos").map("b").set("name", "by the old client");
   sync(...docs);
   for (const doc of [ann, ben]) {
-    expect(Object.values(doc.toJSON().todos).map(upgrade)).toEqual([{ title: "by Ann", done: true }, { title: "by the old client" }, { title: "c" }]);
+    expect(Object.values(doc.toJSON().todos).map(upgrade)).toEqual([
+      { title: "by Ann", done: true },
+      { title: "by the old client" },
+      { title: "c" },
+    ]);
   }
 });
 
@@ -286,7 +355,8 @@ test("a workspace checks the documents that it opens, and reports those that oth
   }
   await events();
   expect(errors).toMatchObject([
-    { code: "INVALID_CONTENT", message: expect.stringContaining('"invalid"') }, { code: "SCHEMA_TOO_NEW", message: expect.stringContaining('"newer"') },
+    { code: "INVALID_CONTENT", message: expect.stringContaining('"invalid"') },
+    { code: "SCHEMA_TOO_NEW", message: expect.stringContaining('"newer"') },
   ]);
   expect(await all.read("invalid")).toEqual({ body: "Too longToo long" });
 });
@@ -301,7 +371,11 @@ test("invalid schema options name their cause", async () => {
 test("a browser bundle has the schema code only if it imports it", async () => {
   const dist = (file) => JSON.stringify(fileURLToPath(new URL(`../dist/${file}`, import.meta.url)));
   const bundle = async (code) => {
-    const plugin = { name: "app", resolveId: (id) => (id === "app" ? id : null), load: (id) => (id === "app" ? code : null) };
+    const plugin = {
+      name: "app",
+      resolveId: (id) => (id === "app" ? id : null),
+      load: (id) => (id === "app" ? code : null),
+    };
     return (await build({ input: "app", plugins: [plugin], write: false })).output[0].code;
   };
   const app = `export * from ${dist("index.js")};`;

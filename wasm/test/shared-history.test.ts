@@ -13,7 +13,8 @@ import { behindProxy, historyRelay, settle, tokenOf } from "./history-relay.js";
 
 const relay = await historyRelay();
 
-const rejects = (promise: Promise<unknown>, code: string) => expect(promise).rejects.toMatchObject({ name: "DriftwoodError", code });
+const rejects = (promise: Promise<unknown>, code: string) =>
+  expect(promise).rejects.toMatchObject({ name: "DriftwoodError", code });
 
 /** Each author's words. Ranges that differ only in their minute are joined. */
 function words(text: DocText, ranges: readonly AuthorRange[]) {
@@ -31,7 +32,8 @@ test("only the history entry points load the history code", () => {
     return code + [...code.matchAll(/from"\.\/([^"]+)"/g)].map(([, other]) => loaded(other)).join("");
   };
   expect(loaded("history.js")).toContain("HISTORY_UNSUPPORTED");
-  for (const entry of ["index", "index.node", "attachments", "react", "prosemirror", "codemirror"]) expect(loaded(`${entry}.js`)).not.toMatch(/HISTORY_UNSUPPORTED|showDiff/);
+  for (const entry of ["index", "index.node", "attachments", "react", "prosemirror", "codemirror"])
+    expect(loaded(`${entry}.js`)).not.toMatch(/HISTORY_UNSUPPORTED|showDiff/);
   expect(loaded("index.js")).not.toContain("TRANSFER_FAILED");
 });
 
@@ -45,11 +47,20 @@ describe("versions", () => {
     const doc = await relay.join(name, "cy");
     const past = history(doc);
     expect(history(doc)).toBe(past);
-    expect(await past.list()).toEqual([[third, "ada"], [second, "bob"], [first, "ada"]].map(([id, user]) => ({ id, users: [user], verified: true, time: expect.any(Number) })));
+    expect(await past.list()).toEqual(
+      [
+        [third, "ada"],
+        [second, "bob"],
+        [first, "ada"],
+      ].map(([id, user]) => ({ id, users: [user], verified: true, time: expect.any(Number) })),
+    );
     expect((await past.list({ before: third, limit: 1 })).map(({ id }) => id)).toEqual([second]);
     const [c, b, a] = await Promise.all([third, second, first].map((id) => past.read(id)));
     expect([a, c].map((version) => version.toJSON())).toEqual([{ body: "Hello" }, { body: "Bye" }]);
-    expect([a, b].map((version) => version.text("body").toDelta())).toEqual([[{ insert: "Hello" }], [{ insert: "Hello", attributes: { bold: true } }]]);
+    expect([a, b].map((version) => version.text("body").toDelta())).toEqual([
+      [{ insert: "Hello" }],
+      [{ insert: "Hello", attributes: { bold: true } }],
+    ]);
   });
 
   test("one that the schema refuses is not restored", async () => {
@@ -57,7 +68,13 @@ describe("versions", () => {
     const long = await commit(ada, () => ada.text("body").insert(0, "Far too long"));
     const short = await commit(ada, () => ada.text("body").update("Short"));
     await commit(ada, () => ada.text("body").update("Other"));
-    const doc = await open(name, { relay: relay.url, token: tokenOf("cy", "write"), namespace: `checked ${name}`, storage: "memory", schema: z.object({ body: z.string().max(5) }) });
+    const doc = await open(name, {
+      relay: relay.url,
+      token: tokenOf("cy", "write"),
+      namespace: `checked ${name}`,
+      storage: "memory",
+      schema: z.object({ body: z.string().max(5) }),
+    });
     onTestFinished(() => doc.close());
     await doc.synced();
     const before = doc.version();
@@ -77,16 +94,32 @@ describe("versions", () => {
 
   test("every write to a version throws READ_ONLY, and the version stays readable after its document is closed", async () => {
     const { name, ada, commit } = await relay.team();
-    const id = await commit(ada, () => [ada.text("t").insert(0, "ab"), ada.list("l").push(1, 2), ada.tree("tree").create(), ada.map("m").set("k", 1)]);
+    const id = await commit(ada, () => [
+      ada.text("t").insert(0, "ab"),
+      ada.list("l").push(1, 2),
+      ada.tree("tree").create(),
+      ada.map("m").set("k", 1),
+    ]);
     const doc = await open(name, { relay: relay.url, token: tokenOf("cy") });
     const old = await history(doc).read(id);
     await doc.close();
     const [node] = old.tree("tree").children();
     const writes = [
-      () => old.text("t").insert(1, "x"), () => old.text("t").delete(0, 1), () => old.text("t").update("new"), () => old.text("t").mark(0, 1, "bold", true),
-      () => old.map("m").set("k", 2), () => old.map("m").erase("k"), () => old.map("m").text("inner").insert(0, "x"), () => old.list("l").push(3),
-      () => old.list("l").insertMap(0), () => old.list("l").move(0, 1), () => old.set("s").add(1), () => old.counter("c").add(),
-      () => old.tree("tree").create(), () => old.tree("tree").delete(node), () => old.tree("tree").data(node).set("k", 1),
+      () => old.text("t").insert(1, "x"),
+      () => old.text("t").delete(0, 1),
+      () => old.text("t").update("new"),
+      () => old.text("t").mark(0, 1, "bold", true),
+      () => old.map("m").set("k", 2),
+      () => old.map("m").erase("k"),
+      () => old.map("m").text("inner").insert(0, "x"),
+      () => old.list("l").push(3),
+      () => old.list("l").insertMap(0),
+      () => old.list("l").move(0, 1),
+      () => old.set("s").add(1),
+      () => old.counter("c").add(),
+      () => old.tree("tree").create(),
+      () => old.tree("tree").delete(node),
+      () => old.tree("tree").data(node).set("k", 1),
     ];
     for (const write of writes) expect(write).toThrow(expect.objectContaining({ code: "READ_ONLY" }));
     expect(old.toJSON()).toEqual(ada.toJSON());
@@ -135,7 +168,21 @@ describe("diff", () => {
     ]);
   });
 
-  const VALUES = [null, true, -7, 0.5, -0, NaN, Infinity, -Infinity, 2n ** 60n, "é😀", Uint8Array.of(0, 251, 255), { $bytes: "no" }, [{ $map: { $int: 2n ** 55n } }]];
+  const VALUES = [
+    null,
+    true,
+    -7,
+    0.5,
+    -0,
+    NaN,
+    Infinity,
+    -Infinity,
+    2n ** 60n,
+    "é😀",
+    Uint8Array.of(0, 251, 255),
+    { $bytes: "no" },
+    [{ $map: { $int: 2n ** 55n } }],
+  ];
 
   test("keeps the values that JSON cannot hold", async () => {
     const { ada, commit, past } = await relay.team();
@@ -157,14 +204,21 @@ describe("diff", () => {
       } else if (container.kind === "list") {
         const { length } = container;
         const element = length > 0 && container.get(roll(length));
-        if (nests) edit(element?.kind ? element : container[`insert${kind[0].toUpperCase()}${kind.slice(1)}`](roll(length + 1)), depth + 1);
+        if (nests)
+          edit(
+            element?.kind ? element : container[`insert${kind[0].toUpperCase()}${kind.slice(1)}`](roll(length + 1)),
+            depth + 1,
+          );
         else if (length > 1 && roll(4) === 0) container.delete(roll(length));
         else if (length > 1 && roll(3) === 0) container.move(roll(length), roll(length));
         else container.insert(roll(length + 1), pick(VALUES), roll(9));
       } else if (container.kind === "text") {
         const characters = Array.from(container.toString());
         const at = roll(characters.length + 1);
-        const [start, count] = [characters.slice(0, at).join("").length, characters.slice(at, at + roll(4)).join("").length];
+        const [start, count] = [
+          characters.slice(0, at).join("").length,
+          characters.slice(at, at + roll(4)).join("").length,
+        ];
         if (count > 0 && roll(4) === 0) container.mark(start, start + count, "bold", pick([true, null]));
         else container.replace(start, count, pick(["", "tide ", "🌊x"]));
       } else if (container.kind === "set") {
@@ -178,7 +232,12 @@ describe("diff", () => {
         if (!node || roll(3) === 0) container.create(pick([null, ...nodes]), 0);
         else if (nests) edit(container.data(node), depth + 1);
         else if (roll(4) === 0) container.delete(node);
-        else container.move(node, pick([null, ...nodes.filter((other) => other !== node && !below(node).includes(other))]), 0);
+        else
+          container.move(
+            node,
+            pick([null, ...nodes.filter((other) => other !== node && !below(node).includes(other))]),
+            0,
+          );
       }
     };
     const kind = pick(["map", "list", "text", "set", "counter", "tree"]);
@@ -192,7 +251,9 @@ describe("diff", () => {
       const versions = [{ id: undefined, json: {} }];
       for (let round = 0; round < 5; round++) {
         // Neither user sees the other's edits of this round.
-        const id = await commit(ada, () => { for (let i = 0; i < 60; i++) editAtRandom(i % 2 === 0 ? ada : bob, roll); });
+        const id = await commit(ada, () => {
+          for (let i = 0; i < 60; i++) editAtRandom(i % 2 === 0 ? ada : bob, roll);
+        });
         versions.push({ id, json: ada.toJSON() });
       }
       for (const [index, from] of versions.entries()) {
@@ -206,12 +267,35 @@ describe("diff", () => {
       await past.restore(versions[2].id);
       await settle(ada, bob);
       // A restored tree node may have a new ID, and a counter that the version lacks stays at 0.
-      const withoutIds = (value) => (Array.isArray(value) ? value.map(withoutIds) : value?.constructor === Object ? Object.fromEntries(Object.entries(value).flatMap(([key, inner]) => (key === "id" || (key === "counter" && inner === 0) ? [] : [[key, withoutIds(inner)]]))) : value);
+      const withoutIds = (value) =>
+        Array.isArray(value)
+          ? value.map(withoutIds)
+          : value?.constructor === Object
+            ? Object.fromEntries(
+                Object.entries(value).flatMap(([key, inner]) =>
+                  key === "id" || (key === "counter" && inner === 0) ? [] : [[key, withoutIds(inner)]],
+                ),
+              )
+            : value;
       expect(withoutIds(bob.toJSON()), `seed ${seed}`).toEqual(withoutIds(versions[2].json));
     }
     expect([...seen].sort()).toEqual([
-      "counter add", "list insert", "list moveFrom", "list moveTo", "list remove", "map delete", "map set", "set insert", "set remove",
-      "text format", "text insert", "text remove", "tree insert", "tree moveFrom", "tree moveTo", "tree remove",
+      "counter add",
+      "list insert",
+      "list moveFrom",
+      "list moveTo",
+      "list remove",
+      "map delete",
+      "map set",
+      "set insert",
+      "set remove",
+      "text format",
+      "text insert",
+      "text remove",
+      "tree insert",
+      "tree moveFrom",
+      "tree moveTo",
+      "tree remove",
     ]);
   });
 });
@@ -219,9 +303,18 @@ describe("diff", () => {
 describe("restore", () => {
   test("is a local edit that reaches other users, and that undo and redo reverse", async () => {
     const { ada, bob, commit, past } = await relay.team();
-    const id = await commit(ada, () => [ada.text("body").insert(0, "first draft"), ada.map("meta").set("title", "One"), ada.list("todos").push("a")]);
+    const id = await commit(ada, () => [
+      ada.text("body").insert(0, "first draft"),
+      ada.map("meta").set("title", "One"),
+      ada.list("todos").push("a"),
+    ]);
     const old = ada.toJSON();
-    await commit(bob, () => [bob.text("body").update("final text"), bob.map("meta").set("title", "Two"), bob.list("todos").delete(0), bob.list("todos").push("b")]);
+    await commit(bob, () => [
+      bob.text("body").update("final text"),
+      bob.map("meta").set("title", "Two"),
+      bob.list("todos").delete(0),
+      bob.list("todos").push("b"),
+    ]);
     const latest = ada.toJSON();
     const [undo, origins] = [ada.undoManager(), []];
     ada.on("change", ({ origin }) => origins.push(origin));
@@ -248,20 +341,32 @@ describe("restore", () => {
       await settle(ada, bob);
       await restore();
       const [now, replaced] = await past.list();
-      expect([(await past.read(now.id)).toJSON(), (await past.read(replaced.id)).toJSON()]).toEqual([{ body: "one" }, { body: "one and Bob's work" }]);
+      expect([(await past.read(now.id)).toJSON(), (await past.read(replaced.id)).toJSON()]).toEqual([
+        { body: "one" },
+        { body: "one and Bob's work" },
+      ]);
       await settle(ada, bob);
     }
   });
 
   /** A relay address whose HTTP requests pass through `before`, which may answer them with a status. */
-  function intercepted(before: (method: string) => Promise<number | undefined>, rewrite = (text: string) => text): Promise<string> {
+  function intercepted(
+    before: (method: string) => Promise<number | undefined>,
+    rewrite = (text: string) => text,
+  ): Promise<string> {
     async function forward(request: IncomingMessage, response: ServerResponse): Promise<unknown> {
       const { method, url, headers } = request;
       const body = Buffer.concat(await request.toArray());
       const status = await before(method!);
       if (status) return response.writeHead(status).end(status === 507 ? '{"code":"HISTORY_TOO_LARGE"}' : "");
-      const answer = await fetch(`http://${relay.host}${url}`, { method, headers: { authorization: headers.authorization! }, ...(body.length > 0 && { body }) });
-      return response.writeHead(answer.status).end(url!.includes("binary") ? Buffer.from(await answer.arrayBuffer()) : rewrite(await answer.text()));
+      const answer = await fetch(`http://${relay.host}${url}`, {
+        method,
+        headers: { authorization: headers.authorization! },
+        ...(body.length > 0 && { body }),
+      });
+      return response
+        .writeHead(answer.status)
+        .end(url!.includes("binary") ? Buffer.from(await answer.arrayBuffer()) : rewrite(await answer.text()));
     }
     return behindProxy(relay.port, (request, response) => void forward(request, response));
   }
@@ -275,17 +380,22 @@ describe("restore", () => {
     expect(bob.toJSON()).toEqual({ body: "pier", seats: 40 });
   });
 
-  test.for([["the listing", 2], ["the upload", 3]] as const)("leaves out content that is erased before %s", async ([, erasesAt]) => {
+  test.for([
+    ["the listing", 2],
+    ["the upload", 3],
+  ] as const)("leaves out content that is erased before %s", async ([, erasesAt]) => {
     const { name, ada, commit } = await relay.team();
     const id = await commit(ada, () => [ada.map("m").set("k", "secret"), ada.text("body").insert(0, "old")]);
     await commit(ada, () => [ada.map("m").set("k", "other"), ada.text("body").update("new")]);
     let requests = 0;
-    const doc = await relay.join(name, "cy", "write", { relay: await intercepted(async () => {
-      if (++requests !== erasesAt) return undefined;
-      ada.map("m").erase("k");
-      await settle(ada, doc);
-      return undefined;
-    }) });
+    const doc = await relay.join(name, "cy", "write", {
+      relay: await intercepted(async () => {
+        if (++requests !== erasesAt) return undefined;
+        ada.map("m").erase("k");
+        await settle(ada, doc);
+        return undefined;
+      }),
+    });
     await history(doc).restore(id);
     await settle(doc, ada);
     expect([doc.map("m").has("k"), ada.map("m").has("k"), ada.text("body").toString()]).toEqual([false, false, "old"]);
@@ -300,23 +410,29 @@ describe("restore", () => {
     const id = await commit(ada, () => ada.list("items").push("tent"));
     await commit(ada, () => ada.list("items").push("piano"));
     const added: number[] = [];
-    const doc = await relay.join(name, "cy", "write", { relay: await intercepted(async (method) => {
-      ada.list("items").push(added.push(added.length + 1));
-      await settle(ada, doc);
-      return method === "PUT" ? refusal : undefined;
-    }, rewrite) });
+    const doc = await relay.join(name, "cy", "write", {
+      relay: await intercepted(async (method) => {
+        ada.list("items").push(added.push(added.length + 1));
+        await settle(ada, doc);
+        return method === "PUT" ? refusal : undefined;
+      }, rewrite),
+    });
     await history(doc).restore(id);
     await settle(ada, doc);
     expect(ada.list("items").toJSON()).toEqual(["tent", ...added.slice(1)]);
     const versions = await Promise.all((await past.list()).map((version) => past.read(version.id)));
-    expect(versions.flatMap((version) => version.list("items").toJSON())).toEqual(expect.arrayContaining(["piano", ...added]));
+    expect(versions.flatMap((version) => version.list("items").toJSON())).toEqual(
+      expect.arrayContaining(["piano", ...added]),
+    );
   });
 
   test("leaves no trace if the relay refuses it", async () => {
     const { name, ada, commit } = await relay.team();
     const id = await commit(ada, () => ada.text("body").insert(0, "old"));
     await commit(ada, () => ada.text("body").update("new"));
-    const doc = await relay.join(name, "cy", "write", { relay: await intercepted(async (method) => (method === "PUT" ? 507 : undefined)) });
+    const doc = await relay.join(name, "cy", "write", {
+      relay: await intercepted(async (method) => (method === "PUT" ? 507 : undefined)),
+    });
     const undo = doc.undoManager();
     await rejects(history(doc).restore(id), "HISTORY_TOO_LARGE");
     expect([doc.toJSON(), doc.version(), undo.canUndo]).toEqual([{ body: "new" }, ada.version(), false]);
@@ -339,11 +455,19 @@ describe("restore", () => {
 
   test("can be limited to some containers", async () => {
     const { ada, bob, commit, past } = await relay.team();
-    const id = await commit(ada, () => [ada.map("issue").text("description").insert(0, "first"), ada.map("issue").set("state", "open")]);
-    await commit(bob, () => [bob.map("issue").text("description").update("second"), bob.map("issue").set("state", "done"), bob.list("comments").push("Why?")]);
+    const id = await commit(ada, () => [
+      ada.map("issue").text("description").insert(0, "first"),
+      ada.map("issue").set("state", "open"),
+    ]);
+    await commit(bob, () => [
+      bob.map("issue").text("description").update("second"),
+      bob.map("issue").set("state", "done"),
+      bob.list("comments").push("Why?"),
+    ]);
     await past.restore(id, { only: ada.map("issue").text("description") });
     expect(ada.toJSON()).toEqual({ issue: { description: "first", state: "done" }, comments: ["Why?"] });
-    for (const only of [[], bob.list("comments"), "comments", null]) await rejects(past.restore(id, { only } as never), "INVALID_ARGUMENT");
+    for (const only of [[], bob.list("comments"), "comments", null])
+      await rejects(past.restore(id, { only } as never), "INVALID_ARGUMENT");
   });
 
   test("over HTTP refuses an unknown root, and an edit that is no restore", async () => {
@@ -354,9 +478,16 @@ describe("restore", () => {
     ada.text("body").insert(0, "unsent ");
     const request = async (method: string, query: string, body?: Uint8Array) => {
       const url = `http://${relay.host}/api/history/versions/${id}/restore?document=${name}${query}`;
-      return (await fetch(url, { method, headers: { authorization: `Bearer ${tokenOf("cy")}` }, body: body as BodyInit })).status;
+      return (
+        await fetch(url, { method, headers: { authorization: `Bearer ${tokenOf("cy")}` }, body: body as BodyInit })
+      ).status;
     };
-    const refused = [request("POST", '&only=["bodi"]'), request("POST", "&only=body"), request("PUT", "", ada.export({ since: before })), request("PUT", "", new Uint8Array(9))];
+    const refused = [
+      request("POST", '&only=["bodi"]'),
+      request("POST", "&only=body"),
+      request("PUT", "", ada.export({ since: before })),
+      request("PUT", "", new Uint8Array(9)),
+    ];
     expect(await Promise.all(refused)).toEqual([400, 400, 400, 400]);
   });
 
@@ -380,9 +511,17 @@ describe("blame", () => {
     await commit(ada, () => ada.text("body").insert(0, "😀 ada 😀"));
     const id = await commit(bob, () => bob.text("body").insert(3, "🌊bob "));
     ada.text("body").insert(0, "new ");
-    expect(words(ada.text("body"), await past.blame(ada.text("body")))).toEqual([["new 😀 ", "ada", true], ["🌊bob ", "bob", true], ["ada 😀", "ada", true]]);
+    expect(words(ada.text("body"), await past.blame(ada.text("body")))).toEqual([
+      ["new 😀 ", "ada", true],
+      ["🌊bob ", "bob", true],
+      ["ada 😀", "ada", true],
+    ]);
     const old = (await past.read(id)).text("body");
-    expect(words(old, await past.blame(old))).toEqual([["😀 ", "ada", true], ["🌊bob ", "bob", true], ["ada 😀", "ada", true]]);
+    expect(words(old, await past.blame(old))).toEqual([
+      ["😀 ", "ada", true],
+      ["🌊bob ", "bob", true],
+      ["ada 😀", "ada", true],
+    ]);
   });
 
   test("names the uploader of an offline edit whose document was closed, but cannot verify a replica ID that no connection declares", async () => {
@@ -396,14 +535,33 @@ describe("blame", () => {
     await doc.close();
     other.offline(false);
     await expect.poll(() => ada.text("body").toString(), { timeout: 60_000 }).toBe("online offline");
-    expect(words(ada.text("body"), await past.blame(ada.text("body")))).toEqual([["online", "ada", true], [" offline", "cy", false]]);
+    expect(words(ada.text("body"), await past.blame(ada.text("body")))).toEqual([
+      ["online", "ada", true],
+      [" offline", "cy", false],
+    ]);
   });
 
   test("splits one replica's run where its uploader changes, and gives no author where the relay has no record", async () => {
-    const url = await behindProxy(relay.port, (_, response) => response.end(JSON.stringify({ replicas: { [doc.replica]: [[2, 3, "ada", true], [4, 4, "bob", false]] } })));
+    const url = await behindProxy(relay.port, (_, response) =>
+      response.end(
+        JSON.stringify({
+          replicas: {
+            [doc.replica]: [
+              [2, 3, "ada", true],
+              [4, 4, "bob", false],
+            ],
+          },
+        }),
+      ),
+    );
     const doc = await relay.join("notes/runs", "ada", "write", { relay: url });
     doc.text("body").insert(0, "😀a😀b😀c");
-    expect(words(doc.text("body"), await history(doc).blame(doc.text("body")))).toEqual([["😀", undefined, false], ["a😀", "ada", true], ["b", "bob", false], ["😀c", undefined, false]]);
+    expect(words(doc.text("body"), await history(doc).blame(doc.text("body")))).toEqual([
+      ["😀", undefined, false],
+      ["a😀", "ada", true],
+      ["b", "bob", false],
+      ["😀c", undefined, false],
+    ]);
   });
 });
 
@@ -413,7 +571,14 @@ describe("errors", () => {
     const foreign = await one.commit(one.ada, (doc) => doc.text("body").insert(0, "one"));
     const own = await two.commit(two.ada, (doc) => doc.text("body").insert(0, "two"));
     const { past } = two;
-    for (const call of [() => past.read(foreign), () => past.diff(foreign, own), () => past.diff(own, foreign), () => past.restore(foreign), () => past.name("x", foreign), () => past.list({ before: foreign })]) {
+    for (const call of [
+      () => past.read(foreign),
+      () => past.diff(foreign, own),
+      () => past.diff(own, foreign),
+      () => past.restore(foreign),
+      () => past.name("x", foreign),
+      () => past.list({ before: foreign }),
+    ]) {
       await rejects(call(), "UNKNOWN_VERSION");
     }
     expect(two.ada.toJSON()).toEqual({ body: "two" });
@@ -423,9 +588,14 @@ describe("errors", () => {
     const { name, ada, commit, past } = await relay.team();
     const id = await commit(ada, () => ada.text("body").insert(0, "secret"));
     const purged = new Promise((resolve) => ada.on("error", resolve));
-    await fetch(`http://${relay.host}/api/documents/${name}`, { method: "DELETE", headers: { authorization: `Bearer ${tokenOf("root", "admin")}` } });
+    await fetch(`http://${relay.host}/api/documents/${name}`, {
+      method: "DELETE",
+      headers: { authorization: `Bearer ${tokenOf("root", "admin")}` },
+    });
     await purged;
-    await Promise.all([past.list(), past.read(id), past.name("x"), past.restore(id)].map((call) => rejects(call, "PURGED")));
+    await Promise.all(
+      [past.list(), past.read(id), past.name("x"), past.restore(id)].map((call) => rejects(call, "PURGED")),
+    );
   });
 
   test("HISTORY_FORBIDDEN for a reader, and for forget without admin", async () => {
@@ -433,7 +603,13 @@ describe("errors", () => {
     const id = await commit(ada, () => ada.text("body").insert(0, "secret"));
     const reader = await relay.join(name, "guest", "read");
     const denied = history(reader);
-    for (const call of [() => denied.list(), () => denied.read(id), () => denied.diff(undefined, id), () => denied.blame(reader.text("body")), () => past.forget({ before: id })]) {
+    for (const call of [
+      () => denied.list(),
+      () => denied.read(id),
+      () => denied.diff(undefined, id),
+      () => denied.blame(reader.text("body")),
+      () => past.forget({ before: id }),
+    ]) {
       await rejects(call(), "HISTORY_FORBIDDEN");
     }
   });
@@ -462,10 +638,20 @@ describe("errors", () => {
 
   test("the relay's other codes pass through, and a broken response is TRANSFER_FAILED", async () => {
     let answer: [number, string] | undefined;
-    const url = await behindProxy(relay.port, (_, response) => (answer ? response.writeHead(answer[0]).end(JSON.stringify({ code: answer[1], error: "why" })) : response.destroy()));
+    const url = await behindProxy(relay.port, (_, response) =>
+      answer
+        ? response.writeHead(answer[0]).end(JSON.stringify({ code: answer[1], error: "why" }))
+        : response.destroy(),
+    );
     const past = history(await relay.join("notes/proxied", "ada", "write", { relay: url }));
     await rejects(past.list(), "TRANSFER_FAILED");
-    for (answer of [[507, "HISTORY_TOO_LARGE"], [503, "UNAVAILABLE"], [429, "RATE_LIMITED"], [410, "PURGED"]]) await expect(past.list()).rejects.toMatchObject({ code: answer[1], message: "why" });
+    for (answer of [
+      [507, "HISTORY_TOO_LARGE"],
+      [503, "UNAVAILABLE"],
+      [429, "RATE_LIMITED"],
+      [410, "PURGED"],
+    ])
+      await expect(past.list()).rejects.toMatchObject({ code: answer[1], message: "why" });
   });
 
   test("OFFLINE, NO_RELAY, UNAUTHENTICATED and CLOSED do not wait", async () => {
@@ -473,7 +659,8 @@ describe("errors", () => {
     await ada.synced();
     ada.offline(true);
     ada.text("body").insert(0, "unsent");
-    for (const call of [() => past.list(), () => past.name("x"), () => past.blame(ada.text("body"))]) await rejects(call(), "OFFLINE");
+    for (const call of [() => past.list(), () => past.name("x"), () => past.blame(ada.text("body"))])
+      await rejects(call(), "OFFLINE");
     await rejects(history(await relay.join("notes/a", "ada", "write", { token: undefined })).list(), "UNAUTHENTICATED");
     const local = await open("notes/local");
     await rejects(history(local).list(), "NO_RELAY");
@@ -483,7 +670,11 @@ describe("errors", () => {
 
   test("a pending request ends when its signal aborts, or when the connection is lost", async () => {
     let requests = 0;
-    const doc = await relay.join("notes/slow", "ada", "write", { relay: await behindProxy(relay.port, () => { requests += 1; }) });
+    const doc = await relay.join("notes/slow", "ada", "write", {
+      relay: await behindProxy(relay.port, () => {
+        requests += 1;
+      }),
+    });
     const controller = new AbortController();
     const [aborted, cut] = [history(doc).list({ signal: controller.signal }), history(doc).list()];
     await expect.poll(() => requests, { timeout: 60_000 }).toBe(2);
@@ -497,8 +688,16 @@ describe("errors", () => {
     const { bob, past } = await relay.team();
     expect(() => history(Promise.resolve())).toThrow("needs an open document");
     const calls = [
-      () => past.list({ limit: 0 }), () => past.list({ limt: 5 }), () => past.list(5), () => past.read({ id: "a" }), () => past.read("../authors"),
-      () => past.diff("a"), () => past.name(), () => past.forget(), () => past.blame("body"), () => past.blame(bob.text("body")),
+      () => past.list({ limit: 0 }),
+      () => past.list({ limt: 5 }),
+      () => past.list(5),
+      () => past.read({ id: "a" }),
+      () => past.read("../authors"),
+      () => past.diff("a"),
+      () => past.name(),
+      () => past.forget(),
+      () => past.blame("body"),
+      () => past.blame(bob.text("body")),
     ];
     for (const call of calls) await rejects(call(), "INVALID_ARGUMENT");
   });

@@ -23,11 +23,15 @@ async function proxyTo({ port }) {
     upstream.on("error", () => socket.destroy()).pipe(socket);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  onTestFinished(() => { server.close(); });
+  onTestFinished(() => {
+    server.close();
+  });
   const proxy = {
     url: `ws://127.0.0.1:${server.address().port}`,
     isDown: false,
-    hold: (selects = () => true) => { isHeld = selects; },
+    hold: (selects = () => true) => {
+      isHeld = selects;
+    },
     release() {
       isHeld = () => false;
       for (const send of waiting.splice(0)) send();
@@ -37,14 +41,22 @@ async function proxyTo({ port }) {
 }
 
 async function join(prefix, options) {
-  const notes = await workspace(prefix, { relay: relay.url, token: tokenOf("ada"), storage: fileStorage(temporaryFolder()), ...options });
+  const notes = await workspace(prefix, {
+    relay: relay.url,
+    token: tokenOf("ada"),
+    storage: fileStorage(temporaryFolder()),
+    ...options,
+  });
   onTestFinished(() => notes.close());
   return notes;
 }
 
 async function create(prefix, names) {
   const notes = await join(prefix);
-  await notes.update(names.map((name) => prefix + name), (doc) => doc.text("body").insert(0, "Base"));
+  await notes.update(
+    names.map((name) => prefix + name),
+    (doc) => doc.text("body").insert(0, "Base"),
+  );
   await notes.synced();
   return notes;
 }
@@ -52,7 +64,13 @@ async function create(prefix, names) {
 /** Returns the text that `update` shows its callback, or the code with which it fails. */
 async function seenByUpdate(notes, name, options) {
   let seen;
-  const { failed } = await notes.update([name], (doc) => { seen = doc.text("body").toString(); }, options);
+  const { failed } = await notes.update(
+    [name],
+    (doc) => {
+      seen = doc.text("body").toString();
+    },
+    options,
+  );
   return failed[0]?.error.code ?? seen;
 }
 
@@ -69,7 +87,11 @@ test("update, delete and restore do not take a lagging relay's answer for the do
   await eventually(() => probe.status.peers).toBe(2);
 
   first.hold();
-  const calls = Promise.all([seenByUpdate(notes, "lag/edited"), notes.delete("lag/deleted"), notes.restore("lag/restored")]);
+  const calls = Promise.all([
+    seenByUpdate(notes, "lag/edited"),
+    notes.delete("lag/deleted"),
+    notes.restore("lag/restored"),
+  ]);
   for (const name of ["edited", "deleted", "restored"]) {
     const doc = await notes.open(`lag/${name}`);
     onTestFinished(() => doc.close());
@@ -120,7 +142,10 @@ test("discardUnsent does not upload the changes if the connection returns during
 
 test("a document syncs again if a token restores its access before the revocation arrives", async () => {
   const proxy = await proxyTo(relay);
-  const [doc, other] = [await relay.join("regranted", "ada", "write", { relay: proxy.url }), await relay.join("regranted", "bob")];
+  const [doc, other] = [
+    await relay.join("regranted", "ada", "write", { relay: proxy.url }),
+    await relay.join("regranted", "bob"),
+  ];
   await doc.synced();
   const revoked = new Promise((resolve) => doc.on("error", resolve));
   proxy.hold();
@@ -134,7 +159,11 @@ test("a document syncs again if a token restores its access before the revocatio
 
 test("the late refusal of a closed document is no error of the other documents", async () => {
   const proxy = await proxyTo(relay);
-  const options = { relay: proxy.url, token: tokenOf("ada", "write", { docs: [{ name: "mine", right: "write" }] }), namespace: "late" };
+  const options = {
+    relay: proxy.url,
+    token: tokenOf("ada", "write", { docs: [{ name: "mine", right: "write" }] }),
+    namespace: "late",
+  };
   const [doc, errors] = [await relay.join("mine", "ada", "write", options), []];
   doc.on("error", ({ code }) => errors.push(code));
   await doc.synced();

@@ -15,7 +15,12 @@ const fields = { heading: "Tuesday", goal: 8, done: false, labels: ["a", "b"], p
 const reordered = { place: { y: 2, x: 1 }, labels: ["b", "a", "b"], done: false, goal: 8, heading: "Tuesday" };
 
 let devices = 0;
-const options = (user: string) => ({ relay: relay.url, token: tokenOf(user, "write"), namespace: `equal-${devices++}`, storage: "memory" });
+const options = (user: string) => ({
+  relay: relay.url,
+  token: tokenOf(user, "write"),
+  namespace: `equal-${devices++}`,
+  storage: "memory",
+});
 
 async function started<S extends { close(): Promise<void> }>(source: S, collectionOptions: object) {
   const rows = createCollection(collectionOptions);
@@ -25,35 +30,60 @@ async function started<S extends { close(): Promise<void> }>(source: S, collecti
 }
 
 async function mapDevice(name: string, user: string, isChecked: boolean) {
-  const doc = await open(name, { ...options(user), ...(isChecked && { schema: z.object({ days: z.record(z.string(), record) }), schemaVersion: 1 }) });
+  const doc = await open(name, {
+    ...options(user),
+    ...(isChecked && { schema: z.object({ days: z.record(z.string(), record) }), schemaVersion: 1 }),
+  });
   return started(doc, mapCollectionOptions({ map: doc.map("days"), containers }));
 }
 
 async function workspaceDevice(name: string, user: string, isChecked: boolean) {
-  const days = await workspace(`${name}/`, { ...options(user), summarize: ({ meta }) => meta, ...(isChecked && { schema: z.object({ meta: record }) }) });
+  const days = await workspace(`${name}/`, {
+    ...options(user),
+    summarize: ({ meta }) => meta,
+    ...(isChecked && { schema: z.object({ meta: record }) }),
+  });
   return started(days, workspaceCollectionOptions({ workspace: days, map: "meta", containers }));
 }
 
-describe.each([["map", mapDevice], ["workspace", workspaceDevice]])("over a %s", (kind, device) => {
-  test.each([false, true])("equal rows merge to that row, keep later updates, and do so again after a deletion (schema: %s)", async (isChecked) => {
-    const both = [await device(`${kind}-${isChecked}`, "ada", isChecked), await device(`${kind}-${isChecked}`, "bob", isChecked)];
-    const [ada, bob] = both.map(({ rows }) => rows);
-    const expectRow = async (row: object | undefined): Promise<void> => {
-      for (const { source } of both) source.offline(false);
-      for (const { source } of both) await source.synced();
-      for (const rows of [ada, bob]) await expect.poll(() => rows.get("today"), { timeout: 60_000 }).toEqual(row && expect.objectContaining(row));
-    };
-    for (let generation = 0; generation < 2; generation++) {
-      for (const { source } of both) source.offline(true);
-      await ada.insert({ id: "today", ...fields }).when("settled");
-      await ada.update("today", (day) => { Object.assign(day, { goal: 9, done: true }); }).when("settled");
-      await bob.insert({ id: "today", ...reordered }).when("settled");
-      await bob.update("today", (day) => { day.heading += "!"; }).when("settled");
-      await expectRow({ ...fields, heading: "Tuesday!", goal: 9, done: true });
-      await ada.delete("today").when("settled");
-      await expectRow(undefined);
-    }
-  });
+describe.each([
+  ["map", mapDevice],
+  ["workspace", workspaceDevice],
+])("over a %s", (kind, device) => {
+  test.each([false, true])(
+    "equal rows merge to that row, keep later updates, and do so again after a deletion (schema: %s)",
+    async (isChecked) => {
+      const both = [
+        await device(`${kind}-${isChecked}`, "ada", isChecked),
+        await device(`${kind}-${isChecked}`, "bob", isChecked),
+      ];
+      const [ada, bob] = both.map(({ rows }) => rows);
+      const expectRow = async (row: object | undefined): Promise<void> => {
+        for (const { source } of both) source.offline(false);
+        for (const { source } of both) await source.synced();
+        for (const rows of [ada, bob])
+          await expect.poll(() => rows.get("today"), { timeout: 60_000 }).toEqual(row && expect.objectContaining(row));
+      };
+      for (let generation = 0; generation < 2; generation++) {
+        for (const { source } of both) source.offline(true);
+        await ada.insert({ id: "today", ...fields }).when("settled");
+        await ada
+          .update("today", (day) => {
+            Object.assign(day, { goal: 9, done: true });
+          })
+          .when("settled");
+        await bob.insert({ id: "today", ...reordered }).when("settled");
+        await bob
+          .update("today", (day) => {
+            day.heading += "!";
+          })
+          .when("settled");
+        await expectRow({ ...fields, heading: "Tuesday!", goal: 9, done: true });
+        await ada.delete("today").when("settled");
+        await expectRow(undefined);
+      }
+    },
+  );
 });
 
 async function localDays() {
@@ -65,7 +95,12 @@ test("undo takes back the rows of one insertion in one step, and no others", asy
   const { rows, source: doc } = await localDays();
   await rows.insert({ id: "monday", ...fields }).when("settled");
   const [before, undo] = [doc.toJSON(), doc.undoManager({ groupMs: 0 })];
-  await rows.insert([{ id: "tuesday", ...fields }, { id: "friday", ...fields }]).when("settled");
+  await rows
+    .insert([
+      { id: "tuesday", ...fields },
+      { id: "friday", ...fields },
+    ])
+    .when("settled");
   const after = doc.toJSON();
   expect([undo.undo(), doc.toJSON(), undo.canUndo]).toEqual([true, before, false]);
   expect([undo.redo(), doc.toJSON()]).toEqual([true, after]);

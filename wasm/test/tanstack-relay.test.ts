@@ -22,7 +22,12 @@ async function started(options) {
 
 async function device(prefix, right, options = {}) {
   const documents = await workspace(prefix, {
-    relay: relay.url, token: tokenOf(right, right), namespace: `rows-${devices++}`, storage: "memory", summarize: ({ meta }) => meta, ...options,
+    relay: relay.url,
+    token: tokenOf(right, right),
+    namespace: `rows-${devices++}`,
+    storage: "memory",
+    summarize: ({ meta }) => meta,
+    ...options,
   });
   onTestFinished(() => documents.close());
   await documents.synced();
@@ -31,21 +36,39 @@ async function device(prefix, right, options = {}) {
 
 test("a workspace collection refuses a reader's mutations before it writes", async () => {
   const writer = await device("shared/", "write");
-  await done(writer.rows.insert([{ id: "a", title: "Milk" }, { id: "gone", title: "Tea" }]));
+  await done(
+    writer.rows.insert([
+      { id: "a", title: "Milk" },
+      { id: "gone", title: "Tea" },
+    ]),
+  );
   await done(writer.rows.delete("gone"));
   await writer.documents.synced();
   const { documents, rows } = await device("shared/", "read");
   await eventually(() => rows.size).toBe(1);
-  await fails(rows.update("a", (row) => { row.title = "Mine"; }), "FORBIDDEN");
+  await fails(
+    rows.update("a", (row) => {
+      row.title = "Mine";
+    }),
+    "FORBIDDEN",
+  );
   await fails(rows.insert({ id: "gone", title: "Mine" }), "FORBIDDEN");
   await fails(rows.delete("a"), "FORBIDDEN");
   await documents.synced();
-  expect([rows.toArray.map(({ title }) => title), await documents.read("shared/a")]).toEqual([["Milk"], { meta: { title: "Milk" } }]);
+  expect([rows.toArray.map(({ title }) => title), await documents.read("shared/a")]).toEqual([
+    ["Milk"],
+    { meta: { title: "Milk" } },
+  ]);
 
   // Only the relay's answer tells the access to a new document.
   await done(rows.insert({ id: "new", title: "Mine" }));
   await eventually(() => documents.status.refused).toMatchObject([{ name: "shared/new", code: "FORBIDDEN" }]);
-  await fails(rows.update("new", (row) => { row.title = "Still mine"; }), "FORBIDDEN");
+  await fails(
+    rows.update("new", (row) => {
+      row.title = "Still mine";
+    }),
+    "FORBIDDEN",
+  );
 });
 
 test("a map collection refuses a reader's mutations before it writes", async () => {
@@ -55,23 +78,31 @@ test("a map collection refuses a reader's mutations before it writes", async () 
   const reader = await relay.join("board", "guest", "read");
   await reader.synced();
   const rows = await started(mapCollectionOptions({ map: reader.map("todos") }));
-  await fails(rows.update("a", (row) => { row.title = "Mine"; }), "FORBIDDEN");
+  await fails(
+    rows.update("a", (row) => {
+      row.title = "Mine";
+    }),
+    "FORBIDDEN",
+  );
   await fails(rows.insert({ id: "b", title: "Mine" }), "FORBIDDEN");
   await fails(rows.delete("a"), "FORBIDDEN");
   expect([reader.version(), rows.toArray.map(({ title }) => title)]).toEqual([writer.version(), ["Milk"]]);
 });
 
-test.each(["all", "opened"])("with keep: %s, a new device downloads a deleted document before it inserts its ID", async (keep) => {
-  const first = await device(`${keep}/`, "write");
-  await done(first.rows.insert({ id: "a", name: "Ann", phone: "555" }));
-  await done(first.rows.delete("a"));
-  await first.documents.synced();
-  const { documents, rows } = await device(`${keep}/`, "write", { keep });
-  documents.offline(true);
-  await fails(rows.insert({ id: "a", name: "Bob" }), "OFFLINE");
-  documents.offline(false);
-  await documents.synced();
-  await done(rows.insert({ id: "a", name: "Bob" }));
-  await documents.synced();
-  await eventually(() => first.documents.summaries().get(`${keep}/a`)).toEqual({ name: "Bob" });
-});
+test.each(["all", "opened"])(
+  "with keep: %s, a new device downloads a deleted document before it inserts its ID",
+  async (keep) => {
+    const first = await device(`${keep}/`, "write");
+    await done(first.rows.insert({ id: "a", name: "Ann", phone: "555" }));
+    await done(first.rows.delete("a"));
+    await first.documents.synced();
+    const { documents, rows } = await device(`${keep}/`, "write", { keep });
+    documents.offline(true);
+    await fails(rows.insert({ id: "a", name: "Bob" }), "OFFLINE");
+    documents.offline(false);
+    await documents.synced();
+    await done(rows.insert({ id: "a", name: "Bob" }));
+    await documents.synced();
+    await eventually(() => first.documents.summaries().get(`${keep}/a`)).toEqual({ name: "Bob" });
+  },
+);

@@ -18,7 +18,10 @@ test("update keeps the marks and cursors between two changes", async () => {
   text.mark(4, 7, "bold", true);
   const cursor = text.cursor(5);
   text.update("none two threes");
-  expect(patches).toEqual([{ at: 0, deleted: 0, inserted: "n" }, { at: 14, deleted: 0, inserted: "s" }]);
+  expect(patches).toEqual([
+    { at: 0, deleted: 0, inserted: "n" },
+    { at: 14, deleted: 0, inserted: "s" },
+  ]);
   expect([text.resolve(cursor), text.toDelta()[1]]).toEqual([6, { insert: "two", attributes: { bold: true } }]);
 });
 
@@ -46,17 +49,22 @@ test("update finds thousands of replacements, and gives up on a scrambled text",
   expect([patches.length, text.toString()]).toEqual([1, reversed]);
 });
 
-test.each(["\n", " ", "😀"])("update changes little in a long text whose words are separated by %j", async (separator) => {
-  const random = dice(2);
-  const words = Array.from({ length: 10_000 }, () => `w${random(1_000)}`);
-  const { text, patches } = await textOf(words.join(separator));
-  for (let round = 0; round < 40; round += 1) {
-    for (let edit = 0; edit < 3; edit += 1) words.splice(random(words.length), random(3), "😁");
-    text.update(words.join(separator));
-    expect(text.toString() === words.join(separator)).toBe(true);
-    expect(patches.splice(0).reduce((sum, { deleted, inserted }) => sum + deleted + inserted.length, 0)).toBeLessThan(60);
-  }
-});
+test.each(["\n", " ", "😀"])(
+  "update changes little in a long text whose words are separated by %j",
+  async (separator) => {
+    const random = dice(2);
+    const words = Array.from({ length: 10_000 }, () => `w${random(1_000)}`);
+    const { text, patches } = await textOf(words.join(separator));
+    for (let round = 0; round < 40; round += 1) {
+      for (let edit = 0; edit < 3; edit += 1) words.splice(random(words.length), random(3), "😁");
+      text.update(words.join(separator));
+      expect(text.toString() === words.join(separator)).toBe(true);
+      expect(patches.splice(0).reduce((sum, { deleted, inserted }) => sum + deleted + inserted.length, 0)).toBeLessThan(
+        60,
+      );
+    }
+  },
+);
 
 test("cursors return when a deletion is undone, on every replica and repeatedly", async () => {
   const [here, there] = [await open("cursors-here"), await open("cursors-there")];

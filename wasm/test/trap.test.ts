@@ -20,7 +20,9 @@ async function inNode(flags: string[], body: string): Promise<unknown> {
     const outcome = (call) => (async () => call())().then(() => "resolved", ({ code, message }) => code + ": " + message);
     const noise = () => Array.from({ length: 20_000 }, Math.random).join("");
     console.log(JSON.stringify(await (async () => { ${body} })()));`;
-  const { stdout } = await promisify(execFile)(process.execPath, [...flags, "--input-type=module", "--eval", script], { cwd: import.meta.dirname });
+  const { stdout } = await promisify(execFile)(process.execPath, [...flags, "--input-type=module", "--eval", script], {
+    cwd: import.meta.dirname,
+  });
   return JSON.parse(stdout);
 }
 
@@ -32,20 +34,27 @@ function newStorage(): string {
 }
 
 test("open says that WebAssembly is turned off", async () => {
-  expect(await inNode([], `delete globalThis.WebAssembly; return outcome(() => open("note"));`)).toMatch(/^LOAD_FAILED: .*turned off, as in Lockdown Mode\)$/);
+  expect(await inNode([], `delete globalThis.WebAssembly; return outcome(() => open("note"));`)).toMatch(
+    /^LOAD_FAILED: .*turned off, as in Lockdown Mode\)$/,
+  );
 });
 
 test("open says that the module gets no memory to start with", async () => {
-  expect(await inNode(["--wasm-max-mem-pages=1"], `return outcome(() => open("note"));`)).toMatch(/^LOAD_FAILED: .*memory[^;]*$/);
+  expect(await inNode(["--wasm-max-mem-pages=1"], `return outcome(() => open("note"));`)).toMatch(
+    /^LOAD_FAILED: .*memory[^;]*$/,
+  );
 });
 
 test("open rejects if the stored document does not fit into memory, and the document stays whole", async () => {
   const storage = newStorage();
-  const written = await inNode([], `
+  const written = await inNode(
+    [],
+    `
     const doc = await open("note", { ${storage} });
     for (let key = 0; key < 24; key++) doc.map("rows").set(String(key), noise());
     await doc.close();
-    return doc.version().join();`);
+    return doc.version().join();`,
+  );
   expect(await inNode([LITTLE_MEMORY], `return outcome(() => open("note", { ${storage} }));`)).toBe(OUT_OF_MEMORY);
   const read = `
     const doc = await open("note", { ${storage} });
@@ -56,7 +65,9 @@ test("open rejects if the stored document does not fit into memory, and the docu
 
 test("a trap rejects all pending promises and later calls, and keeps what was saved", async () => {
   const storage = newStorage();
-  const { saved, outcomes, events } = (await inNode([LITTLE_MEMORY], `
+  const { saved, outcomes, events } = (await inNode(
+    [LITTLE_MEMORY],
+    `
     // The relay drops every connection.
     const server = (await import("node:net")).createServer((socket) => socket.unref().resume().end()).listen(0, "127.0.0.1").unref();
     await new Promise((resolve) => server.once("listening", resolve));
@@ -77,7 +88,8 @@ test("a trap rejects all pending promises and later calls, and keeps what was sa
     ];
     const outcomes = [writing, ...(await Promise.all(pending))];
     for (const call of later) outcomes.push(await outcome(call));
-    return { saved, outcomes, events };`)) as { saved: number; outcomes: string[]; events: string[] };
+    return { saved, outcomes, events };`,
+  )) as { saved: number; outcomes: string[]; events: string[] };
   expect(outcomes).toEqual(Array.from({ length: 14 }, () => OUT_OF_MEMORY));
   expect(events).toEqual(["PANIC", "PANIC"]);
   expect(saved).toBeGreaterThan(0);

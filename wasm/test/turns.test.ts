@@ -4,7 +4,11 @@ import { open, workspace } from "driftwood-sync";
 
 test("each turn of documents in memory has its delta and status, and a later workspace lists them", async () => {
   const options = { storage: "memory" } as const;
-  const [first, second, copy] = [await open("turns/a", options), await open("turns/b", options), await open("copy", options)];
+  const [first, second, copy] = [
+    await open("turns/a", options),
+    await open("turns/b", options),
+    await open("copy", options),
+  ];
   await nextTurn();
   const [copied, unsaved]: [string[], number[]] = [[], []];
   first.on("delta", (delta) => {
@@ -17,7 +21,10 @@ test("each turn of documents in memory has its delta and status, and a later wor
     await nextTurn();
   }
   // Creating the text counts as a change.
-  expect([copied, unsaved]).toEqual([["x", "xx", "xxx"], [2, 3, 4]]);
+  expect([copied, unsaved]).toEqual([
+    ["x", "xx", "xxx"],
+    [2, 3, 4],
+  ]);
 
   const notes = await workspace("turns/", options);
   await expect.poll(() => notes.names()).toEqual(["turns/a", "turns/b"]);

@@ -48,14 +48,21 @@ function codeOf(call) {
   }
 }
 
-test.each(Object.entries(writes))("%s refuses values that expand beyond the limits, and writes nothing", async (_, write) => {
-  const doc = await openDoc();
-  const before = doc.version();
-  for (const [name, value] of Object.entries(oversized)) expect(codeOf(() => write(doc, value)), name).toBe("LIMIT_VALUE");
-  expect(codeOf(() => write(doc, cyclic()))).toBe("LIMIT_DEPTH");
-  expect(codeOf(() => write(doc, sparse()))).toBe("INVALID_VALUE");
-  expect(doc.version()).toEqual(before);
-});
+test.each(Object.entries(writes))(
+  "%s refuses values that expand beyond the limits, and writes nothing",
+  async (_, write) => {
+    const doc = await openDoc();
+    const before = doc.version();
+    for (const [name, value] of Object.entries(oversized))
+      expect(
+        codeOf(() => write(doc, value)),
+        name,
+      ).toBe("LIMIT_VALUE");
+    expect(codeOf(() => write(doc, cyclic()))).toBe("LIMIT_DEPTH");
+    expect(codeOf(() => write(doc, sparse()))).toBe("INVALID_VALUE");
+    expect(doc.version()).toEqual(before);
+  },
+);
 
 test("a value may repeat an object, and may fill the limit exactly", async () => {
   const [map, shared] = [(await openDoc()).map("m"), { a: [1] }];
@@ -92,7 +99,8 @@ test("a set does not contain an oversized value, and removing one changes nothin
 test("presence and undo data refuse values that expand beyond their limits as JSON", async () => {
   const doc = await openDoc();
   const undo = doc.undoManager();
-  for (const value of [...Object.values(oversized), sparse()]) expect(codeOf(() => doc.presence.set(value))).toBe("LIMIT_PRESENCE");
+  for (const value of [...Object.values(oversized), sparse()])
+    expect(codeOf(() => doc.presence.set(value))).toBe("LIMIT_PRESENCE");
   expect(codeOf(() => undo.attach(oversized["a repeated string"]))).toBe("LIMIT_VALUE");
   expect(codeOf(() => doc.presence.set(cyclic()))).toBe("INVALID_VALUE");
 });
@@ -100,7 +108,9 @@ test("presence and undo data refuse values that expand beyond their limits as JS
 test("a summary that expands beyond the limit is reported", async () => {
   const notes = await workspace("limits/", { storage: "memory", summarize: () => oversized["a repeated string"] });
   onTestFinished(() => notes.close());
-  const error = new Promise((resolve) => { notes.on("error", resolve); });
+  const error = new Promise((resolve) => {
+    notes.on("error", resolve);
+  });
   const note = await notes.open("limits/a");
   note.text("body").insert(0, "text");
   await note.close();

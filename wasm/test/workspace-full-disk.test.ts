@@ -19,11 +19,12 @@ test("the workspace is synced once the kept edit is stored, without waiting for 
       return {
         tryLock: (lock) => connection.tryLock(lock),
         close: () => connection.close(),
-        transact: (run) => connection.transact(async (reader) => {
-          const writes = await run(reader);
-          if (isFull && writes.size > 0) throw Object.assign(new Error("the disk is full"), { code: "STORAGE_FULL" });
-          return writes;
-        }),
+        transact: (run) =>
+          connection.transact(async (reader) => {
+            const writes = await run(reader);
+            if (isFull && writes.size > 0) throw Object.assign(new Error("the disk is full"), { code: "STORAGE_FULL" });
+            return writes;
+          }),
       };
     },
   };

@@ -31,10 +31,20 @@ function countingStore(values = new Map<string, Uint8Array>()) {
     }),
   };
   const packs = () => [...values].filter(([key]) => key.startsWith("$pack!"));
-  return { storage, values, reads, packs, packedText: () => packs().map(([, value]) => new TextDecoder().decode(value)).join() };
+  return {
+    storage,
+    values,
+    reads,
+    packs,
+    packedText: () =>
+      packs()
+        .map(([, value]) => new TextDecoder().decode(value))
+        .join(),
+  };
 }
 
-const openIssues = (storage: StorageAdapter) => workspace("issues/", { storage, summarize: ({ title }: { title?: string }) => title });
+const openIssues = (storage: StorageAdapter) =>
+  workspace("issues/", { storage, summarize: ({ title }: { title?: string }) => title });
 
 /** Opens the workspace, and returns the summaries that it starts with. */
 async function visit(storage: StorageAdapter): Promise<ReadonlyMap<string, unknown>> {
@@ -74,7 +84,9 @@ test("an open workspace removes erased text from the packs", async () => {
   const before = issues.summaries();
   await issues.update(["issues/7"], (issue) => issue.text("title").erase(0, "Title of ".length));
   await expect.poll(packedText, { timeout: 100_000 }).not.toContain("Title of issues/7.");
-  expect([[...before], [...issues.summaries()]]).toEqual([titles, new Map(titles).set("issues/7", "issues/7.")].map((all) => [...all].sort(([a], [b]) => (a < b ? -1 : 1))));
+  expect([[...before], [...issues.summaries()]]).toEqual(
+    [titles, new Map(titles).set("issues/7", "issues/7.")].map((all) => [...all].sort(([a], [b]) => (a < b ? -1 : 1))),
+  );
 });
 
 test("a removal deletes the packs, and those that an earlier release has left are replaced", async () => {

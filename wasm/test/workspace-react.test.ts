@@ -15,7 +15,10 @@ function List({ notes }: { notes: Notes }): string {
 test("the hooks follow a workspace and close it on unmount", async () => {
   let notes: Notes | undefined;
   function App() {
-    notes = useWorkspace((): Promise<Notes> => workspace("notes/", { storage: "memory", summarize: ({ title }) => title }), []);
+    notes = useWorkspace(
+      (): Promise<Notes> => workspace("notes/", { storage: "memory", summarize: ({ title }) => title }),
+      [],
+    );
     return notes && createElement(List, { notes });
   }
   const element = document.createElement("main");

@@ -17,11 +17,13 @@ async function openIssues(options) {
 async function storedIssues() {
   const storage = fileStorage(temporaryFolder());
   const issues = await openIssues({ storage });
-  await Promise.all(Array.from({ length: 40 }, async (_, index) => {
-    const issue = await issues.open(`issues/${index}`);
-    issue.map("meta").set("title", "old");
-    await issue.close();
-  }));
+  await Promise.all(
+    Array.from({ length: 40 }, async (_, index) => {
+      const issue = await issues.open(`issues/${index}`);
+      issue.map("meta").set("title", "old");
+      await issue.close();
+    }),
+  );
   await issues.synced();
   await issues.close();
   return storage;
@@ -41,14 +43,21 @@ test("a local edit shows before any timer fires, in a new, a listed and a delete
   await issues.delete("issues/a");
   issue.map("meta").set("title", "Restored");
   await Promise.resolve();
-  expect([issues.names(), issues.deletedNames(), issues.summaries().get("issues/a")]).toEqual([["issues/a"], [], "Restored"]);
+  expect([issues.names(), issues.deletedNames(), issues.summaries().get("issues/a")]).toEqual([
+    ["issues/a"],
+    [],
+    "Restored",
+  ]);
   await issues.synced();
   expect(issues.names()).toEqual(["issues/a"]);
 });
 
 test("a summary shows neither half a transaction nor an edit in another namespace", async () => {
   const issues = await openIssues();
-  const [issue, other] = [await issues.open("issues/a"), await open("issues/a", { storage: "memory", namespace: "other" })];
+  const [issue, other] = [
+    await issues.open("issues/a"),
+    await open("issues/a", { storage: "memory", namespace: "other" }),
+  ];
   issue.map("meta").set("title", "First");
   await issues.synced();
   issue.transact(() => {
@@ -72,7 +81,10 @@ test("a deletion right after an edit is not reversed", async () => {
 });
 
 test("outdated summaries stay visible until they are recomputed", async () => {
-  const issues = await openIssues({ storage: await storedIssues(), summarize: ({ meta }) => meta.title.replace("old", "new") });
+  const issues = await openIssues({
+    storage: await storedIssues(),
+    summarize: ({ meta }) => meta.title.replace("old", "new"),
+  });
   expect(issues.summaries().size).toBe(40);
   expect([...issues.summaries().values()]).toContain("old");
   await issues.synced();

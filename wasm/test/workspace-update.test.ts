@@ -12,7 +12,10 @@ const numbered = (count: number): string[] => Array.from({ length: count }, (_, 
 const close = (doc: Doc<Issue>): void => void doc.map("meta").set("state", "closed");
 
 async function openIssues(folder = temporaryFolder()): Promise<Workspace<Issue, string | undefined>> {
-  const issues = await workspace("issues/", { storage: fileStorage(folder), summarize: (issue: Partial<Issue>) => issue.meta?.state });
+  const issues = await workspace("issues/", {
+    storage: fileStorage(folder),
+    summarize: (issue: Partial<Issue>) => issue.meta?.state,
+  });
   onTestFinished(() => issues.close());
   return issues;
 }
@@ -20,7 +23,9 @@ async function openIssues(folder = temporaryFolder()): Promise<Workspace<Issue, 
 test("update edits each name once, reports progress, and stores the edits and their summaries", async () => {
   const [folder, names, progress] = [temporaryFolder(), numbered(150), [] as unknown[]];
   const issues = await openIssues(folder);
-  const result = await issues.update([...names, ...names].values(), close, { onProgress: (step) => progress.push(step) });
+  const result = await issues.update([...names, ...names].values(), close, {
+    onProgress: (step) => progress.push(step),
+  });
   expect(result).toEqual({ updated: names, failed: [] });
   expect(progress).toEqual(names.map((_, index) => ({ done: index + 1, total: 150 })));
   expect([...issues.summaries().values()]).toEqual(names.map(() => "closed"));
@@ -32,16 +37,19 @@ test("update edits each name once, reports progress, and stores the edits and th
   expect(await reopened.read("issues/149")).toEqual({ meta: { state: "closed" } });
 });
 
-test.each(["destroy", "wipe"])("update reports a document as failed if %s removes it during its edit", async (removal) => {
-  const storage = fileStorage(temporaryFolder());
-  const issues = await workspace<Issue>("issues/", { storage });
-  onTestFinished(() => issues.close());
-  const result = await issues.update(["issues/0"], async (doc, name) => {
-    close(doc);
-    await (removal === "wipe" ? wipe({ storage }) : destroy(name, { storage }));
-  });
-  expect(result).toMatchObject({ updated: [], failed: [{ name: "issues/0", error: { code: "DESTROYED" } }] });
-});
+test.each(["destroy", "wipe"])(
+  "update reports a document as failed if %s removes it during its edit",
+  async (removal) => {
+    const storage = fileStorage(temporaryFolder());
+    const issues = await workspace<Issue>("issues/", { storage });
+    onTestFinished(() => issues.close());
+    const result = await issues.update(["issues/0"], async (doc, name) => {
+      close(doc);
+      await (removal === "wipe" ? wipe({ storage }) : destroy(name, { storage }));
+    });
+    expect(result).toMatchObject({ updated: [], failed: [{ name: "issues/0", error: { code: "DESTROYED" } }] });
+  },
+);
 
 test("update keeps at most 64 documents open", async () => {
   const issues = await openIssues();
@@ -50,7 +58,11 @@ test("update keeps at most 64 documents open", async () => {
     close(doc);
     mostOpen = Math.max(mostOpen, ++edited - finished);
   };
-  await issues.update(numbered(300), edit, { onProgress: ({ done }) => { finished = done; } });
+  await issues.update(numbered(300), edit, {
+    onProgress: ({ done }) => {
+      finished = done;
+    },
+  });
   expect(mostOpen).toBeLessThanOrEqual(64);
   expect(finished).toBe(300);
 });
@@ -58,7 +70,9 @@ test("update keeps at most 64 documents open", async () => {
 test("callbacks that wait do not hold up the other documents", async () => {
   const [issues, names] = [await openIssues(), numbered(100)];
   let onLast = (): void => undefined;
-  const last = new Promise<void>((resolve) => { onLast = resolve; });
+  const last = new Promise<void>((resolve) => {
+    onLast = resolve;
+  });
   const { updated } = await issues.update(names, async (doc, name) => {
     close(doc);
     if (name === names.at(-1)) onLast();
@@ -74,7 +88,10 @@ test("a failure affects only its own document, which keeps its earlier writes", 
     if (name === "issues/2") throw thrown;
   });
   expect(updated).toEqual(["issues/0", "issues/3"]);
-  expect(failed).toEqual([{ name: "other/1", error: expect.objectContaining({ code: "INVALID_ARGUMENT" }) }, { name: "issues/2", error: thrown }]);
+  expect(failed).toEqual([
+    { name: "other/1", error: expect.objectContaining({ code: "INVALID_ARGUMENT" }) },
+    { name: "issues/2", error: thrown },
+  ]);
   expect(await issues.read("issues/2")).toEqual({ meta: { state: "closed" } });
 });
 
@@ -95,13 +112,19 @@ test("a schema refuses the same writes as in an open document", async () => {
   });
   expect(created.failed).toEqual([]);
   const result = await items.update<DocSnapshot>(names, (doc, name) => edits[name]!(doc));
-  expect(result).toMatchObject({ updated: [], failed: names.map((name) => ({ name, error: { code: "INVALID_EDIT" } })) });
+  expect(result).toMatchObject({
+    updated: [],
+    failed: names.map((name) => ({ name, error: { code: "INVALID_EDIT" } })),
+  });
   for (const name of names) expect(await items.read(name)).toEqual({ meta: { name: "Bolt", stock: 1, note: "M4" } });
 });
 
 test("an aborted update lists exactly the unedited documents as failed", async () => {
   const [issues, controller] = [await openIssues(), new AbortController()];
-  const { updated, failed } = await issues.update(numbered(200), close, { signal: controller.signal, onProgress: () => controller.abort() });
+  const { updated, failed } = await issues.update(numbered(200), close, {
+    signal: controller.signal,
+    onProgress: () => controller.abort(),
+  });
   expect(issues.names()).toEqual([...updated].sort());
   expect(updated.length + failed.length).toBe(200);
   expect(new Set(failed.map(({ error }) => (error as { code?: string }).code))).toEqual(new Set(["ABORTED"]));
@@ -110,14 +133,22 @@ test("an aborted update lists exactly the unedited documents as failed", async (
 test("an exception in onProgress becomes one error event, and the update continues", async () => {
   const [issues, codes] = [await openIssues(), [] as string[]];
   issues.on("error", ({ code }) => codes.push(code));
-  const { updated } = await issues.update(numbered(3), close, { onProgress() { throw new Error("closed pipe"); } });
+  const { updated } = await issues.update(numbered(3), close, {
+    onProgress() {
+      throw new Error("closed pipe");
+    },
+  });
   await expect.poll(() => [updated.length, codes]).toEqual([3, ["PROGRESS_FAILED"]]);
 });
 
 test("an exception in onProgress is logged if the workspace has no error listener", async () => {
   const [issues, log] = [await openIssues(), vi.spyOn(console, "error").mockImplementation(() => undefined)];
   onTestFinished(() => log.mockRestore());
-  await issues.update(numbered(3), close, { onProgress() { throw new Error("closed pipe"); } });
+  await issues.update(numbered(3), close, {
+    onProgress() {
+      throw new Error("closed pipe");
+    },
+  });
   expect(log.mock.calls).toMatchObject([[{ code: "PROGRESS_FAILED" }]]);
 });
 
@@ -134,7 +165,9 @@ test("update rejects invalid arguments and a closed workspace", async () => {
   const issues = await openIssues();
   await expect(issues.update("issues/0", close)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
   await expect(issues.update([], undefined as never)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
-  await expect(issues.update([], close, { progress: close } as never)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  await expect(issues.update([], close, { progress: close } as never)).rejects.toMatchObject({
+    code: "INVALID_ARGUMENT",
+  });
   await issues.close();
   await expect(issues.update(["issues/0"], close)).rejects.toMatchObject({ code: "CLOSED" });
 });

@@ -56,7 +56,11 @@ test("a deleted document keeps its content until it is discarded", async () => {
   await append(notes, "notes/a", "Old");
   await notes.delete("notes/a");
   await (await notes.open("notes/a")).close();
-  expect([notes.names(), notes.deletedNames(), await notes.read("notes/a")]).toEqual([[], ["notes/a"], { body: "Old" }]);
+  expect([notes.names(), notes.deletedNames(), await notes.read("notes/a")]).toEqual([
+    [],
+    ["notes/a"],
+    { body: "Old" },
+  ]);
   await notes.delete("notes/a", { discard: true });
   await append(notes, "notes/a", "New");
   expect([...notes.summaries()]).toEqual([["notes/a", "New"]]);
@@ -72,7 +76,9 @@ test("two workspaces with one prefix are independent", async () => {
 });
 
 test("a failing summarize function is reported and the document stays listed", async () => {
-  const notes = await openNotes(() => { throw new Error("no title"); });
+  const notes = await openNotes(() => {
+    throw new Error("no title");
+  });
   const error = new Promise((resolve) => notes.on("error", resolve));
   await append(notes, "notes/a", "a");
   expect(await error).toMatchObject({ code: "SUMMARY_FAILED", message: expect.stringContaining("notes/a") });
@@ -85,15 +91,31 @@ test("invalid arguments name their cause", async () => {
   await expect((await openNotes()).open("trip")).rejects.toThrow('starts with "notes/"');
 });
 
-test.each([["open", false], ["workspace", true]])("a bundle that imports %s contains workspace code: %s", async (name, isIncluded) => {
+test.each([
+  ["open", false],
+  ["workspace", true],
+])("a bundle that imports %s contains workspace code: %s", async (name, isIncluded) => {
   const entry = JSON.stringify(fileURLToPath(new URL("../dist/index.js", import.meta.url)));
   const { output } = await build({
     input: "app",
-    plugins: [{ name: "app", resolveId: (id) => (id === "app" ? id : null), load: (id) => (id === "app" ? `export { ${name} } from ${entry}` : null) }],
+    plugins: [
+      {
+        name: "app",
+        resolveId: (id) => (id === "app" ? id : null),
+        load: (id) => (id === "app" ? `export { ${name} } from ${entry}` : null),
+      },
+    ],
     write: false,
   });
   // One string from each module of ts/workspace.
-  for (const marker of ["outside this workspace", "dw-workspace", "SUMMARY_FAILED", "takeChange", "takeOver", ".ring("]) {
+  for (const marker of [
+    "outside this workspace",
+    "dw-workspace",
+    "SUMMARY_FAILED",
+    "takeChange",
+    "takeOver",
+    ".ring(",
+  ]) {
     expect(output[0].code.includes(marker), marker).toBe(isIncluded);
   }
 });
@@ -120,6 +142,8 @@ test("a workspace in Node keeps its documents in memory by default, without an e
   await note.close();
   await notes.synced();
   // Errors from the start are emitted by a timer, which runs before this one.
-  await new Promise((resolve) => { setTimeout(resolve); });
+  await new Promise((resolve) => {
+    setTimeout(resolve);
+  });
   expect([await notes.read("default/a"), notes.status.persistent, errors]).toEqual([{ body: "kept" }, false, []]);
 });

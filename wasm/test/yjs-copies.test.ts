@@ -14,10 +14,31 @@ import { importYjs } from "driftwood-sync/yjs";
 
 import { client, exchange, replica } from "./yjs/support.js";
 
-const schema = getSchema([StarterKit, Extension.create({ name: "image", group: "block", addAttributes: () => ({ src: { default: null } }) })]);
-const block = (type: string) => (...parts: (Node | string)[]): Node => schema.node(type, null, parts.map((part) => (typeof part === "string" ? schema.text(part) : part)));
-const [page, p, h, quote, ul, ol] = [block("doc"), block("paragraph"), block("heading"), block("blockquote"), block("bulletList"), block("orderedList")];
-const [li, image, bold] = [(text: string) => block("listItem")(p(text)), (src: string) => schema.node("image", { src }), (text: string) => schema.text(text, [schema.mark("bold")])];
+const schema = getSchema([
+  StarterKit,
+  Extension.create({ name: "image", group: "block", addAttributes: () => ({ src: { default: null } }) }),
+]);
+const block =
+  (type: string) =>
+  (...parts: (Node | string)[]): Node =>
+    schema.node(
+      type,
+      null,
+      parts.map((part) => (typeof part === "string" ? schema.text(part) : part)),
+    );
+const [page, p, h, quote, ul, ol] = [
+  block("doc"),
+  block("paragraph"),
+  block("heading"),
+  block("blockquote"),
+  block("bulletList"),
+  block("orderedList"),
+];
+const [li, image, bold] = [
+  (text: string) => block("listItem")(p(text)),
+  (src: string) => schema.node("image", { src }),
+  (text: string) => schema.text(text, [schema.mark("bold")]),
+];
 const [TIDE, CODE, ERASED] = ["High water is at noon", "The door code is 4711 today", "The door code is  today"];
 
 async function switched(...blocks: Node[]) {
@@ -29,7 +50,10 @@ async function switched(...blocks: Node[]) {
   };
   await late(blocks);
   return {
-    ydoc, doc, late, other: client(9, ydoc),
+    ydoc,
+    doc,
+    late,
+    other: client(9, ydoc),
     edit: (change: (tr: Transform) => Transform) => applyToPage(doc, text, change(new Transform(nodeOf(schema, text)))),
     erase: (words: string, where = text) => where.erase(where.toString().indexOf(words), words.length),
     shows: (...content: Node[]) => expect(JSON.stringify(nodeOf(schema, text))).toBe(JSON.stringify(page(...content))),
@@ -55,14 +79,70 @@ test.each([`${CODE}\n`, CODE.slice(2)])("a copy is reported if too little is lef
 });
 
 test.each<[string, Node, (tr: Transform) => Transform, Node, Node, string[]]>([
-  ["an attribute", image("old"), (tr) => tr.setNodeAttribute(0, "src", "new"), quote(image("old")), quote(image("new")), []],
-  ["a removed mark", p(bold("one two"), " six"), (tr) => tr.removeMark(1, 5), h(bold("one two six")), h("one ", bold("two six")), []],
-  ["a type and a split", p("one two"), (tr) => tr.setNodeMarkup(0, schema.nodes["heading"]).split(5), quote(p("one two")), quote(h("one "), h("two")), []],
-  ["a list item", ul(li("one"), li("two")), (tr) => tr.insert(8, li("new")), ol(li("one"), li("two")), ol(li("one"), li("new"), li("two")), []],
-  ["a wrap", p(TIDE), (tr) => tr.wrap(tr.doc.resolve(1).blockRange()!, [{ type: quote(p()).type }]), h(TIDE), h(TIDE), ["CONFLICT"]],
-  ["an unwrap", ul(li(TIDE)), (tr) => tr.lift(tr.doc.resolve(3).blockRange()!, 0), quote(ul(li(TIDE))), quote(ul(li(TIDE))), ["CONFLICT"]],
-  ["a join", quote(p("one"), p("two")), (tr) => tr.join(6), ul(li("one"), li("two")), ul(li("one"), li("two")), ["POSSIBLE_COPY"]],
-  ["a join of long blocks", quote(p(TIDE), p(CODE)), (tr) => tr.join(24), ul(li(TIDE), li(CODE)), ul(li(TIDE), li(CODE)), ["CONFLICT"]],
+  [
+    "an attribute",
+    image("old"),
+    (tr) => tr.setNodeAttribute(0, "src", "new"),
+    quote(image("old")),
+    quote(image("new")),
+    [],
+  ],
+  [
+    "a removed mark",
+    p(bold("one two"), " six"),
+    (tr) => tr.removeMark(1, 5),
+    h(bold("one two six")),
+    h("one ", bold("two six")),
+    [],
+  ],
+  [
+    "a type and a split",
+    p("one two"),
+    (tr) => tr.setNodeMarkup(0, schema.nodes["heading"]).split(5),
+    quote(p("one two")),
+    quote(h("one "), h("two")),
+    [],
+  ],
+  [
+    "a list item",
+    ul(li("one"), li("two")),
+    (tr) => tr.insert(8, li("new")),
+    ol(li("one"), li("two")),
+    ol(li("one"), li("new"), li("two")),
+    [],
+  ],
+  [
+    "a wrap",
+    p(TIDE),
+    (tr) => tr.wrap(tr.doc.resolve(1).blockRange()!, [{ type: quote(p()).type }]),
+    h(TIDE),
+    h(TIDE),
+    ["CONFLICT"],
+  ],
+  [
+    "an unwrap",
+    ul(li(TIDE)),
+    (tr) => tr.lift(tr.doc.resolve(3).blockRange()!, 0),
+    quote(ul(li(TIDE))),
+    quote(ul(li(TIDE))),
+    ["CONFLICT"],
+  ],
+  [
+    "a join",
+    quote(p("one"), p("two")),
+    (tr) => tr.join(6),
+    ul(li("one"), li("two")),
+    ul(li("one"), li("two")),
+    ["POSSIBLE_COPY"],
+  ],
+  [
+    "a join of long blocks",
+    quote(p(TIDE), p(CODE)),
+    (tr) => tr.join(24),
+    ul(li(TIDE), li(CODE)),
+    ul(li(TIDE), li(CODE)),
+    ["CONFLICT"],
+  ],
   ["a mark on a short text", p("ab"), (tr) => tr.addMark(1, 3, schema.mark("bold")), h("ab"), h("ab"), ["CONFLICT"]],
 ])("a late copy repeats or reports %s", async (_, base, ours, theirs, merged, codes) => {
   const { late, edit, shows } = await switched(base);
@@ -81,14 +161,17 @@ test("a block that an undo restored is not doubled by a late copy", async () => 
   shows(p(TIDE), h(CODE));
 });
 
-test.each([[[p(TIDE)]], [[p(TIDE), p(ERASED)]]])("a late deletion of what an undo restored is reported (%#)", async (content) => {
-  const { doc, late, edit, shows } = await switched(p(TIDE), p(CODE));
-  const undo = doc.undoManager();
-  edit((tr) => tr.delete(TIDE.length + 2, tr.doc.content.size));
-  undo.undo();
-  expect(await late(content)).toEqual(["CONFLICT"]);
-  shows(p(TIDE), p(CODE));
-});
+test.each([[[p(TIDE)]], [[p(TIDE), p(ERASED)]]])(
+  "a late deletion of what an undo restored is reported (%#)",
+  async (content) => {
+    const { doc, late, edit, shows } = await switched(p(TIDE), p(CODE));
+    const undo = doc.undoManager();
+    edit((tr) => tr.delete(TIDE.length + 2, tr.doc.content.size));
+    undo.undo();
+    expect(await late(content)).toEqual(["CONFLICT"]);
+    shows(p(TIDE), p(CODE));
+  },
+);
 
 test("late typing follows another device's copy", async () => {
   const { late, other, shows } = await switched(p("one two"));
@@ -118,7 +201,10 @@ test.each([0, 1])("the repair of a duplicate keeps typing, and an erasure in cop
   expect(warnings).toEqual([]);
 });
 
-test.each([[CODE, false], ["4711", true]])("an erasure of %j that a repair cannot repeat gives a warning", async (words, isRepairedFirst) => {
+test.each([
+  [CODE, false],
+  ["4711", true],
+])("an erasure of %j that a repair cannot repeat gives a warning", async (words, isRepairedFirst) => {
   const { doc, second, erase, warnings } = await importedTwice();
   if (isRepairedFirst) second.import(doc.export());
   erase(words);
@@ -143,7 +229,9 @@ test("an undo in a Y.Text keeps Driftwood's erasure and typing", async () => {
 });
 
 test("the guide's browser sample leaves what an old tab types meanwhile for its next run", async () => {
-  const [sample] = /const ydoc = new Y.Doc\(\);\nconst old = [^`]*/.exec(readFileSync(new URL("../../docs/guides/from-yjs.md", import.meta.url), "utf8"))!;
+  const [sample] = /const ydoc = new Y.Doc\(\);\nconst old = [^`]*/.exec(
+    readFileSync(new URL("../../docs/guides/from-yjs.md", import.meta.url), "utf8"),
+  )!;
   const doc = await replica();
   let stored = client(3);
   class IndexeddbPersistence {
@@ -156,7 +244,13 @@ test("the guide's browser sample leaves what an old tab types meanwhile for its 
       stored = client(4);
     }
   }
-  const context = { Y, IndexeddbPersistence, schema, doc: { saved() {} }, importYjs: (_, ydoc: Y.Doc) => importYjs(doc, ydoc) };
+  const context = {
+    Y,
+    IndexeddbPersistence,
+    schema,
+    doc: { saved() {} },
+    importYjs: (_, ydoc: Y.Doc) => importYjs(doc, ydoc),
+  };
   for (let i = 0; i < 2; i += 1) await runInNewContext(`(async () => {${sample}})()`, context);
   expect(doc.text("t").toString()).toBe("typed");
 });
@@ -164,7 +258,8 @@ test("the guide's browser sample leaves what an old tab types meanwhile for its 
 test("a mismatch is reported until Yjs replaces the value", async () => {
   const [ydoc, doc] = [client(1), await replica()];
   ydoc.getMap("m").set("k", 5n);
-  for (const changed of [true, false]) expect(await importYjs(doc, ydoc)).toMatchObject({ changed, problems: [{ code: "MISMATCH", path: ["m", "k"] }] });
+  for (const changed of [true, false])
+    expect(await importYjs(doc, ydoc)).toMatchObject({ changed, problems: [{ code: "MISMATCH", path: ["m", "k"] }] });
   ydoc.getMap("m").set("k", 5);
   expect((await importYjs(doc, ydoc)).problems).toEqual([]);
 });

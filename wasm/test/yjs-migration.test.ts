@@ -36,19 +36,29 @@ const PICTURE = `data:image/png;base64,${PIXELS.toString("base64")}`;
 const until = (condition: () => unknown) => vi.waitUntil(condition, { interval: 10, timeout: 2 ** 30 });
 
 function migrate(folder: string, relay: string) {
-  const child = spawn(process.execPath, migrationArguments(relay), { cwd: folder, env: { ...process.env, DRIFTWOOD_TOKEN: tokenOf("migration") } });
+  const child = spawn(process.execPath, migrationArguments(relay), {
+    cwd: folder,
+    env: { ...process.env, DRIFTWOOD_TOKEN: tokenOf("migration") },
+  });
   onTestFinished(() => void child.kill("SIGKILL"));
-  const done = Promise.all([text(child.stdout), text(child.stderr), once(child, "close")]).then(([out, log, [status]]) => ({ ...JSON.parse(out || "{}"), log, status }));
+  const done = Promise.all([text(child.stdout), text(child.stderr), once(child, "close")]).then(
+    ([out, log, [status]]) => ({ ...JSON.parse(out || "{}"), log, status }),
+  );
   return { child, done };
 }
 
 /** For each fragment, a function that opens its editor with a binding. */
 const EDITORS = {
   async default(plugins: Plugin[]) {
-    const editor = new Editor({ injectCSS: false, extensions: [...extensions, Extension.create({ addProseMirrorPlugins: () => plugins })] });
+    const editor = new Editor({
+      injectCSS: false,
+      extensions: [...extensions, Extension.create({ addProseMirrorPlugins: () => plugins })],
+    });
     await new Promise((created) => editor.on("create", created));
     onTestFinished(() => editor.destroy());
-    const fill = () => editor.commands.setContent(`<h2>Overlapping comments</h2><p>Ask <cite id="u1" title="Skipper"></cite> <b>now</b><br>😀</p><p></p>
+    const fill = () =>
+      editor.commands
+        .setContent(`<h2>Overlapping comments</h2><p>Ask <cite id="u1" title="Skipper"></cite> <b>now</b><br>😀</p><p></p>
       <ul><li><p>outer</p><ol start="3"><li><p><a href="https://example.org">inner</a></p></li></ol></li></ul><pre><code>a\nb</code></pre>
       <table><tr><th colspan="2">wide</th></tr><tr><td rowspan="2"><ul><li>tall</li></ul></td><td></td></tr><tr><td>last</td></tr></table><img src="${PICTURE}"><p>end</p>`);
     return { view: editor.view, fill };
@@ -57,22 +67,46 @@ const EDITORS = {
     const editor = createBlockNote(plugins);
     editor.mount(document.body.appendChild(document.createElement("div")));
     onTestFinished(() => editor.unmount());
-    const fill = () => editor.replaceBlocks(editor.document, [
-      { type: "heading", props: { level: 2 }, content: "Overlapping comments" },
-      { type: "bulletListItem", content: ["Ask ", { type: "mention", props: { user: "u1" } }], children: [{ type: "checkListItem", props: { checked: true }, content: "inner" }] },
-      { type: "table", content: { type: "tableContent", columnWidths: [120, undefined], rows: [{ cells: ["a", "b"] }, { cells: ["", "d"] }] } },
-      { type: "image", props: { url: PICTURE, caption: "Harbour" } },
-      { type: "paragraph", content: [{ type: "text", text: "end", styles: { textColor: "red" } }] },
-    ]);
+    const fill = () =>
+      editor.replaceBlocks(editor.document, [
+        { type: "heading", props: { level: 2 }, content: "Overlapping comments" },
+        {
+          type: "bulletListItem",
+          content: ["Ask ", { type: "mention", props: { user: "u1" } }],
+          children: [{ type: "checkListItem", props: { checked: true }, content: "inner" }],
+        },
+        {
+          type: "table",
+          content: {
+            type: "tableContent",
+            columnWidths: [120, undefined],
+            rows: [{ cells: ["a", "b"] }, { cells: ["", "d"] }],
+          },
+        },
+        { type: "image", props: { url: PICTURE, caption: "Harbour" } },
+        { type: "paragraph", content: [{ type: "text", text: "end", styles: { textColor: "red" } }] },
+      ]);
     return { view: editor.prosemirrorView, fill };
   },
 };
 
 test("Tiptap and BlockNote pages move from Hocuspocus to a new device, and back", { timeout: 600_000 }, async () => {
   const [folder, relay, rows] = [scratch(), await historyRelay(), new Map<string, Uint8Array>()];
-  const store = prepareMigration(folder, `export { pagesOf } from "${pathToFileURL(join(import.meta.dirname, "yjs/editors.mjs")).href}";`);
-  const database = new Database({ fetch: async ({ documentName }) => rows.get(documentName) ?? null, store: async ({ documentName, state }) => store(documentName, state) });
-  const server = new Server({ port: 0, address: "127.0.0.1", quiet: true, stopOnSignals: false, extensions: [database] });
+  const store = prepareMigration(
+    folder,
+    `export { pagesOf } from "${pathToFileURL(join(import.meta.dirname, "yjs/editors.mjs")).href}";`,
+  );
+  const database = new Database({
+    fetch: async ({ documentName }) => rows.get(documentName) ?? null,
+    store: async ({ documentName, state }) => store(documentName, state),
+  });
+  const server = new Server({
+    port: 0,
+    address: "127.0.0.1",
+    quiet: true,
+    stopOnSignals: false,
+    extensions: [database],
+  });
   await server.listen();
   onTestFinished(() => server.destroy());
   const connect = async (name: string): Promise<HocuspocusProvider> => {
@@ -89,7 +123,9 @@ test("Tiptap and BlockNote pages move from Hocuspocus to a new device, and back"
     const comment = (threadId: string) => view.state.schema.mark("comment", { threadId });
     view.dispatch(view.state.tr.addMark(4, 12, comment("first")).addMark(8, 18, comment("second")));
     expect(view.state.doc.toString()).toMatch(/comment\(comment\(.*mention.*table.*image/s);
-    await until(() => Y.equalSnapshots(Y.snapshot(provider.document), Y.snapshot(server.hocuspocus.documents.get(`notes/${root}`)!)));
+    await until(() =>
+      Y.equalSnapshots(Y.snapshot(provider.document), Y.snapshot(server.hocuspocus.documents.get(`notes/${root}`)!)),
+    );
     provider.destroy();
     originals.push({ root, openEditor, view, ydoc: provider.document });
   }
@@ -123,39 +159,52 @@ test("Tiptap and BlockNote pages move from Hocuspocus to a new device, and back"
 
 const SEEDS = seeds(10, 1000);
 
-test(`the script is killed and run again, twice at once, also for late edits (${SEEDS.length} documents)`, { timeout: 600_000 + 3_000 * SEEDS.length }, async () => {
-  const [folder, relay] = [scratch(), await historyRelay()];
-  const store = prepareMigration(folder, "export const pagesOf = () => ({});");
-  const notes = SEEDS.map((seed) => new Author(seed)).map((author, i) => ({ name: `seeded/${SEEDS[i]}`, author, ydoc: author.history(), wanted: {} }));
-  for (const note of notes) note.wanted = contentOf(note.ydoc);
-  store("v2", Y.encodeStateAsUpdateV2(notes[0]!.ydoc));
-  store("damaged", Uint8Array.of(1, 2, 3));
-  const sentinel = await relay.join(notes[notes.length >> 2]!.name, "reader");
+test(
+  `the script is killed and run again, twice at once, also for late edits (${SEEDS.length} documents)`,
+  { timeout: 600_000 + 3_000 * SEEDS.length },
+  async () => {
+    const [folder, relay] = [scratch(), await historyRelay()];
+    const store = prepareMigration(folder, "export const pagesOf = () => ({});");
+    const notes = SEEDS.map((seed) => new Author(seed)).map((author, i) => ({
+      name: `seeded/${SEEDS[i]}`,
+      author,
+      ydoc: author.history(),
+      wanted: {},
+    }));
+    for (const note of notes) note.wanted = contentOf(note.ydoc);
+    store("v2", Y.encodeStateAsUpdateV2(notes[0]!.ydoc));
+    store("damaged", Uint8Array.of(1, 2, 3));
+    const sentinel = await relay.join(notes[notes.length >> 2]!.name, "reader");
 
-  for (const isLate of [false, true]) {
-    for (const { name, ydoc } of notes) store(name, Y.encodeStateAsUpdate(ydoc));
-    const killed = migrate(folder, relay.url);
-    sentinel.on("change", () => killed.child.kill("SIGKILL"));
-    await killed.done;
-    for (const result of await Promise.all([1, 2].map(() => migrate(folder, relay.url).done))) {
-      expect(result, result.log).toMatchObject({ status: 1, failed: 2, log: expect.stringContaining("damaged: decoding the Yjs update failed") });
-    }
-    for (const note of notes) {
-      const doc = await open(note.name, { relay: relay.url, token: tokenOf("writer"), namespace: `late-${isLate}` });
-      await doc.synced();
-      expect(contentOf(doc), note.name).toEqual(note.wanted);
-      if (!isLate) {
-        note.author.editDriftwood(doc, 8);
-        // yjs-model.test.ts checks what an undisturbed import gives.
-        const undisturbed = await replica(doc);
-        await importYjs(undisturbed, note.author.editYjs(note.ydoc, 10));
-        note.wanted = contentOf(undisturbed);
-        await Promise.all([doc.saved("relay"), undisturbed.close()]);
+    for (const isLate of [false, true]) {
+      for (const { name, ydoc } of notes) store(name, Y.encodeStateAsUpdate(ydoc));
+      const killed = migrate(folder, relay.url);
+      sentinel.on("change", () => killed.child.kill("SIGKILL"));
+      await killed.done;
+      for (const result of await Promise.all([1, 2].map(() => migrate(folder, relay.url).done))) {
+        expect(result, result.log).toMatchObject({
+          status: 1,
+          failed: 2,
+          log: expect.stringContaining("damaged: decoding the Yjs update failed"),
+        });
       }
-      await doc.close();
+      for (const note of notes) {
+        const doc = await open(note.name, { relay: relay.url, token: tokenOf("writer"), namespace: `late-${isLate}` });
+        await doc.synced();
+        expect(contentOf(doc), note.name).toEqual(note.wanted);
+        if (!isLate) {
+          note.author.editDriftwood(doc, 8);
+          // yjs-model.test.ts checks what an undisturbed import gives.
+          const undisturbed = await replica(doc);
+          await importYjs(undisturbed, note.author.editYjs(note.ydoc, 10));
+          note.wanted = contentOf(undisturbed);
+          await Promise.all([doc.saved("relay"), undisturbed.close()]);
+        }
+        await doc.close();
+      }
     }
-  }
-});
+  },
+);
 
 test("with a relay, an import uploads a missing picture, hides its records, and respects rights and a discard", async () => {
   const [relay, ydoc, interrupted] = [await historyRelay(), client(1), await replica()];
@@ -165,7 +214,9 @@ test("with a relay, an import uploads a missing picture, hides its records, and 
   const doc = await relay.join("notes/a", "writer");
   expect((await importYjs(doc, ydoc)).changed).toBe(false);
   await doc.saved("relay");
-  expect((await exportYjs(await relay.join("notes/a", "reader", "read"))).getMap("m").get("picture") === PICTURE).toBe(true);
+  expect((await exportYjs(await relay.join("notes/a", "reader", "read"))).getMap("m").get("picture") === PICTURE).toBe(
+    true,
+  );
 
   const notes = await workspace("notes/", { relay: relay.url, token: tokenOf("writer"), summarize: Object.keys });
   onTestFinished(() => notes.close());
@@ -175,32 +226,37 @@ test("with a relay, an import uploads a missing picture, hides its records, and 
   const [version] = await history(doc).list();
   expect(JSON.stringify(await history(doc).diff(undefined, version!.id))).not.toContain("driftwood:yjs");
   ydoc.getMap("m").set("late", 1);
-  await expect(importYjs(await relay.join("notes/a", "reader", "read"), ydoc)).rejects.toMatchObject({ code: "FORBIDDEN" });
+  await expect(importYjs(await relay.join("notes/a", "reader", "read"), ydoc)).rejects.toMatchObject({
+    code: "FORBIDDEN",
+  });
   await notes.delete("notes/a", { discard: true });
   await until(() => doc.map("m").size === 0);
   await expect(importYjs(doc, ydoc)).rejects.toMatchObject({ code: "IMPORT_CLOSED" });
 });
 
-test.each([0, 10])("a discard after %i deletions refuses a first import, and a plain deletion does not", async (deletions) => {
-  const [relay, ydoc] = [await historyRelay(), client(1)];
-  ydoc.getText("t").insert(0, "old");
-  const notes = await workspace("notes/", { relay: relay.url, token: tokenOf("writer") });
-  onTestFinished(() => notes.close());
-  for (const discard of [false, true]) {
-    const name = `notes/${discard}`;
-    const doc = await notes.open(name);
-    doc.map("m").set("k", 1);
-    await doc.saved("relay");
-    for (let i = 0; i < deletions; i += 1) {
-      await notes.delete(name);
-      await notes.restore(name);
+test.each([0, 10])(
+  "a discard after %i deletions refuses a first import, and a plain deletion does not",
+  async (deletions) => {
+    const [relay, ydoc] = [await historyRelay(), client(1)];
+    ydoc.getText("t").insert(0, "old");
+    const notes = await workspace("notes/", { relay: relay.url, token: tokenOf("writer") });
+    onTestFinished(() => notes.close());
+    for (const discard of [false, true]) {
+      const name = `notes/${discard}`;
+      const doc = await notes.open(name);
+      doc.map("m").set("k", 1);
+      await doc.saved("relay");
+      for (let i = 0; i < deletions; i += 1) {
+        await notes.delete(name);
+        await notes.restore(name);
+      }
+      await notes.delete(name, { discard });
+      await notes.synced();
+      const outcome = await importYjs(await relay.join(name, "migration"), ydoc).catch((error: unknown) => error);
+      expect(outcome).toMatchObject(discard ? { code: "IMPORT_CLOSED" } : { changed: true });
     }
-    await notes.delete(name, { discard });
-    await notes.synced();
-    const outcome = await importYjs(await relay.join(name, "migration"), ydoc).catch((error: unknown) => error);
-    expect(outcome).toMatchObject(discard ? { code: "IMPORT_CLOSED" } : { changed: true });
-  }
-});
+  },
+);
 
 test("a signal ends an export's wait for its first sync", async () => {
   const [server, stop] = [createServer((socket) => socket.destroy()), new AbortController()];

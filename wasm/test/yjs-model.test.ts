@@ -11,14 +11,20 @@ const SEEDS = seeds(6, 1000);
 function property(name: string, check: (author: Author) => Promise<void>): void {
   test(`${name} (${SEEDS.length} seeds)`, { timeout: 120_000 + 3_000 * SEEDS.length }, async () => {
     for (const seed of SEEDS) {
-      await check(new Author(seed)).catch((error: Error) => Promise.reject(Object.assign(error, { message: `DRIFTWOOD_SEED=${seed}: ${error.message}` })));
+      await check(new Author(seed)).catch((error: Error) =>
+        Promise.reject(Object.assign(error, { message: `DRIFTWOOD_SEED=${seed}: ${error.message}` })),
+      );
       await closeDocs();
     }
   });
 }
 
 const isReported = (token: string, problems: readonly YjsProblem[]): boolean =>
-  problems.some(({ code, value }) => code === "CONFLICT" && JSON.stringify(value ?? null).includes(token.slice(token.indexOf("=") + 1).replace(/^"|"$/g, "")));
+  problems.some(
+    ({ code, value }) =>
+      code === "CONFLICT" &&
+      JSON.stringify(value ?? null).includes(token.slice(token.indexOf("=") + 1).replace(/^"|"$/g, "")),
+  );
 
 property("a document imports equal and once, and exports equal", async (author) => {
   const [ydoc, first, second] = [author.history(), await replica(), await replica()];
@@ -55,7 +61,11 @@ property("late edits arrive once beside Driftwood's edits", async (author) => {
   await importYjs(doc, ydoc);
   author.editDriftwood(doc, 12);
   const late = author.editYjs(client(40, ydoc), 15);
-  const [base, ours, theirs] = [ydoc, doc, late].map((side) => tokensOf(contentOf(side))) as [string[], string[], string[]];
+  const [base, ours, theirs] = [ydoc, doc, late].map((side) => tokensOf(contentOf(side))) as [
+    string[],
+    string[],
+    string[],
+  ];
 
   // This process ends before its upload, which arrives only after the next run.
   const interrupted = await replica(doc);
@@ -63,7 +73,9 @@ property("late edits arrive once beside Driftwood's edits", async (author) => {
   const { problems } = await importYjs(doc, client(1, late));
   const merged = await replica(doc, interrupted);
   const tokens = tokensOf(contentOf(merged));
-  const added = theirs.filter((token) => !base.includes(token) && (tokens.includes(token) || !isReported(token, problems)));
+  const added = theirs.filter(
+    (token) => !base.includes(token) && (tokens.includes(token) || !isReported(token, problems)),
+  );
   const kept = ours.filter((token) => !base.includes(token) || theirs.includes(token));
   expect([...tokens].sort()).toEqual([...kept, ...added].sort());
   expect(tokens.filter((token) => kept.includes(token))).toEqual(kept);
@@ -78,7 +90,9 @@ property("devices that missed each other's edits lose none", async (author) => {
   const problems: YjsProblem[] = [];
   for (const state of states) problems.push(...(await importYjs(doc, state)).problems);
   const [union, tokens] = [client(1, ...states), tokensOf(contentOf(doc))];
-  expect(tokensOf(contentOf(union)).filter((token) => !tokens.includes(token) && !isReported(token, problems))).toEqual([]);
+  expect(tokensOf(contentOf(union)).filter((token) => !tokens.includes(token) && !isReported(token, problems))).toEqual(
+    [],
+  );
   expect(new Set(tokens).size).toBe(tokens.length);
   problems.push(...(await importYjs(doc, union)).problems);
   const [all, wanted] = [tokensOf(contentOf(doc)), tokensOf(contentOf(union))];

@@ -9,14 +9,29 @@ import { nodeOf } from "driftwood-sync/prosemirror";
 import { exportYjs, importYjs } from "driftwood-sync/yjs";
 
 import { dice } from "./dice.js";
-import { after, before, blockNote, dragToEnd, linesOf, press, select, tiptap, type TiptapUser, type User } from "./real-editors/node.js";
+import {
+  after,
+  before,
+  blockNote,
+  dragToEnd,
+  linesOf,
+  press,
+  select,
+  tiptap,
+  type TiptapUser,
+  type User,
+} from "./real-editors/node.js";
 import { client, exchange, replica, seeds } from "./yjs/support.js";
 
 const TABLE = "<table><tr><td>a1</td><td>a2</td></tr><tr><td>b1</td><td>b2</td></tr></table>";
 
 /** An editor on Yjs, and one on Driftwood that has imported its page. */
 async function switched<U extends User>(old: U, current: U) {
-  const [ydoc, meta, pages] = [client(7), { mapping: new Map(), isOMark: new Map() }, { page: current.view.state.schema }];
+  const [ydoc, meta, pages] = [
+    client(7),
+    { mapping: new Map(), isOMark: new Map() },
+    { page: current.view.state.schema },
+  ];
   const store = (): void => updateYFragment(ydoc, ydoc.getXmlFragment("page"), old.view.state.doc, meta);
   const bring = (doc = current.doc) => {
     store();
@@ -34,38 +49,120 @@ async function tiptapPage(html: string) {
 }
 
 type Edit = (user: TiptapUser) => unknown;
-const on = (user: TiptapUser, words: string) => user.editor.chain().setTextSelection({ from: before(user, words), to: after(user, words) });
-const typing = (place: string, words: string) => (user: User) => user.view.dispatch(user.view.state.tr.insertText(words, after(user, place)));
-const deleting = (words: string): Edit => (user) => on(user, words).deleteSelection().run();
-const dropping = (words: string): Edit => (user) => on(user, words).deleteNode("paragraph").run();
-const splitting = (words: string): Edit => (user) => user.editor.chain().setTextSelection(after(user, words)).splitBlock().run();
-const adding = (words: string, command: "addRowAfter" | "addColumnAfter", name: string): Edit => (user) => {
-  on(user, words)[command]().run();
-  const { tr, doc } = user.view.state;
-  doc.descendants((node, pos) => {
-    if (node.isTextblock && node.childCount === 0) tr.insertText(name + tr.steps.length, tr.mapping.map(pos + 1));
-  });
-  user.view.dispatch(tr);
-};
-const outline = (node: Node): string => (node.isTextblock ? node.children.join("").replaceAll('"', "") : node.children.map(outline).join(node.type.name === "tableRow" ? "," : "|"));
+const on = (user: TiptapUser, words: string) =>
+  user.editor.chain().setTextSelection({ from: before(user, words), to: after(user, words) });
+const typing = (place: string, words: string) => (user: User) =>
+  user.view.dispatch(user.view.state.tr.insertText(words, after(user, place)));
+const deleting =
+  (words: string): Edit =>
+  (user) =>
+    on(user, words).deleteSelection().run();
+const dropping =
+  (words: string): Edit =>
+  (user) =>
+    on(user, words).deleteNode("paragraph").run();
+const splitting =
+  (words: string): Edit =>
+  (user) =>
+    user.editor.chain().setTextSelection(after(user, words)).splitBlock().run();
+const adding =
+  (words: string, command: "addRowAfter" | "addColumnAfter", name: string): Edit =>
+  (user) => {
+    on(user, words)[command]().run();
+    const { tr, doc } = user.view.state;
+    doc.descendants((node, pos) => {
+      if (node.isTextblock && node.childCount === 0) tr.insertText(name + tr.steps.length, tr.mapping.map(pos + 1));
+    });
+    user.view.dispatch(tr);
+  };
+const outline = (node: Node): string =>
+  node.isTextblock
+    ? node.children.join("").replaceAll('"', "")
+    : node.children.map(outline).join(node.type.name === "tableRow" ? "," : "|");
 
 test.each<[string, string, Edit, Edit, string]>([
   ["typing in one paragraph", "<p>one two</p>", typing("one", " ours"), typing("two", " late"), "one ours two late"],
   ["a split", "<p>one two</p>", splitting("one"), typing("two", "!"), "one| two!"],
-  ["a join", "<p>one</p><p>two</p>", (user) => user.editor.chain().setTextSelection(before(user, "two")).joinBackward().run(), typing("two", "!"), "onetwo!"],
+  [
+    "a join",
+    "<p>one</p><p>two</p>",
+    (user) => user.editor.chain().setTextSelection(before(user, "two")).joinBackward().run(),
+    typing("two", "!"),
+    "onetwo!",
+  ],
   ["a move", "<p>one two</p><p>three</p>", (user) => dragToEnd(user, 1), typing("one", " late"), "three|one late two"],
-  ["a deleted paragraph", "<p>one</p><p>secret</p><p>two</p>", dropping("secret"), typing("secret", "late"), "one|late|two"],
-  ["typing in a paragraph that Yjs deletes", "<p>one</p><p>two</p>", typing("two", "ours"), dropping("two"), "one|ours"],
+  [
+    "a deleted paragraph",
+    "<p>one</p><p>secret</p><p>two</p>",
+    dropping("secret"),
+    typing("secret", "late"),
+    "one|late|two",
+  ],
+  [
+    "typing in a paragraph that Yjs deletes",
+    "<p>one</p><p>two</p>",
+    typing("two", "ours"),
+    dropping("two"),
+    "one|ours",
+  ],
   ["a deletion on each side", "<p>one two three</p>", deleting("one "), deleting(" three"), "two"],
-  ["a mark on each side", "<p>one <b>two</b></p>", (user) => on(user, "two").setItalic().run(), (user) => on(user, "two").unsetBold().run(), "one italic(two)"],
-  ["a removed link", '<p><a href="https://example.org">one two</a></p>', (user) => on(user, "one two").unsetLink().run(), typing("one", "!"), "one! two"],
-  ["typing in text that Yjs splits off", "<p>one two three</p>", typing("two", " ours"), splitting("one"), "one| two ours three"],
-  ["a mark in a block that Yjs retypes", "<p>one two</p>", (user) => on(user, "two").setItalic().run(), (user) => on(user, "one").setHeading({ level: 1 }).run(), "one italic(two)"],
-  ["a deleted row and the other one", `${TABLE}<p>end</p>`, (user) => on(user, "b1").deleteRow().run(), (user) => on(user, "a1").deleteRow().run(), "end"],
-  ["a new column", TABLE, adding("a1", "addColumnAfter", "c"), adding("a1", "addRowAfter", "r"), "a1,c0,a2|r0,,r1|b1,c1,b2"],
-  ["a new row", TABLE, adding("a1", "addRowAfter", "r"), adding("a1", "addColumnAfter", "c"), "a1,c0,a2|r0,,r1|b1,c1,b2"],
+  [
+    "a mark on each side",
+    "<p>one <b>two</b></p>",
+    (user) => on(user, "two").setItalic().run(),
+    (user) => on(user, "two").unsetBold().run(),
+    "one italic(two)",
+  ],
+  [
+    "a removed link",
+    '<p><a href="https://example.org">one two</a></p>',
+    (user) => on(user, "one two").unsetLink().run(),
+    typing("one", "!"),
+    "one! two",
+  ],
+  [
+    "typing in text that Yjs splits off",
+    "<p>one two three</p>",
+    typing("two", " ours"),
+    splitting("one"),
+    "one| two ours three",
+  ],
+  [
+    "a mark in a block that Yjs retypes",
+    "<p>one two</p>",
+    (user) => on(user, "two").setItalic().run(),
+    (user) => on(user, "one").setHeading({ level: 1 }).run(),
+    "one italic(two)",
+  ],
+  [
+    "a deleted row and the other one",
+    `${TABLE}<p>end</p>`,
+    (user) => on(user, "b1").deleteRow().run(),
+    (user) => on(user, "a1").deleteRow().run(),
+    "end",
+  ],
+  [
+    "a new column",
+    TABLE,
+    adding("a1", "addColumnAfter", "c"),
+    adding("a1", "addRowAfter", "r"),
+    "a1,c0,a2|r0,,r1|b1,c1,b2",
+  ],
+  [
+    "a new row",
+    TABLE,
+    adding("a1", "addRowAfter", "r"),
+    adding("a1", "addColumnAfter", "c"),
+    "a1,c0,a2|r0,,r1|b1,c1,b2",
+  ],
   ["a deleted row", TABLE, (user) => on(user, "b1").deleteRow().run(), typing("b2", "late"), "a1,a2|late"],
-  ["typing in a column that Yjs deletes", TABLE, typing("b1", "ours"), (user) => on(user, "a1").deleteColumn().run(), ",a2|ours,b2"],
+  [
+    "typing in a column that Yjs deletes",
+    TABLE,
+    typing("b1", "ours"),
+    (user) => on(user, "a1").deleteColumn().run(),
+    ",a2|ours,b2",
+  ],
 ])("a late edit merges with %s", async (_, html, ours, late, expected) => {
   const { old, current, bring } = await tiptapPage(html);
   ours(current);
@@ -76,17 +173,38 @@ test.each<[string, string, Edit, Edit, string]>([
 });
 
 const GRID = "<table><tr><td>a1</td><td>a2</td><td></td></tr><tr><td>b1</td><td>b2</td><td>b3</td></tr></table>";
-const toggling = (words: string): Edit => (user) => on(user, words).toggleHeaderCell().run();
+const toggling =
+  (words: string): Edit =>
+  (user) =>
+    on(user, words).toggleHeaderCell().run();
 const headerRow: Edit = (user) => on(user, "a1").toggleHeaderRow().run();
 
 test.each<[string, Edit, Edit, string, string[]]>([
   ["typing", typing("a2", "X"), headerRow, "a1,a2X,|b1,b2,b3", []],
   ["typing in a later row", typing("b2", "X"), toggling("b2"), "a1,a2,|b1,b2X,b3", []],
-  ["typing in an empty cell", (user) => user.view.dispatch(user.view.state.tr.insertText("X", after(user, "a2") + 4)), headerRow, "a1,a2,X|b1,b2,b3", []],
+  [
+    "typing in an empty cell",
+    (user) => user.view.dispatch(user.view.state.tr.insertText("X", after(user, "a2") + 4)),
+    headerRow,
+    "a1,a2,X|b1,b2,b3",
+    [],
+  ],
   ["a new column", adding("a1", "addColumnAfter", "c"), headerRow, "a1,c0,a2,c1|b1,c2,b2,b3", []],
   ["a new row", adding("a1", "addRowAfter", "r"), headerRow, "a1,a2,r0|r1,r2,r3|b1,b2,b3", []],
-  ["a deleted column", (user) => on(user, "b2").deleteColumn().run(), toggling("b2"), "a1,,|b1,b2,b3", ["POSSIBLE_COPY"]],
-  ["typing on both sides", typing("b2", "X"), (user) => [toggling("b2")(user), on(user, "b2").insertContent("new").run()], "a1,a2,|b1,new|X,b3", ["CONFLICT"]],
+  [
+    "a deleted column",
+    (user) => on(user, "b2").deleteColumn().run(),
+    toggling("b2"),
+    "a1,,|b1,b2,b3",
+    ["POSSIBLE_COPY"],
+  ],
+  [
+    "typing on both sides",
+    typing("b2", "X"),
+    (user) => [toggling("b2")(user), on(user, "b2").insertContent("new").run()],
+    "a1,a2,|b1,new|X,b3",
+    ["CONFLICT"],
+  ],
 ])("a late header toggle keeps the columns after %s", async (_, ours, late, expected, codes) => {
   const { old, current, bring } = await tiptapPage(GRID);
   ours(current);
@@ -137,34 +255,60 @@ test("an attribute that both sides changed keeps Driftwood's value, and the othe
 });
 
 test("what a schema lacks is reported by its path, and a later import with the full schema adds it", async () => {
-  const { old, ydoc, pages } = await tiptapPage("<p>one <b>two</b></p><blockquote><p>quoted</p></blockquote><p>three</p>");
+  const { old, ydoc, pages } = await tiptapPage(
+    "<p>one <b>two</b></p><blockquote><p>quoted</p></blockquote><p>three</p>",
+  );
   const { spec, constructor: Schema } = pages.page;
-  const [doc, small] = [await replica(), { page: new Schema({ nodes: spec.nodes.remove("blockquote"), marks: spec.marks.remove("bold") }) }];
+  const [doc, small] = [
+    await replica(),
+    { page: new Schema({ nodes: spec.nodes.remove("blockquote"), marks: spec.marks.remove("bold") }) },
+  ];
   expect((await importYjs(doc, ydoc)).problems).toMatchObject([{ path: ["page"], code: "NO_SCHEMA" }]);
-  expect((await importYjs(doc, ydoc, { pages: small })).problems).toMatchObject([0, 1].map((index) => ({ path: ["page", index], code: "NOT_IN_SCHEMA" })));
+  expect((await importYjs(doc, ydoc, { pages: small })).problems).toMatchObject(
+    [0, 1].map((index) => ({ path: ["page", index], code: "NOT_IN_SCHEMA" })),
+  );
   expect((await importYjs(doc, ydoc, { pages })).problems).toEqual([]);
   expect(nodeOf(pages.page, doc.text("page")).toJSON()).toEqual(old.editor.getJSON());
-  for (const options of [{}, { pages: small }]) await expect(exportYjs(doc, options)).rejects.toMatchObject({ code: "EXPORT_INCOMPLETE" });
+  for (const options of [{}, { pages: small }])
+    await expect(exportYjs(doc, options)).rejects.toMatchObject({ code: "EXPORT_INCOMPLETE" });
   ydoc.getXmlFragment("page").delete(0);
   await expect(importYjs(doc, ydoc)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
 });
 
 test("a page inside a list imports and exports", async () => {
-  const [{ old, pages: { page: schema } }, ydoc, doc] = [await tiptapPage("<h1>one</h1>"), client(3), await replica()];
+  const [
+    {
+      old,
+      pages: { page: schema },
+    },
+    ydoc,
+    doc,
+  ] = [await tiptapPage("<h1>one</h1>"), client(3), await replica()];
   const [fragment, pages] = [new Y.XmlFragment(), (path) => (path.at(-1) === "body" ? schema : undefined)];
   ydoc.getArray("cards").push([new Y.Map([["body", fragment]])]);
   updateYFragment(ydoc, fragment, old.view.state.doc, { mapping: new Map(), isOMark: new Map() });
   expect((await importYjs(doc, ydoc, { pages })).problems).toEqual([]);
-  expect((await exportYjs(doc, { pages })).getArray("cards").toJSON()).toEqual([{ body: '<heading level="1">one</heading>' }]);
+  expect((await exportYjs(doc, { pages })).getArray("cards").toJSON()).toEqual([
+    { body: '<heading level="1">one</heading>' },
+  ]);
 });
 
 test("every relative position in a page's text converts, and follows Driftwood's edits", async () => {
-  const { current, ydoc, pages, bring } = await tiptapPage(`<p>one<br>t<b>w</b>o</p><p></p><hr><ul><li>three</li></ul>${TABLE}`);
+  const { current, ydoc, pages, bring } = await tiptapPage(
+    `<p>one<br>t<b>w</b>o</p><p></p><hr><ul><li>three</li></ul>${TABLE}`,
+  );
   const { doc, mapping } = initProseMirrorDoc(ydoc.getXmlFragment("page"), pages.page);
   typing("o", "123")(current);
   const imported = await bring();
-  const positions = Array.from({ length: doc.content.size }, (_, pos) => pos).filter((pos) => pos > 2 && doc.resolve(pos).parent.isTextblock);
-  const converted = positions.map((pos) => imported.cursor(Y.relativePositionToJSON(absolutePositionToRelativePosition(pos, ydoc.getXmlFragment("page"), mapping)))?.position);
+  const positions = Array.from({ length: doc.content.size }, (_, pos) => pos).filter(
+    (pos) => pos > 2 && doc.resolve(pos).parent.isTextblock,
+  );
+  const converted = positions.map(
+    (pos) =>
+      imported.cursor(
+        Y.relativePositionToJSON(absolutePositionToRelativePosition(pos, ydoc.getXmlFragment("page"), mapping)),
+      )?.position,
+  );
   expect(converted).toEqual(positions.map((pos) => pos + 3));
 });
 
@@ -183,8 +327,21 @@ function randomEdit(user: User, random: (n: number) => number, word: () => strin
     () => view.dispatch(tr.delete(pos, end)),
     () => view.dispatch(tr.addMark(pos, end, schema.mark("bold"))),
     () => view.dispatch(tr.removeMark(pos, end)),
-    ...["Enter", "Enter", "Shift-Enter", "Backspace", "Tab", "Shift-Tab", "Mod-Alt-2", "Mod-Alt-3", "Mod-Shift-8"].map((key) => () => press(user, key)),
-    ...(commands ? ["addRowAfter", "addColumnBefore", "deleteRow", "deleteColumn", "toggleHeaderRow", "toggleHeaderCell", "toggleBlockquote", "setHorizontalRule"].map((name) => () => commands[name]()) : []),
+    ...["Enter", "Enter", "Shift-Enter", "Backspace", "Tab", "Shift-Tab", "Mod-Alt-2", "Mod-Alt-3", "Mod-Shift-8"].map(
+      (key) => () => press(user, key),
+    ),
+    ...(commands
+      ? [
+          "addRowAfter",
+          "addColumnBefore",
+          "deleteRow",
+          "deleteColumn",
+          "toggleHeaderRow",
+          "toggleHeaderCell",
+          "toggleBlockquote",
+          "setHorizontalRule",
+        ].map((name) => () => commands[name]())
+      : []),
   ];
   edits[random(edits.length)]!();
 }
@@ -192,8 +349,12 @@ function randomEdit(user: User, random: (n: number) => number, word: () => strin
 test.each(seeds(3, 300))("random late edits arrive once, DRIFTWOOD_SEED=%i", async (seed) => {
   let count = 0x4e00;
   const [random, word] = [dice(seed * 7919), (): string => String.fromCharCode(count++, count++, count++)];
-  const html = `<h1>a1</h1><p>a1<b>a1</b></p><ul><li><p>a1</p><ul><li><p>a1</p></li></ul></li><li><p>a1</p></li></ul>${TABLE}<p>a1</p>`.replace(/[ab]\d/g, word);
-  const blocks = seed % 3 === 0 && await blockNote({ bound: false });
+  const html =
+    `<h1>a1</h1><p>a1<b>a1</b></p><ul><li><p>a1</p><ul><li><p>a1</p></li></ul></li><li><p>a1</p></li></ul>${TABLE}<p>a1</p>`.replace(
+      /[ab]\d/g,
+      word,
+    );
+  const blocks = seed % 3 === 0 && (await blockNote({ bound: false }));
   if (blocks) blocks.editor.replaceBlocks(blocks.editor.document, blocks.editor.tryParseHTMLToBlocks(html));
   const { old, current, pages, store, bring } = await (blocks ? switched(blocks, await blockNote()) : tiptapPage(html));
   const edit = (user: User): void => {
@@ -203,8 +364,12 @@ test.each(seeds(3, 300))("random late edits arrive once, DRIFTWOOD_SEED=%i", asy
     }
   };
   // y-prosemirror stores no marks on a hard break.
-  const json = (node: Node): string => JSON.stringify(node, (_, part) => (part?.type === "hardBreak" ? { type: part.type } : part));
-  const lettersOf = (user: User): string[] => linesOf(user).join("").match(/\p{Script=Han}/gu) ?? [];
+  const json = (node: Node): string =>
+    JSON.stringify(node, (_, part) => (part?.type === "hardBreak" ? { type: part.type } : part));
+  const lettersOf = (user: User): string[] =>
+    linesOf(user)
+      .join("")
+      .match(/\p{Script=Han}/gu) ?? [];
 
   edit(old);
   expect((await bring()).problems).toEqual([]);
@@ -218,7 +383,11 @@ test.each(seeds(3, 300))("random late edits arrive once, DRIFTWOOD_SEED=%i", asy
   await bring(twin);
   expect(json(nodeOf(pages.page, (await replica(twin, current.doc)).text("page")))).toBe(json(current.view.state.doc));
   const typed = [...ours, ...theirs].filter((letter) => !base.includes(letter));
-  expect(lettersOf(current).filter((letter) => !base.includes(letter)).sort()).toEqual(typed.sort());
+  expect(
+    lettersOf(current)
+      .filter((letter) => !base.includes(letter))
+      .sort(),
+  ).toEqual(typed.sort());
   expect(lettersOf(current)).toEqual(expect.arrayContaining(ours.filter((letter) => theirs.includes(letter))));
   expect([(await bring()).changed, current.errors]).toEqual([false, []]);
 
@@ -226,5 +395,9 @@ test.each(seeds(3, 300))("random late edits arrive once, DRIFTWOOD_SEED=%i", asy
   exchange(unedited, current.doc);
   // By the merge rules of pages, this import's deletion of a row or column wins over the typing that it had not seen.
   const late = theirs.filter((letter) => !base.includes(letter));
-  expect(lettersOf(current).filter((letter) => late.includes(letter)).sort()).toEqual(late.sort());
+  expect(
+    lettersOf(current)
+      .filter((letter) => late.includes(letter))
+      .sort(),
+  ).toEqual(late.sort());
 });

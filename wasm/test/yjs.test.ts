@@ -19,7 +19,14 @@ test("empty containers stay, and subscribers see one change that undo leaves alo
   const [ydoc, doc, seen] = [client(1), await replica(), [] as unknown[]];
   const undo = doc.undoManager();
   doc.map("m").subscribe((snapshot) => seen.push(snapshot));
-  ydoc.getMap("m").set("a", new Y.Map([["map", new Y.Map()], ["list", new Y.Array()], ["text", new Y.Text()]]));
+  ydoc.getMap("m").set(
+    "a",
+    new Y.Map([
+      ["map", new Y.Map()],
+      ["list", new Y.Array()],
+      ["text", new Y.Text()],
+    ]),
+  );
   ydoc.getArray("empty");
   await importYjs(doc, ydoc);
   expect(doc.toJSON()).toEqual({ empty: [], m: { a: { map: {}, list: [], text: "" } } });
@@ -29,12 +36,24 @@ test("empty containers stay, and subscribers see one change that undo leaves alo
 test("each part that cannot be stored is reported by its path, on every run", async () => {
   const { ydoc, doc, result } = await imported((ydoc) => {
     const map = ydoc.getMap("m");
-    for (const [key, value] of Object.entries({ big: "x".repeat(600_000), fine: 1, sub: new Y.Doc(), unset: undefined, ["z".repeat(2000)]: new Y.Map() })) map.set(key, value);
+    for (const [key, value] of Object.entries({
+      big: "x".repeat(600_000),
+      fine: 1,
+      sub: new Y.Doc(),
+      unset: undefined,
+      ["z".repeat(2000)]: new Y.Map(),
+    }))
+      map.set(key, value);
     ydoc.getText("t").applyDelta([{ insert: "a" }, { insert: new Y.Map() }, { insert: "b" }]);
     Array.from({ length: 70 }).reduce<Y.Map<unknown>>((outer) => outer.set("d", new Y.Map()), ydoc.getMap("d"));
   });
   expect(result.problems.map(({ code, path }) => [code, path.length, path.join().slice(0, 7)])).toEqual([
-    ["LIMIT_DEPTH", 65, "d,d,d,d"], ["LIMIT_VALUE", 2, "m,big"], ["UNSUPPORTED", 2, "m,sub"], ["INVALID_VALUE", 2, "m,unset"], ["LIMIT_KEY", 2, "m,zzzzz"], ["UNSUPPORTED", 2, "t,1"],
+    ["LIMIT_DEPTH", 65, "d,d,d,d"],
+    ["LIMIT_VALUE", 2, "m,big"],
+    ["UNSUPPORTED", 2, "m,sub"],
+    ["INVALID_VALUE", 2, "m,unset"],
+    ["LIMIT_KEY", 2, "m,zzzzz"],
+    ["UNSUPPORTED", 2, "t,1"],
   ]);
   expect([doc.map("m").toJSON(), doc.text("t").toString()]).toEqual([{ fine: 1 }, "ab"]);
   expect(await importYjs(doc, ydoc)).toMatchObject({ changed: false, problems: result.problems });
@@ -43,7 +62,9 @@ test("each part that cannot be stored is reported by its path, on every run", as
 test("an update without its predecessors is reported", async () => {
   const author = client(2);
   author.getText("t").insert(0, "ab");
-  const { result } = await imported((ydoc) => Y.applyUpdate(ydoc, Y.encodeStateAsUpdate(author, Y.encodeStateVector(new Map([[2, 1]])))));
+  const { result } = await imported((ydoc) =>
+    Y.applyUpdate(ydoc, Y.encodeStateAsUpdate(author, Y.encodeStateVector(new Map([[2, 1]])))),
+  );
   expect(result.problems).toMatchObject([{ code: "INCOMPLETE", path: [] }]);
 });
 
@@ -51,7 +72,9 @@ test("a key that both sides set keeps Driftwood's value, and the late one stays 
   const { ydoc, doc } = await imported((ydoc) => ydoc.getMap("m").set("title", "base"));
   doc.map("m").set("title", "ours");
   ydoc.getMap("m").set("title", "late");
-  expect((await importYjs(doc, ydoc)).problems).toMatchObject([{ code: "CONFLICT", path: ["m", "title"], value: "late" }]);
+  expect((await importYjs(doc, ydoc)).problems).toMatchObject([
+    { code: "CONFLICT", path: ["m", "title"], value: "late" },
+  ]);
   expect(doc.map("m").get("title")).toBe("ours");
   doc.map("m").erase("title");
   await importYjs(doc, ydoc);
@@ -60,7 +83,9 @@ test("a key that both sides set keeps Driftwood's value, and the late one stays 
 
 test("erased content is neither in the import records nor brought back", async () => {
   const { ydoc, doc } = await imported((ydoc) => {
-    ydoc.getText("t").applyDelta([{ insert: "a " }, { insert: "secret", attributes: { secret: "secret" } }, { insert: " b" }]);
+    ydoc
+      .getText("t")
+      .applyDelta([{ insert: "a " }, { insert: "secret", attributes: { secret: "secret" } }, { insert: " b" }]);
     ydoc.getMap("m").set("secret", new Y.Text("secret"));
   });
   doc.text("t").erase(2, 6);
@@ -106,12 +131,18 @@ test("a late import that is concurrent with the erasure of the records does not 
 });
 
 test("a late deletion of text or a key that an undo rewrote is reported", async () => {
-  const { ydoc, doc } = await imported((ydoc) => [ydoc.getText("t").insert(0, "one two six"), ydoc.getMap("m").set("k", 1)]);
+  const { ydoc, doc } = await imported((ydoc) => [
+    ydoc.getText("t").insert(0, "one two six"),
+    ydoc.getMap("m").set("k", 1),
+  ]);
   const undo = doc.undoManager();
   for (const text of [doc.text("t"), ydoc.getText("t")]) text.delete(4, 4);
   for (const map of [doc.map("m"), ydoc.getMap("m")]) map.delete("k");
   while (undo.canUndo) undo.undo();
-  expect((await importYjs(doc, ydoc)).problems).toMatchObject([{ code: "CONFLICT", path: ["m", "k"] }, { code: "CONFLICT", path: ["t"] }]);
+  expect((await importYjs(doc, ydoc)).problems).toMatchObject([
+    { code: "CONFLICT", path: ["m", "k"] },
+    { code: "CONFLICT", path: ["t"] },
+  ]);
   expect(doc.toJSON()).toEqual({ m: { k: 1 }, t: "one two six" });
 });
 
@@ -137,8 +168,15 @@ test("an erased value stays erased when Yjs prefers it to a late one", async () 
 test("a record of format 1 still places late edits", async () => {
   const [ydoc, doc] = [client(1), await replica()];
   ydoc.getText("t").applyDelta([{ insert: "one " }, { insert: "two", attributes: { link: "x" } }]);
-  doc.import(Buffer.from("CwABX1Ks/zFzankAAQsDEBAADWRyaWZ0d29vZDp5anMSAAF0AAIADWRyaWZ0d29vZDp5anMAAAF0AhYFAAACAQEAEjc5NmE3MzMxZmZhYzUyNWY6MBQAAgY7AQASAQkAAQAAAAAAAgAQNzk2YTczMzFmZmFjNTI1ZgIEABEAAAMAAgIABwIAkM0gAeXvQwAIAgACAAAAAQMHAAAAAG9uZSB0d28BBGxpbmsCBQMHABIAAQUBeAA=", "base64"));
-  ydoc.getText("t").applyDelta([{ delete: 1 }, { retain: 2 }, { insert: "!" }, { retain: 4, attributes: { link: null } }]);
+  doc.import(
+    Buffer.from(
+      "CwABX1Ks/zFzankAAQsDEBAADWRyaWZ0d29vZDp5anMSAAF0AAIADWRyaWZ0d29vZDp5anMAAAF0AhYFAAACAQEAEjc5NmE3MzMxZmZhYzUyNWY6MBQAAgY7AQASAQkAAQAAAAAAAgAQNzk2YTczMzFmZmFjNTI1ZgIEABEAAAMAAgIABwIAkM0gAeXvQwAIAgACAAAAAQMHAAAAAG9uZSB0d28BBGxpbmsCBQMHABIAAQUBeAA=",
+      "base64",
+    ),
+  );
+  ydoc
+    .getText("t")
+    .applyDelta([{ delete: 1 }, { retain: 2 }, { insert: "!" }, { retain: 4, attributes: { link: null } }]);
   await importYjs(doc, ydoc);
   expect(doc.text("t").toDelta()).toEqual([{ insert: "ne! two" }]);
 });
@@ -161,11 +199,21 @@ test("late edits follow a moved element", async () => {
 });
 
 test("a large picture becomes an attachment, and a data URL again", async () => {
-  const [large, small] = [600_000, 30].map((size) => `data:image/png;base64,${Buffer.alloc(size, "pixels").toString("base64")}`);
-  const { doc, result } = await imported((ydoc) => ydoc.getText("t").applyDelta([{ insert: { image: large } }, { insert: { image: small } }]));
-  const [first, second] = doc.text("t").toDelta().map(({ insert }) => insert["image"]);
+  const [large, small] = [600_000, 30].map(
+    (size) => `data:image/png;base64,${Buffer.alloc(size, "pixels").toString("base64")}`,
+  );
+  const { doc, result } = await imported((ydoc) =>
+    ydoc.getText("t").applyDelta([{ insert: { image: large } }, { insert: { image: small } }]),
+  );
+  const [first, second] = doc
+    .text("t")
+    .toDelta()
+    .map(({ insert }) => insert["image"]);
   expect([result.problems, (await doc.attachment(pictureRef(first)!)).size, second]).toEqual([[], 600_000, small]);
-  expect((await exportYjs(doc)).getText("t").toDelta()).toEqual([{ insert: { image: large } }, { insert: { image: small } }]);
+  expect((await exportYjs(doc)).getText("t").toDelta()).toEqual([
+    { insert: { image: large } },
+    { insert: { image: small } },
+  ]);
   await expect(exportYjs(await replica(doc))).rejects.toMatchObject({ code: "EXPORT_INCOMPLETE" });
 });
 
@@ -190,20 +238,34 @@ test("sets, counters and trees export as their snapshots", async () => {
   map.setOf("set").add("a");
   map.counter("counter").add(2);
   tree.data(tree.create(tree.create())).text("title").insert(0, "child");
-  expect(client(1, await exportYjs(doc)).getMap("m").toJSON()).toEqual(map.toJSON());
+  expect(
+    client(1, await exportYjs(doc))
+      .getMap("m")
+      .toJSON(),
+  ).toEqual(map.toJSON());
 });
 
 test("wrong arguments, an unrelated document and unreadable records are refused", async () => {
   const { ydoc, doc } = await imported((ydoc) => ydoc.getText("t").insert(0, "a"));
   const version = doc.version();
-  for (const args of [[ydoc, doc], [doc, Y.encodeStateAsUpdate(ydoc)], [doc, ydoc, { page: {} }], [doc, ydoc, { pages: ["t"] }], [doc, ydoc, { pages: { t: {} } }], [doc, ydoc, { attachAbove: -1 }]]) {
+  for (const args of [
+    [ydoc, doc],
+    [doc, Y.encodeStateAsUpdate(ydoc)],
+    [doc, ydoc, { page: {} }],
+    [doc, ydoc, { pages: ["t"] }],
+    [doc, ydoc, { pages: { t: {} } }],
+    [doc, ydoc, { attachAbove: -1 }],
+  ]) {
     await expect(importYjs(...args)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
   }
   await expect(importYjs(doc, await exportYjs(doc))).rejects.toMatchObject({ code: "IMPORT_UNRELATED" });
   expect(doc.version()).toEqual(version);
   await importYjs(doc, await exportYjs(doc), { mergeUnrelated: true });
   expect(doc.text("t").toString()).toBe("aa");
-  for (const [format, code] of [[1, "BAD_BYTES"], [2, "FORMAT_TOO_NEW"]] as const) {
+  for (const [format, code] of [
+    [1, "BAD_BYTES"],
+    [2, "FORMAT_TOO_NEW"],
+  ] as const) {
     doc.map("driftwood:yjs").set("other:0", Uint8Array.of(format));
     await expect(importYjs(doc, ydoc)).rejects.toMatchObject({ code });
   }
@@ -213,11 +275,18 @@ test("no other entry loads this one, and this one loads ProseMirror only for pag
   const read = (file: string): string => readFileSync(new URL(`../${file}`, import.meta.url), "utf8");
   const loadedBy = (entries: string[]): string[] => {
     const files = new Set(entries);
-    for (const file of files) if (file.startsWith("./")) for (const [, name] of read(`dist/${file}`).matchAll(/(?:from|import)"([^"]+)"/g)) files.add(name!);
+    for (const file of files)
+      if (file.startsWith("./"))
+        for (const [, name] of read(`dist/${file}`).matchAll(/(?:from|import)"([^"]+)"/g)) files.add(name!);
     return [...files];
   };
   const entries = new Set([...read("package.json").matchAll(/dist(\/[\w.-]+\.js)"/g)].map(([, name]) => `.${name}`));
   expect(entries.delete("./yjs.js")).toBe(true);
-  expect(loadedBy([...entries]).filter((file) => file.includes("yjs") || (file.startsWith("./") && /NOT_IN_SCHEMA|IMPORT_CLOSED/.test(read(`dist/${file}`))))).toEqual([]);
+  expect(
+    loadedBy([...entries]).filter(
+      (file) =>
+        file.includes("yjs") || (file.startsWith("./") && /NOT_IN_SCHEMA|IMPORT_CLOSED/.test(read(`dist/${file}`))),
+    ),
+  ).toEqual([]);
   expect(loadedBy(["./yjs.js"]).filter((file) => !file.startsWith("./"))).toEqual(["yjs"]);
 });

@@ -40,20 +40,31 @@ export function own<T>(object: Readonly<Record<string, T>>, key: string): T | un
 /** Throws if the engine would refuse this key or value. */
 export function checkEntry(session: Session, key: string, value: unknown): void {
   const isShort = (text: string): boolean => text.length <= 256 && !/[\ud800-\udfff]/.test(text);
-  const isScalar = value === null || typeof value === "number" || typeof value === "boolean" || (typeof value === "string" && isShort(value));
+  const isScalar =
+    value === null ||
+    typeof value === "number" ||
+    typeof value === "boolean" ||
+    (typeof value === "string" && isShort(value));
   if (!isScalar || !isShort(key)) session.ask((raw) => raw.checkEntry(key, value));
 }
 
 export function planSet(set: DocSet, before: readonly Value[], after: readonly Value[]): Step[] {
   const without = (values: readonly Value[], others: readonly Value[]): Value[] => {
     const identical = new Set(others);
-    return values.filter((value) => !identical.has(value) && !(typeof value === "object" && others.some((other) => isSameStored(value, other))));
+    return values.filter(
+      (value) =>
+        !identical.has(value) && !(typeof value === "object" && others.some((other) => isSameStored(value, other))),
+    );
   };
-  return [...without(before, after).map((value) => () => set.delete(value)), ...without(after, before).map((value) => () => set.add(value))];
+  return [
+    ...without(before, after).map((value) => () => set.delete(value)),
+    ...without(after, before).map((value) => () => set.add(value)),
+  ];
 }
 
 export function planCounter(counter: DocCounter, key: string, amount: number): Step[] {
-  if (!Number.isSafeInteger(amount)) throw new DriftwoodError("INVALID_VALUE", `the field "${key}" is a counter, so it must be an integer`);
+  if (!Number.isSafeInteger(amount))
+    throw new DriftwoodError("INVALID_VALUE", `the field "${key}" is a counter, so it must be an integer`);
   return [() => counter.add(amount)];
 }
 
@@ -81,7 +92,8 @@ export class Assignment {
   }
 
   #childMap(map: DocMap, key: string, old: unknown, fields: Fields, depth: number): void {
-    if (map.path().length >= DEPTH_MAX) throw new DriftwoodError("LIMIT_DEPTH", `containers can be nested at most ${DEPTH_MAX} deep`);
+    if (map.path().length >= DEPTH_MAX)
+      throw new DriftwoodError("LIMIT_DEPTH", `containers can be nested at most ${DEPTH_MAX} deep`);
     checkEntry(this.session, key, null);
     if (old !== undefined) this.steps.push(() => map.delete(key));
     const [child, planned] = [map.map(key), this.steps.length];
@@ -108,7 +120,10 @@ export class Assignment {
       this.isPredictable = false;
       add(planSet(container as DocSet, before as Value[], after as Value[]));
     } else if (container.kind === "tree") {
-      throw new DriftwoodError("WRONG_KIND", `the key "${key}" holds a tree, which assign() cannot change; edit the tree itself`);
+      throw new DriftwoodError(
+        "WRONG_KIND",
+        `the key "${key}" holds a tree, which assign() cannot change; edit the tree itself`,
+      );
     } else {
       return false;
     }
@@ -122,7 +137,8 @@ export class Assignment {
     let [old, now] = [0, 0];
     // The list holds the start of `after` followed by the rest of `before`, so each write uses an index of `after`.
     for (const [nextOld, next] of [...pairs, [before.length, after.length] as const]) {
-      const current = nextOld < before.length && !isSameStored(before[nextOld], after[next]) ? list.get(nextOld) : undefined;
+      const current =
+        nextOld < before.length && !isSameStored(before[nextOld], after[next]) ? list.get(nextOld) : undefined;
       this.#splice(list, now, nextOld - old, after.slice(now, next));
       const container = asContainer(current);
       if (current !== undefined && !(container && this.#container(container, key, before[nextOld], after[next], 0))) {
@@ -134,7 +150,8 @@ export class Assignment {
 
   #splice(list: DocList, at: number, deleted: number, values: readonly Value[]): void {
     for (const value of values) checkEntry(this.session, "", value);
-    for (let done = 0; done < values.length; done += INSERT_MAX) this.steps.push(() => list.insert(at + done, ...values.slice(done, done + INSERT_MAX)));
+    for (let done = 0; done < values.length; done += INSERT_MAX)
+      this.steps.push(() => list.insert(at + done, ...values.slice(done, done + INSERT_MAX)));
     if (deleted > 0) this.steps.push(() => list.delete(at + values.length, deleted));
   }
 
@@ -144,7 +161,8 @@ export class Assignment {
   }
 }
 
-const asContainer = (item: Item | undefined): Container | undefined => (item instanceof ContainerNode ? (item as unknown as Container) : undefined);
+const asContainer = (item: Item | undefined): Container | undefined =>
+  item instanceof ContainerNode ? (item as unknown as Container) : undefined;
 
 /** `shown` is the key's content. No container shows `null` or a boolean. */
 function containerAt(map: DocMap, key: string, shown: unknown): Container | undefined {
@@ -160,15 +178,25 @@ function isSimilar(a: unknown, b: unknown): boolean {
 }
 
 /** Adds the pairs that the first comparator finds. The elements between them go to the next comparator, and are finally paired in order. */
-function pairElements(before: readonly Value[], after: readonly Value[], [old, now]: Pair, [comparator, ...others]: Comparator[], pairs: Pair[]): void {
+function pairElements(
+  before: readonly Value[],
+  after: readonly Value[],
+  [old, now]: Pair,
+  [comparator, ...others]: Comparator[],
+  pairs: Pair[],
+): void {
   if (before.length === 0 || after.length === 0) return;
   if (comparator === undefined) {
     for (let i = 0; i < Math.min(before.length, after.length); i++) pairs.push([old + i, now + i]);
     return;
   }
   let [i, j, fromI, fromJ] = [0, 0, 0, 0];
-  const pairRest = (toI: number, toJ: number): void => pairElements(before.slice(fromI, toI), after.slice(fromJ, toJ), [old + fromI, now + fromJ], others, pairs);
-  for (const { added, removed, count } of diffArrays([...before], [...after], { comparator, maxEditLength: EDITS_MAX }) ?? []) {
+  const pairRest = (toI: number, toJ: number): void =>
+    pairElements(before.slice(fromI, toI), after.slice(fromJ, toJ), [old + fromI, now + fromJ], others, pairs);
+  for (const { added, removed, count } of diffArrays([...before], [...after], {
+    comparator,
+    maxEditLength: EDITS_MAX,
+  }) ?? []) {
     if (added) j += count;
     else if (removed) i += count;
     else {

@@ -29,7 +29,10 @@ export function lossKey({ user, relays }: ClientInfo): RowKey {
 /** The loss is stored even on a page that has not imported attachments, so that a later page uploads the files. */
 export function startUploads(client: RawClient, hasLostData: boolean, late?: LateReferences): void {
   // If storage fails, the client core cannot store that it has seen the loss either, and reports it again.
-  if (hasLostData || (late && !attachmentHooks.upload)) Promise.resolve().then(() => recordLoss(client)).catch(() => undefined);
+  if (hasLostData || (late && !attachmentHooks.upload))
+    Promise.resolve()
+      .then(() => recordLoss(client))
+      .catch(() => undefined);
   attachmentHooks.upload?.(client, hasLostData, late);
 }
 

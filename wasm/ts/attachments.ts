@@ -8,7 +8,8 @@ import type { AttachmentOptions, AttachmentRef, Doc } from "./types.js";
 installAttachments();
 
 function attachmentsOf(doc: unknown): DocumentAttachments {
-  if (!(doc instanceof DocumentFace)) throw new DriftwoodError("INVALID_ARGUMENT", "the first argument must be an open document");
+  if (!(doc instanceof DocumentFace))
+    throw new DriftwoodError("INVALID_ARGUMENT", "the first argument must be an open document");
   return doc.attachments();
 }
 
@@ -17,7 +18,11 @@ function attachmentsOf(doc: unknown): DocumentAttachments {
  * file that the relay lacks causes an `ATTACHMENT_MISSING` warning, unless `wait: true` makes the call wait for its upload.
  * It waits and rejects as {@link Doc.attachment} does, and also rejects with `STORAGE_FULL`.
  */
-export async function prefetchAttachments(doc: Pick<Doc, "attach">, refs?: Iterable<AttachmentRef>, options?: AttachmentOptions): Promise<void> {
+export async function prefetchAttachments(
+  doc: Pick<Doc, "attach">,
+  refs?: Iterable<AttachmentRef>,
+  options?: AttachmentOptions,
+): Promise<void> {
   await attachmentsOf(doc).prefetch(refs, options);
 }
 

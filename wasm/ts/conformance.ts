@@ -52,7 +52,10 @@ function expectEqual(actual: unknown, expected: unknown, what: string): void {
   if (got !== wanted) throw new Error(`${what}: expected ${wanted}, got ${got}`);
 }
 
-async function read<T>(connection: StorageConnection, query: (reader: StorageReader) => Promise<T>): Promise<T | undefined> {
+async function read<T>(
+  connection: StorageConnection,
+  query: (reader: StorageReader) => Promise<T>,
+): Promise<T | undefined> {
   let result: T | undefined;
   await connection.transact(async (reader) => {
     result = await query(reader);
@@ -63,7 +66,10 @@ async function read<T>(connection: StorageConnection, query: (reader: StorageRea
 
 /** Writes one-byte values. */
 function write(connection: StorageConnection, values: Record<string, number | undefined>): Promise<void> {
-  return connection.transact(async () => new Map(Object.entries(values).map(([key, byte]) => [key, byte === undefined ? undefined : Uint8Array.of(byte)])));
+  return connection.transact(
+    async () =>
+      new Map(Object.entries(values).map(([key, byte]) => [key, byte === undefined ? undefined : Uint8Array.of(byte)])),
+  );
 }
 
 /** All keys, each with the first byte of its value. */
@@ -92,17 +98,35 @@ const TESTS: Record<string, Test> = {
       await connection.transact(async () => new Map([["key", value]]));
       const stored = await read(connection, (reader) => reader.get("key"));
       expectEqual(stored instanceof Uint8Array && stored.length, size, "the length of the Uint8Array");
-      expectEqual(value.findIndex((byte, index) => byte !== stored?.[index]), -1, "the first differing offset");
+      expectEqual(
+        value.findIndex((byte, index) => byte !== stored?.[index]),
+        -1,
+        "the first differing offset",
+      );
     }
   },
 
   async "lists keys in byte order, with inclusive bounds"({ open }) {
     const connection = await open();
-    const keys = ["k", ...Array.from({ length: 94 }, (_, index) => `k${String.fromCharCode(33 + index)}`), "l/../k", "m".repeat(4_000)];
+    const keys = [
+      "k",
+      ...Array.from({ length: 94 }, (_, index) => `k${String.fromCharCode(33 + index)}`),
+      "l/../k",
+      "m".repeat(4_000),
+    ];
     await write(connection, Object.fromEntries(keys.map((key) => [key, 1] as const).reverse()));
-    for (const [first, last] of [["", "~"], ["kY", "kb"], ["k%", "k%"], ["kaa", "kab"]] as const) {
+    for (const [first, last] of [
+      ["", "~"],
+      ["kY", "kb"],
+      ["k%", "k%"],
+      ["kaa", "kab"],
+    ] as const) {
       const expected = keys.filter((key) => first <= key && key <= last);
-      expectEqual(await read(connection, (reader) => reader.keys(first, last)), expected, `the keys from "${first}" to "${last}"`);
+      expectEqual(
+        await read(connection, (reader) => reader.keys(first, last)),
+        expected,
+        `the keys from "${first}" to "${last}"`,
+      );
     }
   },
 
@@ -138,21 +162,28 @@ const TESTS: Record<string, Test> = {
     const connections = await Promise.all([open(), open(), open()]);
     const increment = async (reader: StorageReader): Promise<Map<string, Uint8Array>> => {
       const count = (await reader.get("a"))?.[0] ?? 0;
-      await new Promise((resolve) => { setTimeout(resolve, 1); });
+      await new Promise((resolve) => {
+        setTimeout(resolve, 1);
+      });
       expectEqual((await reader.get("b"))?.[0] ?? 0, count, "a value that was written in the same transaction");
       return new Map(["a", "b"].map((key) => [key, Uint8Array.of(count + 1)]));
     };
-    await Promise.all(connections.map(async (connection) => {
-      for (let round = 0; round < 10; round++) await connection.transact(increment);
-    }));
+    await Promise.all(
+      connections.map(async (connection) => {
+        for (let round = 0; round < 10; round++) await connection.transact(increment);
+      }),
+    );
     expectEqual(await contents(connections[0]), { a: 30, b: 30 }, "the counters");
   },
 
   async "grants a lock to one holder until it is released"({ open }) {
     const connections = [await open(), await open()] as const;
-    const granted = (await Promise.all(connections.map((connection) => connection.tryLock("a/b:é")))).filter((release) => release !== undefined);
+    const granted = (await Promise.all(connections.map((connection) => connection.tryLock("a/b:é")))).filter(
+      (release) => release !== undefined,
+    );
     expectEqual(granted.length, 1, "the number of holders");
-    for (const connection of connections) expectEqual(typeof (await connection.tryLock("a/b:é")), "undefined", "a held lock");
+    for (const connection of connections)
+      expectEqual(typeof (await connection.tryLock("a/b:é")), "undefined", "a held lock");
     expectEqual(typeof (await connections[1].tryLock("other")), "function", "another lock");
     await granted[0]?.();
     expectEqual(typeof (await connections[1].tryLock("a/b:é")), "function", "a released lock");

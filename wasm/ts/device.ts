@@ -45,7 +45,10 @@ export async function listAt(locate: Locate, options?: StorageOptions): Promise<
 
 export async function unsentAt(locate: Locate, options?: StorageOptions): Promise<string[]> {
   const setup = await prepare(locate, checked("unsent", options));
-  const [names, inMemory = []] = await Promise.all([guardedAsync(() => listUnsent(setup)), attachmentHooks.unsent?.(setup)]);
+  const [names, inMemory = []] = await Promise.all([
+    guardedAsync(() => listUnsent(setup)),
+    attachmentHooks.unsent?.(setup),
+  ]);
   return sorted([...names, ...inMemory]);
 }
 

@@ -16,7 +16,10 @@ export interface VaultSupport {
 export type HashLabel = "picture" | "import";
 
 /** For each connection with a vault, derives 32 bytes from a hexadecimal hash and a document's writing key. */
-export const keyedHashes = new WeakMap<RawClient, (name: string, label: HashLabel, hash: string) => Uint8Array | undefined>();
+export const keyedHashes = new WeakMap<
+  RawClient,
+  (name: string, label: HashLabel, hash: string) => Uint8Array | undefined
+>();
 
 export const vaults = new WeakMap<object, VaultSupport>();
 
@@ -24,16 +27,24 @@ export const vaults = new WeakMap<object, VaultSupport>();
 type Target = "document" | "workspace" | "member";
 
 /** Returns the function that applies the options to a connection, if they change anything. */
-export function prepareEncryption(name: string, { vault, plain = false }: Pick<OpenOptions, "vault" | "plain">, target: Target): Setup["configure"] {
+export function prepareEncryption(
+  name: string,
+  { vault, plain = false }: Pick<OpenOptions, "vault" | "plain">,
+  target: Target,
+): Setup["configure"] {
   const isPrefix = target === "workspace";
   if (typeof plain !== "boolean") throw new DriftwoodError("INVALID_ARGUMENT", "plain must be true or false");
   if (vault === undefined) {
-    if (plain) return (client) => { if (isPrefix || client.isEncrypted(name)) client.allowPlain(name, isPrefix); };
+    if (plain)
+      return (client) => {
+        if (isPrefix || client.isEncrypted(name)) client.allowPlain(name, isPrefix);
+      };
     if (isReserved(name)) throw missingVaultError(name);
     return undefined;
   }
   const support = vaults.get(vault);
-  if (support === undefined) throw new DriftwoodError("INVALID_ARGUMENT", "vault must be a Vault from driftwood-sync/encryption");
+  if (support === undefined)
+    throw new DriftwoodError("INVALID_ARGUMENT", "vault must be a Vault from driftwood-sync/encryption");
   if (plain) throw new DriftwoodError("INVALID_ARGUMENT", "pass either vault or plain, not both");
   if (!support.covers(name, isPrefix)) throw outsideVaultError(name, vault.scope);
   return (client) => {
@@ -44,9 +55,15 @@ export function prepareEncryption(name: string, { vault, plain = false }: Pick<O
 }
 
 export function missingVaultError(name: string): DriftwoodError {
-  return new DriftwoodError("KEY_MISSING", `"${name}" is encrypted, because it contains ".e2ee/"; pass { vault } to open() or to a workspace within the vault's scope, or { plain: true } for existing unencrypted documents`);
+  return new DriftwoodError(
+    "KEY_MISSING",
+    `"${name}" is encrypted, because it contains ".e2ee/"; pass { vault } to open() or to a workspace within the vault's scope, or { plain: true } for existing unencrypted documents`,
+  );
 }
 
 export function outsideVaultError(name: string, scope: string): DriftwoodError {
-  return new DriftwoodError("INVALID_ARGUMENT", `"${name}" is outside the vault for "${scope}"; it must start with that scope, and shared keys cover only one document`);
+  return new DriftwoodError(
+    "INVALID_ARGUMENT",
+    `"${name}" is outside the vault for "${scope}"; it must start with that scope, and shared keys cover only one document`,
+  );
 }

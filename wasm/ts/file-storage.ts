@@ -19,9 +19,13 @@ import type { StorageAdapter, StorageConnection } from "./storage/types.js";
  */
 export function fileStorage(folder: string | URL): StorageAdapter {
   const path = folder instanceof URL && folder.protocol === "file:" ? fileURLToPath(folder) : folder;
-  if (typeof path !== "string" || path === "") throw new DriftwoodError("INVALID_ARGUMENT", "fileStorage takes the path or file URL of a folder");
+  if (typeof path !== "string" || path === "")
+    throw new DriftwoodError("INVALID_ARGUMENT", "fileStorage takes the path or file URL of a folder");
   const root = resolve(path);
-  return { name: `file:${root}`, open: (namespace) => connect(join(root, namespace === "" ? "default" : fileName(namespace))) };
+  return {
+    name: `file:${root}`,
+    open: (namespace) => connect(join(root, namespace === "" ? "default" : fileName(namespace))),
+  };
 }
 
 /** A name that every file system accepts and keeps distinct. */

@@ -3,7 +3,15 @@ import { EditorState, type Extension, type Range, StateField } from "@codemirror
 import { Decoration, type DecorationSet, EditorView, WidgetType } from "@codemirror/view";
 
 import { DriftwoodError } from "./error.js";
-import { type Appearance, appearanceOf, type DiffOptions, elementOf, PILCROW, textChanges, type TextVersionChange } from "./history/text-changes.js";
+import {
+  type Appearance,
+  appearanceOf,
+  type DiffOptions,
+  elementOf,
+  PILCROW,
+  textChanges,
+  type TextVersionChange,
+} from "./history/text-changes.js";
 
 export { authorColour, type DiffOptions, type TextVersionChange } from "./history/text-changes.js";
 
@@ -17,11 +25,17 @@ export { authorColour, type DiffOptions, type TextVersionChange } from "./histor
  * ```
  */
 export function showDiff(options: DiffOptions): Extension {
-  const decorations = Decoration.set(textChanges(options).flatMap((change) => decorate(change, appearanceOf(change, options))), true);
+  const decorations = Decoration.set(
+    textChanges(options).flatMap((change) => decorate(change, appearanceOf(change, options))),
+    true,
+  );
   const field = StateField.define<DecorationSet>({
     create({ doc }) {
       if (doc.toString() === options.after.toString()) return decorations;
-      throw new DriftwoodError("INVALID_ARGUMENT", "showDiff needs an editor that displays the newer text; pass after.toString() as its doc");
+      throw new DriftwoodError(
+        "INVALID_ARGUMENT",
+        "showDiff needs an editor that displays the newer text; pass after.toString() as its doc",
+      );
     },
     update: (set, { changes }) => set.map(changes),
     provide: (own) => EditorView.decorations.from(own),
@@ -32,7 +46,9 @@ export function showDiff(options: DiffOptions): Extension {
 
 function decorate(change: TextVersionChange, appearance: Appearance): Range<Decoration>[] {
   const { start } = change;
-  const widget = (text: string): Range<Decoration>[] => [Decoration.widget({ widget: new ChangeWidget(text, appearance), side: -1 }).range(start)];
+  const widget = (text: string): Range<Decoration>[] => [
+    Decoration.widget({ widget: new ChangeWidget(text, appearance), side: -1 }).range(start),
+  ];
   if (change.kind === "remove") return widget(isOnlyLineBreaks(change.removed) ? PILCROW : change.removed);
   if (change.kind === "insert" && isOnlyLineBreaks(change.value)) return widget(PILCROW);
   const end = change.kind === "insert" ? start + change.value.length : change.end;
@@ -44,7 +60,10 @@ const isOnlyLineBreaks = (text: string): boolean => /^[\r\n]+$/.test(text);
 
 /** Displays text that is not in the editor's document. */
 class ChangeWidget extends WidgetType {
-  constructor(private readonly text: string, private readonly appearance: Appearance) {
+  constructor(
+    private readonly text: string,
+    private readonly appearance: Appearance,
+  ) {
     super();
   }
 

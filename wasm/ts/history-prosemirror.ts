@@ -27,7 +27,10 @@ export function showDiff(options: PageDiffOptions): Plugin {
       init(_, { doc, schema }) {
         const page = new Page(schema, options.after);
         if (page.doc.content.eq(doc.content)) return DecorationSet.create(doc, decoratePage(page, changes, options));
-        throw new DriftwoodError("INVALID_ARGUMENT", "showDiff needs an editor that displays the newer page; start it with nodeOf(schema, after)");
+        throw new DriftwoodError(
+          "INVALID_ARGUMENT",
+          "showDiff needs an editor that displays the newer page; start it with nodeOf(schema, after)",
+        );
       },
       // Other plugins may still assign IDs or append a paragraph.
       apply: (transaction, set) => set.map(transaction.mapping, transaction.doc),

@@ -25,20 +25,40 @@ export interface HistoryResult<T> {
  * The versions of a document, newest first. Listing ends the current version on the relay, so the list does not follow edits;
  * call `reload` after naming or restoring. When only `limit` changes, the previous list stays until the next one arrives.
  */
-export function useVersions<S, P>(doc: Doc<S, P>, { limit, before }: Omit<ListOptions, "signal"> = {}): HistoryResult<readonly Version[]> {
-  const request = useCallback((signal: AbortSignal) => historyOf(doc).list({ limit, before, signal }), [doc, limit, before]);
-  return useRequest(doc, request, useMemo(() => ({}), [doc, before]));
+export function useVersions<S, P>(
+  doc: Doc<S, P>,
+  { limit, before }: Omit<ListOptions, "signal"> = {},
+): HistoryResult<readonly Version[]> {
+  const request = useCallback(
+    (signal: AbortSignal) => historyOf(doc).list({ limit, before, signal }),
+    [doc, limit, before],
+  );
+  return useRequest(
+    doc,
+    request,
+    useMemo(() => ({}), [doc, before]),
+  );
 }
 
 /** A version as a read-only document. Without an ID, nothing is requested. */
 export function useVersion<S, P>(doc: Doc<S, P>, id: string | undefined): HistoryResult<PastDoc<S>> {
-  const request = useMemo(() => (id === undefined ? undefined : (signal: AbortSignal) => historyOf(doc).read(id, { signal })), [doc, id]);
+  const request = useMemo(
+    () => (id === undefined ? undefined : (signal: AbortSignal) => historyOf(doc).read(id, { signal })),
+    [doc, id],
+  );
   return useRequest(doc, request) as HistoryResult<unknown> as HistoryResult<PastDoc<S>>;
 }
 
 /** The changes between two versions. Without `from`, they start at an empty document. Without `to`, nothing is requested. */
-export function useDiff<S, P>(doc: Doc<S, P>, from: string | undefined, to: string | undefined): HistoryResult<readonly VersionChange[]> {
-  const request = useMemo(() => (to === undefined ? undefined : (signal: AbortSignal) => historyOf(doc).diff(from, to, { signal })), [doc, from, to]);
+export function useDiff<S, P>(
+  doc: Doc<S, P>,
+  from: string | undefined,
+  to: string | undefined,
+): HistoryResult<readonly VersionChange[]> {
+  const request = useMemo(
+    () => (to === undefined ? undefined : (signal: AbortSignal) => historyOf(doc).diff(from, to, { signal })),
+    [doc, from, to],
+  );
   return useRequest(doc, request);
 }
 
@@ -77,7 +97,11 @@ interface Outcome<T> {
 }
 
 /** Runs `request` whenever it changes, and aborts the previous one. A result is displayed for as long as `subject` stays the same. */
-function useRequest<T>(doc: Pick<Doc<unknown>, "on" | "status">, request: Request<T> | undefined, subject: unknown = request): HistoryResult<T> {
+function useRequest<T>(
+  doc: Pick<Doc<unknown>, "on" | "status">,
+  request: Request<T> | undefined,
+  subject: unknown = request,
+): HistoryResult<T> {
   const [attempt, setAttempt] = useState(0);
   const [outcome, setOutcome] = useState<Outcome<T>>();
   const reload = useCallback(() => setAttempt((count) => count + 1), []);
@@ -87,7 +111,10 @@ function useRequest<T>(doc: Pick<Doc<unknown>, "on" | "status">, request: Reques
     const settle = (result: Pick<Outcome<T>, "data" | "error">): void => {
       if (!controller.signal.aborted) setOutcome({ request, attempt, subject, ...result });
     };
-    request(controller.signal).then((data) => settle({ data }), (error: unknown) => settle({ error: asDriftwoodError(error) }));
+    request(controller.signal).then(
+      (data) => settle({ data }),
+      (error: unknown) => settle({ error: asDriftwoodError(error) }),
+    );
     return () => controller.abort();
   }, [request, attempt, subject]);
 
@@ -103,5 +130,10 @@ function useRequest<T>(doc: Pick<Doc<unknown>, "on" | "status">, request: Reques
       wasOnline = state === "online";
     });
   }, [doc, error, reload]);
-  return { data: current?.data, error, loading: request !== undefined && (current?.request !== request || current.attempt !== attempt), reload };
+  return {
+    data: current?.data,
+    error,
+    loading: request !== undefined && (current?.request !== request || current.attempt !== attempt),
+    reload,
+  };
 }

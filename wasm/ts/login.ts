@@ -12,7 +12,9 @@ const PROVIDER_PATIENCE_MS = 200;
 
 /** Claims that describe one token or one sign-in, and not the user's rights: those of JWT, OpenID Connect and common providers. */
 const VOLATILE_CLAIMS = new Set(
-  "iat nbf jti nonce auth_time at_hash c_hash s_hash rt_hash sid session_id session_state amr acr aal fva uti aio rh origin_jti event_id updated_at".split(" "),
+  "iat nbf jti nonce auth_time at_hash c_hash s_hash rt_hash sid session_id session_state amr acr aal fva uti aio rh origin_jti event_id updated_at".split(
+    " ",
+  ),
 );
 
 /** Calls in progress, so that documents that open together share one call. */
@@ -24,9 +26,12 @@ export function parseToken(token: string): Login {
   const { sub, iss, aud, docs, role, exp, ...others } = claimsOf(checkedText(token, "token"));
   if (typeof sub !== "string" || sub === "") return { token, identity: token };
   // Tokens with different grants cannot replace each other, and a relay's rules may derive grants from any claim.
-  const values = Object.entries(others).flatMap(([name, value]) => (VOLATILE_CLAIMS.has(name) ? [] : ruleValues(name, value)));
+  const values = Object.entries(others).flatMap(([name, value]) =>
+    VOLATILE_CLAIMS.has(name) ? [] : ruleValues(name, value),
+  );
   // The identity is stored with unsent changes. Its first line is what version 0.1.1 stored, and the hash keeps other claims off the disk.
-  const identity = JSON.stringify([sub, iss, aud, docs, role]) + (values.length > 0 ? `\n${hash(JSON.stringify(values.sort()))}` : "");
+  const identity =
+    JSON.stringify([sub, iss, aud, docs, role]) + (values.length > 0 ? `\n${hash(JSON.stringify(values.sort()))}` : "");
   const clockLagMs = typeof others["iat"] === "number" ? Math.max(0, others["iat"] * 1000 - Date.now()) : 0;
   return { token, identity, user: sub, clockLagMs, ...(typeof exp === "number" && { expiresMs: exp * 1000 }) };
 }
@@ -34,7 +39,9 @@ export function parseToken(token: string): Login {
 /** The strings and numbers in a claim, each with its path. These are the values that a rule can read. */
 function ruleValues(path: string, value: unknown): string[] {
   if (typeof value === "string" || typeof value === "number") return [`${path}=${value}`];
-  return Object.entries(value ?? {}).flatMap(([key, part]) => ruleValues(Array.isArray(value) ? path : `${path}.${key}`, part));
+  return Object.entries(value ?? {}).flatMap(([key, part]) =>
+    ruleValues(Array.isArray(value) ? path : `${path}.${key}`, part),
+  );
 }
 
 /** Two independent 32-bit hashes. They need not be cryptographic, because a collision only puts two tokens on one connection. */
@@ -53,26 +60,43 @@ export interface FirstLogin extends Pick<Setup, "login" | "provider" | "lateLogi
   readonly failure?: Promise<DriftwoodError | undefined>;
 }
 
-export const fixedLogin = (token: string | undefined): FirstLogin => ({ login: token === undefined ? undefined : parseToken(token) });
+export const fixedLogin = (token: string | undefined): FirstLogin => ({
+  login: token === undefined ? undefined : parseToken(token),
+});
 
 /**
  * Calls the token function while the module loads. Without a namespace, the token's user selects the stored copies, so this
  * waits for the token function. With a namespace it waits only briefly, and the client receives the token later.
  */
-export async function firstLogin(token: TokenProvider, namespace: string | undefined, loading: Promise<unknown>): Promise<FirstLogin> {
+export async function firstLogin(
+  token: TokenProvider,
+  namespace: string | undefined,
+  loading: Promise<unknown>,
+): Promise<FirstLogin> {
   const request = requestLogin(token);
   let [login, hasAnswered]: [Login | undefined, boolean] = [undefined, false];
-  const answer = request.catch(() => undefined).then((result) => {
-    hasAnswered = true;
-    return (login = result);
-  });
+  const answer = request
+    .catch(() => undefined)
+    .then((result) => {
+      hasAnswered = true;
+      return (login = result);
+    });
   await Promise.all([loading, namespace === undefined ? answer : Promise.race([answer, patienceFor(request)])]);
   const failure = request.then(() => undefined, asDriftwoodError);
-  return { login, failure, provider: namespace === undefined ? undefined : token, lateLogin: hasAnswered ? undefined : answer };
+  return {
+    login,
+    failure,
+    provider: namespace === undefined ? undefined : token,
+    lateLogin: hasAnswered ? undefined : answer,
+  };
 }
 
 function patienceFor(request: Promise<Login>): Promise<void> {
-  const patience = patiences.get(request) ?? new Promise<void>((resolve) => { setTimeout(resolve, PROVIDER_PATIENCE_MS); });
+  const patience =
+    patiences.get(request) ??
+    new Promise<void>((resolve) => {
+      setTimeout(resolve, PROVIDER_PATIENCE_MS);
+    });
   patiences.set(request, patience);
   return patience;
 }
@@ -88,7 +112,10 @@ export function requestLogin(provider: TokenProvider): Promise<Login> {
 async function call(provider: TokenProvider): Promise<Login> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const timeout = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`no result within ${PROVIDER_TIMEOUT_MS / 1000} s`)), PROVIDER_TIMEOUT_MS);
+    timer = setTimeout(
+      () => reject(new Error(`no result within ${PROVIDER_TIMEOUT_MS / 1000} s`)),
+      PROVIDER_TIMEOUT_MS,
+    );
   });
   try {
     return parseToken(await Promise.race([provider(), timeout]));

@@ -4,20 +4,21 @@ import type { Origin, Value } from "./types.js";
 export type ChangePath = readonly (string | number)[];
 
 /** One change. Its path is valid once the changes before it are applied. */
-export type ObservedChange = { readonly path: ChangePath } & (
+export type ObservedChange = { readonly path: ChangePath } &
   /** A key has this value. A container that appears comes with its whole content, as does a set or counter that changes. */
-  | { readonly type: "set"; readonly value: Value }
-  /** A key or tree node is gone. A node's remaining descendants go with it. */
-  | { readonly type: "delete" }
-  /** List elements were replaced. A move is a deletion and an insertion. */
-  | { readonly type: "splice"; readonly at: number; readonly deleted: number; readonly inserted: readonly Value[] }
-  /** Characters of a text were replaced. */
-  | { readonly type: "text"; readonly at: number; readonly deleted: number; readonly inserted: string }
-  /** Marks of a text changed within this range. */
-  | { readonly type: "marks"; readonly start: number; readonly end: number }
-  /** A tree node is now under `parent`, right behind its sibling `after`. An unknown node is new, and starts with empty data. */
-  | { readonly type: "move"; readonly parent: string | null; readonly after: string | null }
-);
+  (
+    | { readonly type: "set"; readonly value: Value }
+    /** A key or tree node is gone. A node's remaining descendants go with it. */
+    | { readonly type: "delete" }
+    /** List elements were replaced. A move is a deletion and an insertion. */
+    | { readonly type: "splice"; readonly at: number; readonly deleted: number; readonly inserted: readonly Value[] }
+    /** Characters of a text were replaced. */
+    | { readonly type: "text"; readonly at: number; readonly deleted: number; readonly inserted: string }
+    /** Marks of a text changed within this range. */
+    | { readonly type: "marks"; readonly start: number; readonly end: number }
+    /** A tree node is now under `parent`, right behind its sibling `after`. An unknown node is new, and starts with empty data. */
+    | { readonly type: "move"; readonly parent: string | null; readonly after: string | null }
+  );
 
 /** What an observer gets for one transaction or import, or for what relays and tabs send in one task. */
 export interface ObserverEvent {

@@ -93,14 +93,18 @@ export class Observers {
   #collect(): void {
     const origin = this.#origin;
     if (origin === undefined) return;
-    const flat = takeDocument(this.session.ask((raw) => raw.takeObserved())) as unknown as (Handle | ObservedChange[])[];
+    const flat = takeDocument(this.session.ask((raw) => raw.takeObserved())) as unknown as (
+      | Handle
+      | ObservedChange[]
+    )[];
     this.#origin = undefined;
     const label = origin === "local" ? this.#label : UNLABELLED;
     for (let i = 0; i < flat.length; i += 2) {
       const all = flat[i + 1] as ObservedChange[];
       const changes = flat[i] === DOCUMENT ? Object.freeze(all.filter(({ path }) => path[0] !== IMPORTS)) : all;
       const listeners = this.#listeners.get(flat[i] as Handle);
-      if (listeners && changes.length > 0) this.#calls.push(listeners.later(Object.freeze({ origin, ...label, changes })));
+      if (listeners && changes.length > 0)
+        this.#calls.push(listeners.later(Object.freeze({ origin, ...label, changes })));
     }
   }
 }

@@ -13,10 +13,14 @@ export function watchPersistence(watcher: () => void): () => void {
   // A loop that opens and closes documents would otherwise ask once for each.
   if (watchers.size === 0 && !isAsking) {
     isAsking = true;
-    void ask("persisted").finally(() => { isAsking = false; });
+    void ask("persisted").finally(() => {
+      isAsking = false;
+    });
   }
   watchers.add(watcher);
-  return () => { watchers.delete(watcher); };
+  return () => {
+    watchers.delete(watcher);
+  };
 }
 
 /**

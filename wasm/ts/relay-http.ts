@@ -46,10 +46,16 @@ export interface Call<T> {
 
 /** Tries `task` on each relay until it succeeds or its error `isFinal`. A relay's answer is thrown in preference to a transient failure. */
 export async function onAnyEndpoint<T>(
-  service: Service, connection: Connection, document: string, task: (endpoint: Endpoint) => Promise<T>, isFinal?: (error: unknown) => boolean,
+  service: Service,
+  connection: Connection,
+  document: string,
+  task: (endpoint: Endpoint) => Promise<T>,
+  isFinal?: (error: unknown) => boolean,
 ): Promise<T> {
   let failure: unknown = service.offlineError();
-  for (const url of [...(connection()?.relays ?? [])].sort((a, b) => Number(unresponsive.has(a)) - Number(unresponsive.has(b)))) {
+  for (const url of [...(connection()?.relays ?? [])].sort(
+    (a, b) => Number(unresponsive.has(a)) - Number(unresponsive.has(b)),
+  )) {
     try {
       return await task(new Endpoint(service, url, document, connection));
     } catch (error) {
@@ -78,11 +84,24 @@ export async function readBody(response: Response, progressed: () => void): Prom
 export class Endpoint {
   readonly base: string;
 
-  constructor(private readonly service: Service, private readonly url: string, private readonly document: string, private readonly connection: Connection) {
+  constructor(
+    private readonly service: Service,
+    private readonly url: string,
+    private readonly document: string,
+    private readonly connection: Connection,
+  ) {
     this.base = apiUrl(url, service.name);
   }
 
-  async call<T>({ path = "", query, headers, timeoutMs = QUERY_TIMEOUT_MS, signal, parse, ...init }: Call<T>): Promise<T> {
+  async call<T>({
+    path = "",
+    query,
+    headers,
+    timeoutMs = QUERY_TIMEOUT_MS,
+    signal,
+    parse,
+    ...init
+  }: Call<T>): Promise<T> {
     signal?.throwIfAborted();
     const info = this.connection();
     if (!isReachable(info)) throw this.service.offlineError();
@@ -97,17 +116,25 @@ export class Endpoint {
     }, CONNECTION_CHECK_MS);
     try {
       const authorization = query && info.token ? { authorization: `Bearer ${info.token}` } : {};
-      const response = await fetch(url, { ...init, headers: { ...headers, ...authorization }, signal: controller.signal });
+      const response = await fetch(url, {
+        ...init,
+        headers: { ...headers, ...authorization },
+        signal: controller.signal,
+      });
       unresponsive.delete(this.url);
       if (!response.ok) throw await this.#refusal(response);
-      return await (parse?.(response, () => { deadline = performance.now() + timeoutMs; }) ?? (response.json() as Promise<T>));
+      return await (parse?.(response, () => {
+        deadline = performance.now() + timeoutMs;
+      }) ?? (response.json() as Promise<T>));
     } catch (cause) {
       signal?.throwIfAborted();
       if (cause instanceof DriftwoodError) throw cause;
       unresponsive.add(this.url);
       // A browser hides the 404 of a relay without these routes, because it has no CORS headers.
       const advice = `check that the relay supports ${this.service.name}, and that proxies and the Content-Security-Policy allow this URL`;
-      throw new TransientError("TRANSFER_FAILED", `a request to ${this.base} failed (${String(cause)}); ${advice}`, { cause });
+      throw new TransientError("TRANSFER_FAILED", `a request to ${this.base} failed (${String(cause)}); ${advice}`, {
+        cause,
+      });
     } finally {
       clearInterval(watchdog);
       signal?.removeEventListener("abort", abort);
@@ -119,10 +146,15 @@ export class Endpoint {
     const { code, error } = Object(await response.json().catch(() => undefined)) as { code?: string; error?: string };
     const rule = retryRuleOf(status, Number(headers.get("retry-after")));
     if (rule >= 0) {
-      const failure = new TransientError(code ?? "TRANSFER_FAILED", error ?? `${this.base} answered with status ${status}`);
+      const failure = new TransientError(
+        code ?? "TRANSFER_FAILED",
+        error ?? `${this.base} answered with status ${status}`,
+      );
       if (rule > 0) failure.retryAfterMs = rule;
       return failure;
     }
-    return code === undefined ? this.service.unsupportedError(this.base, status) : new DriftwoodError(code, error ?? code);
+    return code === undefined
+      ? this.service.unsupportedError(this.base, status)
+      : new DriftwoodError(code, error ?? code);
   }
 }

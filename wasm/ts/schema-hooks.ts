@@ -16,6 +16,7 @@ export function checkTransactions(): void {
 /** Checks the schema options. Returns `undefined` if there are none. */
 export function prepareSchema(options: SchemaOptions): SchemaSupport | undefined {
   if (options.schema === undefined && options.schemaVersion === undefined) return undefined;
-  if (schemaHooks.prepare === undefined) throw new DriftwoodError("SCHEMA_NOT_IMPORTED", 'to use a schema, add: import "driftwood-sync/schema"');
+  if (schemaHooks.prepare === undefined)
+    throw new DriftwoodError("SCHEMA_NOT_IMPORTED", 'to use a schema, add: import "driftwood-sync/schema"');
   return schemaHooks.prepare(options);
 }

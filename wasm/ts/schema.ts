@@ -9,6 +9,7 @@ installSchemas();
 
 /** Validates a document's present content, and tells whether this client may still edit it. A document without a schema is valid. */
 export function schemaStatus(doc: Pick<Doc, "version">): SchemaStatus {
-  if (!(doc instanceof DocumentFace)) throw new DriftwoodError("INVALID_ARGUMENT", "the first argument must be an open document");
+  if (!(doc instanceof DocumentFace))
+    throw new DriftwoodError("INVALID_ARGUMENT", "the first argument must be an open document");
   return DocumentFace.sessionOf(doc).guard?.status() ?? { issues: [], outdated: false };
 }

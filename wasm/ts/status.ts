@@ -55,7 +55,8 @@ export class StatusTracker {
   /** Sets the function that adds pending attachments to the status. */
   amend(amend: (status: RawStatus) => RawStatus): void {
     const { ofChanges } = this;
-    if (JSON.stringify(amend(ofChanges)) !== JSON.stringify(this.#amend?.(ofChanges) ?? ofChanges)) this.#status = undefined;
+    if (JSON.stringify(amend(ofChanges)) !== JSON.stringify(this.#amend?.(ofChanges) ?? ofChanges))
+      this.#status = undefined;
     this.#amend = amend;
   }
 
@@ -66,7 +67,13 @@ export class StatusTracker {
 
   /** Waits for the first download, unless no relay can be reached. */
   downloaded(rejectsOnRefusal = false): Promise<void> {
-    return this.#until((status) => status.loaded || status.state === "offline" || status.state === "local" || (rejectsOnRefusal && (refusalOf(status) ?? false)));
+    return this.#until(
+      (status) =>
+        status.loaded ||
+        status.state === "offline" ||
+        status.state === "local" ||
+        (rejectsOnRefusal && (refusalOf(status) ?? false)),
+    );
   }
 
   /** Waits for the upload of files, and rejects if a refusal of the login or the document holds one back. */

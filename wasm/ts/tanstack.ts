@@ -44,24 +44,29 @@ export interface WorkspaceCollectionOptions<S, T> {
  * const todos = createCollection(mapCollectionOptions({ map: doc.map("todos") }));
  * ```
  */
-export function mapCollectionOptions<M, T = AsMap<M[keyof M]>>(options: MapCollectionOptions<M, T>): CollectionOptions<Row<T>> {
+export function mapCollectionOptions<M, T = AsMap<M[keyof M]>>(
+  options: MapCollectionOptions<M, T>,
+): CollectionOptions<Row<T>> {
   checkOptions("mapCollectionOptions", options, ["map", "containers", "toRow"]);
   const map: unknown = options?.map;
   if (!(map instanceof MapNode)) throw new DriftwoodError("INVALID_ARGUMENT", "map must be a map of an open document");
   const kinds = checkedKinds(options.containers);
   const toRow = options.toRow && checkedFunction(options.toRow, "toRow");
   const rowOf: RowOf = (record, id) => (toRow === undefined ? record : converted(() => toRow(record as never, id)));
-  return collectionOptions({
-    ids: () => map.keys(),
-    record: (id) => own(map.toJSON(), id),
-    subscribe: (changed) => map.subscribe((_snapshot, { keys }) => changed(keys)),
-    write(mutations, written) {
-      checkAccess(map.session.status.current);
-      writeRecords(map, mutations, kinds, rowOf);
-      for (const mutation of mutations) written(mutation);
+  return collectionOptions(
+    {
+      ids: () => map.keys(),
+      record: (id) => own(map.toJSON(), id),
+      subscribe: (changed) => map.subscribe((_snapshot, { keys }) => changed(keys)),
+      write(mutations, written) {
+        checkAccess(map.session.status.current);
+        writeRecords(map, mutations, kinds, rowOf);
+        for (const mutation of mutations) written(mutation);
+      },
+      enclosing: () => map.session.guard?.pending,
     },
-    enclosing: () => map.session.guard?.pending,
-  }, toRow);
+    toRow,
+  );
 }
 
 /**
@@ -72,29 +77,48 @@ export function mapCollectionOptions<M, T = AsMap<M[keyof M]>>(options: MapColle
  * const issues = createCollection(workspaceCollectionOptions({ workspace: documents, map: "meta" }));
  * ```
  */
-export function workspaceCollectionOptions<S, T extends object | undefined>(options: WorkspaceCollectionOptions<S, T>): CollectionOptions<Row<NonNullable<T>>> {
+export function workspaceCollectionOptions<S, T extends object | undefined>(
+  options: WorkspaceCollectionOptions<S, T>,
+): CollectionOptions<Row<NonNullable<T>>> {
   checkOptions("workspaceCollectionOptions", options, ["workspace", "map", "containers"]);
   const workspace = options?.workspace;
-  if (typeof workspace?.summaries !== "function") throw new DriftwoodError("INVALID_ARGUMENT", "workspace must be the result of await workspace()");
-  const [root, kinds, { prefix }] = [checkedCharacters(options.map, "map"), checkedKinds(options.containers), workspace];
+  if (typeof workspace?.summaries !== "function")
+    throw new DriftwoodError("INVALID_ARGUMENT", "workspace must be the result of await workspace()");
+  const [root, kinds, { prefix }] = [
+    checkedCharacters(options.map, "map"),
+    checkedKinds(options.containers),
+    workspace,
+  ];
   const idsOf = (names: readonly string[]): string[] => names.map((name) => name.slice(prefix.length));
 
   const { summarize, summary = (name: string) => workspace.summaries().get(name) } = internals.get(workspace) ?? {};
 
-  const write = (doc: Doc, mutation: Mutation, wasRefused: boolean): void => inRow(mutation.key, () => {
-    checkAccess(doc.status, wasRefused);
-    const summaryOf = (content: object): Fields | undefined => converted(() => summarize?.(content as never, doc.name));
-    const rowOf = (record: Fields): Fields | undefined => summaryOf({ ...doc.toJSON(), [root]: record });
-    const hides = (record: Fields): boolean => Object.keys(doc.toJSON()).some((name) => name !== root) && !rowOf(record) && summaryOf({ [root]: record }) !== undefined;
-    writeRecord({ map: doc.map(root), isLive: workspace.has(doc.name), rowOf, hides }, mutation, kinds);
-  });
+  const write = (doc: Doc, mutation: Mutation, wasRefused: boolean): void =>
+    inRow(mutation.key, () => {
+      checkAccess(doc.status, wasRefused);
+      const summaryOf = (content: object): Fields | undefined =>
+        converted(() => summarize?.(content as never, doc.name));
+      const rowOf = (record: Fields): Fields | undefined => summaryOf({ ...doc.toJSON(), [root]: record });
+      const hides = (record: Fields): boolean =>
+        Object.keys(doc.toJSON()).some((name) => name !== root) &&
+        !rowOf(record) &&
+        summaryOf({ [root]: record }) !== undefined;
+      writeRecord({ map: doc.map(root), isLive: workspace.has(doc.name), rowOf, hides }, mutation, kinds);
+    });
 
   const writeAll = async (mutations: readonly Mutation[], written: (mutation: Mutation) => void): Promise<void> => {
-    const edits = new Map(mutations.filter(({ type }) => type !== "delete").map((mutation) => [prefix + mutation.key, mutation]));
-    const forbidden = new Set(workspace.status.refused.filter(({ code }) => code === "FORBIDDEN").map(({ name }) => name));
+    const edits = new Map(
+      mutations.filter(({ type }) => type !== "delete").map((mutation) => [prefix + mutation.key, mutation]),
+    );
+    const forbidden = new Set(
+      workspace.status.refused.filter(({ code }) => code === "FORBIDDEN").map(({ name }) => name),
+    );
     let deleted: Set<string> | undefined;
     // One byte encodes the empty version.
-    const isMissing = (doc: Doc): boolean => doc.version().length === 1 && doc.status.state !== "local" && (deleted ??= new Set(workspace.deletedNames())).has(doc.name);
+    const isMissing = (doc: Doc): boolean =>
+      doc.version().length === 1 &&
+      doc.status.state !== "local" &&
+      (deleted ??= new Set(workspace.deletedNames())).has(doc.name);
     const { updated, failed } = await workspace.update<DocSnapshot>(edits.keys(), (doc, name) => {
       const mutation = edits.get(name) as Mutation;
       const edit = (): void => {
@@ -104,25 +128,35 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(opti
       return isMissing(doc) ? downloaded(doc).then(edit) : edit();
     });
     // Inserting the unchanged row of a deleted document writes nothing.
-    await forEachLimited(updated.filter((name) => edits.get(name)?.type === "insert" && !workspace.has(name)), OPEN_MAX, (name) => workspace.restore(name));
-    await forEachLimited(mutations.filter(({ type }) => type === "delete"), OPEN_MAX, async (mutation) => {
-      await workspace.delete(prefix + mutation.key);
-      written(mutation);
-    });
+    await forEachLimited(
+      updated.filter((name) => edits.get(name)?.type === "insert" && !workspace.has(name)),
+      OPEN_MAX,
+      (name) => workspace.restore(name),
+    );
+    await forEachLimited(
+      mutations.filter(({ type }) => type === "delete"),
+      OPEN_MAX,
+      async (mutation) => {
+        await workspace.delete(prefix + mutation.key);
+        written(mutation);
+      },
+    );
     if (failed[0] !== undefined) throw failed[0].error;
   };
 
   return collectionOptions({
     ids: () => idsOf(workspace.names()),
     record: (id) => summary(prefix + id),
-    subscribe: (refresh) => workspace.on("change", ({ created, changed, deleted }) => refresh(idsOf([...created, ...changed, ...deleted]))),
+    subscribe: (refresh) =>
+      workspace.on("change", ({ created, changed, deleted }) => refresh(idsOf([...created, ...changed, ...deleted]))),
     write: writeAll,
   });
 }
 
 /** `wasRefused` says that the relay has refused an earlier edit, which is all that is known of a document that it does not list. */
 function checkAccess({ access }: Status, wasRefused = false): void {
-  if (access === "unknown" ? wasRefused : access !== "write") throw new DriftwoodError("FORBIDDEN", "this user has no write access to the document");
+  if (access === "unknown" ? wasRefused : access !== "write")
+    throw new DriftwoodError("FORBIDDEN", "this user has no write access to the document");
 }
 
 /** A conversion that throws gives no row. */
@@ -137,9 +171,15 @@ function converted(convert: () => unknown): Fields | undefined {
 /** Waits for the content of a deleted document. An insertion cannot remove old fields that this device has not seen. */
 async function downloaded(doc: Doc): Promise<void> {
   let timer: ReturnType<typeof setTimeout> | undefined;
-  const timeout = new Promise((resolve) => { timer = setTimeout(resolve, doc.status.state === "offline" ? 0 : DOWNLOAD_WAIT_MS); });
+  const timeout = new Promise((resolve) => {
+    timer = setTimeout(resolve, doc.status.state === "offline" ? 0 : DOWNLOAD_WAIT_MS);
+  });
   await Promise.race([doc.synced(), timeout]).finally(() => clearTimeout(timer));
-  if (!doc.status.synced) throw new DriftwoodError("OFFLINE", `the deleted document "${doc.name}" must be downloaded first, and no relay has sent it`);
+  if (!doc.status.synced)
+    throw new DriftwoodError(
+      "OFFLINE",
+      `the deleted document "${doc.name}" must be downloaded first, and no relay has sent it`,
+    );
 }
 
 function checkedKinds(containers: object = {}): FieldKinds {

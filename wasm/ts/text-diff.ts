@@ -38,7 +38,9 @@ export function diffText(a: string, b: string, withinWords = false): Hunk[] {
   let hunks: Hunk[] = [{ fromA: 0, toA: a.length, fromB: 0, toB: b.length }];
   for (const token of withinWords ? [LINES, WORDS, CHARACTERS] : [LINES, WORDS]) {
     if (token === LINES && !a.includes("\n") && !b.includes("\n")) continue;
-    hunks = hunks.flatMap((hunk) => skipLongRuns(a, b, hunk, token === LINES)).flatMap((hunk) => refine(a, b, hunk, token, budget));
+    hunks = hunks
+      .flatMap((hunk) => skipLongRuns(a, b, hunk, token === LINES))
+      .flatMap((hunk) => refine(a, b, hunk, token, budget));
   }
   return hunks.map((hunk) => trim(a, b, hunk)).filter(({ fromA, toA, fromB, toB }) => fromA < toA || fromB < toB);
 }
@@ -46,7 +48,9 @@ export function diffText(a: string, b: string, withinWords = false): Hunk[] {
 /** Like {@link diffText}, but each hunk consists of whole matches of `token`, which must match every character. */
 export function diffTokens(a: string, b: string, token: RegExp): Hunk[] {
   const budget = { left: COMPARISONS_MAX + a.length };
-  return refine(a, b, { fromA: 0, toA: a.length, fromB: 0, toB: b.length }, LINES, budget).flatMap((hunk) => refine(a, b, hunk, token, budget));
+  return refine(a, b, { fromA: 0, toA: a.length, fromB: 0, toB: b.length }, LINES, budget).flatMap((hunk) =>
+    refine(a, b, hunk, token, budget),
+  );
 }
 
 /**
@@ -59,10 +63,16 @@ function skipLongRuns(a: string, b: string, hunk: Hunk, byLines: boolean): Hunk[
   for (const share of [0.5, 0.25, 0.75]) {
     const at = Math.floor(x.length * share);
     const probe = x.slice(at, at + PROBE);
-    const found = [y.lastIndexOf(probe, at), y.indexOf(probe, at)].filter((index) => index >= 0).sort((i, j) => Math.abs(i - at) - Math.abs(j - at))[0];
-    if (found === undefined || (byLines && [x, y].some((text) => text.includes(probe, text.indexOf(probe) + 1)))) continue;
+    const found = [y.lastIndexOf(probe, at), y.indexOf(probe, at)]
+      .filter((index) => index >= 0)
+      .sort((i, j) => Math.abs(i - at) - Math.abs(j - at))[0];
+    if (found === undefined || (byLines && [x, y].some((text) => text.includes(probe, text.indexOf(probe) + 1))))
+      continue;
     const shift = found - at;
-    const agrees = (start: number): boolean => Math.min(start, start + shift) >= 0 && start + PROBE <= x.length && y.startsWith(x.slice(start, start + PROBE), start + shift);
+    const agrees = (start: number): boolean =>
+      Math.min(start, start + shift) >= 0 &&
+      start + PROBE <= x.length &&
+      y.startsWith(x.slice(start, start + PROBE), start + shift);
     let [from, to] = [at, at];
     while (agrees(from - PROBE)) from -= PROBE;
     while (agrees(to)) to += PROBE;
@@ -100,7 +110,12 @@ function refine(a: string, b: string, hunk: Hunk, token: RegExp, budget: Budget)
 }
 
 /** Calls `match` with the index pairs of a common subsequence. */
-function commonTokens(a: readonly string[], b: readonly string[], budget: Budget, match: (i: number, j: number) => void): void {
+function commonTokens(
+  a: readonly string[],
+  b: readonly string[],
+  budget: Budget,
+  match: (i: number, j: number) => void,
+): void {
   let [start, endA, endB] = [0, a.length, b.length];
   for (; start < endA && start < endB && a[start] === b[start]; start += 1) match(start, start);
   for (; endA > start && endB > start && a[endA - 1] === b[endB - 1]; endB -= 1) endA -= 1;

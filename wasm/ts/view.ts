@@ -20,7 +20,8 @@ export class ViewWriter {
     private readonly report: (error: DriftwoodError) => void,
   ) {
     // Both events reach the window, and a worker has neither.
-    for (const event of ["visibilitychange", "pagehide"]) globalThis.addEventListener?.(event, () => this.store(), { signal: this.#listening.signal });
+    for (const event of ["visibilitychange", "pagehide"])
+      globalThis.addEventListener?.(event, () => this.store(), { signal: this.#listening.signal });
     this.schedule();
   }
 
@@ -46,7 +47,13 @@ export class ViewWriter {
       // The copy throws for a promise or a function, which IndexedDB would refuse too.
       this.session.raw.storeView(sizeOf(value) > SIZE_MAX ? undefined : structuredClone(value));
     } catch (cause) {
-      this.report(new DriftwoodError("VIEW_FAILED", `the view was not stored; the view function must return plain data: ${String(cause)}`, { cause }));
+      this.report(
+        new DriftwoodError(
+          "VIEW_FAILED",
+          `the view was not stored; the view function must return plain data: ${String(cause)}`,
+          { cause },
+        ),
+      );
     }
   }
 

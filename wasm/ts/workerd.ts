@@ -5,4 +5,5 @@ import { randomId } from "./random-id.js";
 export const isWorkerd = "WebSocketPair" in globalThis;
 
 /** The {@link Setup.scope} for a call of `open` or `workspace`. workerd does not tell which request calls, so each call gets its own. */
-export const newScope = (relays: readonly string[]): Setup["scope"] => (isWorkerd && relays.length > 0 ? randomId() : undefined);
+export const newScope = (relays: readonly string[]): Setup["scope"] =>
+  isWorkerd && relays.length > 0 ? randomId() : undefined;

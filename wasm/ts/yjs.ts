@@ -6,7 +6,16 @@ import { exportDocument } from "./yjs/export.js";
 import { importDocument } from "./yjs/import.js";
 import type { ExportYjsOptions, ImportYjsOptions, YjsImport } from "./yjs/types.js";
 
-export type { ExportYjsOptions, ImportYjsOptions, PageSchema, YjsCursor, YjsImport, YjsPages, YjsPath, YjsProblem } from "./yjs/types.js";
+export type {
+  ExportYjsOptions,
+  ImportYjsOptions,
+  PageSchema,
+  YjsCursor,
+  YjsImport,
+  YjsPages,
+  YjsPath,
+  YjsProblem,
+} from "./yjs/types.js";
 
 /**
  * Adds to `doc` what it has not yet received from `ydoc`, as one change. Each root keeps its name, and Driftwood's edits stay.

@@ -4,7 +4,14 @@ import { expect, test } from "./support/test";
 import { VIEWPORTS, visitEveryView } from "./support/views";
 
 /** The default run checks each theme and each width once. */
-const VARIANTS = ([["light", "wide"], ["dark", "narrow"], ["light", "narrow"], ["dark", "wide"]] as const).slice(0, FULL_SCALE ? 4 : 2);
+const VARIANTS = (
+  [
+    ["light", "wide"],
+    ["dark", "narrow"],
+    ["light", "narrow"],
+    ["dark", "wide"],
+  ] as const
+).slice(0, FULL_SCALE ? 4 : 2);
 
 test("every view passes axe and fits the window", async ({ openNotes, startRelay }) => {
   test.slow();
@@ -19,11 +26,17 @@ test("every view passes axe and fits the window", async ({ openNotes, startRelay
       const found = await page.evaluate(async () => {
         // A label that is fading out has no meaningful contrast.
         for (const animation of document.getAnimations()) animation.cancel();
-        const { violations } = await (window as unknown as { axe: typeof axe }).axe.run({ resultTypes: ["violations"] });
+        const { violations } = await (window as unknown as { axe: typeof axe }).axe.run({
+          resultTypes: ["violations"],
+        });
         const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
-        const overflowing = [...document.querySelectorAll("html, main, dialog")].filter((box) => box.scrollWidth > box.clientWidth);
+        const overflowing = [...document.querySelectorAll("html, main, dialog")].filter(
+          (box) => box.scrollWidth > box.clientWidth,
+        );
         return [
-          ...serious.flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => `${id}: ${html} ${failureSummary}`)),
+          ...serious.flatMap(({ id, nodes }) =>
+            nodes.map(({ html, failureSummary }) => `${id}: ${html} ${failureSummary}`),
+          ),
           ...overflowing.map(({ localName }) => `${localName} scrolls sideways`),
         ];
       });

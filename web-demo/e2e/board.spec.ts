@@ -3,9 +3,12 @@ import { addCard, button, create, region, restoreVersion, saveVersion } from "./
 import type { NotesPage } from "./support/notes-page";
 import { expect, test } from "./support/test";
 
-const card = ({ page }: NotesPage, text: string): Locator => page.locator(".card", { has: button(page, `Move ${text}`) });
+const card = ({ page }: NotesPage, text: string): Locator =>
+  page.locator(".card", { has: button(page, `Move ${text}`) });
 const cards = ({ page }: NotesPage): Promise<string[][]> =>
-  page.locator(".column ul").evaluateAll((lists) => lists.map((list) => [...list.querySelectorAll("textarea")].map(({ value }) => value)));
+  page
+    .locator(".column ul")
+    .evaluateAll((lists) => lists.map((list) => [...list.querySelectorAll("textarea")].map(({ value }) => value)));
 
 test("concurrent moves and edits keep each card exactly once", async ({ openNotes, relay }) => {
   const [one, two] = [await openNotes({ relay }), await openNotes({ relay })];

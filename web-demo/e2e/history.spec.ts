@@ -20,7 +20,11 @@ test("a user who was offline or elsewhere sees who changed what", async ({ openN
   await phone.todos.getByRole("checkbox").check();
   await expect(phone.badge).toHaveText("Saved on a relay");
   await laptop.goOffline(false);
-  await expect(away.getByRole("listitem")).toHaveText(["Wrote “missed”", "Deleted 1 character", "Completed the to-do “rope”"]);
+  await expect(away.getByRole("listitem")).toHaveText([
+    "Wrote “missed”",
+    "Deleted 1 character",
+    "Completed the to-do “rope”",
+  ]);
   await expect(away.getByRole("list")).toHaveAccessibleName("Changes by Phone");
   await button(away, "Mark as read").click();
   await expect(away).toBeHidden();
@@ -37,7 +41,10 @@ test("a user who was offline or elsewhere sees who changed what", async ({ openN
 
 test("the rest of a page's first download is not reported as missed", async ({ openNotes, relay }) => {
   const line = new Line(Number(new URL(relay.url).port));
-  const [laptop, phone] = [await openNotes({ relay }), await openNotes({ relay: { url: await line.listen() } as Relay })];
+  const [laptop, phone] = [
+    await openNotes({ relay }),
+    await openNotes({ relay: { url: await line.listen() } as Relay }),
+  ];
   await create(laptop, "page", "Plan");
   await laptop.type("F");
   await expect(phone.link("Plan")).toContainText("F");
@@ -56,7 +63,11 @@ test("the rest of a page's first download is not reported as missed", async ({ o
   await expect(region(phone.page, "While you were away").getByRole("listitem")).toHaveText(["Added the tag “later”"]);
 });
 
-test("without history on the relay, the journal's versions survive a second tab and a reload, and an offline restore keeps concurrent edits", async ({ openNotes, relay, context }) => {
+test("without history on the relay, the journal's versions survive a second tab and a reload, and an offline restore keeps concurrent edits", async ({
+  openNotes,
+  relay,
+  context,
+}) => {
   const [one, two] = [await openNotes({ relay, context }), await openNotes({ relay })];
   await one.newNote("Essay");
   await one.type("good");

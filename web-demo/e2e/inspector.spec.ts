@@ -1,7 +1,10 @@
 import { button, region } from "./support/actions";
 import { expect, test } from "./support/test";
 
-test("the inspector follows a change from this device to the relay, and shows a conflict", async ({ openNotes, relay }) => {
+test("the inspector follows a change from this device to the relay, and shows a conflict", async ({
+  openNotes,
+  relay,
+}) => {
   const [one, two] = [await openNotes({ relay }), await openNotes({ relay })];
   const { page } = one;
   await two.rename("Phone");
@@ -26,7 +29,8 @@ test("the inspector follows a change from this device to the relay, and shows a 
   await one.goOffline(false);
   await expect(region(page, "Unsent changes")).toContainText("None");
   await expect(region(page, "Recent changes").getByRole("row", { name: "This tab body" })).toContainText("Relay");
-  for (const text of ["meta.title", '"Trip"This tab, shown', '"Route"Phone, hidden']) await expect(region(page, "Conflicts")).toContainText(text);
+  for (const text of ["meta.title", '"Trip"This tab, shown', '"Route"Phone, hidden'])
+    await expect(region(page, "Conflicts")).toContainText(text);
   await expect(region(page, "Storage")).toContainText(/[1-9][\d.]* (Ki)?B on this device/);
   await expect(region(page, "Traffic")).toContainText(/Peak: [1-9]/);
   await button(page, "Route").click();

@@ -5,7 +5,9 @@ import { NotesPage } from "./support/notes-page";
 import { expect, test } from "./support/test";
 
 /** Reloads the page. Each request for the module waits until the test lets it succeed or fail. */
-async function reloadWithoutModule(page: Page): Promise<{ early: NotesPage; answer: (how: "continue" | "abort") => Promise<void> }> {
+async function reloadWithoutModule(
+  page: Page,
+): Promise<{ early: NotesPage; answer: (how: "continue" | "abort") => Promise<void> }> {
   const waiting: Record<"continue" | "abort", () => Promise<void>>[] = [];
   await page.route("**/*.wasm", (route) => void waiting.push(route));
   await page.reload();
@@ -19,32 +21,54 @@ async function reloadWithoutModule(page: Page): Promise<{ early: NotesPage; answ
 /** Waits until the page's previews would show the open note as it is now. */
 async function waitForViews({ page, badge }: NotesPage): Promise<void> {
   await expect(badge).toHaveText(/^Saved/);
-  await expect.poll(() => page.evaluate(async () => {
-    const done = <T>(request: IDBRequest<T>): Promise<T> => new Promise((resolve) => { request.onsuccess = () => resolve(request.result); });
-    const database = await done(indexedDB.open("driftwood"));
-    const store = database.transaction("records").objectStore("records");
-    database.close();
-    const id = location.hash.slice(1);
-    const keys = [["rev", id], ["view", id], ["idx", id, ""], ["rev", "notebook"], ["view", "notebook"]];
-    const [marker, view, row, listMarker, listView] = await Promise.all(keys.map((key) => done(store.get(key))));
-    const [text, listText] = [marker, listMarker].map((bytes) => new TextDecoder().decode(bytes));
-    return view?.[0] === text && JSON.parse(row ?? "[]")[1] === text && listView?.[0] === listText;
-  })).toBe(true);
+  await expect
+    .poll(() =>
+      page.evaluate(async () => {
+        const done = <T>(request: IDBRequest<T>): Promise<T> =>
+          new Promise((resolve) => {
+            request.onsuccess = () => resolve(request.result);
+          });
+        const database = await done(indexedDB.open("driftwood"));
+        const store = database.transaction("records").objectStore("records");
+        database.close();
+        const id = location.hash.slice(1);
+        const keys = [
+          ["rev", id],
+          ["view", id],
+          ["idx", id, ""],
+          ["rev", "notebook"],
+          ["view", "notebook"],
+        ];
+        const [marker, view, row, listMarker, listView] = await Promise.all(keys.map((key) => done(store.get(key))));
+        const [text, listText] = [marker, listMarker].map((bytes) => new TextDecoder().decode(bytes));
+        return view?.[0] === text && JSON.parse(row ?? "[]")[1] === text && listView?.[0] === listText;
+      }),
+    )
+    .toBe(true);
 }
 
 /** The position of the caret on the screen, the text before it, and the scroll position. */
-const viewpoint = (page: Page): Promise<{ top: number; before: string; scrolled: boolean }> => page.evaluate(() => {
-  const { focusNode, focusOffset } = getSelection()!;
-  const line = focusNode!.parentElement!.closest(".cm-line")!;
-  const range = new Range();
-  range.setStart(line, 0);
-  range.setEnd(focusNode!, focusOffset);
-  return { top: line.getBoundingClientRect().top, before: range.toString(), scrolled: document.querySelector(".note-pane")!.scrollTop > 0 };
-});
+const viewpoint = (page: Page): Promise<{ top: number; before: string; scrolled: boolean }> =>
+  page.evaluate(() => {
+    const { focusNode, focusOffset } = getSelection()!;
+    const line = focusNode!.parentElement!.closest(".cm-line")!;
+    const range = new Range();
+    range.setStart(line, 0);
+    range.setEnd(focusNode!, focusOffset);
+    return {
+      top: line.getBoundingClientRect().top,
+      before: range.toString(),
+      scrolled: document.querySelector(".note-pane")!.scrollTop > 0,
+    };
+  });
 
-const warnsOnLeaving = (page: Page): Promise<boolean> => page.evaluate(() => !dispatchEvent(new Event("beforeunload", { cancelable: true })));
+const warnsOnLeaving = (page: Page): Promise<boolean> =>
+  page.evaluate(() => !dispatchEvent(new Event("beforeunload", { cancelable: true })));
 
-test("typing and a composition in the preview arrive once beside a peer's edits, and the caret and the scroll position stay", async ({ openNotes, relay }) => {
+test("typing and a composition in the preview arrive once beside a peer's edits, and the caret and the scroll position stay", async ({
+  openNotes,
+  relay,
+}) => {
   test.skip(inFirefox, "only Chromium lets a test drive an input method");
   const [ada, ben] = [await openNotes({ relay }), await openNotes({ relay })];
   const lines = Array.from({ length: 60 }, (_, index) => `Line ${index}`).join("\n");
@@ -60,7 +84,8 @@ test("typing and a composition in the preview arrive once beside a peer's edits,
   expect(typed).toHaveLength(50);
   await early.type(typed);
   const input = await ada.page.context().newCDPSession(ada.page);
-  const compose = (text: string): Promise<unknown> => input.send("Input.imeSetComposition", { text, selectionStart: text.length, selectionEnd: text.length });
+  const compose = (text: string): Promise<unknown> =>
+    input.send("Input.imeSetComposition", { text, selectionStart: text.length, selectionEnd: text.length });
   await compose("に");
   await compose("にほ");
   await ben.typeAtStart("Above\n\n");
@@ -79,7 +104,9 @@ test("typing and a composition in the preview arrive once beside a peer's edits,
   for (const notes of [ben, ada]) await expect.poll(() => notes.copyText()).toBe(`Above\n\n${lines}${typed}日本.`);
 });
 
-test("an unchanged note and an unchanged page become live without a visible change, and the note keeps its text nodes", async ({ openNotes }) => {
+test("an unchanged note and an unchanged page become live without a visible change, and the note keeps its text nodes", async ({
+  openNotes,
+}) => {
   const notes = await openNotes();
   for (const kind of ["note", "page"]) {
     await notes.page.getByRole("button", { name: `New ${kind}` }).click();
@@ -95,11 +122,16 @@ test("an unchanged note and an unchanged page become live without a visible chan
     await expect(early.editor).toHaveAttribute("contenteditable", String(kind === "note"));
     await expect(early.title).toBeDisabled();
     await notes.page.evaluate(() => document.fonts.ready);
-    const layout = (): Promise<unknown> => Promise.all([early.link(`A ${kind}`), early.title, early.tags, early.editor].map((part) => part.boundingBox()));
+    const layout = (): Promise<unknown> =>
+      Promise.all([early.link(`A ${kind}`), early.title, early.tags, early.editor].map((part) => part.boundingBox()));
     const before = await layout();
     const watch = await early.editor.evaluateHandle((editor) => {
       const [html, seen] = [editor.innerHTML, new Set<string>()];
-      new MutationObserver(() => seen.add(editor.innerHTML === html ? "redrawn" : "changed")).observe(editor, { subtree: true, childList: true, characterData: true });
+      new MutationObserver(() => seen.add(editor.innerHTML === html ? "redrawn" : "changed")).observe(editor, {
+        subtree: true,
+        childList: true,
+        characterData: true,
+      });
       return () => (editor.isConnected ? [...seen] : ["replaced"]);
     });
     await answer("continue");

@@ -13,7 +13,10 @@ async function submit(page: Page, action: "Create" | "Unlock", passphrase: strin
   await button(page, action).click();
 }
 
-test("private notebooks that two devices create at once both survive, unlock with the passphrase, and are sealed on the relay", async ({ openNotes, relay }, info) => {
+test("private notebooks that two devices create at once both survive, unlock with the passphrase, and are sealed on the relay", async ({
+  openNotes,
+  relay,
+}, info) => {
   const [laptop, phone] = await Promise.all([openNotes({ relay }), openNotes({ relay })]);
   const { page } = laptop;
   const capture = async (name: string): Promise<void> => {
@@ -22,16 +25,20 @@ test("private notebooks that two devices create at once both survive, unlock wit
       await page.screenshot({ path: info.outputPath(`${name}-${width}.png`) });
     }
   };
-  const hasLoadedCiphers = (): Promise<boolean> => page.evaluate(() => performance.getEntriesByType("resource").some(({ name }) => name.includes("private-app")));
+  const hasLoadedCiphers = (): Promise<boolean> =>
+    page.evaluate(() => performance.getEntriesByType("resource").some(({ name }) => name.includes("private-app")));
   expect(await hasLoadedCiphers()).toBe(false);
   await page.addInitScript(() => {
     const frames: number[] = [];
-    Object.assign(window, { sentBytes: frames, WebSocket: class extends WebSocket {
-      override send(frame: Uint8Array<ArrayBuffer>): void {
-        for (const byte of frame) frames.push(byte);
-        super.send(frame);
-      }
-    } });
+    Object.assign(window, {
+      sentBytes: frames,
+      WebSocket: class extends WebSocket {
+        override send(frame: Uint8Array<ArrayBuffer>): void {
+          for (const byte of frame) frames.push(byte);
+          super.send(frame);
+        }
+      },
+    });
   });
 
   await phone.goOffline(true);
@@ -51,7 +58,11 @@ test("private notebooks that two devices create at once both survive, unlock wit
   const record = await page.getByRole("list", { name: "Sealed records" }).locator("code").first().innerText();
   const sent = Buffer.from(await page.evaluate<number[]>("sentBytes"));
   expect(record).toMatch(/^21[\da-f]{160}/);
-  expect([sent.includes(record.replace("…", ""), 0, "hex"), sent.includes("Three days"), sent.includes(PASSPHRASE)]).toEqual([true, false, false]);
+  expect([
+    sent.includes(record.replace("…", ""), 0, "hex"),
+    sent.includes("Three days"),
+    sent.includes(PASSPHRASE),
+  ]).toEqual([true, false, false]);
   await capture("notebook");
 
   // The phone's note was locked away before it could be sent.
@@ -61,7 +72,10 @@ test("private notebooks that two devices create at once both survive, unlock wit
   await expect(phone.badge).toHaveText("Saved on a relay");
 
   const laptopScope = decodeURIComponent(new URL(page.url()).hash).replace(/^#|[^/]*$/g, "");
-  for (const [device, scope] of [[laptop, phoneScope], [phone, laptopScope]] as const) {
+  for (const [device, scope] of [
+    [laptop, phoneScope],
+    [phone, laptopScope],
+  ] as const) {
     await button(device.page, "Lock").click();
     await device.page.getByLabel("Notebook (2 were created)").selectOption(scope);
   }

@@ -5,7 +5,10 @@ import { WebSocket } from "ws";
 import { button, create, previewVersion, region, restoreVersion, saveVersion } from "./support/actions";
 import { expect, test } from "./support/test";
 
-test("formatting and a picture that was pasted offline reach another profile, and can be restored", async ({ openNotes, relay }) => {
+test("formatting and a picture that was pasted offline reach another profile, and can be restored", async ({
+  openNotes,
+  relay,
+}) => {
   const [one, two] = [await openNotes({ relay }), await openNotes({ relay })];
   await create(one, "page", "Walk");
   await one.editor.pressSequentially("## Route\n- north");
@@ -61,7 +64,11 @@ test("another writer's markup, script links and remote pictures stay inert", asy
   const doc = await open(new URL(page.url()).hash.slice(1), { relay: relay.url });
   await doc.synced();
   const link = schema.text("click", [schema.mark("link", { href: "javascript:alert(1)" })]);
-  const paragraph = schema.node("paragraph", null, [link, schema.node("image", { src: "/tracker.png" }), schema.text(markup)]);
+  const paragraph = schema.node("paragraph", null, [
+    link,
+    schema.node("image", { src: "/tracker.png" }),
+    schema.text(markup),
+  ]);
   seedPage(doc, doc.text("page"), schema, schema.node("doc", null, paragraph));
   doc.map("meta").set("title", markup);
   doc.map("authors").set(doc.replica, { name: markup, colour: "url(/tracker.png)" });
@@ -72,7 +79,11 @@ test("another writer's markup, script links and remote pictures stay inert", asy
   await button(page, "Inspect").click();
   await notes.editor.getByText("click").click();
   await previewVersion(notes, "Empty");
-  for (const part of [notes.editor, notes.list, ...["While you were away", "Version vector", "Preview"].map((name) => region(page, name))]) {
+  for (const part of [
+    notes.editor,
+    notes.list,
+    ...["While you were away", "Version vector", "Preview"].map((name) => region(page, name)),
+  ]) {
     await expect(part).toContainText("tracker");
   }
   await expect(page.locator("[href^='javascript'], [src*='tracker']")).toHaveCount(0);

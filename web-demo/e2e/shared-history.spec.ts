@@ -4,7 +4,10 @@ import type { NotesPage } from "./support/notes-page";
 import { expect, test } from "./support/test";
 import { VIEWPORTS } from "./support/views";
 
-test("a new device lists versions, sees who wrote and who deleted a sentence, and restores it while another user types", async ({ openNotes, startRelay }, info) => {
+test("a new device lists versions, sees who wrote and who deleted a sentence, and restores it while another user types", async ({
+  openNotes,
+  startRelay,
+}, info) => {
   const relay = await startRelay({ guarded: true, args: ["--history", "*"] });
   const signIn = async (user: string): Promise<NotesPage> => {
     const notes = await openNotes({ relay });
@@ -20,7 +23,11 @@ test("a new device lists versions, sees who wrote and who deleted a sentence, an
   await ada.editor.evaluate(async (editor) => {
     const canvas = new OffscreenCanvas(160, 90);
     const context = canvas.getContext("2d")!;
-    for (const [colour, top] of [["#f0b95c", 0], ["#0f7d86", 55]] as const) Object.assign(context, { fillStyle: colour }).fillRect(0, top, 160, 90);
+    for (const [colour, top] of [
+      ["#f0b95c", 0],
+      ["#0f7d86", 55],
+    ] as const)
+      Object.assign(context, { fillStyle: colour }).fillRect(0, top, 160, 90);
     const clipboardData = new DataTransfer();
     clipboardData.items.add(new File([await canvas.convertToBlob()], "sea.png", { type: "image/png" }));
     editor.dispatchEvent(new ClipboardEvent("paste", { clipboardData, bubbles: true, cancelable: true }));
@@ -29,11 +36,12 @@ test("a new device lists versions, sees who wrote and who deleted a sentence, an
   await saveVersion(ada, "First draft");
 
   await grace.openNote("Coast walk");
-  const selectLine = (text: string): Promise<void> => grace.editor.getByText(text).evaluate(async (line) => {
-    const changed = new Promise((resolve) => document.addEventListener("selectionchange", resolve, { once: true }));
-    getSelection()!.selectAllChildren(line);
-    await changed;
-  });
+  const selectLine = (text: string): Promise<void> =>
+    grace.editor.getByText(text).evaluate(async (line) => {
+      const changed = new Promise((resolve) => document.addEventListener("selectionchange", resolve, { once: true }));
+      getSelection()!.selectAllChildren(line);
+      await changed;
+    });
   await grace.editor.click({ position: { x: 20, y: 5 } });
   await selectLine(sentence);
   await grace.page.keyboard.press("Backspace");

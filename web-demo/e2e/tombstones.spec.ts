@@ -26,9 +26,14 @@ const test = base.extend<{ newPage: (device: BrowserContext) => Promise<Page> }>
   newPage: async ({ context: _context }, use) => {
     const server = createServer(({ url = "" }, response) => {
       if (!/^\/[\w.-]+\.(js|wasm)$/.test(url)) response.setHeader("content-type", "text/html").end(html);
-      else void readFile(new URL(`.${url}`, dist)).then((body) => response.setHeader("content-type", url.endsWith(".js") ? "text/javascript" : "application/wasm").end(body));
+      else
+        void readFile(new URL(`.${url}`, dist)).then((body) =>
+          response.setHeader("content-type", url.endsWith(".js") ? "text/javascript" : "application/wasm").end(body),
+        );
     });
-    await new Promise<void>((resolve) => { server.listen(0, "127.0.0.1", resolve); });
+    await new Promise<void>((resolve) => {
+      server.listen(0, "127.0.0.1", resolve);
+    });
     await use(async (device) => {
       const page = await device.newPage();
       await page.goto(`http://127.0.0.1:${(server.address() as AddressInfo).port}/`);
@@ -39,12 +44,15 @@ const test = base.extend<{ newPage: (device: BrowserContext) => Promise<Page> }>
 });
 
 function open(page: Page, day: number, relay?: string): Promise<void> {
-  return page.evaluate(async ([today, url]) => {
-    tab.day = today;
-    tab.doc = await dw.open("note", url ? { relay: url } : {});
-    tab.doc.on("storage", ({ code }) => tab.problems.push(code));
-    tab.doc.on("error", ({ code }) => tab.problems.push(code));
-  }, [day, relay] as const);
+  return page.evaluate(
+    async ([today, url]) => {
+      tab.day = today;
+      tab.doc = await dw.open("note", url ? { relay: url } : {});
+      tab.doc.on("storage", ({ code }) => tab.problems.push(code));
+      tab.doc.on("error", ({ code }) => tab.problems.push(code));
+    },
+    [day, relay] as const,
+  );
 }
 
 async function close(page: Page): Promise<void> {
@@ -55,22 +63,26 @@ const text = (page: Page): Promise<string> => page.evaluate(() => tab.doc.text("
 
 /** Replaces a range, given as fractions of the text's length, and returns the deleted text. */
 function replace(page: Page, day: number, from: number, to: number, inserted: string): Promise<string> {
-  return page.evaluate(async (edit) => {
-    tab.day = edit.day;
-    const body = tab.doc.text("body");
-    const [start, end] = [Math.floor(edit.from * body.length), Math.floor(edit.to * body.length)];
-    const deleted = body.toString().slice(start, end);
-    body.delete(start, end - start);
-    await body.insert(start, edit.inserted).saved("local");
-    return deleted;
-  }, { day, from, to, inserted });
+  return page.evaluate(
+    async (edit) => {
+      tab.day = edit.day;
+      const body = tab.doc.text("body");
+      const [start, end] = [Math.floor(edit.from * body.length), Math.floor(edit.to * body.length)];
+      const deleted = body.toString().slice(start, end);
+      body.delete(start, end - start);
+      await body.insert(start, edit.inserted).saved("local");
+      return deleted;
+    },
+    { day, from, to, inserted },
+  );
 }
 
 /** Types dots at scattered positions, which makes their tombstones large. Optionally deletes all dots afterwards. */
 function scatter(page: Page, thenDelete: boolean): Promise<void> {
   return page.evaluate(async (deletes) => {
     const body = tab.doc.text("body");
-    for (let count = 0, seed = 1; count < 2_500; count++) body.insert((seed = (seed * 48_271) % 2_147_483_647) % (body.length + 1), ".");
+    for (let count = 0, seed = 1; count < 2_500; count++)
+      body.insert((seed = (seed * 48_271) % 2_147_483_647) % (body.length + 1), ".");
     const dots = deletes ? [...body.toString().matchAll(/\.+/g)] : [];
     for (let run = dots.pop(); run; run = dots.pop()) body.delete(run.index, run[0].length);
     await tab.doc.counter("edits").add(1).saved("local");
@@ -80,7 +92,10 @@ function scatter(page: Page, thenDelete: boolean): Promise<void> {
 /** The size of the database and its number of backup snapshots. `asReleased` first removes what version 0.1.0 does not write. */
 function stored(page: Page, asReleased = false): Promise<{ bytes: number; backups: number }> {
   return page.evaluate(async (removes) => {
-    const done = <T>(request: IDBRequest<T>): Promise<T> => new Promise((resolve) => { request.addEventListener("success", () => resolve(request.result)); });
+    const done = <T>(request: IDBRequest<T>): Promise<T> =>
+      new Promise((resolve) => {
+        request.addEventListener("success", () => resolve(request.result));
+      });
     const database = await done(indexedDB.open("driftwood"));
     const store = database.transaction("records", "readwrite").objectStore("records");
     if (removes) store.delete(["gc", "note"]);
@@ -142,9 +157,17 @@ test("erasing deletes the backup, and keeps the tombstones that other tabs need"
     await open(frozen, 0);
     await active.evaluate(() => tab.doc.map("meta").set("secret", 1).saved("local"));
   });
-  await visit(active, [2, 10], () => active.evaluate(() => { tab.doc.text("body").update(""); }));
+  await visit(active, [2, 10], () =>
+    active.evaluate(() => {
+      tab.doc.text("body").update("");
+    }),
+  );
   expect((await stored(active)).backups).toBe(1);
-  await visit(active, [10], () => active.evaluate(() => { tab.doc.map("meta").erase("secret"); }));
+  await visit(active, [10], () =>
+    active.evaluate(() => {
+      tab.doc.map("meta").erase("secret");
+    }),
+  );
   expect((await stored(active)).backups).toBe(0);
   await replace(frozen, 0, 0.5, 0.5, "late");
   await visit(active, [10], async () => expect(await text(active)).toBe("late"));
@@ -154,7 +177,9 @@ test("a document that syncs only through import keeps its tombstones", async ({ 
   const page = await newPage(context);
   await visit(page, [0], async () => {
     await scatter(page, true);
-    await page.evaluate(() => { tab.doc.import(tab.doc.export()); });
+    await page.evaluate(() => {
+      tab.doc.import(tab.doc.export());
+    });
   });
   await visit(page, [10, 20, 40, 60]);
   const { bytes, backups } = await stored(page);
@@ -162,7 +187,10 @@ test("a document that syncs only through import keeps its tombstones", async ({ 
   expect(backups).toBe(0);
 });
 
-test("an import during a scan keeps the tombstones, even if the document closes at once", async ({ context, newPage }) => {
+test("an import during a scan keeps the tombstones, even if the document closes at once", async ({
+  context,
+  newPage,
+}) => {
   const page = await newPage(context);
   await open(page, 0);
   const pending = await page.evaluateHandle(() => ({
@@ -198,24 +226,36 @@ test("an imported state brings collected tombstones back into the store", async 
     return Array.from(copy.export());
   });
   await page.reload();
-  await visit(page, [2, 10, 30], () => page.evaluate(() => { tab.doc.text("body").update(""); }));
-  await visit(page, [30], () => page.evaluate((bytes) => {
-    if (tab.doc.export().length > 1_000) throw new Error("nothing was collected");
-    tab.doc.counter("edits").add(1);
-    tab.doc.import(new Uint8Array(bytes));
-  }, exported));
+  await visit(page, [2, 10, 30], () =>
+    page.evaluate(() => {
+      tab.doc.text("body").update("");
+    }),
+  );
+  await visit(page, [30], () =>
+    page.evaluate((bytes) => {
+      if (tab.doc.export().length > 1_000) throw new Error("nothing was collected");
+      tab.doc.counter("edits").add(1);
+      tab.doc.import(new Uint8Array(bytes));
+    }, exported),
+  );
   await visit(page, [30], async () => expect(await text(page)).toBe("late"));
 });
 
 for (let seed = 1; seed <= Number(process.env["DRIFTWOOD_SEEDS"] ?? 1); seed++) {
-  test(`replicas return from long absences, and nothing is lost or resurrected (seed ${seed})`, async ({ browser, context, newPage, relay }) => {
+  test(`replicas return from long absences, and nothing is lost or resurrected (seed ${seed})`, async ({
+    browser,
+    context,
+    newPage,
+    relay,
+  }) => {
     test.setTimeout(600_000);
     let state = seed * 7_919;
     const random = (): number => (state = (state * 48_271) % 2_147_483_647) / 2_147_483_647;
     const pick = <T>(items: T[]): T => items[Math.floor(random() * items.length)] as T;
     const other = await browser.newContext();
     const devices: { active: Page; frozen: Page[] }[] = [];
-    for (const device of [context, other]) devices.push({ active: await newPage(device), frozen: [await newPage(device), await newPage(device)] });
+    for (const device of [context, other])
+      devices.push({ active: await newPage(device), frozen: [await newPage(device), await newPage(device)] });
     const isOpen = new Set<Page>();
     // The model: each edit inserts one unique character, which lives until a replica deletes it.
     const alive = new Set<string>();
@@ -223,12 +263,15 @@ for (let seed = 1; seed <= Number(process.env["DRIFTWOOD_SEEDS"] ?? 1); seed++) 
     const edit = async (page: Page): Promise<void> => {
       const [character, from] = [String.fromCodePoint(next++), random()];
       alive.add(character);
-      for (const deleted of await replace(page, day, from, Math.min(1, from + pick([0, 0, 0.2])), character)) alive.delete(deleted);
+      for (const deleted of await replace(page, day, from, Math.min(1, from + pick([0, 0, 0.2])), character))
+        alive.delete(deleted);
     };
     const sync = async (page: Page): Promise<void> => {
       await open(page, day, relay.url);
       await page.evaluate(() => tab.doc.counter("edits").add(1).saved("relay"));
-      const onRelay = await (await fetch(`http://127.0.0.1:${relay.port}/api/documents/note`)).json() as { body?: string };
+      const onRelay = (await (await fetch(`http://127.0.0.1:${relay.port}/api/documents/note`)).json()) as {
+        body?: string;
+      };
       await expect.poll(() => text(page), { intervals: [20] }).toBe(onRelay.body ?? "");
     };
 

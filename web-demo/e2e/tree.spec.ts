@@ -1,7 +1,11 @@
 import { button, outline } from "./support/actions";
 import { expect, test } from "./support/test";
 
-test("pages move by dragging, keyboard and dialog, and opposite offline moves form no cycle", async ({ openNotes, relay, cli }) => {
+test("pages move by dragging, keyboard and dialog, and opposite offline moves form no cycle", async ({
+  openNotes,
+  relay,
+  cli,
+}) => {
   // These have no tree node, like the notes that version 0.1.0 stored.
   const terminal = await cli();
   for (const name of ["Cedar", "Birch"]) await terminal.run("new", name);
@@ -16,7 +20,12 @@ test("pages move by dragging, keyboard and dialog, and opposite offline moves fo
   await two.goOffline(true);
   await one.link("Birch").dragTo(one.link("Cedar"));
   await two.link("Cedar").dragTo(two.link("Birch"));
-  await expect.poll(() => Promise.all([outline(one), outline(two)])).toEqual([["Alder", "Cedar", "-Birch"], ["Alder", "Birch", "-Cedar"]]);
+  await expect
+    .poll(() => Promise.all([outline(one), outline(two)]))
+    .toEqual([
+      ["Alder", "Cedar", "-Birch"],
+      ["Alder", "Birch", "-Cedar"],
+    ]);
   await two.goOffline(false);
   await expectOutline("Alder", "Birch", "-Cedar");
 
@@ -39,7 +48,11 @@ test("pages move by dragging, keyboard and dialog, and opposite offline moves fo
   await expect.poll(() => outline(one)).toEqual(["Birch"]);
 });
 
-test("a note that was never opened can be searched and read offline, and a second tab opens on it", async ({ openNotes, relay, context }) => {
+test("a note that was never opened can be searched and read offline, and a second tab opens on it", async ({
+  openNotes,
+  relay,
+  context,
+}) => {
   const [writer, reader] = [await openNotes({ relay }), await openNotes({ relay, context })];
   await writer.newNote("Tides");
   await writer.type("noon");

@@ -32,13 +32,18 @@ export function kindOf(id: string): NoteKind {
 }
 
 export const asString = (value: unknown): string => (typeof value === "string" ? value : "");
-export const asFields = (value: unknown): Fields => (typeof value === "object" && value !== null ? (value as Fields) : {});
+export const asFields = (value: unknown): Fields =>
+  typeof value === "object" && value !== null ? (value as Fields) : {};
 export const asRows = (value: unknown): Fields[] => (Array.isArray(value) ? value.map(asFields) : []);
 
 export function previewOf(content: Content): Preview {
   const cards = withText(content["cards"]).map(({ text }) => asString(text));
   const start = (textOf(content) || cards.join(" · ")).slice(0, EXCERPT_LENGTH * 2);
-  const words = start.replace(/^[#>\-*\s]+/gm, " ").replace(/[*_`~\ufffc]/g, "").replace(/\s+/g, " ").trim();
+  const words = start
+    .replace(/^[#>\-*\s]+/gm, " ")
+    .replace(/[*_`~\ufffc]/g, "")
+    .replace(/\s+/g, " ")
+    .trim();
   return {
     title: titleOf(content),
     excerpt: truncate(words, EXCERPT_LENGTH),
@@ -53,10 +58,16 @@ export function plainText(content: Content): string {
   const columns = new Map(asRows(content["columns"]).map(({ id, text }) => [id, `${asString(text)}: `]));
   const parts = [
     titleOf(content),
-    tagsOf(content).map((tag) => `#${tag}`).join(" "),
+    tagsOf(content)
+      .map((tag) => `#${tag}`)
+      .join(" "),
     textOf(content).replaceAll(EMBED, "▣").trimEnd(),
-    withText(content["todos"]).map(({ text, done }) => `${done === true ? "☑" : "☐"} ${asString(text)}`).join("\n"),
-    withText(content["cards"]).map(({ text, column }) => `${columns.get(column) ?? ""}${asString(text)}`).join("\n"),
+    withText(content["todos"])
+      .map(({ text, done }) => `${done === true ? "☑" : "☐"} ${asString(text)}`)
+      .join("\n"),
+    withText(content["cards"])
+      .map(({ text, column }) => `${columns.get(column) ?? ""}${asString(text)}`)
+      .join("\n"),
   ];
   return parts.filter((part) => part !== "").join("\n\n");
 }

@@ -36,5 +36,7 @@ export async function previewNotes(settings: Settings): Promise<readonly NoteSum
   ]);
   if (notebook === undefined || documents === undefined) return undefined;
   const marks = new ReadMarks(() => undefined);
-  return rowsOf(notebook.value).map((row) => summaryOf(row, notebook.value, documents.summaries.get(row.id), marks, true));
+  return rowsOf(notebook.value).map((row) =>
+    summaryOf(row, notebook.value, documents.summaries.get(row.id), marks, true),
+  );
 }

@@ -16,7 +16,13 @@ export const GENERATED_ID = /(^|\.e2ee\/)(note|page|board)-[0-9a-f]{16}$/;
 const EMPTY_PREVIEW = previewOf({});
 
 /** `stored` is the workspace's summary of the note. `isComplete` says that a note without one is empty, and not still downloading. */
-export function summaryOf(row: TreeRow, notebook: Content, stored: Preview | undefined, marks: ReadMarks, isComplete: boolean): NoteSummary {
+export function summaryOf(
+  row: TreeRow,
+  notebook: Content,
+  stored: Preview | undefined,
+  marks: ReadMarks,
+  isComplete: boolean,
+): NoteSummary {
   const { fingerprint, ...preview } = stored ?? EMPTY_PREVIEW;
   const fileName = asString(asFields(notebook["names"])[row.id]) || (GENERATED_ID.test(row.id) ? "" : row.id);
   const mark = stored && marks.get(row.id);

@@ -31,7 +31,10 @@ export class SearchIndex {
   /** Whether a note contains every word of the query. */
   matches({ id, title }: NoteSummary, query: string): boolean {
     const texts = [title.toLocaleLowerCase(), this.#texts.get(id) ?? ""];
-    return query.toLocaleLowerCase().split(/\s+/).every((word) => texts.some((text) => text.includes(word)));
+    return query
+      .toLocaleLowerCase()
+      .split(/\s+/)
+      .every((word) => texts.some((text) => text.includes(word)));
   }
 
   async #index(ids: readonly string[]): Promise<void> {

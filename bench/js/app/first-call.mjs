@@ -19,6 +19,7 @@ export async function load(engine, saved) {
   const start = performance.now();
   const [text, , map] = engine.load(2, bytes).read();
   const ms = performance.now() - start;
-  if (text !== TEXT || Object.keys(map).length !== 20) throw new Error("the loaded document differs from the saved one");
+  if (text !== TEXT || Object.keys(map).length !== 20)
+    throw new Error("the loaded document differs from the saved one");
   return ms;
 }

@@ -29,7 +29,7 @@ export async function show({ openNote, previewNote }) {
     if (!field.isConnected) document.body.append(field);
     return performance.now();
   }
-  const early = previewNote && await previewNote(query.get("note"), query.get("server"));
+  const early = previewNote && (await previewNote(query.get("note"), query.get("server")));
   const previewMs = early && render(early);
   const note = await openNote(query.get("note"), query.get("server"));
   const content = note.read();
@@ -43,11 +43,20 @@ export async function show({ openNote, previewNote }) {
   async function type(count, pauseMs) {
     const typedAt = [];
     while (typedAt.length < count) {
-      await new Promise((resolve) => { setTimeout(resolve, pauseMs); });
+      await new Promise((resolve) => {
+        setTimeout(resolve, pauseMs);
+      });
       typedAt.push(now());
       note.append("x");
     }
     return typedAt;
   }
-  return { note, body: content.body, previewBody: early?.body, times: { shownMs: previewMs ?? liveMs, liveMs }, changedAt, type };
+  return {
+    note,
+    body: content.body,
+    previewBody: early?.body,
+    times: { shownMs: previewMs ?? liveMs, liveMs },
+    changedAt,
+    type,
+  };
 }

@@ -14,15 +14,20 @@ export async function serveSite(folder) {
   const server = createServer((request, response) => {
     const path = new URL(request.url, "http://localhost").pathname;
     if (!files.has(path)) return void response.writeHead(404).end();
-    response.writeHead(200, {
-      "content-type": TYPES[extname(path)],
-      "content-encoding": "gzip",
-      "cache-control": path.endsWith(".html") ? "no-cache" : "max-age=31536000, immutable",
-      // An isolated page has a finer clock.
-      "cross-origin-opener-policy": "same-origin",
-      "cross-origin-embedder-policy": "require-corp",
-    }).end(files.get(path));
+    response
+      .writeHead(200, {
+        "content-type": TYPES[extname(path)],
+        "content-encoding": "gzip",
+        "cache-control": path.endsWith(".html") ? "no-cache" : "max-age=31536000, immutable",
+        // An isolated page has a finer clock.
+        "cross-origin-opener-policy": "same-origin",
+        "cross-origin-embedder-policy": "require-corp",
+      })
+      .end(files.get(path));
   });
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
-  return { url: `http://127.0.0.1:${server.address().port}/index.html`, bytes: [...files.values()].reduce((sum, { length }) => sum + length, 0) };
+  return {
+    url: `http://127.0.0.1:${server.address().port}/index.html`,
+    bytes: [...files.values()].reduce((sum, { length }) => sum + length, 0),
+  };
 }

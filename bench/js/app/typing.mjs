@@ -33,11 +33,14 @@ const UPLOAD_MS = 500;
 async function openPage(profile, site, server, name) {
   const page = await profile.newPage();
   await page.goto(site);
-  await page.evaluate(async (args) => {
-    globalThis.note = await openNote(...args);
-    note.onChange(() => undefined);
-    await note.synced();
-  }, [name, server]);
+  await page.evaluate(
+    async (args) => {
+      globalThis.note = await openNote(...args);
+      note.onChange(() => undefined);
+      await note.synced();
+    },
+    [name, server],
+  );
   return page;
 }
 
@@ -51,34 +54,60 @@ async function type(profile, { sites, server }, patches, pauseMs, limitMs) {
   const writer = await openPage(profile, sites[0], server, crypto.randomUUID());
   await sleep(UPLOAD_MS);
   const reader = await openPage(profile, sites[1], server, await writer.evaluate(() => note.name));
-  await writer.evaluate((json) => { globalThis.patches = JSON.parse(json); }, JSON.stringify(patches));
+  await writer.evaluate((json) => {
+    globalThis.patches = JSON.parse(json);
+  }, JSON.stringify(patches));
   const session = await profile.newCDPSession(writer);
   await session.send("Performance.enable");
-  const cpuMs = async () => 1000 * (await session.send("Performance.getMetrics")).metrics.find(({ name }) => name === "ThreadTime").value;
+  const cpuMs = async () =>
+    1000 * (await session.send("Performance.getMetrics")).metrics.find(({ name }) => name === "ThreadTime").value;
   const [expected, cpuBeforeMs, startMs] = [textAfter(patches), await cpuMs(), performance.now()];
   const finish = async () => {
-    await writer.evaluate((pause) => typeInTurns(note, globalThis.patches, () => false, pause).then(note.stored), pauseMs);
-    await reader.evaluate((text) => new Promise((resolve) => { setInterval(() => note.read().body === text && resolve(), 5); }), expected);
+    await writer.evaluate(
+      (pause) => typeInTurns(note, globalThis.patches, () => false, pause).then(note.stored),
+      pauseMs,
+    );
+    await reader.evaluate(
+      (text) =>
+        new Promise((resolve) => {
+          setInterval(() => note.read().body === text && resolve(), 5);
+        }),
+      expected,
+    );
     return { ms: performance.now() - startMs, cpuMs: (await cpuMs()) - cpuBeforeMs };
   };
-  return Promise.race([finish(), sleep(limitMs, undefined, { ref: false })]).finally(() => Promise.all([writer.close(), reader.close()]));
+  return Promise.race([finish(), sleep(limitMs, undefined, { ref: false })]).finally(() =>
+    Promise.all([writer.close(), reader.close()]),
+  );
 }
 
 /** @param {Profile} profile @param {{ engines: string[], scratch: string, trace: string, seconds: number, quick: boolean }} options */
 export async function measureTyping(profile, { engines, scratch, trace, seconds, quick }) {
   const [names, stacks, { patches }] = [engines.filter((name) => name in SERVERS), {}, readTrace(trace)];
   for (const name of names) {
-    const built = await bundle(name, `export * from ${JSON.stringify(here(`${name}.mjs`))};`, mkdtempSync(join(scratch, "site-")), MAIN);
+    const built = await bundle(
+      name,
+      `export * from ${JSON.stringify(here(`${name}.mjs`))};`,
+      mkdtempSync(join(scratch, "site-")),
+      MAIN,
+    );
     // Two origins share no storage and no channel, so they are like two devices.
-    stacks[name] = { sites: [(await serveSite(built)).url, (await serveSite(built)).url], server: await SERVERS[name](scratch) };
+    stacks[name] = {
+      sites: [(await serveSite(built)).url, (await serveSite(built)).url],
+      server: await SERVERS[name](scratch),
+    };
   }
   const [edits, keystrokes, unfinished] = [quick ? 100 : 1_000, quick ? 20 : 150, `not finished in ${seconds} s`];
-  return table("web-app: typing with storage and a server", names, await inTurns(names, quick ? 1 : 2, async (name) => {
-    const paced = await type(profile, stacks[name], patches.slice(0, keystrokes), PAUSE_MS, seconds * 1000);
-    const burst = await type(profile, stacks[name], patches.slice(0, edits), 0, seconds * 1000);
-    return {
-      [`${edits} edits with a turn each, until stored and on another device (ms)`]: burst?.ms ?? unfinished,
-      [`main thread for each keystroke, ${PAUSE_MS} ms apart (ms)`]: paced ? paced.cpuMs / keystrokes : unfinished,
-    };
-  }));
+  return table(
+    "web-app: typing with storage and a server",
+    names,
+    await inTurns(names, quick ? 1 : 2, async (name) => {
+      const paced = await type(profile, stacks[name], patches.slice(0, keystrokes), PAUSE_MS, seconds * 1000);
+      const burst = await type(profile, stacks[name], patches.slice(0, edits), 0, seconds * 1000);
+      return {
+        [`${edits} edits with a turn each, until stored and on another device (ms)`]: burst?.ms ?? unfinished,
+        [`main thread for each keystroke, ${PAUSE_MS} ms apart (ms)`]: paced ? paced.cpuMs / keystrokes : unfinished,
+      };
+    }),
+  );
 }

@@ -17,8 +17,15 @@ export async function openNote(name, server) {
     insert: (at, characters) => text.insert(at, characters),
     delete: (at, count) => text.delete(at, count),
     onChange: (listener) => text.observe(listener),
-    synced: () => new Promise((resolve) => { if (provider.synced) resolve(); else provider.once("sync", resolve); }),
+    synced: () =>
+      new Promise((resolve) => {
+        if (provider.synced) resolve();
+        else provider.once("sync", resolve);
+      }),
     // A later transaction waits for the writes.
-    stored: () => new Promise((resolve) => { persistence.db.transaction("updates").objectStore("updates").count().onsuccess = () => resolve(); }),
+    stored: () =>
+      new Promise((resolve) => {
+        persistence.db.transaction("updates").objectStore("updates").count().onsuccess = () => resolve();
+      }),
   };
 }

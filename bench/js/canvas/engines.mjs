@@ -23,22 +23,25 @@ export const engines = {
     const doc = await open(`board-${++documents}`, { storage: "memory" });
     const shapes = doc.map("shapes");
     return {
-      add: (all) => doc.transact(() => {
-        for (const [id, fields] of all) {
-          const shape = shapes.map(id);
-          for (const [field, value] of Object.entries(fields)) shape.set(field, value);
-        }
-      }),
-      move: (ids, x, y) => doc.transact(() => {
-        for (const id of ids) {
-          const shape = shapes.map(id);
-          shape.set("x", x);
-          shape.set("y", y);
-        }
-      }),
-      listen: (listener) => shapes.observe(({ changes }) => {
-        for (const { path, value } of changes) listener(path[0], path[1], value);
-      }),
+      add: (all) =>
+        doc.transact(() => {
+          for (const [id, fields] of all) {
+            const shape = shapes.map(id);
+            for (const [field, value] of Object.entries(fields)) shape.set(field, value);
+          }
+        }),
+      move: (ids, x, y) =>
+        doc.transact(() => {
+          for (const id of ids) {
+            const shape = shapes.map(id);
+            shape.set("x", x);
+            shape.set("y", y);
+          }
+        }),
+      listen: (listener) =>
+        shapes.observe(({ changes }) => {
+          for (const { path, value } of changes) listener(path[0], path[1], value);
+        }),
       onDelta: (send) => void doc.on("delta", send),
       merge: (bytes) => void doc.import(bytes),
       save: () => doc.export(),
@@ -52,19 +55,22 @@ export const engines = {
     const doc = new Y.Doc();
     const shapes = doc.getMap("shapes");
     return {
-      add: (all) => doc.transact(() => {
-        for (const [id, fields] of all) shapes.set(id, new Y.Map(Object.entries(fields)));
-      }),
-      move: (ids, x, y) => doc.transact(() => {
-        for (const id of ids) {
-          const shape = shapes.get(id);
-          shape.set("x", x);
-          shape.set("y", y);
-        }
-      }),
+      add: (all) =>
+        doc.transact(() => {
+          for (const [id, fields] of all) shapes.set(id, new Y.Map(Object.entries(fields)));
+        }),
+      move: (ids, x, y) =>
+        doc.transact(() => {
+          for (const id of ids) {
+            const shape = shapes.get(id);
+            shape.set("x", x);
+            shape.set("y", y);
+          }
+        }),
       listen(listener) {
         const observer = (events) => {
-          for (const { path, keysChanged, target } of events) for (const field of keysChanged) listener(path[0], field, target.get(field));
+          for (const { path, keysChanged, target } of events)
+            for (const field of keysChanged) listener(path[0], field, target.get(field));
         };
         shapes.observeDeep(observer);
         return () => shapes.unobserveDeep(observer);
@@ -97,9 +103,11 @@ export const engines = {
         }
         doc.commit();
       },
-      listen: (listener) => shapes.subscribe(({ events }) => {
-        for (const { path, diff } of events) for (const [field, value] of Object.entries(diff.updated)) listener(path[1], field, value);
-      }),
+      listen: (listener) =>
+        shapes.subscribe(({ events }) => {
+          for (const { path, diff } of events)
+            for (const [field, value] of Object.entries(diff.updated)) listener(path[1], field, value);
+        }),
       onDelta: (send) => void doc.subscribeLocalUpdates(send),
       merge: (bytes) => void doc.import(bytes),
       save: () => doc.export({ mode: "snapshot" }),

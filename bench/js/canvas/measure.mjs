@@ -12,13 +12,41 @@ let state = 1;
 /** @returns {number} A repeatable number from 0 up to 1. */
 const random = () => (state = (state * 48271) % 2147483647) / 2147483647;
 /** @returns {string} */
-const randomId = () => [0, 1, 2].map(() => Math.floor(random() * 36 ** 6).toString(36).padStart(6, "0")).join("");
+const randomId = () =>
+  [0, 1, 2]
+    .map(() =>
+      Math.floor(random() * 36 ** 6)
+        .toString(36)
+        .padStart(6, "0"),
+    )
+    .join("");
 
 /** @returns {import("./engines.mjs").Shape} The 24 fields of a rectangle in a drawing tool. */
 const newShape = () => ({
-  type: "rectangle", x: random() * 5000, y: random() * 5000, width: random() * 300, height: random() * 300, angle: 0, index: randomId().slice(0, 4),
-  strokeColor: "#1e1e1e", backgroundColor: "transparent", fillStyle: "solid", strokeWidth: 2, strokeStyle: "solid", roughness: 1, opacity: 100,
-  seed: Math.floor(random() * 2 ** 31), roundness: 3, locked: false, hidden: false, flipped: false, link: null, frame: null, group: null, label: "", author: "user-1",
+  type: "rectangle",
+  x: random() * 5000,
+  y: random() * 5000,
+  width: random() * 300,
+  height: random() * 300,
+  angle: 0,
+  index: randomId().slice(0, 4),
+  strokeColor: "#1e1e1e",
+  backgroundColor: "transparent",
+  fillStyle: "solid",
+  strokeWidth: 2,
+  strokeStyle: "solid",
+  roughness: 1,
+  opacity: 100,
+  seed: Math.floor(random() * 2 ** 31),
+  roundness: 3,
+  locked: false,
+  hidden: false,
+  flipped: false,
+  link: null,
+  frame: null,
+  group: null,
+  label: "",
+  author: "user-1",
 });
 
 /**
@@ -70,18 +98,27 @@ async function drag(size, length, listens) {
   for (let batch = 0; batch < BATCHES; batch++) {
     const first = Math.floor(random() * (count - size));
     const dragged = ids.slice(first, first + size);
-    local.push(await timed(async () => {
-      for (let frame = 0; frame < length; frame++) await Promise.resolve(writer.move(dragged, random() * 5000, random() * 5000));
-    }));
+    local.push(
+      await timed(async () => {
+        for (let frame = 0; frame < length; frame++)
+          await Promise.resolve(writer.move(dragged, random() * 5000, random() * 5000));
+      }),
+    );
     assert.equal(deltas.length, length, "each frame has one delta");
     bytes.push(deltas.reduce((sum, delta) => sum + delta.length, 0));
-    remote.push(await timed(async () => {
-      for (const delta of deltas.splice(0)) await Promise.resolve(reader.merge(delta));
-    }));
+    remote.push(
+      await timed(async () => {
+        for (const delta of deltas.splice(0)) await Promise.resolve(reader.merge(delta));
+      }),
+    );
   }
   assert.equal(heard, listens ? 4 * size * length * BATCHES : 0, "both listeners hear both fields of each move");
   for (const stop of stops) stop();
-  return { local: (1000 * median(local)) / length, remote: (1000 * median(remote)) / length, bytes: median(bytes) / length };
+  return {
+    local: (1000 * median(local)) / length,
+    remote: (1000 * median(remote)) / length,
+    bytes: median(bytes) / length,
+  };
 }
 
 const silent = await drag(1, frames, false);

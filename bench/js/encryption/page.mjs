@@ -33,9 +33,12 @@ globalThis.bench = {
     const ms = performance.now() - start;
     notes.offline(true);
     const bytes = (await notes.open(`${place.prefix}0`)).stats().traffic.relay.receivedBytes;
-    await Promise.all(Array.from({ length: count }, async (_, index) => {
-      if ((await notes.read(place.prefix + index))?.body !== textOf(index)) throw new Error(`${place.prefix}${index} was not stored`);
-    }));
+    await Promise.all(
+      Array.from({ length: count }, async (_, index) => {
+        if ((await notes.read(place.prefix + index))?.body !== textOf(index))
+          throw new Error(`${place.prefix}${index} was not stored`);
+      }),
+    );
     return { ms, bytes };
   },
 };

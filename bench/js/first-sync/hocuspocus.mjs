@@ -3,11 +3,13 @@ import { Server } from "@hocuspocus/server";
 import * as Y from "yjs";
 import { nameOf, textOf } from "./notes.mjs";
 
-const notes = new Map(Array.from({ length: Number(process.argv[2]) }, (_, index) => {
-  const doc = new Y.Doc();
-  doc.getText("body").insert(0, textOf(index));
-  return [nameOf(index), Y.encodeStateAsUpdate(doc)];
-}));
+const notes = new Map(
+  Array.from({ length: Number(process.argv[2]) }, (_, index) => {
+    const doc = new Y.Doc();
+    doc.getText("body").insert(0, textOf(index));
+    return [nameOf(index), Y.encodeStateAsUpdate(doc)];
+  }),
+);
 const server = new Server({
   port: 0,
   address: "127.0.0.1",

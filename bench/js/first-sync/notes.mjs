@@ -18,7 +18,9 @@ export function textOf(index) {
 /** Runs a task for each note, `width` at a time. @param {number} count @param {number} width @param {(index: number) => Promise<void>} task */
 export async function forEachNote(count, width, task) {
   let next = 0;
-  await Promise.all(Array.from({ length: width }, async () => {
-    while (next < count) await task(next++);
-  }));
+  await Promise.all(
+    Array.from({ length: width }, async () => {
+      while (next < count) await task(next++);
+    }),
+  );
 }

@@ -16,7 +16,9 @@ const stacks = {
   driftwood: {
     async sync({ url }) {
       const notes = await workspace("notes/", { relay: url, keep: "all" });
-      notes.on("status", ({ stored }) => { storedNotes = stored; });
+      notes.on("status", ({ stored }) => {
+        storedNotes = stored;
+      });
       await notes.synced();
       storedNotes = notes.status.stored;
     },
@@ -36,7 +38,9 @@ const stacks = {
         // Created after the download, it stores the note with one write instead of two.
         const persistence = await new IndexeddbPersistence(name, document).whenSynced;
         // `whenSynced` precedes the commit. A later transaction waits for it.
-        await new Promise((resolve) => { persistence.db.transaction("updates").objectStore("updates").count().onsuccess = resolve; });
+        await new Promise((resolve) => {
+          persistence.db.transaction("updates").objectStore("updates").count().onsuccess = resolve;
+        });
         document.destroy();
         storedNotes += 1;
       });
@@ -55,10 +59,17 @@ globalThis.bench = {
     const observer = new PerformanceObserver((list) => tasks.push(...list.getEntries()));
     observer.observe({ type: "longtask" });
     const start = performance.now();
-    await Promise.race([stacks[stack].sync(job), new Promise((resolve) => { setTimeout(resolve, limitMs); })]);
+    await Promise.race([
+      stacks[stack].sync(job),
+      new Promise((resolve) => {
+        setTimeout(resolve, limitMs);
+      }),
+    ]);
     const result = { ms: performance.now() - start, storedNotes };
     // The last task is reported only after it has ended.
-    await new Promise((resolve) => { setTimeout(resolve); });
+    await new Promise((resolve) => {
+      setTimeout(resolve);
+    });
     return { ...result, longTasks: [...tasks, ...observer.takeRecords()].map(({ duration }) => duration) };
   },
 
@@ -66,7 +77,10 @@ globalThis.bench = {
 
   /** Opens one empty document, without a workspace, and waits until nothing is unsent. @param {{ url: string, expectsLoss: boolean }} job */
   async reconnect({ url, expectsLoss }) {
-    const pause = (/** @type {number} */ ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
+    const pause = (/** @type {number} */ ms) =>
+      new Promise((resolve) => {
+        setTimeout(resolve, ms);
+      });
     const start = performance.now();
     const home = await open("home", { relay: url });
     await home.synced();
@@ -84,7 +98,8 @@ globalThis.bench = {
   /** Reads a sample of the notes from IndexedDB, without a server. @param {{ stack: string, count: number }} job */
   async check({ stack, count }) {
     for (let index = count - 1; index >= 0; index -= Math.ceil(count / CHECKED_NOTES)) {
-      if ((await stacks[stack].read(nameOf(index))) !== textOf(index)) throw new Error(`${stack} did not store ${nameOf(index)}`);
+      if ((await stacks[stack].read(nameOf(index))) !== textOf(index))
+        throw new Error(`${stack} did not store ${nameOf(index)}`);
     }
   },
 };

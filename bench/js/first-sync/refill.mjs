@@ -27,5 +27,9 @@ export async function measureRefill(page, { url, count, data, scratch }) {
     if (doc.text("body").toString() !== textOf(index)) throw new Error(`the relay did not get ${nameOf(index)} back`);
     await doc.close();
   });
-  return { "reconnect, nothing lost (bytes)": reconnect.bytes, "refill of an emptied relay (ms)": refill.ms, "refill of an emptied relay (bytes)": refill.bytes };
+  return {
+    "reconnect, nothing lost (bytes)": reconnect.bytes,
+    "refill of an emptied relay (ms)": refill.ms,
+    "refill of an emptied relay (bytes)": refill.bytes,
+  };
 }

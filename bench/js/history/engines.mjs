@@ -34,7 +34,9 @@ export async function driftwood(parts, scratch) {
     await doc.saved("relay");
     ids.push((await past.list({ limit: 1 }))[0].id);
   }
-  const files = readdirSync(join(options.data, "history"), { recursive: true }).map((name) => statSync(join(options.data, "history", name)));
+  const files = readdirSync(join(options.data, "history"), { recursive: true }).map((name) =>
+    statSync(join(options.data, "history", name)),
+  );
   return {
     bytes: files.reduce((sum, file) => sum + (file.isFile() ? file.size : 0), 0),
     clientBytes: doc.export().length,

@@ -5,7 +5,8 @@ import { fieldsOf, nameOf } from "./records.mjs";
 
 const board = new Y.Doc();
 board.transact(() => {
-  for (let index = 0; index < Number(process.argv[2]); index++) board.getMap("issues").set(nameOf(index), new Y.Map(Object.entries(fieldsOf(index))));
+  for (let index = 0; index < Number(process.argv[2]); index++)
+    board.getMap("issues").set(nameOf(index), new Y.Map(Object.entries(fieldsOf(index))));
 });
 const server = new Server({
   port: 0,

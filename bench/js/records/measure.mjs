@@ -21,7 +21,8 @@ const PAUSE_MS = 500;
 
 /** Starts a server that has all records. @param {string} stack @param {number} count @param {string} scratch */
 async function startFilledServer(stack, count, scratch) {
-  if (stack === "yjs") return startServer(process.execPath, [fileURLToPath(new URL("hocuspocus.mjs", import.meta.url)), String(count)]);
+  if (stack === "yjs")
+    return startServer(process.execPath, [fileURLToPath(new URL("hocuspocus.mjs", import.meta.url)), String(count)]);
   const relay = await startRelay(scratch);
   await forEachNote(count, 64, async (index) => {
     const doc = await open(nameOf(index), { relay, storage: "memory" });
@@ -46,10 +47,13 @@ async function timeEdit(pages, edit) {
 async function withBusyMs(pages, work) {
   const sessions = await Promise.all(pages.map((page) => page.context().newCDPSession(page)));
   for (const session of sessions) await session.send("Performance.enable", { timeDomain: "threadTicks" });
-  const read = () => Promise.all(sessions.map(async (session) => {
-    const { metrics } = await session.send("Performance.getMetrics");
-    return 1_000 * metrics.find(({ name }) => name === "TaskDuration").value;
-  }));
+  const read = () =>
+    Promise.all(
+      sessions.map(async (session) => {
+        const { metrics } = await session.send("Performance.getMetrics");
+        return 1_000 * metrics.find(({ name }) => name === "TaskDuration").value;
+      }),
+    );
   const before = await read();
   const result = await work();
   return { ...result, busyMs: (await read()).map((ms, index) => ms - before[index]) };
@@ -64,13 +68,17 @@ async function memoryMb(page) {
 }
 
 /** @param {Page[]} pages */
-const longestTask = async (pages) => Math.max(...await Promise.all(pages.map((page) => page.evaluate(() => globalThis.bench.takeLongestTask()))));
+const longestTask = async (pages) =>
+  Math.max(...(await Promise.all(pages.map((page) => page.evaluate(() => globalThis.bench.takeLongestTask())))));
 
 /** @param {number[]} values */
 const median = (values) => values.toSorted((a, b) => a - b)[values.length >> 1];
 
 /** @param {string} scratch */
-const launch = (scratch) => chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), { executablePath: process.env.CHROMIUM_PATH });
+const launch = (scratch) =>
+  chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), {
+    executablePath: process.env.CHROMIUM_PATH,
+  });
 
 /** @param {Page} page @param {string} pageUrl @param {{ stack: string, count: number, url: string, view?: "tanstack" }} job */
 async function openBoard(page, pageUrl, job) {
@@ -93,8 +101,12 @@ async function timeDownload({ stack, count, pageUrl, scratch }) {
 /** @param {Page[]} pages @param {string} label */
 async function timeSingleEdits(pages, label) {
   const edits = [];
-  for (let index = 0; index < SINGLE_EDITS; index++) edits.push(await timeEdit(pages, { names: [nameOf(index)], state: `${label} ${index}` }));
-  return { localMs: median(edits.map(({ localMs }) => localMs)), remoteMs: median(edits.map(({ remoteMs }) => remoteMs)) };
+  for (let index = 0; index < SINGLE_EDITS; index++)
+    edits.push(await timeEdit(pages, { names: [nameOf(index)], state: `${label} ${index}` }));
+  return {
+    localMs: median(edits.map(({ localMs }) => localMs)),
+    remoteMs: median(edits.map(({ remoteMs }) => remoteMs)),
+  };
 }
 
 /** @param {Settings} settings @returns {Promise<Record<string, number>>} */

@@ -31,16 +31,23 @@ const stacks = {
     const document = new Y.Doc();
     const { db } = await new IndexeddbPersistence("board", document).whenSynced;
     const provider = new HocuspocusProvider({ url, name: "board", document, awareness: null });
-    const synced = new Promise((resolve) => { provider.on("synced", resolve); });
+    const synced = new Promise((resolve) => {
+      provider.on("synced", resolve);
+    });
     const issues = document.getMap("issues");
     // A transaction waits for the earlier writes.
-    const stored = () => new Promise((resolve) => { db.transaction("updates").objectStore("updates").count().onsuccess = resolve; });
+    const stored = () =>
+      new Promise((resolve) => {
+        db.transaction("updates").objectStore("updates").count().onsuccess = resolve;
+      });
     return {
       onChange: (listener) => issues.observeDeep(listener),
       collectionOptions: () => yjsCollectionOptions(issues),
       states: () => Array.from(issues.values(), (issue) => issue.get("state")),
       async setState(names, state) {
-        document.transact(() => { for (const name of names) issues.get(name).set("state", state); });
+        document.transact(() => {
+          for (const name of names) issues.get(name).set("state", state);
+        });
         await stored();
       },
       settled: () => synced.then(stored),
@@ -54,16 +61,24 @@ async function collectionBoard({ collectionOptions, settled }) {
   await issues.preload();
   // The board keeps its counts from the changes, as a live query would.
   const states = new Map();
-  issues.subscribeChanges((changes) => {
-    for (const { type, key, value } of changes) {
-      if (type === "delete") states.delete(key);
-      else states.set(key, value.state);
-    }
-    render();
-  }, { includeInitialState: true });
+  issues.subscribeChanges(
+    (changes) => {
+      for (const { type, key, value } of changes) {
+        if (type === "delete") states.delete(key);
+        else states.set(key, value.state);
+      }
+      render();
+    },
+    { includeInitialState: true },
+  );
   return {
     states: () => states.values(),
-    setState: (names, state) => issues.update(names.map(idOf), (drafts) => { for (const draft of drafts) draft.state = state; }).when("settled"),
+    setState: (names, state) =>
+      issues
+        .update(names.map(idOf), (drafts) => {
+          for (const draft of drafts) draft.state = state;
+        })
+        .when("settled"),
     settled,
   };
 }
@@ -107,9 +122,12 @@ function render() {
 }
 
 /** The time of the first frame that meets a condition. @param {() => boolean} condition @returns {Promise<number>} */
-const painted = (condition) => new Promise((resolve) => {
-  onPaint = () => { if (condition()) resolve(now()); };
-});
+const painted = (condition) =>
+  new Promise((resolve) => {
+    onPaint = () => {
+      if (condition()) resolve(now());
+    };
+  });
 
 globalThis.bench = {
   /** Returns the times from the start of the navigation. @param {{ stack: string, url: string, count: number, view?: "tanstack" }} job */

@@ -10,4 +10,9 @@ export const nameOf = (index) => PREFIX + index;
 export const idOf = (name) => name.slice(PREFIX.length);
 
 /** @param {number} index */
-export const fieldsOf = (index) => ({ title: `Issue ${index} of the tracker`, state: STATES[index % 3], assignee: `user-${index % 20}`, priority: index % 5 });
+export const fieldsOf = (index) => ({
+  title: `Issue ${index} of the tracker`,
+  state: STATES[index % 3],
+  assignee: `user-${index % 20}`,
+  priority: index % 5,
+});

@@ -15,7 +15,12 @@ export function yjsCollectionOptions(records) {
           commit();
         };
         send("insert", records.keys());
-        records.observeDeep((events) => send("update", events.map(({ path }) => path[0])));
+        records.observeDeep((events) =>
+          send(
+            "update",
+            events.map(({ path }) => path[0]),
+          ),
+        );
         markReady();
       },
     },

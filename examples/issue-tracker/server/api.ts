@@ -8,7 +8,11 @@ import { rightOf, setShare, sharesOf } from "./shares.ts";
 import { signToken, userOf } from "./tokens.ts";
 
 const Login = z.object({ user: z.enum(USERS.map(({ id }) => id)) });
-const Share = z.object({ user: z.enum(GUESTS.map(({ id }) => id)), name: z.string().startsWith(PREFIX).max(256), right: z.enum(RIGHTS) });
+const Share = z.object({
+  user: z.enum(GUESTS.map(({ id }) => id)),
+  name: z.string().startsWith(PREFIX).max(256),
+  right: z.enum(RIGHTS),
+});
 
 const isMember = (user?: string): boolean => MEMBERS.some(({ id }) => id === user);
 

@@ -8,15 +8,25 @@ import { KEY_FILE, signToken } from "./tokens.ts";
 
 /** Resolves when the relay listens. This process and the relay then exit together. */
 export async function startRelay(): Promise<void> {
-  const relay = spawn(process.execPath, [
-    createRequire(import.meta.url).resolve("driftwood-relay/launcher.js"),
-    "--listen", RELAY_ADDRESS,
-    "--data", `${DATA}/relay`,
-    "--auth-key", KEY_FILE,
-    "--authorize-url", `${APP_URL}/api/authorize`,
-    "--history", PREFIX,
-    "--log", "warn",
-  ], { stdio: ["ignore", "pipe", "inherit"] });
+  const relay = spawn(
+    process.execPath,
+    [
+      createRequire(import.meta.url).resolve("driftwood-relay/launcher.js"),
+      "--listen",
+      RELAY_ADDRESS,
+      "--data",
+      `${DATA}/relay`,
+      "--auth-key",
+      KEY_FILE,
+      "--authorize-url",
+      `${APP_URL}/api/authorize`,
+      "--history",
+      PREFIX,
+      "--log",
+      "warn",
+    ],
+    { stdio: ["ignore", "pipe", "inherit"] },
+  );
   relay.on("exit", (code) => process.exit(code ?? 1));
   process.on("exit", () => relay.kill());
   for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => relay.kill(signal));

@@ -8,8 +8,20 @@ import type { Issues } from "./bot.ts";
 
 const SAMPLES: [title: string, state: State, assignee: string, labels: string[], description: string][] = [
   ["Publish the winter timetable", "Done", "ben", ["docs"], "The first ferry leaves at 7:10 from November."],
-  ["Redraw the harbour map", "In progress", "ada", ["design"], "Pier 3 is missing, and the labels are too small on a phone."],
-  ["Checkout crashes without a seat", "In progress", "ben", ["urgent"], "Book a crossing, skip the seat plan and press Pay."],
+  [
+    "Redraw the harbour map",
+    "In progress",
+    "ada",
+    ["design"],
+    "Pier 3 is missing, and the labels are too small on a phone.",
+  ],
+  [
+    "Checkout crashes without a seat",
+    "In progress",
+    "ben",
+    ["urgent"],
+    "Book a crossing, skip the seat plan and press Pay.",
+  ],
   ["Explain the refund rules", "Open", "", ["docs"], "Passengers ask what happens when a storm cancels a crossing."],
   ["Add tickets for bicycles", "Open", "ada", [], "Each ferry has room for twelve."],
 ];
@@ -24,7 +36,10 @@ export async function addSamples(issues: Issues): Promise<void> {
     meta.set("created", index);
     meta.set("assignee", assignee);
     for (const label of labels) meta.setOf("labels").add(label);
-    updatePage(issue, issue.text("description"), schema, { type: "doc", content: [{ type: "paragraph", content: [{ type: "text", text }] }] });
+    updatePage(issue, issue.text("description"), schema, {
+      type: "doc",
+      content: [{ type: "paragraph", content: [{ type: "text", text }] }],
+    });
     await issue.close();
   }
 }

@@ -30,8 +30,19 @@ export type State = (typeof STATES)[number];
 /** Derives an issue's row on the board. Defaults and migrations belong here, because reading writes nothing. */
 function summarize({ meta }: Partial<Issue>): Summary | undefined {
   if (!meta) return undefined;
-  return { title: meta.title, state: meta.state, created: meta.created, assignee: meta.assignee ?? "", labels: meta.labels ?? [] };
+  return {
+    title: meta.title,
+    state: meta.state,
+    created: meta.created,
+    assignee: meta.assignee ?? "",
+    labels: meta.labels ?? [],
+  };
 }
 
 /** `summaryVersion` keeps the preview from showing the summaries of an older schema. */
-export const workspaceOptions = { schema: Issue, schemaVersion: SCHEMA_VERSION, summarize, summaryVersion: SCHEMA_VERSION };
+export const workspaceOptions = {
+  schema: Issue,
+  schemaVersion: SCHEMA_VERSION,
+  summarize,
+  summaryVersion: SCHEMA_VERSION,
+};

@@ -11,13 +11,16 @@ export function Board({ openId, onOpen }: { openId?: string; onOpen: (id: string
   const [filter, setFilter] = useState(NO_FILTER);
   const { search, assignee, label } = filter;
 
-  const { data: rows } = useLiveQuery((builder) => {
-    let query = builder.from({ issue: issues });
-    if (search) query = query.where(({ issue }) => ilike(issue.title, `%${search}%`));
-    if (assignee) query = query.where(({ issue }) => eq(issue.assignee, assignee));
-    if (label) query = query.where(({ issue }) => inArray(label, issue.labels));
-    return query.orderBy(({ issue }) => issue.created, "desc");
-  }, [search, assignee, label]);
+  const { data: rows } = useLiveQuery(
+    (builder) => {
+      let query = builder.from({ issue: issues });
+      if (search) query = query.where(({ issue }) => ilike(issue.title, `%${search}%`));
+      if (assignee) query = query.where(({ issue }) => eq(issue.assignee, assignee));
+      if (label) query = query.where(({ issue }) => inArray(label, issue.labels));
+      return query.orderBy(({ issue }) => issue.created, "desc");
+    },
+    [search, assignee, label],
+  );
 
   return (
     <div className="board">

@@ -14,22 +14,36 @@ export function BulkEdit({ ids }: { ids: string[] }): ReactNode {
   const [progress, setProgress] = useState<{ done: number; total: number }>();
 
   async function apply(choice: string): Promise<void> {
-    const { failed } = await documents.update(ids.map((id) => PREFIX + id), EDITS.get(choice)!, { onProgress: setProgress });
-    if (failed[0]) throw new Error(`${failed.length} of ${ids.length} issues were not changed: ${failed[0].error.message}`);
+    const { failed } = await documents.update(
+      ids.map((id) => PREFIX + id),
+      EDITS.get(choice)!,
+      { onProgress: setProgress },
+    );
+    if (failed[0])
+      throw new Error(`${failed.length} of ${ids.length} issues were not changed: ${failed[0].error.message}`);
   }
 
-  return ids.length > 0 && (
-    <form className="toolbar" onSubmit={(event) => {
-      event.preventDefault();
-      setProgress({ done: 0, total: ids.length });
-      apply(new FormData(event.currentTarget).get("edit") as string).catch(showError).finally(() => setProgress(undefined));
-    }}>
-      <select name="edit" aria-label="Bulk edit" required>
-        <option value="">Bulk edit…</option>
-        {[...EDITS.keys()].map((name) => <option key={name}>{name}</option>)}
-      </select>
-      <button disabled={progress !== undefined}>Apply to {ids.length} shown</button>
-      {progress && <progress value={progress.done} max={progress.total} />}
-    </form>
+  return (
+    ids.length > 0 && (
+      <form
+        className="toolbar"
+        onSubmit={(event) => {
+          event.preventDefault();
+          setProgress({ done: 0, total: ids.length });
+          apply(new FormData(event.currentTarget).get("edit") as string)
+            .catch(showError)
+            .finally(() => setProgress(undefined));
+        }}
+      >
+        <select name="edit" aria-label="Bulk edit" required>
+          <option value="">Bulk edit…</option>
+          {[...EDITS.keys()].map((name) => (
+            <option key={name}>{name}</option>
+          ))}
+        </select>
+        <button disabled={progress !== undefined}>Apply to {ids.length} shown</button>
+        {progress && <progress value={progress.done} max={progress.total} />}
+      </form>
+    )
   );
 }

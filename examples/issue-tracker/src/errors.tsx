@@ -19,7 +19,11 @@ function subscribe(listener: () => void): () => void {
 }
 
 export function showError(error: Error & { code?: string }): void {
-  setMessage(error.code === "INVALID_EDIT" ? (error.cause as SchemaIssue[]).map((issue) => issue.message).join(". ") : error.message);
+  setMessage(
+    error.code === "INVALID_EDIT"
+      ? (error.cause as SchemaIssue[]).map((issue) => issue.message).join(". ")
+      : error.message,
+  );
 }
 
 /** For the `error` events of a workspace or a document. */
@@ -29,5 +33,11 @@ export function showSyncError(error: Error & { code: string }): void {
 
 export function ErrorToast(): ReactNode {
   const shown = useSyncExternalStore(subscribe, () => message);
-  return shown && <p className="notice toast" role="alert">{shown} <button onClick={() => setMessage()}>Dismiss</button></p>;
+  return (
+    shown && (
+      <p className="notice toast" role="alert">
+        {shown} <button onClick={() => setMessage()}>Dismiss</button>
+      </p>
+    )
+  );
 }

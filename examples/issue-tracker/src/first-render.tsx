@@ -31,7 +31,9 @@ function EarlyBoard({ rows }: { rows: Row[] }): ReactNode {
           <Toolbar filter={NO_FILTER} />
           {user.isMember && (
             <div className="toolbar">
-              <select aria-label="Bulk edit" disabled><option>Bulk edit…</option></select>
+              <select aria-label="Bulk edit" disabled>
+                <option>Bulk edit…</option>
+              </select>
               <button disabled>Apply to {rows.length} shown</button>
             </div>
           )}

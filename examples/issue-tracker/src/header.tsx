@@ -6,12 +6,15 @@ import { documents } from "./store.ts";
 
 function describe({ state, synced, unsent, refusal, refused }: WorkspaceStatus): string {
   if (refusal) return `Not syncing: ${refusal.message}`;
-  if (state !== "online") return unsent > 0 ? `Offline, ${unsent} unsent` : state === "connecting" ? "Connecting…" : "Offline";
+  if (state !== "online")
+    return unsent > 0 ? `Offline, ${unsent} unsent` : state === "connecting" ? "Connecting…" : "Offline";
   if (refused.length > 0) return `${refused.length} refused`;
   return synced ? "Synced" : "Syncing…";
 }
 
 export function Header(): ReactNode {
   const status = useWorkspaceStatus(documents);
-  return <HeaderBar state={status.state} status={describe(status)} onOffline={(isOffline) => documents.offline(isOffline)} />;
+  return (
+    <HeaderBar state={status.state} status={describe(status)} onOffline={(isOffline) => documents.offline(isOffline)} />
+  );
 }

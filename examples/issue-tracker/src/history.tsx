@@ -13,11 +13,15 @@ type Entry = Version & { changes: string[] };
 /** Listing ends the current version on the relay, so this runs on request and never on a timer. */
 async function load(doc: Doc<Issue>): Promise<Entry[]> {
   const versions = await history(doc).list({ limit: SHOWN + 1 });
-  return Promise.all(versions.slice(0, SHOWN).map(async (version, index) => {
-    const previous = versions[index + 1];
-    const changes = previous ? joinTyping(await history(doc).diff(previous.id, version.id)).flatMap(describe) : ["First version"];
-    return { ...version, changes };
-  }));
+  return Promise.all(
+    versions.slice(0, SHOWN).map(async (version, index) => {
+      const previous = versions[index + 1];
+      const changes = previous
+        ? joinTyping(await history(doc).diff(previous.id, version.id)).flatMap(describe)
+        : ["First version"];
+      return { ...version, changes };
+    }),
+  );
 }
 
 /** A diff splits typed text at each minute, which may be in the middle of a word. */
@@ -25,7 +29,8 @@ function joinTyping(changes: readonly VersionChange[]): VersionChange[] {
   const joined: VersionChange[] = [];
   for (const change of changes) {
     const last = joined.at(-1);
-    const areInsertions = last?.container === "text" && last.kind === "insert" && change.container === "text" && change.kind === "insert";
+    const areInsertions =
+      last?.container === "text" && last.kind === "insert" && change.container === "text" && change.kind === "insert";
     if (areInsertions && last.path[0] === change.path[0] && last.start + last.value.length === change.start) {
       joined[joined.length - 1] = { ...last, value: last.value + change.value };
     } else joined.push(change);
@@ -39,8 +44,10 @@ function describe(change: VersionChange): string[] {
   if (change.kind === "set" && typeof change.value === "string") return [`Set ${change.key} to “${change.value}”`];
   if (change.container === "text" && change.kind === "insert") return [`Added “${change.value.trim()}”`];
   if (change.container === "text" && change.kind === "remove") return [`Removed “${change.removed.trim()}”`];
-  if (change.container === "set" && change.kind === "insert") return change.value.map((label) => `Added the label ${label as string}`);
-  if (change.container === "set" && change.kind === "remove") return change.removed.map((label) => `Removed the label ${label as string}`);
+  if (change.container === "set" && change.kind === "insert")
+    return change.value.map((label) => `Added the label ${label as string}`);
+  if (change.container === "set" && change.kind === "remove")
+    return change.removed.map((label) => `Removed the label ${label as string}`);
   return change.kind === "format" ? ["Changed the formatting"] : [];
 }
 
@@ -62,8 +69,11 @@ export function History({ doc, isEditable }: { doc: Doc<Issue>; isEditable: bool
         {entries?.map((entry, index) => (
           <li key={entry.id}>
             {index > 0 && isEditable && <button onClick={() => void restore(entry).catch(showError)}>Restore</button>}
-            <strong>{entry.users.map(nameOf).join(", ")}</strong> <small>{new Date(entry.time).toLocaleString([], { dateStyle: "medium", timeStyle: "short" })}</small>
-            {[...new Set(entry.changes)].map((change) => <div key={change}>{change}</div>)}
+            <strong>{entry.users.map(nameOf).join(", ")}</strong>{" "}
+            <small>{new Date(entry.time).toLocaleString([], { dateStyle: "medium", timeStyle: "short" })}</small>
+            {[...new Set(entry.changes)].map((change) => (
+              <div key={change}>{change}</div>
+            ))}
           </li>
         ))}
       </ol>

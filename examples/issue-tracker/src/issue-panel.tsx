@@ -15,10 +15,19 @@ import { Sharing } from "./sharing.tsx";
 import { documents, issues, updateIssue } from "./store.ts";
 
 export function IssuePanel({ id, onClose }: { id: string; onClose: () => void }): ReactNode {
-  const { data: row } = useLiveQuery((query) => query.from({ issue: issues }).where(({ issue }) => eq(issue.id, id)).findOne(), [id]);
+  const { data: row } = useLiveQuery(
+    (query) =>
+      query
+        .from({ issue: issues })
+        .where(({ issue }) => eq(issue.id, id))
+        .findOne(),
+    [id],
+  );
   return (
     <aside aria-label="Issue">
-      <button className="close" onClick={onClose}>Close</button>
+      <button className="close" onClick={onClose}>
+        Close
+      </button>
       {row ? <OpenIssue row={row} /> : <p className="empty">You no longer have access to this issue.</p>}
     </aside>
   );
@@ -26,7 +35,10 @@ export function IssuePanel({ id, onClose }: { id: string; onClose: () => void })
 
 /** Keeps the document open only while the issue is listed, because a user who has lost access may destroy the local copy. */
 function OpenIssue({ row }: { row: Row }): ReactNode {
-  const doc = useDoc(() => documents.open(PREFIX + row.id, { presence: { name: user.name, colour: user.colour } }), [row.id]);
+  const doc = useDoc(
+    () => documents.open(PREFIX + row.id, { presence: { name: user.name, colour: user.colour } }),
+    [row.id],
+  );
   return doc && <Details doc={doc} row={row} />;
 }
 
@@ -54,12 +66,18 @@ function Fields({ row, isEditable }: { row: Row; isEditable: boolean }): ReactNo
   // The title is written when the user leaves the field, because the schema refuses an empty one.
   const [draft, setDraft] = useState<string>();
   const saveTitle = (): void => {
-    if (draft !== undefined) updateIssue(row.id, (issue) => { issue.title = draft.trim(); });
+    if (draft !== undefined)
+      updateIssue(row.id, (issue) => {
+        issue.title = draft.trim();
+      });
     setDraft(undefined);
   };
-  const toggle = (label: string): void => updateIssue(row.id, (issue) => {
-    issue.labels = issue.labels.includes(label) ? issue.labels.filter((other) => other !== label) : [...issue.labels, label];
-  });
+  const toggle = (label: string): void =>
+    updateIssue(row.id, (issue) => {
+      issue.labels = issue.labels.includes(label)
+        ? issue.labels.filter((other) => other !== label)
+        : [...issue.labels, label];
+    });
 
   return (
     <fieldset disabled={!isEditable}>
@@ -73,22 +91,44 @@ function Fields({ row, isEditable }: { row: Row; isEditable: boolean }): ReactNo
       />
       <label className="field">
         <span>State</span>
-        <select value={row.state} onChange={({ target }) => updateIssue(row.id, (issue) => { issue.state = target.value as State; })}>
-          {STATES.map((state) => <option key={state}>{state}</option>)}
+        <select
+          value={row.state}
+          onChange={({ target }) =>
+            updateIssue(row.id, (issue) => {
+              issue.state = target.value as State;
+            })
+          }
+        >
+          {STATES.map((state) => (
+            <option key={state}>{state}</option>
+          ))}
         </select>
       </label>
       <label className="field">
         <span>Assignee</span>
-        <select value={row.assignee} onChange={({ target }) => updateIssue(row.id, (issue) => { issue.assignee = target.value; })}>
+        <select
+          value={row.assignee}
+          onChange={({ target }) =>
+            updateIssue(row.id, (issue) => {
+              issue.assignee = target.value;
+            })
+          }
+        >
           <option value="">Nobody</option>
-          {MEMBERS.map(({ id, name }) => <option key={id} value={id}>{name}</option>)}
+          {MEMBERS.map(({ id, name }) => (
+            <option key={id} value={id}>
+              {name}
+            </option>
+          ))}
         </select>
       </label>
       <div className="field" role="group" aria-label="Labels">
         <span>Labels</span>
         <div>
           {LABELS.map((label) => (
-            <label key={label}><input type="checkbox" checked={row.labels.includes(label)} onChange={() => toggle(label)} /> {label}</label>
+            <label key={label}>
+              <input type="checkbox" checked={row.labels.includes(label)} onChange={() => toggle(label)} /> {label}
+            </label>
           ))}
         </div>
       </div>

@@ -9,58 +9,122 @@ export type Filter = { search: string; assignee: string; label: string };
 export const NO_FILTER: Filter = { search: "", assignee: "", label: "" };
 
 /** In this file, a control without its callback is disabled. */
-export function HeaderBar({ state, status, onOffline }: { state: string; status: string; onOffline?: (isOffline: boolean) => void }): ReactNode {
+export function HeaderBar({
+  state,
+  status,
+  onOffline,
+}: {
+  state: string;
+  status: string;
+  onOffline?: (isOffline: boolean) => void;
+}): ReactNode {
   return (
     <header>
       <h1>Issues</h1>
       <nav aria-label="User">
         {USERS.map(({ id, name, isMember }) => (
-          <a key={id} href={`?user=${id}`} aria-current={id === user.id}>{name}{!isMember && " (guest)"}</a>
+          <a key={id} href={`?user=${id}`} aria-current={id === user.id}>
+            {name}
+            {!isMember && " (guest)"}
+          </a>
         ))}
       </nav>
-      <output aria-label="Sync status" data-state={state}>{status}</output>
-      <label><input type="checkbox" disabled={!onOffline} onChange={({ target }) => onOffline?.(target.checked)} /> Work offline</label>
+      <output aria-label="Sync status" data-state={state}>
+        {status}
+      </output>
+      <label>
+        <input type="checkbox" disabled={!onOffline} onChange={({ target }) => onOffline?.(target.checked)} /> Work
+        offline
+      </label>
     </header>
   );
 }
 
-export function Toolbar({ filter, onFilter, onCreate }: { filter: Filter; onFilter?: (filter: Filter) => void; onCreate?: (title: string) => void }): ReactNode {
-  const field = (name: keyof Filter): { value: string; disabled: boolean; onChange: (event: { target: { value: string } }) => void } =>
-    ({ value: filter[name], disabled: !onFilter, onChange: ({ target }) => onFilter?.({ ...filter, [name]: target.value }) });
+export function Toolbar({
+  filter,
+  onFilter,
+  onCreate,
+}: {
+  filter: Filter;
+  onFilter?: (filter: Filter) => void;
+  onCreate?: (title: string) => void;
+}): ReactNode {
+  const field = (
+    name: keyof Filter,
+  ): { value: string; disabled: boolean; onChange: (event: { target: { value: string } }) => void } => ({
+    value: filter[name],
+    disabled: !onFilter,
+    onChange: ({ target }) => onFilter?.({ ...filter, [name]: target.value }),
+  });
   return (
     <div className="toolbar">
       <input type="search" aria-label="Search titles" placeholder="Search titles" {...field("search")} />
       <select aria-label="Filter by assignee" {...field("assignee")}>
         <option value="">Anyone</option>
-        {MEMBERS.map(({ id, name }) => <option key={id} value={id}>{name}</option>)}
+        {MEMBERS.map(({ id, name }) => (
+          <option key={id} value={id}>
+            {name}
+          </option>
+        ))}
       </select>
       <select aria-label="Filter by label" {...field("label")}>
         <option value="">Any label</option>
-        {LABELS.map((name) => <option key={name}>{name}</option>)}
+        {LABELS.map((name) => (
+          <option key={name}>{name}</option>
+        ))}
       </select>
       {user.isMember && (
         <form action={(form) => onCreate?.((form.get("title") as string).trim())}>
-          <input name="title" aria-label="New issue" placeholder="New issue" autoComplete="off" required disabled={!onCreate} />
-          <button className="primary" disabled={!onCreate}>Add</button>
+          <input
+            name="title"
+            aria-label="New issue"
+            placeholder="New issue"
+            autoComplete="off"
+            required
+            disabled={!onCreate}
+          />
+          <button className="primary" disabled={!onCreate}>
+            Add
+          </button>
         </form>
       )}
     </div>
   );
 }
 
-export function Columns({ rows, openId, onOpen }: { rows: Row[]; openId?: string; onOpen?: (id: string) => void }): ReactNode {
+export function Columns({
+  rows,
+  openId,
+  onOpen,
+}: {
+  rows: Row[];
+  openId?: string;
+  onOpen?: (id: string) => void;
+}): ReactNode {
   return (
     <div className="columns">
       {STATES.map((state) => (
         <section key={state} aria-label={state}>
           <h2>{state}</h2>
-          {rows.filter((row) => row.state === state).map((row) => (
-            <button key={row.id} className="card" aria-current={row.id === openId} disabled={!onOpen} onClick={() => onOpen?.(row.id)}>
-              <strong>{row.title}</strong>
-              {row.labels.toSorted().map((name) => <span key={name} className={`label ${name}`}>{name}</span>)}
-              {row.assignee && <small>{nameOf(row.assignee)}</small>}
-            </button>
-          ))}
+          {rows
+            .filter((row) => row.state === state)
+            .map((row) => (
+              <button
+                key={row.id}
+                className="card"
+                aria-current={row.id === openId}
+                disabled={!onOpen}
+                onClick={() => onOpen?.(row.id)}
+              >
+                <strong>{row.title}</strong>
+                {row.labels.toSorted().map((name) => (
+                  <span key={name} className={`label ${name}`}>
+                    {name}
+                  </span>
+                ))}
+                {row.assignee && <small>{nameOf(row.assignee)}</small>}
+              </button>
+            ))}
         </section>
       ))}
     </div>

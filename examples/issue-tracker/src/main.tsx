@@ -25,4 +25,8 @@ function App(): ReactNode {
   );
 }
 
-showApp(<StrictMode><App /></StrictMode>);
+showApp(
+  <StrictMode>
+    <App />
+  </StrictMode>,
+);

@@ -13,7 +13,9 @@ export function Sharing({ name }: { name: string }): ReactNode {
   // The user did not ask for this request, and it fails whenever the connection drops, so its error appears in place.
   const load = useCallback((): void => {
     setProblem(undefined);
-    callApi<Record<string, Right>>(`shares?name=${encodeURIComponent(name)}`).then(setRights, (error: Error) => setProblem(error.message));
+    callApi<Record<string, Right>>(`shares?name=${encodeURIComponent(name)}`).then(setRights, (error: Error) =>
+      setProblem(error.message),
+    );
   }, [name]);
   useEffect(() => {
     if (isOnline) load();
@@ -24,15 +26,23 @@ export function Sharing({ name }: { name: string }): ReactNode {
   };
 
   if (!isOnline) return <p className="hint">Sharing needs a connection.</p>;
-  if (problem && !rights) return <p className="hint">The shares could not be loaded: {problem} <button onClick={load}>Try again</button></p>;
-  return rights && GUESTS.map((guest) => (
-    <label key={guest.id} className="field">
-      <span>Share with {guest.name}</span>
-      <select value={rights[guest.id]} onChange={({ target }) => share(guest.id, target.value as Right)}>
-        <option value="none">Not shared</option>
-        <option value="read">Can read</option>
-        <option value="write">Can edit</option>
-      </select>
-    </label>
-  ));
+  if (problem && !rights)
+    return (
+      <p className="hint">
+        The shares could not be loaded: {problem} <button onClick={load}>Try again</button>
+      </p>
+    );
+  return (
+    rights &&
+    GUESTS.map((guest) => (
+      <label key={guest.id} className="field">
+        <span>Share with {guest.name}</span>
+        <select value={rights[guest.id]} onChange={({ target }) => share(guest.id, target.value as Right)}>
+          <option value="none">Not shared</option>
+          <option value="read">Can read</option>
+          <option value="write">Can edit</option>
+        </select>
+      </label>
+    ))
+  );
 }

@@ -9,15 +9,25 @@ import type { Row } from "./layout.tsx";
 import { getToken, user } from "./session.ts";
 
 // With a namespace, this resolves with the local data even if no token can be fetched.
-export const documents = await workspace(PREFIX, { ...workspaceOptions, relay: import.meta.env.RELAY_URL, namespace: user.id, token: getToken });
+export const documents = await workspace(PREFIX, {
+  ...workspaceOptions,
+  relay: import.meta.env.RELAY_URL,
+  namespace: user.id,
+  token: getToken,
+});
 documents.on("error", showSyncError);
 
-export const issues = createCollection(workspaceCollectionOptions({ workspace: documents, map: "meta", containers: { labels: "set" } }));
+export const issues = createCollection(
+  workspaceCollectionOptions({ workspace: documents, map: "meta", containers: { labels: "set" } }),
+);
 // Otherwise the first render would replace the preview with an empty board.
 await issues.preload();
 
 export function createIssue(title: string): void {
-  issues.insert({ id: randomId(), title, state: "Open", created: Date.now(), assignee: "", labels: [] }).when("settled").catch(showError);
+  issues
+    .insert({ id: randomId(), title, state: "Open", created: Date.now(), assignee: "", labels: [] })
+    .when("settled")
+    .catch(showError);
 }
 
 /** Writes only the fields that `edit` changes. If the schema refuses them, the row rolls back. */

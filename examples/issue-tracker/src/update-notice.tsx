@@ -15,5 +15,11 @@ export function UpdateNotice(): ReactNode {
     return documents.on("error", ({ code }) => code === "SCHEMA_TOO_NEW" && checkForUpdate());
   }, [isOnline]);
 
-  return isReady && <p className="notice">A new version is ready. Your edits are kept. <button onClick={() => location.reload()}>Reload</button></p>;
+  return (
+    isReady && (
+      <p className="notice">
+        A new version is ready. Your edits are kept. <button onClick={() => location.reload()}>Reload</button>
+      </p>
+    )
+  );
 }

@@ -6,7 +6,8 @@ const workers = navigator.serviceWorker as ServiceWorkerContainer | undefined;
 
 /** A `TypeError` means that the server is unreachable, and the next connection tries again. */
 function install(): void {
-  if (workers && !workers.controller) workers.register("/sw.js").catch((error: Error) => error instanceof TypeError || showError(error));
+  if (workers && !workers.controller)
+    workers.register("/sw.js").catch((error: Error) => error instanceof TypeError || showError(error));
 }
 install();
 

@@ -10,12 +10,21 @@ import { bindPresence } from "./presence.ts";
 import { bindShapes } from "./shapes.ts";
 import { bindUndo } from "./undo.tsx";
 
-const STATUS: Record<SavingState, string> = { saved: "Saved", saving: "Saving…", offline: "Offline", refused: "Refused" };
+const STATUS: Record<SavingState, string> = {
+  saved: "Saved",
+  saving: "Saving…",
+  offline: "Offline",
+  refused: "Refused",
+};
 
 function Status({ doc }: { doc: BoardDoc }): ReactNode {
   const [state, setState] = useState<SavingState>();
   useEffect(() => onSaving(doc, setState), [doc]);
-  return <output className="status" aria-label="Sync status">{state && STATUS[state]}</output>;
+  return (
+    <output className="status" aria-label="Sync status">
+      {state && STATUS[state]}
+    </output>
+  );
 }
 
 function Whiteboard({ doc, name }: { doc: BoardDoc; name: string }): ReactNode {
@@ -26,7 +35,13 @@ function Whiteboard({ doc, name }: { doc: BoardDoc; name: string }): ReactNode {
   useEffect(() => {
     if (!api || !hasStarted) return;
     const showError = ({ message }: Error): void => api.setToast({ message, closable: true, duration: Infinity });
-    const cleanups = [bindShapes(doc, api), bindUndo(doc, api), bindPresence(doc, api, name), bindPictures(doc, api, showError), doc.on("error", showError)];
+    const cleanups = [
+      bindShapes(doc, api),
+      bindUndo(doc, api),
+      bindPresence(doc, api, name),
+      bindPictures(doc, api, showError),
+      doc.on("error", showError),
+    ];
     // For the browser's console and for tests.
     Object.assign(window, { doc, excalidraw: api });
     return () => cleanups.forEach((cleanup) => cleanup());

@@ -6,7 +6,11 @@ import type { AttachmentRef, Unsubscribe } from "driftwood-sync";
 import "driftwood-sync/attachments";
 import type { BoardDoc } from "./model.ts";
 
-export function bindPictures(doc: BoardDoc, api: ExcalidrawImperativeAPI, onError: (error: Error) => void): Unsubscribe {
+export function bindPictures(
+  doc: BoardDoc,
+  api: ExcalidrawImperativeAPI,
+  onError: (error: Error) => void,
+): Unsubscribe {
   const pictures = doc.map("pictures");
   const started = new Set<FileId>();
 

@@ -9,7 +9,8 @@ const SELECTION_BYTES = 3000;
 const NAME_LENGTH = 40;
 
 export function bindPresence(doc: BoardDoc, api: ExcalidrawImperativeAPI, name: string): Unsubscribe {
-  const share = (fields: Partial<Person>): void => doc.presence.set({ ...doc.presence.self, ...fields, name: name.slice(0, NAME_LENGTH) });
+  const share = (fields: Partial<Person>): void =>
+    doc.presence.set({ ...doc.presence.self, ...fields, name: name.slice(0, NAME_LENGTH) });
 
   let selection: object | undefined;
   function shareSelection(): void {
@@ -25,13 +26,18 @@ export function bindPresence(doc: BoardDoc, api: ExcalidrawImperativeAPI, name: 
   }
 
   function showOthers(): void {
-    api.updateScene({ collaborators: new Map([...doc.presence.others].map(([peer, person]) => [peer as SocketId, toCollaborator(person)])) });
+    api.updateScene({
+      collaborators: new Map(
+        [...doc.presence.others].map(([peer, person]) => [peer as SocketId, toCollaborator(person)]),
+      ),
+    });
   }
 
   shareSelection();
   showOthers();
   const listening = new AbortController();
-  for (const type of ["pointerdown", "pointermove", "pointerup"] as const) addEventListener(type, sharePointer, { signal: listening.signal });
+  for (const type of ["pointerdown", "pointermove", "pointerup"] as const)
+    addEventListener(type, sharePointer, { signal: listening.signal });
   const stopSharing = api.onChange(shareSelection);
   const stopShowing = doc.on("presence", showOthers);
   return () => {
@@ -45,7 +51,9 @@ export function bindPresence(doc: BoardDoc, api: ExcalidrawImperativeAPI, name: 
 function idsThatFit(ids: string[]): string[] {
   const encoder = new TextEncoder();
   let bytes = 0;
-  return ids.filter((id) => bytes <= SELECTION_BYTES && (bytes += encoder.encode(`${JSON.stringify(id)},`).length) <= SELECTION_BYTES);
+  return ids.filter(
+    (id) => bytes <= SELECTION_BYTES && (bytes += encoder.encode(`${JSON.stringify(id)},`).length) <= SELECTION_BYTES,
+  );
 }
 
 /** The relay does not check presence, so a field can have any type. */
@@ -55,6 +63,8 @@ function toCollaborator(person: Person | null): Collaborator {
     username: typeof name === "string" ? name : "",
     pointer: Number.isFinite(pointer?.x) && Number.isFinite(pointer?.y) ? pointer : undefined,
     button,
-    selectedElementIds: Object.fromEntries((Array.isArray(selected) ? selected : []).filter((id) => typeof id === "string").map((id) => [id, true])),
+    selectedElementIds: Object.fromEntries(
+      (Array.isArray(selected) ? selected : []).filter((id) => typeof id === "string").map((id) => [id, true]),
+    ),
   };
 }

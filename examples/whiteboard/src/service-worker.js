@@ -4,13 +4,20 @@ const CACHE = `whiteboard-${RELEASE}`;
 self.addEventListener("install", (event) => {
   const requests = FILES.map((file) => new Request(file, { cache: "no-cache" }));
   // Without skipWaiting(), a reload would show the old release until all of its tabs were closed.
-  event.waitUntil(caches.open(CACHE).then((cache) => cache.addAll(requests)).then(() => self.skipWaiting()));
+  event.waitUntil(
+    caches
+      .open(CACHE)
+      .then((cache) => cache.addAll(requests))
+      .then(() => self.skipWaiting()),
+  );
 });
 
 self.addEventListener("activate", (event) => {
   /** @param {string} name */
   const isOutdated = (name) => name.startsWith("whiteboard-") && name !== CACHE;
-  event.waitUntil(caches.keys().then((names) => Promise.all(names.filter(isOutdated).map((name) => caches.delete(name)))));
+  event.waitUntil(
+    caches.keys().then((names) => Promise.all(names.filter(isOutdated).map((name) => caches.delete(name)))),
+  );
   event.waitUntil(self.clients.claim());
 });
 

@@ -37,19 +37,24 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
 
   /** Writes the scene's edits to the document. Excalidraw does not say what changed, so this compares one number for each element. */
   function save({ undo }: { undo: boolean }): void {
-    const elements = api.getSceneElementsIncludingDeleted().filter((element) => !element.isDeleted && !isDraft(element));
+    const elements = api
+      .getSceneElementsIncludingDeleted()
+      .filter((element) => !element.isDeleted && !isDraft(element));
     const changed = elements.filter(({ id, versionNonce }) => synced.get(id)?.nonce !== versionNonce);
     if (changed.length === 0 && elements.length === synced.size) return;
-    doc.transact(() => {
-      changed.forEach(saveElement);
-      if (elements.length === synced.size) return;
-      const present = new Set(elements.map(({ id }) => id));
-      for (const id of synced.keys()) {
-        if (present.has(id)) continue;
-        shapes.delete(id);
-        synced.delete(id);
-      }
-    }, { tag: TAG, undo });
+    doc.transact(
+      () => {
+        changed.forEach(saveElement);
+        if (elements.length === synced.size) return;
+        const present = new Set(elements.map(({ id }) => id));
+        for (const id of synced.keys()) {
+          if (present.has(id)) continue;
+          shapes.delete(id);
+          synced.delete(id);
+        }
+      },
+      { tag: TAG, undo },
+    );
   }
 
   const read = (id: string) => toElements(id, shapes.map(id).toJSON()).at(0);
@@ -58,7 +63,12 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
   function show(ids: Set<string>): void {
     // Excalidraw reports an edit only after it has rendered, so the last frame of a drag may be unsaved.
     save({ undo: true });
-    const scene = new Map(api.getSceneElementsIncludingDeleted().filter(({ isDeleted }) => !isDeleted).map((element) => [element.id, element]));
+    const scene = new Map(
+      api
+        .getSceneElementsIncludingDeleted()
+        .filter(({ isDeleted }) => !isDeleted)
+        .map((element) => [element.id, element]),
+    );
     for (const id of ids) {
       // An empty text is not shown, but its editor must stay open.
       if (id === api.getAppState().editingTextElement?.id && shapes.map(id).get("text") === "") continue;
@@ -68,7 +78,8 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
         if (label && (!stored || shapes.has(label))) ids.add(label);
       }
       if (stored) {
-        const element = stored.type === "text" && stored.containerId ? placeLabel(stored, read(stored.containerId)) : stored;
+        const element =
+          stored.type === "text" && stored.containerId ? placeLabel(stored, read(stored.containerId)) : stored;
         scene.set(id, bumpVersion(element, scene.get(id)?.version));
         synced.set(id, { nonce: element.versionNonce, shape: toShape(element) });
       } else {

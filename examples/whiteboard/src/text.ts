@@ -11,7 +11,10 @@ export function labelId(element?: ExcalidrawElement): string | undefined {
 }
 
 /** A label and its shape are separate records, so a merge can move or delete one without the other. */
-export function placeLabel(label: Ordered<ExcalidrawTextElement>, shape?: ExcalidrawElement): Ordered<ExcalidrawTextElement> {
+export function placeLabel(
+  label: Ordered<ExcalidrawTextElement>,
+  shape?: ExcalidrawElement,
+): Ordered<ExcalidrawTextElement> {
   // Excalidraw selects a label only through its shape. A label without a shape is therefore shown as ordinary text.
   if (!shape || labelId(shape) !== label.id) return { ...label, containerId: null };
   // Excalidraw places an arrow's label when it draws the arrow.
@@ -24,7 +27,8 @@ export function placeLabel(label: Ordered<ExcalidrawTextElement>, shape?: Excali
 /** One axis of Excalidraw's `computeBoundTextPosition`, which is not exported. An open text editor would save any difference as an edit. */
 function place(type: string, start: number, shapeSize: number, labelSize: number, alignment: string): number {
   let [inset, room] = [0, shapeSize];
-  if (type === "ellipse") [inset, room] = [(shapeSize / 2) * (1 - Math.SQRT2 / 2), Math.round((shapeSize / 2) * Math.SQRT2)];
+  if (type === "ellipse")
+    [inset, room] = [(shapeSize / 2) * (1 - Math.SQRT2 / 2), Math.round((shapeSize / 2) * Math.SQRT2)];
   if (type === "diamond") [inset, room] = [shapeSize / 4, Math.round(shapeSize / 2)];
   return start + (PADDING + inset) + (room - 2 * PADDING - labelSize) * (ALIGNMENT[alignment] ?? 0.5);
 }

@@ -39,17 +39,36 @@ export function bindUndo(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubscri
 }
 
 /** An action with the name of a built-in one takes over its keys and the place of its button. */
-function replaceAction(api: ExcalidrawImperativeAPI, manager: UndoManager, name: "undo" | "redo", isInGesture: () => boolean): void {
+function replaceAction(
+  api: ExcalidrawImperativeAPI,
+  manager: UndoManager,
+  name: "undo" | "redo",
+  isInGesture: () => boolean,
+): void {
   const isUndo = name === "undo";
   const subscribe = (listener: () => void): Unsubscribe => manager.on("change", listener);
 
   function Button({ updateData }: { updateData: () => void }): ReactNode {
     const isEnabled = useSyncExternalStore(subscribe, () => (isUndo ? manager.canUndo : manager.canRedo));
     return (
-      <button className="ToolIcon ToolIcon_type_button" aria-label={isUndo ? "Undo" : "Redo"} disabled={!isEnabled} onClick={() => updateData()}>
+      <button
+        className="ToolIcon ToolIcon_type_button"
+        aria-label={isUndo ? "Undo" : "Redo"}
+        disabled={!isEnabled}
+        onClick={() => updateData()}
+      >
         <span className="ToolIcon__icon" aria-disabled={!isEnabled}>
-          <svg viewBox="0 0 20 20" fill="none" stroke="currentColor" strokeWidth="1.25" strokeLinecap="round" strokeLinejoin="round">
-            <path d={isUndo ? "M7 11 4 8l3-3M4 8h9a3.5 3.5 0 0 1 0 7h-1" : "m13 11 3-3-3-3m3 3H7a3.5 3.5 0 0 0 0 7h1"} />
+          <svg
+            viewBox="0 0 20 20"
+            fill="none"
+            stroke="currentColor"
+            strokeWidth="1.25"
+            strokeLinecap="round"
+            strokeLinejoin="round"
+          >
+            <path
+              d={isUndo ? "M7 11 4 8l3-3M4 8h9a3.5 3.5 0 0 1 0 7h-1" : "m13 11 3-3-3-3m3 3H7a3.5 3.5 0 0 0 0 7h1"}
+            />
           </svg>
         </span>
       </button>

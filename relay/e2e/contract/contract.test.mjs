@@ -19,7 +19,13 @@ const CLIENTS = {
     /** Whether a call waits for the upload of closed notes if no workspace is open. An app of the package polls `unsent()`. */
     syncsWithoutWorkspace: false,
   },
-  rust: { uploadError: (/** @type {string} */ cause) => cause, savedRejects: true, withholdsUnstored: true, hasSummaries: false, syncsWithoutWorkspace: true },
+  rust: {
+    uploadError: (/** @type {string} */ cause) => cause,
+    savedRejects: true,
+    withholdsUnstored: true,
+    hasSummaries: false,
+    syncsWithoutWorkspace: true,
+  },
 };
 
 const MANY = 300;
@@ -48,7 +54,8 @@ function watch(promise) {
 }
 
 /** Asserts that `synced()` fails because the relay refuses a closed note. @param {App} app @param {Client} client @param {string} cause */
-const isRefused = (app, client, cause) => assert.rejects(app.synced(), { code: client.uploadError(cause), message: new RegExp(cause) });
+const isRefused = (app, client, cause) =>
+  assert.rejects(app.synced(), { code: client.uploadError(cause), message: new RegExp(cause) });
 
 /** Edits a note, and closes it before the relay can see the edit. @param {App} app @param {string} name @param {string} text */
 async function writeClosed(app, name, text) {
@@ -177,22 +184,29 @@ contract("status: a reader's edit is refused and kept, and a better token upload
   assert.deepEqual(await site.texts(A), ["kept"]);
 });
 
-for (const [who, isSameDevice] of [["the device", true], ["another device", false]]) {
-  contract(`status: a note beyond the quota is uploaded when ${who} makes room`, async (site, client) => {
-    const [app, text] = [await site.device(), noise(60_000)];
-    const other = isSameDevice ? app : await site.device();
-    await other.write(A, noise(60_000));
-    await other.synced();
-    await writeClosed(app, B, text);
-    await isRefused(app, client, "QUOTA_BYTES");
-    await app.shows({ isSynced: false, unsentCount: 1, refused: { [B]: "QUOTA_BYTES" } });
+for (const [who, isSameDevice] of [
+  ["the device", true],
+  ["another device", false],
+]) {
+  contract(
+    `status: a note beyond the quota is uploaded when ${who} makes room`,
+    async (site, client) => {
+      const [app, text] = [await site.device(), noise(60_000)];
+      const other = isSameDevice ? app : await site.device();
+      await other.write(A, noise(60_000));
+      await other.synced();
+      await writeClosed(app, B, text);
+      await isRefused(app, client, "QUOTA_BYTES");
+      await app.shows({ isSynced: false, unsentCount: 1, refused: { [B]: "QUOTA_BYTES" } });
 
-    await other.call("discard", { name: A });
-    await app.reaches(SYNCED);
-    assert.ok((await site.texts(B))[0] === text);
-    await until("the note arrives", async () => (await other.texts(B))[0] === text);
-    assert.deepEqual(app.errors(), [client.uploadError("QUOTA_BYTES")]);
-  }, { quota: "bytes=100kB" });
+      await other.call("discard", { name: A });
+      await app.reaches(SYNCED);
+      assert.ok((await site.texts(B))[0] === text);
+      await until("the note arrives", async () => (await other.texts(B))[0] === text);
+      assert.deepEqual(app.errors(), [client.uploadError("QUOTA_BYTES")]);
+    },
+    { quota: "bytes=100kB" },
+  );
 }
 
 /** Uploads one note, has a second refused by the quota, and discards that. @type {(...args: Parameters<Body>) => Promise<App>} */
@@ -209,40 +223,48 @@ async function discardRefusedNote(site, client) {
   return app;
 }
 
-contract("status: discarding a refused note ends the error, until the note is edited again", async (site, client) => {
-  const app = await discardRefusedNote(site, client);
-  await app.restart();
-  await app.synced();
-  await app.shows({ ...SYNCED, listed: [A] });
-  assert.deepEqual(app.errors(), []);
-  if (client.savedRejects) await assert.rejects(app.call("saved", { name: B }), { code: "QUOTA_DOCUMENTS" });
+contract(
+  "status: discarding a refused note ends the error, until the note is edited again",
+  async (site, client) => {
+    const app = await discardRefusedNote(site, client);
+    await app.restart();
+    await app.synced();
+    await app.shows({ ...SYNCED, listed: [A] });
+    assert.deepEqual(app.errors(), []);
+    if (client.savedRejects) await assert.rejects(app.call("saved", { name: B }), { code: "QUOTA_DOCUMENTS" });
 
-  await writeClosed(app, B, "again");
-  await isRefused(app, client, "QUOTA_DOCUMENTS");
-  await app.shows({ unsentCount: 1, refused: { [B]: "QUOTA_DOCUMENTS" } });
-  await until("the error event", () => app.errors().includes(client.uploadError("QUOTA_DOCUMENTS")));
-}, { quota: "documents=1" });
+    await writeClosed(app, B, "again");
+    await isRefused(app, client, "QUOTA_DOCUMENTS");
+    await app.shows({ unsentCount: 1, refused: { [B]: "QUOTA_DOCUMENTS" } });
+    await until("the error event", () => app.errors().includes(client.uploadError("QUOTA_DOCUMENTS")));
+  },
+  { quota: "documents=1" },
+);
 
 // The device's storage.
 
-contract("storage: a failed write is not saved, and is retried", async (site, client) => {
-  const app = await authorOf(site, [A]);
-  await app.call("open", { name: A });
-  await app.setDiskFull(true);
-  const write = watch(app.write(A, "retried "));
-  if (client.savedRejects) await assert.rejects(write.promise, { code: "STORAGE_FAILED" });
-  await app.reaches({ hasStorageFailed: true });
-  assert.equal(write.isSettled, client.savedRejects);
-  if (client.withholdsUnstored) assert.deepEqual(await site.texts(A), [A]);
+contract(
+  "storage: a failed write is not saved, and is retried",
+  async (site, client) => {
+    const app = await authorOf(site, [A]);
+    await app.call("open", { name: A });
+    await app.setDiskFull(true);
+    const write = watch(app.write(A, "retried "));
+    if (client.savedRejects) await assert.rejects(write.promise, { code: "STORAGE_FAILED" });
+    await app.reaches({ hasStorageFailed: true });
+    assert.equal(write.isSettled, client.savedRejects);
+    if (client.withholdsUnstored) assert.deepEqual(await site.texts(A), [A]);
 
-  await app.setDiskFull(false);
-  if (!client.savedRejects) await write.promise;
-  await becomes(() => site.texts(A), [`retried ${A}`]);
-  await app.reaches(SYNCED);
-  app.goOffline();
-  await app.restart();
-  assert.deepEqual(await app.texts(A), [`retried ${A}`]);
-}, { skip: missing({ "prlimit (util-linux)": installed("--version", "prlimit") }) });
+    await app.setDiskFull(false);
+    if (!client.savedRejects) await write.promise;
+    await becomes(() => site.texts(A), [`retried ${A}`]);
+    await app.reaches(SYNCED);
+    app.goOffline();
+    await app.restart();
+    assert.deepEqual(await app.texts(A), [`retried ${A}`]);
+  },
+  { skip: missing({ "prlimit (util-linux)": installed("--version", "prlimit") }) },
+);
 
 /** Waits until the relay and the devices agree on a note that has all these words. @param {Site} site @param {App[]} apps @param {string[]} words */
 async function converge(site, apps, words) {
@@ -250,7 +272,10 @@ async function converge(site, apps, words) {
   const [text] = await site.texts(A);
   assert.deepEqual(text.split(" ").toSorted(), words.toSorted());
   for (const app of apps) await becomes(() => app.texts(A), [text]);
-  assert.deepEqual(apps.flatMap((app) => app.errors()), []);
+  assert.deepEqual(
+    apps.flatMap((app) => app.errors()),
+    [],
+  );
 }
 
 contract("fork: a folder and its copy both edit offline, and lose nothing", async (site) => {
@@ -258,7 +283,10 @@ contract("fork: a folder and its copy both edit offline, and lose nothing", asyn
   await original.call("stop");
   await original.kill();
   cpSync(original.folder, copy.folder, { recursive: true, preserveTimestamps: true });
-  for (const [app, text] of [[original, "original "], [copy, "copy "]]) {
+  for (const [app, text] of [
+    [original, "original "],
+    [copy, "copy "],
+  ]) {
     app.goOffline();
     await app.start();
     await app.write(A, text);
@@ -295,7 +323,13 @@ contract("downloads: a bulk download survives a kill, works offline, and catches
   await app.synced();
   app.goOffline();
   await app.restart();
-  await app.shows({ listed: names, documentCount: names.length, storedCount: names.length, unsentCount: 0, isSynced: false });
+  await app.shows({
+    listed: names,
+    documentCount: names.length,
+    storedCount: names.length,
+    unsentCount: 0,
+    isSynced: false,
+  });
   assert.deepEqual(await app.texts(...names), names);
   await app.call("open", { name: names.at(-1) });
   assert.deepEqual((await app.call("report", { names: [] })).open, { [names.at(-1)]: names.at(-1) });
@@ -345,60 +379,72 @@ contract("deletion: delete keeps the content for restore, and discard does not",
   }
 });
 
-contract("deletion: an offline edit restores a deleted note whole, and a discarded note alone", async (site, client) => {
-  const [here, there] = [await authorOf(site, [A, B, C], { summaries: true }), await site.device({ summaries: true })];
-  await there.synced();
-  there.goOffline();
-  for (const name of [A, B]) await there.write(name, "offline ");
-  await here.call("delete", { name: A });
-  await here.call("discard", { name: B });
-  await here.call("delete", { name: C });
-  await here.synced();
-  await here.shows({ listed: [] });
+contract(
+  "deletion: an offline edit restores a deleted note whole, and a discarded note alone",
+  async (site, client) => {
+    const [here, there] = [
+      await authorOf(site, [A, B, C], { summaries: true }),
+      await site.device({ summaries: true }),
+    ];
+    await there.synced();
+    there.goOffline();
+    for (const name of [A, B]) await there.write(name, "offline ");
+    await here.call("delete", { name: A });
+    await here.call("discard", { name: B });
+    await here.call("delete", { name: C });
+    await here.synced();
+    await here.shows({ listed: [] });
 
-  await there.restart({ summaries: true });
-  there.goOnline();
-  await here.reaches({ restored: [A, B] });
-  for (const app of [there, here]) {
-    await app.synced();
-    await app.shows({ listed: [A, B] });
-    assert.deepEqual(await app.texts(A, B), [`offline ${A}`, "offline "]);
-    await lists(app, client, { [A]: `offline ${A}`, [B]: "offline " });
-  }
-});
+    await there.restart({ summaries: true });
+    there.goOnline();
+    await here.reaches({ restored: [A, B] });
+    for (const app of [there, here]) {
+      await app.synced();
+      await app.shows({ listed: [A, B] });
+      assert.deepEqual(await app.texts(A, B), [`offline ${A}`, "offline "]);
+      await lists(app, client, { [A]: `offline ${A}`, [B]: "offline " });
+    }
+  },
+);
 
-contract("deletion: a reader lists only permitted notes, cannot delete them, and sees them deleted", async (site, client) => {
-  const [writer, shared] = [await authorOf(site, [A, B]), `${A}2`];
-  const reader = await site.device({ token: tokenFor({ [A]: "read" }, { sub: "bob" }), summaries: true });
-  await reader.synced();
-  await reader.shows({ listed: [A] });
-  await writer.write(C, "hidden");
-  await writer.write(shared, "shared");
-  await lists(reader, client, { [A]: A, [shared]: "shared" });
-  await assert.rejects(reader.call("delete", { name: A }), { code: "FORBIDDEN" });
+contract(
+  "deletion: a reader lists only permitted notes, cannot delete them, and sees them deleted",
+  async (site, client) => {
+    const [writer, shared] = [await authorOf(site, [A, B]), `${A}2`];
+    const reader = await site.device({ token: tokenFor({ [A]: "read" }, { sub: "bob" }), summaries: true });
+    await reader.synced();
+    await reader.shows({ listed: [A] });
+    await writer.write(C, "hidden");
+    await writer.write(shared, "shared");
+    await lists(reader, client, { [A]: A, [shared]: "shared" });
+    await assert.rejects(reader.call("delete", { name: A }), { code: "FORBIDDEN" });
 
-  await writer.call("discard", { name: A });
-  await lists(reader, client, { [shared]: "shared" });
-  await writer.call("delete", { name: shared });
-  await reader.reaches({ ...SYNCED, listed: [], deleted: [A, shared] });
-});
+    await writer.call("discard", { name: A });
+    await lists(reader, client, { [shared]: "shared" });
+    await writer.call("delete", { name: shared });
+    await reader.reaches({ ...SYNCED, listed: [], deleted: [A, shared] });
+  },
+);
 
 // Purges and revocations.
 
-contract("revocation: a revoked user is refused and keeps their edits, and a later token uploads them", async (site) => {
-  const app = await authorOf(site, [A]);
-  await site.revoke("ada");
-  const revokedAt = Math.floor(Date.now() / 1000);
-  await app.reaches({ state: "refused", isSynced: false });
-  await app.write(A, "kept ");
-  await assert.rejects(app.synced(), { code: "UNAUTHENTICATED" });
-  assert.deepEqual(await site.texts(A), [A]);
+contract(
+  "revocation: a revoked user is refused and keeps their edits, and a later token uploads them",
+  async (site) => {
+    const app = await authorOf(site, [A]);
+    await site.revoke("ada");
+    const revokedAt = Math.floor(Date.now() / 1000);
+    await app.reaches({ state: "refused", isSynced: false });
+    await app.write(A, "kept ");
+    await assert.rejects(app.synced(), { code: "UNAUTHENTICATED" });
+    assert.deepEqual(await site.texts(A), [A]);
 
-  await until("a new token is later than the revocation", () => Date.now() >= (revokedAt + 1) * 1000);
-  await app.call("token", { token: tokenFor() });
-  await app.reaches(SYNCED);
-  assert.deepEqual(await site.texts(A), [`kept ${A}`]);
-});
+    await until("a new token is later than the revocation", () => Date.now() >= (revokedAt + 1) * 1000);
+    await app.call("token", { token: tokenFor() });
+    await app.reaches(SYNCED);
+    assert.deepEqual(await site.texts(A), [`kept ${A}`]);
+  },
+);
 
 contract("revocation: a note leaves the listing with the right to it, and returns with that right", async (site) => {
   const [author, app] = [await authorOf(site, [A, B]), await site.device()];
@@ -417,27 +463,36 @@ contract("revocation: a note leaves the listing with the right to it, and return
 
 // A relay that has lost data.
 
-for (const [source, method] of [["a backup", "backup"], ["a copy of its folder", "copyFolder"]]) {
-  contract(`refill: a relay that is restored from ${source} gets back later edits, notes, deletions and files`, async (site) => {
-    const [app, file] = [await authorOf(site, [A, B]), noise(100)];
-    const restore = await site[method]();
-    await app.write(A, "later ");
-    await app.call("delete", { name: B });
-    await app.write(C, "new", file);
-    await app.synced();
-    app.goOffline();
-    await app.reaches({ state: "offline" });
-    await restore();
-    // Another device's writes must not hide the loss.
-    const others = namesOf(5);
-    const other = await authorOf(site, others);
-    assert.deepEqual(await site.texts(A, C), [A, undefined]);
+for (const [source, method] of [
+  ["a backup", "backup"],
+  ["a copy of its folder", "copyFolder"],
+]) {
+  contract(
+    `refill: a relay that is restored from ${source} gets back later edits, notes, deletions and files`,
+    async (site) => {
+      const [app, file] = [await authorOf(site, [A, B]), noise(100)];
+      const restore = await site[method]();
+      await app.write(A, "later ");
+      await app.call("delete", { name: B });
+      await app.write(C, "new", file);
+      await app.synced();
+      app.goOffline();
+      await app.reaches({ state: "offline" });
+      await restore();
+      // Another device's writes must not hide the loss.
+      const others = namesOf(5);
+      const other = await authorOf(site, others);
+      assert.deepEqual(await site.texts(A, C), [A, undefined]);
 
-    app.goOnline();
-    await app.synced();
-    assert.deepEqual([await site.texts(A, C), await site.files(C)], [[`later ${A}`, "new"], [referenceTo(file).sha256]]);
-    await other.reaches({ listed: [...others, A, C] });
-  });
+      app.goOnline();
+      await app.synced();
+      assert.deepEqual(
+        [await site.texts(A, C), await site.files(C)],
+        [[`later ${A}`, "new"], [referenceTo(file).sha256]],
+      );
+      await other.reaches({ listed: [...others, A, C] });
+    },
+  );
 }
 
 contract("refill: an erased file stays out, from its author and from a reader", async (site) => {
@@ -461,15 +516,19 @@ contract("refill: an erased file stays out, from its author and from a reader", 
   }
 });
 
-contract("refill: a note that was discarded after its refusal does not count as unsent", async (site, client) => {
-  const app = await discardRefusedNote(site, client);
-  await site.empty();
-  await app.restart();
-  await app.synced();
-  await app.synced();
-  await app.shows(SYNCED);
-  assert.deepEqual([await site.texts(A), app.errors()], [[A], []]);
-}, { quota: "documents=1" });
+contract(
+  "refill: a note that was discarded after its refusal does not count as unsent",
+  async (site, client) => {
+    const app = await discardRefusedNote(site, client);
+    await site.empty();
+    await app.restart();
+    await app.synced();
+    await app.synced();
+    await app.shows(SYNCED);
+    assert.deepEqual([await site.texts(A), app.errors()], [[A], []]);
+  },
+  { quota: "documents=1" },
+);
 
 for (const withoutWorkspace of [false, true]) {
   const [options, mode] = [{ withoutWorkspace }, withoutWorkspace ? "without a workspace" : "with a workspace"];
@@ -486,7 +545,8 @@ for (const withoutWorkspace of [false, true]) {
 
   contract(`refill: an emptied relay gets every closed note, ${mode}`, async (site, client) => {
     const [app, names] = [await site.device(options), namesOf(MANY)];
-    for (let start = 0; start < names.length; start += 50) await Promise.all(names.slice(start, start + 50).map((name) => app.write(name, name)));
+    for (let start = 0; start < names.length; start += 50)
+      await Promise.all(names.slice(start, start + 50).map((name) => app.write(name, name)));
     await uploads(app, client, () => site.texts(names.at(-1)), [names.at(-1)]);
     await app.call("stop");
     await site.empty();
@@ -513,44 +573,53 @@ for (const withoutWorkspace of [false, true]) {
     await (await site.device(options)).fetches(A, file);
   });
 
-  contract(`refill: a device asks again for a copy of a file that the relay had made, ${mode}`, async (site, client) => {
-    const [author, copier, file] = [await site.device(options), await site.device(options), noise(100)];
-    const reference = referenceTo(file);
-    await author.write(A, "photo", file);
-    await uploads(author, client, () => site.files(A), [reference.sha256]);
-    await copier.call("refer", { name: B, key: "photo", reference });
-    await uploads(copier, client, () => site.files(B), [reference.sha256]);
-    await copier.call("evict", { name: B });
-    await copier.synced();
-    for (const app of [author, copier]) await app.call("stop");
-    await site.empty();
-    for (const [app, name] of [[author, A], [copier, B]]) {
-      await app.restart(options);
-      await uploads(app, client, () => site.files(name), [reference.sha256]);
-    }
-    await (await site.device(options)).fetches(B, file);
-  });
+  contract(
+    `refill: a device asks again for a copy of a file that the relay had made, ${mode}`,
+    async (site, client) => {
+      const [author, copier, file] = [await site.device(options), await site.device(options), noise(100)];
+      const reference = referenceTo(file);
+      await author.write(A, "photo", file);
+      await uploads(author, client, () => site.files(A), [reference.sha256]);
+      await copier.call("refer", { name: B, key: "photo", reference });
+      await uploads(copier, client, () => site.files(B), [reference.sha256]);
+      await copier.call("evict", { name: B });
+      await copier.synced();
+      for (const app of [author, copier]) await app.call("stop");
+      await site.empty();
+      for (const [app, name] of [
+        [author, A],
+        [copier, B],
+      ]) {
+        await app.restart(options);
+        await uploads(app, client, () => site.files(name), [reference.sha256]);
+      }
+      await (await site.device(options)).fetches(B, file);
+    },
+  );
 }
 
 // Attachments.
 
-contract("attachments: a file that is attached offline is uploaded after a kill, and a waiting reader gets it", async (site) => {
-  const [author, reader, file] = [await site.device({ isOffline: true }), await site.device(), noise(2_000_000)];
-  await author.write(A, "photo", file);
-  await author.restart();
-  await author.shows({ isSynced: false, unsentCount: 1 });
-  const download = watch(reader.fetches(A, file));
-  await reader.synced();
-  assert.equal(download.isSettled, false);
+contract(
+  "attachments: a file that is attached offline is uploaded after a kill, and a waiting reader gets it",
+  async (site) => {
+    const [author, reader, file] = [await site.device({ isOffline: true }), await site.device(), noise(2_000_000)];
+    await author.write(A, "photo", file);
+    await author.restart();
+    await author.shows({ isSynced: false, unsentCount: 1 });
+    const download = watch(reader.fetches(A, file));
+    await reader.synced();
+    assert.equal(download.isSettled, false);
 
-  author.goOnline();
-  await author.synced();
-  assert.deepEqual(await site.files(A), [referenceTo(file).sha256]);
-  await download.promise;
-  reader.goOffline();
-  await reader.restart();
-  await reader.fetches(A, file);
-});
+    author.goOnline();
+    await author.synced();
+    assert.deepEqual(await site.files(A), [referenceTo(file).sha256]);
+    await download.promise;
+    reader.goOffline();
+    await reader.restart();
+    await reader.fetches(A, file);
+  },
+);
 
 contract("attachments: a workspace keeps the files of closed notes on request", async (site) => {
   const [author, first, second] = [await site.device(), noise(100), noise(1_200_000)];
@@ -580,33 +649,39 @@ for (const { when, remove, restarts, isRemote } of [
   { when: "another device discards the note", remove: discardNote, isRemote: true },
   { when: "another device removes the reference", remove: removeReference, isRemote: true },
 ]) {
-  contract(`attachments: the refusal of a file ends when ${when}`, async (site) => {
-    const app = await site.device();
-    await app.write(A, "photo", noise(150_000));
-    await assert.rejects(app.synced(), { code: "QUOTA_BYTES", message: new RegExp(A) });
-    await becomes(() => site.texts(A), ["photo"]);
-    if (restarts) await app.restart();
-    await app.shows({ isSynced: false, unsentCount: 1 });
+  contract(
+    `attachments: the refusal of a file ends when ${when}`,
+    async (site) => {
+      const app = await site.device();
+      await app.write(A, "photo", noise(150_000));
+      await assert.rejects(app.synced(), { code: "QUOTA_BYTES", message: new RegExp(A) });
+      await becomes(() => site.texts(A), ["photo"]);
+      if (restarts) await app.restart();
+      await app.shows({ isSynced: false, unsentCount: 1 });
 
-    const remover = isRemote ? await site.device() : app;
-    if (isRemote) await remover.synced();
-    await remove(remover);
-    await (isRemote ? app.reaches(SYNCED) : app.synced());
-    await app.shows({ unsentCount: 0 });
-    assert.deepEqual(await app.call("unsent"), []);
-    await app.call("stop");
-    await app.restart();
-    await app.synced();
-    await app.shows(SYNCED);
-    assert.deepEqual(await app.call("unsent"), []);
-  }, { quota: "bytes=100KB" });
+      const remover = isRemote ? await site.device() : app;
+      if (isRemote) await remover.synced();
+      await remove(remover);
+      await (isRemote ? app.reaches(SYNCED) : app.synced());
+      await app.shows({ unsentCount: 0 });
+      assert.deepEqual(await app.call("unsent"), []);
+      await app.call("stop");
+      await app.restart();
+      await app.synced();
+      await app.shows(SYNCED);
+      assert.deepEqual(await app.call("unsent"), []);
+    },
+    { quota: "bytes=100KB" },
+  );
 }
 
 await describe("the contract of the clients", { concurrency: true }, () => {
   for (const [profile, client] of Object.entries(CLIENTS)) {
     void describe(profile, { concurrency: 3 }, () => {
       for (const { title, body, flags, skip } of tests) {
-        void it(title, { skip, timeout: FULL_SCALE ? 1_800_000 : 180_000 }, async (t) => body(await startSite(t, profile, flags), client));
+        void it(title, { skip, timeout: FULL_SCALE ? 1_800_000 : 180_000 }, async (t) =>
+          body(await startSite(t, profile, flags), client),
+        );
       }
     });
   }

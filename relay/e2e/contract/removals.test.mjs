@@ -5,7 +5,23 @@ import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { chromiumPath, FULL_SCALE, missing, until } from "../support.mjs";
-import { ANY, CANCELLED, cellsOf, COLUMNS, DROPPED, FILE_LOST, GONE, KEPT, MAY_STAY, REFUSED, REFUSED_CALLS, RETURNS, TABLE, UNTOUCHED, UPLOADED } from "./removals.mjs";
+import {
+  ANY,
+  CANCELLED,
+  cellsOf,
+  COLUMNS,
+  DROPPED,
+  FILE_LOST,
+  GONE,
+  KEPT,
+  MAY_STAY,
+  REFUSED,
+  REFUSED_CALLS,
+  RETURNS,
+  TABLE,
+  UNTOUCHED,
+  UPLOADED,
+} from "./removals.mjs";
 import { becomes, referenceTo, startSite, tokenFor } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").App} App */
@@ -52,7 +68,11 @@ const fileOf = (/** @type {string} */ name, /** @type {string} */ text) => `${te
 /** @param {string} op @returns {Record<string, Way>} */
 const onAnyDevice = (op) => ({
   "on the device": { run: ({ app, targets }) => callForEach(app, op, targets) },
-  "on another device": { isRemote: true, yieldsToEdits: true, run: (scenario) => scenario.elsewhere(op, scenario.targets) },
+  "on another device": {
+    isRemote: true,
+    yieldsToEdits: true,
+    run: (scenario) => scenario.elsewhere(op, scenario.targets),
+  },
 });
 
 /** @type {Record<Removal, Record<string, Way>>} */
@@ -60,24 +80,56 @@ const WAYS = {
   erase: onAnyDevice("erase"),
   delete: onAnyDevice("delete"),
   discard: onAnyDevice("discard"),
-  expire: { "on the relay": { isRemote: true, yieldsToEdits: true, run: (scenario) => scenario.expire(scenario.targets) } },
-  purge: {
-    "on the relay": { isRemote: true, interrupts: ["PURGED"], run: ({ site, targets }) => Promise.all(targets.map((name) => site.purge(name))) },
+  expire: {
+    "on the relay": { isRemote: true, yieldsToEdits: true, run: (scenario) => scenario.expire(scenario.targets) },
   },
-  revoke: { "by a new token": { isRemote: true, interrupts: ["FORBIDDEN"], run: (scenario) => scenario.setToken(tokenFor({ [BYSTANDER]: "write" })) } },
+  purge: {
+    "on the relay": {
+      isRemote: true,
+      interrupts: ["PURGED"],
+      run: ({ site, targets }) => Promise.all(targets.map((name) => site.purge(name))),
+    },
+  },
+  revoke: {
+    "by a new token": {
+      isRemote: true,
+      interrupts: ["FORBIDDEN"],
+      run: (scenario) => scenario.setToken(tokenFor({ [BYSTANDER]: "write" })),
+    },
+  },
   // The Rust client reports a removed note that is still open as not found.
-  destroy: { "on the device": { alsoReports: ["OFFLINE"], interrupts: ["CLOSED", "DESTROYED", "OFFLINE"], run: ({ app, targets }) => callForEach(app, "destroy", targets) } },
-  wipe: { "on the device": { coversDevice: true, endsWorkspace: true, interrupts: ["CLOSED", "DESTROYED"], run: ({ app }) => app.call("wipe") } },
+  destroy: {
+    "on the device": {
+      alsoReports: ["OFFLINE"],
+      interrupts: ["CLOSED", "DESTROYED", "OFFLINE"],
+      run: ({ app, targets }) => callForEach(app, "destroy", targets),
+    },
+  },
+  wipe: {
+    "on the device": {
+      coversDevice: true,
+      endsWorkspace: true,
+      interrupts: ["CLOSED", "DESTROYED"],
+      run: ({ app }) => app.call("wipe"),
+    },
+  },
   "change of account": {
     "by a new token": {
-      coversDevice: true, endsWorkspace: true, interrupts: ["CLOSED", "ACCOUNT_CHANGED"],
+      coversDevice: true,
+      endsWorkspace: true,
+      interrupts: ["CLOSED", "ACCOUNT_CHANGED"],
       run: (scenario) => scenario.setToken(tokenFor({ "notes/bob/": "write" }, { sub: "bob" })),
     },
   },
   // A note in a running operation is open at some moments and closed at others, so its cells are not defined.
   // The browser also aborts the reads that are running.
   eviction: {
-    "by the browser": { coversDevice: true, notes: [OPEN, CLOSED], alsoReports: ["STORAGE_UNAVAILABLE", "UPLOAD_FAILED"], run: ({ app }) => app.evictStorage() },
+    "by the browser": {
+      coversDevice: true,
+      notes: [OPEN, CLOSED],
+      alsoReports: ["STORAGE_UNAVAILABLE", "UPLOAD_FAILED"],
+      run: ({ app }) => app.evictStorage(),
+    },
   },
 };
 assert.deepEqual(Object.keys(WAYS), Object.keys(TABLE), "each row needs a way to happen");
@@ -89,12 +141,13 @@ const callForEach = (app, op, names) => Promise.all(names.map((name) => app.call
  * Waits until `read` returns `expected`. A reading costs several requests, so the pauses grow with its duration.
  * @param {() => Promise<unknown>} read @param {unknown} expected
  */
-const settles = (read, expected) => becomes(async () => {
-  const start = performance.now();
-  const actual = await read();
-  if (!isDeepStrictEqual(actual, expected)) await sleep(100 + performance.now() - start);
-  return actual;
-}, expected);
+const settles = (read, expected) =>
+  becomes(async () => {
+    const start = performance.now();
+    const actual = await read();
+    if (!isDeepStrictEqual(actual, expected)) await sleep(100 + performance.now() - start);
+    return actual;
+  }, expected);
 
 /** @typedef {Record<string, Partial<Record<Column, unknown>>>} Readings What some columns hold of each note. */
 
@@ -137,7 +190,10 @@ class Scenario {
   async expire(names) {
     await this.elsewhere("delete", names);
     await this.site.expiry("resume");
-    await settles(() => this.site.texts(...names), names.map(() => undefined));
+    await settles(
+      () => this.site.texts(...names),
+      names.map(() => undefined),
+    );
     await this.site.expiry("pause");
   }
 
@@ -193,13 +249,24 @@ class Scenario {
    * @param {() => Promise<Readings>} read @param {string} what
    */
   async check(read, what) {
-    const differences = async () => Object.entries(await read()).flatMap(([name, readings]) => Object.entries(readings).flatMap(([column, reading]) => {
-      if (LACKS[this.client].includes(column)) return [];
-      if (this.isRemoved) this.checked.add(column);
-      const cell = this.cells(name)[column];
-      const allowed = { [KEPT]: [true], [GONE]: [false], [RETURNS]: [this.hasReturned], [MAY_STAY]: [true, this.hasReturned], [ANY]: [true, false] }[cell];
-      return [reading].flat().every((has) => allowed.includes(has)) ? [] : [`${what}: ${name}: ${column} is "${cell}" in the table, but reads ${JSON.stringify(reading)}`];
-    }));
+    const differences = async () =>
+      Object.entries(await read()).flatMap(([name, readings]) =>
+        Object.entries(readings).flatMap(([column, reading]) => {
+          if (LACKS[this.client].includes(column)) return [];
+          if (this.isRemoved) this.checked.add(column);
+          const cell = this.cells(name)[column];
+          const allowed = {
+            [KEPT]: [true],
+            [GONE]: [false],
+            [RETURNS]: [this.hasReturned],
+            [MAY_STAY]: [true, this.hasReturned],
+            [ANY]: [true, false],
+          }[cell];
+          return [reading].flat().every((has) => allowed.includes(has))
+            ? []
+            : [`${what}: ${name}: ${column} is "${cell}" in the table, but reads ${JSON.stringify(reading)}`];
+        }),
+      );
     await settles(differences, []);
   }
 
@@ -209,48 +276,76 @@ class Scenario {
       const [status, stores] = [await this.app.call("status"), await this.app.call("stores", { names: this.names })];
       const inBrowser = (/** @type {unknown} */ reading) => (this.client === "chromium" ? [reading] : []);
       // An eviction deletes the workspace's preview, and nothing promises its return.
-      const inPreview = (/** @type {unknown} */ reading) => (this.removal === "eviction" && this.isRemoved ? [] : inBrowser(reading));
+      const inPreview = (/** @type {unknown} */ reading) =>
+        this.removal === "eviction" && this.isRemoved ? [] : inBrowser(reading);
       const hasRow = (/** @type {RegExp} */ section, /** @type {string} */ name) =>
         stores.rows?.some((row) => section.test(row[0]) && row[1] === name && row[2].includes(SECRET));
       // The previous user's copies stay on the device, with their summaries.
-      const ownIndex = this.removal === "change of account" && this.isRemoved && !this.hasReturned ? /^idx(@bob)?$/ : /^idx/;
-      return Object.fromEntries(this.names.map((name) => [name, {
-        copy: [stores.copies[name].includes(SECRET), ...inBrowser(hasRow(ownIndex, name))],
-        listing: [status.listed.includes(name), ...inPreview(name in (stores.previewed ?? {}))],
-        trash: stores.trash?.includes(name),
-        summary: [status.summaries?.[name], ...inPreview(stores.previewed?.[name])].map((summary = "") => summary.includes(SECRET)),
-        view: hasRow(/^view/, name),
-        recovery: stores.recoverable.includes(name),
-      }]));
+      const ownIndex =
+        this.removal === "change of account" && this.isRemoved && !this.hasReturned ? /^idx(@bob)?$/ : /^idx/;
+      return Object.fromEntries(
+        this.names.map((name) => [
+          name,
+          {
+            copy: [stores.copies[name].includes(SECRET), ...inBrowser(hasRow(ownIndex, name))],
+            listing: [status.listed.includes(name), ...inPreview(name in (stores.previewed ?? {}))],
+            trash: stores.trash?.includes(name),
+            summary: [status.summaries?.[name], ...inPreview(stores.previewed?.[name])].map((summary = "") =>
+              summary.includes(SECRET),
+            ),
+            view: hasRow(/^view/, name),
+            recovery: stores.recoverable.includes(name),
+          },
+        ]),
+      );
     }, when);
   }
 
   /** Checks what needs an open note. The device must be offline, so that it downloads nothing. @param {string} when */
   async checkOpened(when) {
     const { app } = this;
-    await this.check(async () => Object.fromEntries(await Promise.all(this.names.map(async (name) => [name, {
-      journal: (await app.call("namedVersion", { name })).includes(SECRET),
-      attachments: await app.call("hasFile", { name, reference: referenceTo(fileOf(name, SECRET)) }),
-    }]))), when);
+    await this.check(
+      async () =>
+        Object.fromEntries(
+          await Promise.all(
+            this.names.map(async (name) => [
+              name,
+              {
+                journal: (await app.call("namedVersion", { name })).includes(SECRET),
+                attachments: await app.call("hasFile", { name, reference: referenceTo(fileOf(name, SECRET)) }),
+              },
+            ]),
+          ),
+        ),
+      when,
+    );
     for (const name of this.targets) {
       const { refusal } = this.cells(name);
-      for (const op of REFUSED_CALLS[refusal]) await assert.rejects(app.call(op, { name, names: [name] }), { code: refusal }, `${when}: ${op} of ${name}`);
+      for (const op of REFUSED_CALLS[refusal])
+        await assert.rejects(app.call(op, { name, names: [name] }), { code: refusal }, `${when}: ${op} of ${name}`);
     }
     this.checked.add("refusal");
   }
 
   checkHistory() {
-    const read = async (/** @type {string} */ name) => [name, { history: (await this.site.history(name)).some((text) => text.includes(SECRET)) }];
+    const read = async (/** @type {string} */ name) => [
+      name,
+      { history: (await this.site.history(name)).some((text) => text.includes(SECRET)) },
+    ];
     return this.check(async () => Object.fromEntries(await Promise.all(this.names.map(read))), "on the relay");
   }
 
   /** Waits for the event that tells of the removal. */
   async checkEvent() {
     const { event, refusal, outbox } = this.cells(CLOSED);
-    if (event === "deleted") await settles(async () => [...new Set((await this.app.call("status")).deleted)], this.targets.toSorted());
+    if (event === "deleted")
+      await settles(async () => [...new Set((await this.app.call("status")).deleted)], this.targets.toSorted());
     else if (event !== "none") await until(`the error ${event}`, () => this.app.errors().includes(event));
-    const consequences = outbox === REFUSED ? [refusal, "UPLOAD_FAILED"] : [event, ...this.way.alsoReports ?? []];
-    assert.deepEqual(this.app.errors().filter((code) => !consequences.includes(code)), []);
+    const consequences = outbox === REFUSED ? [refusal, "UPLOAD_FAILED"] : [event, ...(this.way.alsoReports ?? [])];
+    assert.deepEqual(
+      this.app.errors().filter((code) => !consequences.includes(code)),
+      [],
+    );
     this.checked.add("event");
   }
 
@@ -263,27 +358,60 @@ class Scenario {
 
   /** @param {string[]} expected @param {string} when */
   checkUnsent(expected, when) {
-    return settles(async () => {
-      const [{ unsentCount }, { unsent }] = [await this.app.call("status"), await this.app.call("stores", { names: [] })];
-      const opened = this.isRustPurge ? this.targets.filter((name) => !expected.includes(name) && unsent.includes(name)) : [];
-      return { when, unsentCount: unsentCount - opened.length, unsent: this.names.filter((name) => unsent.includes(name) && !opened.includes(name)) };
-    }, { when, unsentCount: expected.length, unsent: expected });
+    return settles(
+      async () => {
+        const [{ unsentCount }, { unsent }] = [
+          await this.app.call("status"),
+          await this.app.call("stores", { names: [] }),
+        ];
+        const opened = this.isRustPurge
+          ? this.targets.filter((name) => !expected.includes(name) && unsent.includes(name))
+          : [];
+        return {
+          when,
+          unsentCount: unsentCount - opened.length,
+          unsent: this.names.filter((name) => unsent.includes(name) && !opened.includes(name)),
+        };
+      },
+      { when, unsentCount: expected.length, unsent: expected },
+    );
   }
 
   /** Checks what has become of the unsent edits and files, once the device is connected. @param {string} when */
   async checkOutbox(when) {
-    const withCell = (/** @type {string[]} */ ...values) => this.drafts.filter((name) => values.includes(this.cells(name).outbox));
+    const withCell = (/** @type {string[]} */ ...values) =>
+      this.drafts.filter((name) => values.includes(this.cells(name).outbox));
     const stuck = withCell(REFUSED, FILE_LOST);
     await this.checkUnsent(stuck, when);
-    const refused = Object.fromEntries(stuck.map((name) => [name, this.cells(name).outbox === REFUSED ? this.cells(name).refusal : "ATTACHMENT_MISSING"]));
+    const refused = Object.fromEntries(
+      stuck.map((name) => [
+        name,
+        this.cells(name).outbox === REFUSED ? this.cells(name).refusal : "ATTACHMENT_MISSING",
+      ]),
+    );
     if (stuck.length === 0) await this.app.synced();
-    else await settles(async () => ({ when, ...await this.app.status("isSynced", "refused") }), { when, isSynced: this.isRustPurge, refused });
+    else
+      await settles(async () => ({ when, ...(await this.app.status("isSynced", "refused")) }), {
+        when,
+        isSynced: this.isRustPurge,
+        refused,
+      });
     for (const name of this.drafts) {
       const [[text = ""], files] = [await this.site.texts(name), await this.site.files(name)];
       const uploaded = [text.includes(DRAFT), files.includes(referenceTo(fileOf(name, DRAFT)).sha256)];
       const { outbox } = this.cells(name);
-      const expected = { [UPLOADED]: [true, true], [FILE_LOST]: [true, false], [CANCELLED]: [false, false], [REFUSED]: [false, false], [DROPPED]: [false, false] }[outbox];
-      assert.deepEqual(uploaded, expected, `${when}: ${name}: the outbox is "${outbox}" in the table, but the relay's [edit, file] are ${JSON.stringify(uploaded)}`);
+      const expected = {
+        [UPLOADED]: [true, true],
+        [FILE_LOST]: [true, false],
+        [CANCELLED]: [false, false],
+        [REFUSED]: [false, false],
+        [DROPPED]: [false, false],
+      }[outbox];
+      assert.deepEqual(
+        uploaded,
+        expected,
+        `${when}: ${name}: the outbox is "${outbox}" in the table, but the relay's [edit, file] are ${JSON.stringify(uploaded)}`,
+      );
     }
     this.checked.add("outbox");
   }
@@ -304,7 +432,11 @@ class Scenario {
     if (way.isRemote && this.isOffline) await this.connect();
     this.hasReturned = way.isRemote === true || (!this.isOffline && !way.endsWorkspace);
     await app.call("rest");
-    assert.deepEqual((await busy).filter((code) => !way.interrupts?.includes(code)), [], "the running operation has failed");
+    assert.deepEqual(
+      (await busy).filter((code) => !way.interrupts?.includes(code)),
+      [],
+      "the running operation has failed",
+    );
     await this.checkEvent();
     if (way.endsWorkspace) await this.reopen(false);
   }
@@ -340,7 +472,11 @@ class Scenario {
     const read = async (/** @type {string} */ name) => [name, { quota: await site.isOverQuota(`${name}2`) }];
     await this.check(async () => Object.fromEntries(await Promise.all(this.names.map(read))), "on the relay");
     if (this.removal === "purge") await this.checkRefill();
-    assert.deepEqual(Object.keys(COLUMNS).filter((column) => !this.checked.has(column) && !LACKS[this.client].includes(column)), [], "unchecked columns");
+    assert.deepEqual(
+      Object.keys(COLUMNS).filter((column) => !this.checked.has(column) && !LACKS[this.client].includes(column)),
+      [],
+      "unchecked columns",
+    );
   }
 
   /** A relay that has lost its purge records gets the other notes back, and nothing of the purged ones. */
@@ -351,9 +487,14 @@ class Scenario {
     await this.connect();
     await settles(() => site.files(BYSTANDER), [referenceTo(fileOf(BYSTANDER, SECRET)).sha256]);
     await app.synced().catch((error) => assert.ok(this.drafts.length > 0, error));
-    assert.deepEqual(await site.texts(...targets), targets.map(() => undefined), "the emptied relay has purged notes");
+    assert.deepEqual(
+      await site.texts(...targets),
+      targets.map(() => undefined),
+      "the emptied relay has purged notes",
+    );
     // Only the Rust client promises to hold back the unsent files of a purged note.
-    for (const name of targets.filter((target) => this.client === "rust" || !this.drafts.includes(target))) assert.deepEqual(await site.files(name), [], `the emptied relay has files of ${name}`);
+    for (const name of targets.filter((target) => this.client === "rust" || !this.drafts.includes(target)))
+      assert.deepEqual(await site.files(name), [], `the emptied relay has files of ${name}`);
   }
 }
 
@@ -392,18 +533,35 @@ async function readsBeforeListing(site) {
 
 await describe("every removal reaches every derived store", { concurrency: true }, () => {
   for (const client of Object.keys(LACKS)) {
-    void describe(client, { concurrency: client === "chromium" ? 2 : 3, skip: client === "chromium" && missing({ chromium: chromiumPath }) }, () => {
-      for (const [removal, ways] of Object.entries(WAYS).filter(([row]) => !LACKS[client].includes(row))) {
-        for (const [where, way] of Object.entries(ways)) {
-          for (const isOffline of [false, true].filter((value) => FULL_SCALE || IN_GATE[client](removal, way, value))) {
-            void it(`${client}: ${removal} ${where}, ${isOffline ? "offline" : "online"}`, { timeout: 600_000 }, async (t) => {
-              await new Scenario(await startSite(t, client, FLAGS), client, removal, way, isOffline).play();
-            });
+    void describe(
+      client,
+      {
+        concurrency: client === "chromium" ? 2 : 3,
+        skip: client === "chromium" && missing({ chromium: chromiumPath }),
+      },
+      () => {
+        for (const [removal, ways] of Object.entries(WAYS).filter(([row]) => !LACKS[client].includes(row))) {
+          for (const [where, way] of Object.entries(ways)) {
+            for (const isOffline of [false, true].filter(
+              (value) => FULL_SCALE || IN_GATE[client](removal, way, value),
+            )) {
+              void it(
+                `${client}: ${removal} ${where}, ${isOffline ? "offline" : "online"}`,
+                { timeout: 600_000 },
+                async (t) => {
+                  await new Scenario(await startSite(t, client, FLAGS), client, removal, way, isOffline).play();
+                },
+              );
+            }
           }
         }
-      }
-      if (client !== "chromium") void it(`${client}: a purged note is uploaded once the purge is lifted`, async (t) => uploadsAfterLift(await startSite(t, client, [])));
-      if (client === "node") void it(`${client}: read before the first listing gives live and deleted notes`, async (t) => readsBeforeListing(await startSite(t, client, [])));
-    });
+        if (client !== "chromium")
+          void it(`${client}: a purged note is uploaded once the purge is lifted`, async (t) =>
+            uploadsAfterLift(await startSite(t, client, [])));
+        if (client === "node")
+          void it(`${client}: read before the first listing gives live and deleted notes`, async (t) =>
+            readsBeforeListing(await startSite(t, client, [])));
+      },
+    );
   }
 });

@@ -22,13 +22,18 @@ export const tokenFor = (rights = { "notes/": "write" }, claims = {}) =>
   key.token({ docs: Object.entries(rights).map(([prefix, right]) => ({ prefix, right })), ...claims });
 
 /** Returns the sorted names of `count` notes. @param {number} count */
-export const namesOf = (count) => Array.from({ length: count }, (_, index) => `notes/${String(index).padStart(5, "0")}`);
+export const namesOf = (count) =>
+  Array.from({ length: count }, (_, index) => `notes/${String(index).padStart(5, "0")}`);
 
 /** Returns text that takes about `bytes` after compression. @param {number} bytes */
 export const noise = (bytes) => randomBytes(bytes).toString("base64");
 
 /** Returns the reference of an attachment. @param {string} content */
-export const referenceTo = (content) => ({ sha256: createHash("sha256").update(content).digest("hex"), size: content.length, type: "" });
+export const referenceTo = (content) => ({
+  sha256: createHash("sha256").update(content).digest("hex"),
+  size: content.length,
+  type: "",
+});
 
 /** @param {string[]} args */
 async function command(...args) {
@@ -53,18 +58,22 @@ async function createApp(t, profile, port, origin) {
   /** The errors that are not the result of a command. @type {Set<Failure>} */
   const events = new Set();
   let [connections, bytesUntilStall] = [0, Infinity];
-  const device = await createDevice(t, { index: 0, profile, user: "ada", relay: 0 }, {
-    port,
-    origin,
-    onError(error) {
-      assert.notEqual(error.code, "CRASH", error.message);
-      events.add(error);
+  const device = await createDevice(
+    t,
+    { index: 0, profile, user: "ada", relay: 0 },
+    {
+      port,
+      origin,
+      onError(error) {
+        assert.notEqual(error.code, "CRASH", error.message);
+        events.add(error);
+      },
+      onDownload(bytes) {
+        if (bytes.subarray(0, 12).toString() === "HTTP/1.1 101") connections++;
+        if (bytesUntilStall > 0 && (bytesUntilStall -= bytes.length) <= 0) device.link.cut({ silently: true });
+      },
     },
-    onDownload(bytes) {
-      if (bytes.subarray(0, 12).toString() === "HTTP/1.1 101") connections++;
-      if (bytesUntilStall > 0 && (bytesUntilStall -= bytes.length) <= 0) device.link.cut({ silently: true });
-    },
-  });
+  );
 
   /** @param {Promise<import("../stories/app.mjs").Reply>} request */
   async function resultOf(request) {
@@ -105,7 +114,10 @@ async function createApp(t, profile, port, origin) {
     write: (name, text, file) => app.call("write", { name, text, file }),
     /** @param {string} name @param {string} content The expected content of the attachment. */
     async fetches(name, content) {
-      assert.ok((await app.call("fetch", { name, reference: referenceTo(content) })) === content, `the file in ${name} has other content`);
+      assert.ok(
+        (await app.call("fetch", { name, reference: referenceTo(content) })) === content,
+        `the file in ${name} has other content`,
+      );
     },
     synced: () => app.call("synced"),
     /** Returns the texts of the local copies, without opening them. @param {string[]} names @returns {Promise<string[]>} */
@@ -141,7 +153,16 @@ export async function startSite(t, profile, flags) {
   async function restart(prepare) {
     await relay?.stop();
     data = await prepare();
-    relay = await startRelay(t, ["--listen", `127.0.0.1:${port}`, "--auth-key", key.file, "--data", data, ...(origin ? ["--allow-origin", origin] : []), ...flags]);
+    relay = await startRelay(t, [
+      "--listen",
+      `127.0.0.1:${port}`,
+      "--auth-key",
+      key.file,
+      "--data",
+      data,
+      ...(origin ? ["--allow-origin", origin] : []),
+      ...flags,
+    ]);
     await responds(relay, "/readyz", 200);
   }
 
@@ -170,11 +191,14 @@ export async function startSite(t, profile, flags) {
       return texts;
     },
     /** Returns the hashes of a note's files on the relay. @param {string} name @returns {Promise<string[]>} */
-    files: async (name) => ((await get(`/api/attachments?document=${name}`)).attachments ?? []).map(({ sha256 }) => sha256),
+    files: async (name) =>
+      ((await get(`/api/attachments?document=${name}`)).attachments ?? []).map(({ sha256 }) => sha256),
     /** Ends the current version of a note's history, and returns the texts of all versions. @param {string} name @returns {Promise<string[]>} */
     async history(name) {
       const { versions = [] } = await get(`/api/history?document=${name}`);
-      return Promise.all(versions.map(async ({ id }) => (await get(`/api/history/versions/${id}?document=${name}`)).body ?? ""));
+      return Promise.all(
+        versions.map(async ({ id }) => (await get(`/api/history/versions/${id}?document=${name}`)).body ?? ""),
+      );
     },
     /** Tries to create a document, and returns whether a quota has refused it. @param {string} name */
     async isOverQuota(name) {
@@ -191,7 +215,8 @@ export async function startSite(t, profile, flags) {
     /** @param {string} name */
     liftPurge: (name) => command("purge", "--lift", name, "--data", data),
     /** @param {string} user */
-    revoke: async (user) => assert.equal((await relay.request("/api/revocations", key.admin, { action: "revoke", user })).status, 200),
+    revoke: async (user) =>
+      assert.equal((await relay.request("/api/revocations", key.admin, { action: "revoke", user })).status, 200),
     restart: () => restart(() => data),
     /** Restarts the relay without its data. */
     empty: () => restart(() => scratch()),

@@ -2,7 +2,17 @@
 import assert from "node:assert/strict";
 import { Bucket } from "../bucket.mjs";
 import {
-  countsALargeDiscard, EXPIRE, freesAFullQuota, freesOnlyDiscardedFiles, NAME, newVault, openOn, QUOTA, retiresAKey, staysSmallWhileThreeUsersType, storesNoMarker,
+  countsALargeDiscard,
+  EXPIRE,
+  freesAFullQuota,
+  freesOnlyDiscardedFiles,
+  NAME,
+  newVault,
+  openOn,
+  QUOTA,
+  retiresAKey,
+  staysSmallWhileThreeUsersType,
+  storesNoMarker,
 } from "../encryption.mjs";
 import { run, until } from "../support.mjs";
 import { databaseUrl, prints, readyRelay, readyRelays, refusesToStart, storeFlags, suite, within } from "./support.mjs";
@@ -22,8 +32,10 @@ await suite("encrypted documents across relays", 4, (test) => {
     await prints(["doctor", ...database.flags], /WRONG +`old.e2ee\/plain` is plain/, false);
     const user = database.name;
     await database.sql(
-      `CREATE ROLE ${user} LOGIN`, `GRANT USAGE ON SCHEMA driftwood TO ${user}`,
-      `GRANT ALL ON ALL TABLES IN SCHEMA driftwood TO ${user}`, `REVOKE UPDATE ON driftwood.meta FROM ${user}`,
+      `CREATE ROLE ${user} LOGIN`,
+      `GRANT USAGE ON SCHEMA driftwood TO ${user}`,
+      `GRANT ALL ON ALL TABLES IN SCHEMA driftwood TO ${user}`,
+      `REVOKE UPDATE ON driftwood.meta FROM ${user}`,
     );
     const relay = await readyRelay(t, storeFlags(databaseUrl([server.port], database.name, user)));
     const saved = (await openOn(t, relay, { vault: newVault() })).text("body").insert(0, "Milk").saved("relay");
@@ -38,13 +50,31 @@ await suite("encrypted documents across relays", 4, (test) => {
   });
 
   test("no row or backup holds content, the backup restores, and expiry frees only discarded files", async (t, server) => {
-    const [{ env }, database, copy] = [await Bucket.start(t), await server.createDatabase(), await server.createDatabase()];
+    const [{ env }, database, copy] = [
+      await Bucket.start(t),
+      await server.createDatabase(),
+      await server.createDatabase(),
+    ];
     const [flags, copyFlags] = [database, copy].map((it) => [...it.flags, "--attachments", `s3://files/${it.name}`]);
-    const backup = await storesNoMarker(t, await readyRelay(t, flags, env), flags, async (text) => (await database.holds(text))[0], env);
+    const backup = await storesNoMarker(
+      t,
+      await readyRelay(t, flags, env),
+      flags,
+      async (text) => (await database.holds(text))[0],
+      env,
+    );
     assert.match((await run(["restore", backup.file, ...copyFlags], env)).output, /2 documents/);
     assert.equal(await schemaVersion(copy), "2");
     await backup.isWholeOn(await readyRelay(t, copyFlags, env));
-    await freesOnlyDiscardedFiles(t, await readyRelays(t, 2, [...(await server.createDatabase()).flags, "--attachments", "s3://files/live", ...EXPIRE], env));
+    await freesOnlyDiscardedFiles(
+      t,
+      await readyRelays(
+        t,
+        2,
+        [...(await server.createDatabase()).flags, "--attachments", "s3://files/live", ...EXPIRE],
+        env,
+      ),
+    );
   });
 
   test("the new key alone suffices soon after a reseal", async (t, server) => {
@@ -55,5 +85,6 @@ await suite("encrypted documents across relays", 4, (test) => {
     await freesAFullQuota(t, await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...QUOTA]));
   });
 
-  test("a discard that stays large still counts", async (t, server) => countsALargeDiscard(t, (await server.createDatabase()).flags));
+  test("a discard that stays large still counts", async (t, server) =>
+    countsALargeDiscard(t, (await server.createDatabase()).flags));
 });

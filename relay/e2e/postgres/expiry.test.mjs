@@ -2,7 +2,18 @@
 import assert from "node:assert/strict";
 import { randomBytes, randomUUID } from "node:crypto";
 import { workspace } from "../../../wasm/dist/index.node.js";
-import { deleteNote, device, expired, freesOnlyUnusedFiles, hasFile, inspects, listsNoDiscardedDocumentAsDeleted, pausesAndResumes, recoversAnOfflineEdit, recoversOnceFromSeveralDevices } from "../expiry.mjs";
+import {
+  deleteNote,
+  device,
+  expired,
+  freesOnlyUnusedFiles,
+  hasFile,
+  inspects,
+  listsNoDiscardedDocumentAsDeleted,
+  pausesAndResumes,
+  recoversAnOfflineEdit,
+  recoversOnceFromSeveralDevices,
+} from "../expiry.mjs";
 import { until } from "../support.mjs";
 import { needsSeaweed, readyRelay, readyRelays, startSeaweed, suite } from "./support.mjs";
 
@@ -15,7 +26,10 @@ await suite("expiry across relays", 3, (test) => {
   });
 
   test("recoveries on several devices bring the newest content back once", async (t, server) => {
-    await recoversOnceFromSeveralDevices(t, ...(await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...EXPIRE])));
+    await recoversOnceFromSeveralDevices(
+      t,
+      ...(await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...EXPIRE])),
+    );
   });
 
   test("a discarded document leaves the trash of every device", async (t, server) => {
@@ -44,14 +58,19 @@ await suite("expiry across relays", 3, (test) => {
   test("periods start again when a dump is restored", async (t, server) => {
     const database = await server.createDatabase();
     // The second rule makes passes frequent.
-    const start = () => readyRelay(t, [...database.flags, "--expire", "notes/:deleted=30d", "--expire", "other/:deleted=1s"]);
+    const start = () =>
+      readyRelay(t, [...database.flags, "--expire", "notes/:deleted=30d", "--expire", "other/:deleted=1s"]);
     const first = await start();
     const ada = await deleteNote(t, first);
     await inspects(database.flags, /30d +deleted document/);
     await Promise.all([ada.notes.close(), first.stop()]);
-    await database.sql(`update driftwood.expiry set note = regexp_replace(note, '"now_ms":[0-9]+', '"now_ms":${31 * 86_400_000}')`);
+    await database.sql(
+      `update driftwood.expiry set note = regexp_replace(note, '"now_ms":[0-9]+', '"now_ms":${31 * 86_400_000}')`,
+    );
     await inspects(database.flags, /next run +deleted document/);
-    await (await database.dump())();
+    await (
+      await database.dump()
+    )();
     const second = await start();
     await until("the warning", () => second.log().includes("retention periods start again"));
     // A pass is over once a later deletion has expired.
@@ -65,12 +84,26 @@ await suite("expiry across relays", 3, (test) => {
     assert.match((await second.read("notes/old")).text, /Milk/);
   });
 
-  test("an unused file leaves the bucket, and the others stay", async (t, server) => {
-    const [env, flags] = [await startSeaweed(t), ["--attachments", "s3://files/live"]];
-    const [first, second] = await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...flags, ...EXPIRE], env);
-    const { note, unused, kept } = await freesOnlyUnusedFiles(t, first, second);
-    // A relay on another database reports what is left in the bucket.
-    const observer = await readyRelay(t, [...(await server.createDatabase()).flags, ...flags], env);
-    assert.deepEqual(await Promise.all([unused, ...kept].map((ref) => hasFile(observer, note.name, ref))), [false, true, true, true]);
-  }, needsSeaweed());
+  test(
+    "an unused file leaves the bucket, and the others stay",
+    async (t, server) => {
+      const [env, flags] = [await startSeaweed(t), ["--attachments", "s3://files/live"]];
+      const [first, second] = await readyRelays(
+        t,
+        2,
+        [...(await server.createDatabase()).flags, ...flags, ...EXPIRE],
+        env,
+      );
+      const { note, unused, kept } = await freesOnlyUnusedFiles(t, first, second);
+      // A relay on another database reports what is left in the bucket.
+      const observer = await readyRelay(t, [...(await server.createDatabase()).flags, ...flags], env);
+      assert.deepEqual(await Promise.all([unused, ...kept].map((ref) => hasFile(observer, note.name, ref))), [
+        false,
+        true,
+        true,
+        true,
+      ]);
+    },
+    needsSeaweed(),
+  );
 });

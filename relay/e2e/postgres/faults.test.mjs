@@ -7,8 +7,20 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { signingKey, until } from "../support.mjs";
 import {
-  client, content, databaseUrl, FULL_SCALE, needsPgBouncer, readyRelay, readyRelays, responds, startBalancer, startPair, startPgBouncer,
-  storeFlags, suite, within,
+  client,
+  content,
+  databaseUrl,
+  FULL_SCALE,
+  needsPgBouncer,
+  readyRelay,
+  readyRelays,
+  responds,
+  startBalancer,
+  startPair,
+  startPgBouncer,
+  storeFlags,
+  suite,
+  within,
 } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
@@ -27,36 +39,61 @@ const AUTHENTICATION = ["--auth-key", key.file, "--auth-rule", "*:write"];
 async function startLoad(t, flags) {
   const relays = await readyRelays(t, 3, flags);
   const balancer = await startBalancer(t, relays);
-  const writers = await Promise.all(Array.from({ length: 30 }, async (_, index) => {
-    const [user, name] = [`user${index}`, DOCUMENTS[Math.floor(index / 5)]];
-    return { ...(await client(t, balancer, name, key.token({ sub: user }))), user, name, written: 0, acknowledged: 0 };
-  }));
+  const writers = await Promise.all(
+    Array.from({ length: 30 }, async (_, index) => {
+      const [user, name] = [`user${index}`, DOCUMENTS[Math.floor(index / 5)]];
+      return {
+        ...(await client(t, balancer, name, key.token({ sub: user }))),
+        user,
+        name,
+        written: 0,
+        acknowledged: 0,
+      };
+    }),
+  );
   /** @param {(typeof writers)[number]} writer */
   function write(writer) {
     const count = ++writer.written;
     const acknowledge = () => (writer.acknowledged = Math.max(writer.acknowledged, count));
-    writer.map.set(`${writer.user}:${count}`, count).saved("relay").then(acknowledge, (error) => writer.errors.push(error));
+    writer.map
+      .set(`${writer.user}:${count}`, count)
+      .saved("relay")
+      .then(acknowledge, (error) => writer.errors.push(error));
   }
-  const timers = writers.map((writer, index) => setInterval(() => {
-    if (writer.written - writer.acknowledged < UNACKNOWLEDGED_MAX) write(writer);
-  }, 185 + index));
+  const timers = writers.map((writer, index) =>
+    setInterval(() => {
+      if (writer.written - writer.acknowledged < UNACKNOWLEDGED_MAX) write(writer);
+    }, 185 + index),
+  );
   const stopWriting = () => timers.forEach(clearInterval);
   t.signal.addEventListener("abort", stopWriting);
 
   /** Waits until every client has an acknowledgement for a change that it has yet to write. */
   async function progress(some = writers) {
     const written = some.map((writer) => writer.written);
-    await until("every client gets a new acknowledgement", () => some.every((writer, index) => writer.acknowledged > written[index]));
+    await until("every client gets a new acknowledgement", () =>
+      some.every((writer, index) => writer.acknowledged > written[index]),
+    );
   }
 
   /** @param {import("./support.mjs").Relay} freshRelay */
   async function assertNothingLost(freshRelay) {
     const expected = writers.map(({ user, name, acknowledged }) => ({ user, name, acknowledged }));
-    await Promise.all(DOCUMENTS.map(async (document) => {
-      const { m } = await content(freshRelay, document, key.admin);
-      const keys = expected.filter(({ name }) => name === document).flatMap(({ user, acknowledged }) => Array.from({ length: acknowledged }, (_, index) => `${user}:${index + 1}`));
-      assert.deepEqual(keys.filter((name) => !(name in m)), [], `acknowledged changes are missing from ${document}`);
-    }));
+    await Promise.all(
+      DOCUMENTS.map(async (document) => {
+        const { m } = await content(freshRelay, document, key.admin);
+        const keys = expected
+          .filter(({ name }) => name === document)
+          .flatMap(({ user, acknowledged }) =>
+            Array.from({ length: acknowledged }, (_, index) => `${user}:${index + 1}`),
+          );
+        assert.deepEqual(
+          keys.filter((name) => !(name in m)),
+          [],
+          `acknowledged changes are missing from ${document}`,
+        );
+      }),
+    );
   }
 
   /**
@@ -79,16 +116,23 @@ async function startLoad(t, flags) {
 
   async function assertConvergence() {
     stopWriting();
-    await until("every change is acknowledged", () => writers.every(({ written, acknowledged }) => written === acknowledged));
+    await until("every change is acknowledged", () =>
+      writers.every(({ written, acknowledged }) => written === acknowledged),
+    );
     const reader = await readyRelay(t, flags);
     await assertNothingLost(reader);
     for (const name of DOCUMENTS) {
       const stored = await content(reader, name, key.admin);
       const copies = writers.filter((writer) => writer.name === name);
-      await until(`all copies of ${name} are equal`, () => copies.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), stored)));
+      await until(`all copies of ${name} are equal`, () =>
+        copies.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), stored)),
+      );
       for (const relay of relays) assert.deepEqual(await content(relay, name, key.admin), stored);
     }
-    assert.deepEqual(writers.flatMap(({ errors }) => errors), []);
+    assert.deepEqual(
+      writers.flatMap(({ errors }) => errors),
+      [],
+    );
   }
 
   await progress();
@@ -99,12 +143,20 @@ async function startLoad(t, flags) {
 async function runFaults(t, { pooled, extraFlags }) {
   const { primary, standby, url } = await startPair(t, "sync");
   const pooler = pooled ? await startPgBouncer(t, primary) : undefined;
-  const flags = [...(pooler ? [...storeFlags(databaseUrl([pooler.port])), "--bus-url", url] : storeFlags(url)), ...extraFlags];
-  const { relays, balancer, writers, write, progress, assertNothingLost, survive, assertConvergence } = await startLoad(t, flags);
+  const flags = [
+    ...(pooler ? [...storeFlags(databaseUrl([pooler.port])), "--bus-url", url] : storeFlags(url)),
+    ...extraFlags,
+  ];
+  const { relays, balancer, writers, write, progress, assertNothingLost, survive, assertConvergence } = await startLoad(
+    t,
+    flags,
+  );
   const total = () => writers.reduce((sum, { acknowledged }) => sum + acknowledged, 0);
   let phaseStart = Date.now();
   const report = (/** @type {string} */ phase) => {
-    t.diagnostic(`${phase}: ${((Date.now() - phaseStart) / 1000).toFixed(1)} s, ${total()} changes acknowledged so far`);
+    t.diagnostic(
+      `${phase}: ${((Date.now() - phaseStart) / 1000).toFixed(1)} s, ${total()} changes acknowledged so far`,
+    );
     phaseStart = Date.now();
   };
 
@@ -124,26 +176,46 @@ async function runFaults(t, { pooled, extraFlags }) {
   await survive(primary.crash, async () => {
     const written = writers.map((writer) => writer.written);
     for (let count = 0; count < OUTAGE_CHANGES; count++) writers.forEach(write);
-    await Promise.all([sleep(OUTAGE_MS), ...relays.map(async (relay) => {
-      await responds(relay, "/readyz", 503);
-      const responses = await Promise.all([relay.request("/healthz"), relay.read("unopened", key.admin), relay.write("unopened", 1, key.admin)]);
-      assert.deepEqual(responses.map(({ status }) => status), [200, 503, 503]);
-    })]);
-    assert.deepEqual(writers.filter((writer, index) => writer.acknowledged > written[index]).map(({ user }) => user), [], "acknowledged during the outage");
+    await Promise.all([
+      sleep(OUTAGE_MS),
+      ...relays.map(async (relay) => {
+        await responds(relay, "/readyz", 503);
+        const responses = await Promise.all([
+          relay.request("/healthz"),
+          relay.read("unopened", key.admin),
+          relay.write("unopened", 1, key.admin),
+        ]);
+        assert.deepEqual(
+          responses.map(({ status }) => status),
+          [200, 503, 503],
+        );
+      }),
+    ]);
+    assert.deepEqual(
+      writers.filter((writer, index) => writer.acknowledged > written[index]).map(({ user }) => user),
+      [],
+      "acknowledged during the outage",
+    );
     await primary.start();
   });
   report("database stopped for 10 s");
 
-  await survive(async () => {
-    // The standby stops first, so that the primary dies with commits that only it has.
-    await standby.crash();
-    await until("a commit waits for the standby", async () => (await primary.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")) !== "0");
-    await primary.crash();
-  }, async () => {
-    await standby.start();
-    await standby.promote();
-    pooler?.switchTo(standby);
-  });
+  await survive(
+    async () => {
+      // The standby stops first, so that the primary dies with commits that only it has.
+      await standby.crash();
+      await until(
+        "a commit waits for the standby",
+        async () => (await primary.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")) !== "0",
+      );
+      await primary.crash();
+    },
+    async () => {
+      await standby.start();
+      await standby.promote();
+      pooler?.switchTo(standby);
+    },
+  );
   report("standby promoted");
 
   await assertConvergence();
@@ -151,19 +223,31 @@ async function runFaults(t, { pooled, extraFlags }) {
 }
 
 await suite("faults", 4, (test) => {
-  test("no acknowledged change is lost to killed relays, an outage or a failover", (t) => runFaults(t, { pooled: false, extraFlags: [] }));
+  test("no acknowledged change is lost to killed relays, an outage or a failover", (t) =>
+    runFaults(t, { pooled: false, extraFlags: [] }));
 
-  test("the same holds through PgBouncer, with authentication", (t) => runFaults(t, { pooled: true, extraFlags: AUTHENTICATION }), needsPgBouncer());
+  test(
+    "the same holds through PgBouncer, with authentication",
+    (t) => runFaults(t, { pooled: true, extraFlags: AUTHENTICATION }),
+    needsPgBouncer(),
+  );
 
   test("connected clients restore what a lagging asynchronous standby lacks", async (t) => {
     const { primary, standby, url } = await startPair(t, "async");
     const flags = [...storeFlags(url), ...AUTHENTICATION];
     const relays = await readyRelays(t, 2, flags);
     // `idle` gets no write after the failover, `busy` reuses the lost sequence numbers, and the standby has never seen `new`.
-    const [idle, busy, created] = await Promise.all(["idle", "busy", "new"].map((name) => Promise.all(relays.map((relay, index) => client(t, relay, name, key.token({ sub: `user${index}` }))))));
+    const [idle, busy, created] = await Promise.all(
+      ["idle", "busy", "new"].map((name) =>
+        Promise.all(relays.map((relay, index) => client(t, relay, name, key.token({ sub: `user${index}` })))),
+      ),
+    );
     for (const [author] of [idle, busy]) await author.save("early", 1);
     const position = await primary.sql("SELECT pg_current_wal_lsn()");
-    await until("the standby catches up", async () => (await standby.sql(`SELECT pg_last_wal_replay_lsn() >= '${position}'`)) === "t");
+    await until(
+      "the standby catches up",
+      async () => (await standby.sql(`SELECT pg_last_wal_replay_lsn() >= '${position}'`)) === "t",
+    );
     await standby.crash();
     for (const [author, reader] of [idle, busy, created]) {
       for (let value = 1; value <= 5; value++) await author.save("late", value);
@@ -180,8 +264,12 @@ await suite("faults", 4, (test) => {
     const expected = { idle: { early: 1, late: 5 }, busy: { early: 1, late: 5, after: 8 }, new: { late: 5 } };
     for (const [name, copies] of Object.entries({ idle, busy, new: created })) {
       const m = expected[name];
-      await until(`${name} is restored`, async () => isDeepStrictEqual(JSON.parse((await reader.read(name, key.admin)).text), { m }));
-      await until(`all copies of ${name} are equal`, () => copies.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), { m })));
+      await until(`${name} is restored`, async () =>
+        isDeepStrictEqual(JSON.parse((await reader.read(name, key.admin)).text), { m }),
+      );
+      await until(`all copies of ${name} are equal`, () =>
+        copies.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), { m })),
+      );
     }
   });
 

@@ -9,12 +9,26 @@ import { workspace } from "../../../wasm/dist/index.node.js";
 import { checkShares } from "../shares.mjs";
 import { execute, root, run, scratch, service, signingKey, until } from "../support.mjs";
 import {
-  client, content, documentId, metric, needsSeaweed, readyRelay, readyRelays, responds, send, startBalancer, startSeaweed, suite, within,
+  client,
+  content,
+  documentId,
+  metric,
+  needsSeaweed,
+  readyRelay,
+  readyRelays,
+  responds,
+  send,
+  startBalancer,
+  startSeaweed,
+  suite,
+  within,
 } from "./support.mjs";
 
 const key = signingKey();
 const releases = join(root, "../shared/released");
-const tarballs = existsSync(releases) ? readdirSync(releases).filter((name) => name.endsWith("-driftwood-sync.tgz")) : [];
+const tarballs = existsSync(releases)
+  ? readdirSync(releases).filter((name) => name.endsWith("-driftwood-sync.tgz"))
+  : [];
 
 /** Two relays on a new database. @param {import("./support.mjs").Test} t @param {import("./support.mjs").Server} server @param {string[]} extraFlags */
 async function twoRelays(t, server, extraFlags = [], env = {}) {
@@ -28,61 +42,86 @@ async function twoRelays(t, server, extraFlags = [], env = {}) {
 const noise = (bytes) => randomBytes(bytes).toString("base64");
 
 await suite("features across relays", 5, (test) => {
-  test("an attachment in S3 is read and purged through another relay", async (t, server) => {
-    const env = await startSeaweed(t);
-    const { first, second } = await twoRelays(t, server, ["--attachments", "s3://files/live"], env);
-    const [ada, bob] = [await client(t, first, "trip"), await client(t, second, "trip")];
-    const bytes = randomBytes(1_500_000);
-    const ref = await ada.doc.attach(new Blob([bytes]));
-    await ada.save("photo", ref);
-    await bob.sees("photo", ref);
-    assert.ok(bytes.equals(Buffer.from(await (await within("the download", bob.doc.attachment(ref))).arrayBuffer())));
+  test(
+    "an attachment in S3 is read and purged through another relay",
+    async (t, server) => {
+      const env = await startSeaweed(t);
+      const { first, second } = await twoRelays(t, server, ["--attachments", "s3://files/live"], env);
+      const [ada, bob] = [await client(t, first, "trip"), await client(t, second, "trip")];
+      const bytes = randomBytes(1_500_000);
+      const ref = await ada.doc.attach(new Blob([bytes]));
+      await ada.save("photo", ref);
+      await bob.sees("photo", ref);
+      assert.ok(bytes.equals(Buffer.from(await (await within("the download", bob.doc.attachment(ref))).arrayBuffer())));
 
-    assert.equal((await send(second, "DELETE", "/api/documents/trip")).status, 200);
-    const path = `/api/attachments/${createHash("sha256").update(bytes).digest("hex")}?document=trip`;
-    for (const relay of [first, second]) await responds(relay, path, 410);
-    assert.equal((await send(first, "POST", `${path}&size=${bytes.length}`)).status, 410);
-    // A relay on another database knows nothing of the purge, so it reports what is left in the bucket.
-    const observer = await readyRelay(t, [...(await server.createDatabase()).flags, "--attachments", "s3://files/live"], env);
-    assert.deepEqual(JSON.parse((await observer.request("/api/attachments?document=trip")).text).attachments, []);
-  }, needsSeaweed());
+      assert.equal((await send(second, "DELETE", "/api/documents/trip")).status, 200);
+      const path = `/api/attachments/${createHash("sha256").update(bytes).digest("hex")}?document=trip`;
+      for (const relay of [first, second]) await responds(relay, path, 410);
+      assert.equal((await send(first, "POST", `${path}&size=${bytes.length}`)).status, 410);
+      // A relay on another database knows nothing of the purge, so it reports what is left in the bucket.
+      const observer = await readyRelay(
+        t,
+        [...(await server.createDatabase()).flags, "--attachments", "s3://files/live"],
+        env,
+      );
+      assert.deepEqual(JSON.parse((await observer.request("/api/attachments?document=trip")).text).attachments, []);
+    },
+    needsSeaweed(),
+  );
 
-  test("the released package syncs through two relays", async (t, server) => {
-    const { flags, first, second } = await twoRelays(t, server);
-    for (const tarball of tarballs) {
-      const folder = scratch();
-      mkdirSync(folder);
-      await execute("tar", ["-xzf", join(releases, tarball), "--no-same-owner", "-C", folder]);
-      const released = await import(pathToFileURL(join(folder, "package/dist/index.node.js")).href);
-      const clients = [await client(t, first, tarball, undefined, released.open), await client(t, second, tarball, undefined, released.open), await client(t, second, tarball)];
-      for (let round = 0; round < 150; round++) {
-        const { doc, save } = clients[round % clients.length];
-        doc.text("body").insert(0, `word ${round} `);
-        if (round % 7 === 0) doc.text("body").delete(1, 3);
-        if (round % 5 === 0) await save(`round ${round}`, round);
+  test(
+    "the released package syncs through two relays",
+    async (t, server) => {
+      const { flags, first, second } = await twoRelays(t, server);
+      for (const tarball of tarballs) {
+        const folder = scratch();
+        mkdirSync(folder);
+        await execute("tar", ["-xzf", join(releases, tarball), "--no-same-owner", "-C", folder]);
+        const released = await import(pathToFileURL(join(folder, "package/dist/index.node.js")).href);
+        const clients = [
+          await client(t, first, tarball, undefined, released.open),
+          await client(t, second, tarball, undefined, released.open),
+          await client(t, second, tarball),
+        ];
+        for (let round = 0; round < 150; round++) {
+          const { doc, save } = clients[round % clients.length];
+          doc.text("body").insert(0, `word ${round} `);
+          if (round % 7 === 0) doc.text("body").delete(1, 3);
+          if (round % 5 === 0) await save(`round ${round}`, round);
+        }
+        for (const { doc } of clients) await within("the edits are saved", doc.saved("relay"));
+        const reader = await readyRelay(t, flags);
+        const stored = await content(reader, tarball);
+        assert.equal(Object.keys(stored.m).length, 30);
+        clients.push(await client(t, reader, tarball, undefined, released.open));
+        await until("all copies are equal", () => clients.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), stored)));
+        assert.deepEqual(
+          clients.flatMap(({ errors }) => errors),
+          [],
+        );
       }
-      for (const { doc } of clients) await within("the edits are saved", doc.saved("relay"));
-      const reader = await readyRelay(t, flags);
-      const stored = await content(reader, tarball);
-      assert.equal(Object.keys(stored.m).length, 30);
-      clients.push(await client(t, reader, tarball, undefined, released.open));
-      await until("all copies are equal", () => clients.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), stored)));
-      assert.deepEqual(clients.flatMap(({ errors }) => errors), []);
-    }
-  }, tarballs.length === 0 && "needs a released package in ../shared/released");
+    },
+    tarballs.length === 0 && "needs a released package in ../shared/released",
+  );
 
   test("a quota counts the other relay's writes, and a purge frees its share", async (t, server) => {
-    const { first, second } = await twoRelays(t, server, ["--quota", "count/*/:documents=2", "--quota", "size/:bytes=60kB"]);
+    const { first, second } = await twoRelays(t, server, [
+      "--quota",
+      "count/*/:documents=2",
+      "--quota",
+      "size/:bytes=60kB",
+    ]);
     for (const name of ["count/ada/a", "count/ada/b"]) assert.equal((await first.write(name, 1)).status, 200);
     assert.equal((await first.write("size/a", noise(40_000))).status, 200);
     // Usage may lag. A probe that gets through is purged, so that only the first relay's writes can cause the refusal.
     let probes = 0;
-    const refusal = (/** @type {string} */ prefix, /** @type {unknown} */ value) => until(`a write under ${prefix} is refused`, async () => {
-      const name = `${prefix}probe${probes++}`;
-      const response = await second.write(name, value);
-      if (response.status !== 200) return response;
-      await send(second, "DELETE", `/api/documents/${name}`);
-    });
+    const refusal = (/** @type {string} */ prefix, /** @type {unknown} */ value) =>
+      until(`a write under ${prefix} is refused`, async () => {
+        const name = `${prefix}probe${probes++}`;
+        const response = await second.write(name, value);
+        if (response.status !== 200) return response;
+        await send(second, "DELETE", `/api/documents/${name}`);
+      });
     const [count, size] = await Promise.all([refusal("count/ada/", 1), refusal("size/", noise(30_000))]);
     assert.match(count.text, /QUOTA_DOCUMENTS/);
     assert.match(size.text, /QUOTA_BYTES/);
@@ -104,14 +143,20 @@ await suite("features across relays", 5, (test) => {
     away.doc.offline(true);
     away.map.set("offline", true);
     // A log is due for a checkpoint at 4 MiB.
-    for (let round = 0; round < 24; round++) await [ada, bob][round % 2].save("value", new Uint8Array(randomBytes(200_000)));
-    await until("the log is merged", async () => (await database.sql(`SELECT base > 0 FROM driftwood.documents WHERE id = ${documentId("long")}`)) === "t");
+    for (let round = 0; round < 24; round++)
+      await [ada, bob][round % 2].save("value", new Uint8Array(randomBytes(200_000)));
+    await until(
+      "the log is merged",
+      async () =>
+        (await database.sql(`SELECT base > 0 FROM driftwood.documents WHERE id = ${documentId("long")}`)) === "t",
+    );
     assert.ok((await database.rows("records", "long")) < 24);
     await ada.sees("value", bob.map.get("value"));
     away.doc.offline(false);
     await within("the offline edit is saved", away.doc.saved("relay"));
     const late = await client(t, await readyRelay(t, flags), "long");
-    for (const each of [ada, bob, away, late]) await Promise.all([each.sees("value", bob.map.get("value")), each.sees("offline", true)]);
+    for (const each of [ada, bob, away, late])
+      await Promise.all([each.sees("value", bob.map.get("value")), each.sees("offline", true)]);
   });
 
   test("polling delivers a change whose notification was lost", async (t, server) => {
@@ -129,7 +174,8 @@ await suite("features across relays", 5, (test) => {
   test("presence reaches a later client, and ends when its client leaves", async (t, server) => {
     const { database, first, second } = await twoRelays(t, server);
     /** @param {Awaited<ReturnType<typeof client>>} observer @param {object[]} states */
-    const shows = ({ doc }, ...states) => until("the presence arrives", () => isDeepStrictEqual([...doc.presence.others.values()], states));
+    const shows = ({ doc }, ...states) =>
+      until("the presence arrives", () => isDeepStrictEqual([...doc.presence.others.values()], states));
     const ada = await client(t, first, "plan");
     ada.doc.presence.set({ name: "Ada Lovelace" });
     await ada.save("value", 1);
@@ -148,8 +194,10 @@ await suite("features across relays", 5, (test) => {
     for (const name of ["notes/a", "notes/b", "notes0", "other"]) await first.write(name, name);
     const notes = await workspace("notes/", { relay: second.url, namespace: randomUUID() });
     t.after(() => notes.close());
-    const lists = (/** @type {string[]} */ ...names) => until(`the names [${names.join()}]`, () => isDeepStrictEqual(notes.names(), names));
-    const has = (/** @type {string} */ name, /** @type {unknown} */ value) => until(`${name} is downloaded`, async () => isDeepStrictEqual(await notes.read(name), { m: { value } }));
+    const lists = (/** @type {string[]} */ ...names) =>
+      until(`the names [${names.join()}]`, () => isDeepStrictEqual(notes.names(), names));
+    const has = (/** @type {string} */ name, /** @type {unknown} */ value) =>
+      until(`${name} is downloaded`, async () => isDeepStrictEqual(await notes.read(name), { m: { value } }));
     await within("the workspace is synced", notes.synced());
     assert.deepEqual(notes.names(), ["notes/a", "notes/b"]);
     assert.deepEqual(await notes.read("notes/a"), { m: { value: "notes/a" } });
@@ -168,12 +216,16 @@ await suite("features across relays", 5, (test) => {
     assert.deepEqual(notes.deletedNames(), ["notes/c"]);
   });
 
-  test("a guest's workspace follows the shares that are announced to the other relay", (t, server) => checkShares(t, (flags) => twoRelays(t, server, flags)));
+  test("a guest's workspace follows the shares that are announced to the other relay", (t, server) =>
+    checkShares(t, (flags) => twoRelays(t, server, flags)));
 
   test("a revocation reaches the other relay, and a relay that starts later", async (t, server) => {
     const { flags, first, second } = await twoRelays(t, server, ["--auth-key", key.file, "--auth-rule", "*:write"]);
     const [token, unused] = [key.token(), key.token({ device: "phone" })];
-    const [ada, bob] = [await client(t, second, "plan", token), await client(t, second, "plan", key.token({ sub: "bob" }))];
+    const [ada, bob] = [
+      await client(t, second, "plan", token),
+      await client(t, second, "plan", key.token({ sub: "bob" })),
+    ];
     await ada.save("value", 1);
     assert.equal((await first.request("/api/revocations", key.admin, { action: "revoke", user: "ada" })).status, 200);
     assert.match((await ada.gets("UNAUTHENTICATED")).message, /revoked/);
@@ -192,7 +244,9 @@ await suite("features across relays", 5, (test) => {
   test("the size limit counts what the other relay stored", async (t, server) => {
     const { first, second } = await twoRelays(t, server, ["--max-document-bytes", "50kB"]);
     assert.equal(JSON.parse((await first.write("plan", noise(40_000))).text).warnings[0].code, "LIMIT_DOCUMENT_SIZE");
-    const refused = await second.request("/api/documents/plan", undefined, { changes: [{ op: "set", at: ["m"], key: "more", value: noise(30_000) }] });
+    const refused = await second.request("/api/documents/plan", undefined, {
+      changes: [{ op: "set", at: ["m"], key: "more", value: noise(30_000) }],
+    });
     assert.equal(refused.status, 507);
     assert.match(refused.text, /LIMIT_DOCUMENT_SIZE/);
     const ada = await client(t, second, "plan");
@@ -201,7 +255,9 @@ await suite("features across relays", 5, (test) => {
     await ada.gets("LIMIT_DOCUMENT_SIZE");
     assert.deepEqual(Object.keys((await content(first, "plan")).m), ["value"]);
     ada.map.delete("value");
-    await until("deleting makes room", async () => isDeepStrictEqual(Object.keys((await content(first, "plan")).m), ["draft"]));
+    await until("deleting makes room", async () =>
+      isDeepStrictEqual(Object.keys((await content(first, "plan")).m), ["draft"]),
+    );
   });
 
   test("an erased value leaves the database, and the other relay stops serving it", async (t, server) => {
@@ -214,32 +270,50 @@ await suite("features across relays", 5, (test) => {
     assert.deepEqual(await database.holds(secret, kept), [true, true]);
     await within("the erasure is saved", ada.map.erase("secret").saved("relay"));
     await bob.sees("secret", undefined);
-    await until("only the kept value is stored", async () => isDeepStrictEqual(await database.holds(secret, kept), [false, true]));
+    await until("only the kept value is stored", async () =>
+      isDeepStrictEqual(await database.holds(secret, kept), [false, true]),
+    );
 
     const received = [];
     const proxy = await startBalancer(t, [second], (bytes) => received.push(bytes));
     await (await client(t, proxy, "diary")).sees("kept", kept);
-    assert.deepEqual([secret, kept].map((value) => Buffer.concat(received).includes(value)), [false, true]);
+    assert.deepEqual(
+      [secret, kept].map((value) => Buffer.concat(received).includes(value)),
+      [false, true],
+    );
   });
 
   test("a purge removes every trace of a document until it is lifted", async (t, server) => {
-    const { database, flags, first, second } = await twoRelays(t, server, ["--auth-key", key.file, "--auth-rule", "*:write"]);
+    const { database, flags, first, second } = await twoRelays(t, server, [
+      "--auth-key",
+      key.file,
+      "--auth-rule",
+      "*:write",
+    ]);
     const ada = await client(t, first, "private/diary", key.token());
     await ada.save("value", "a secret");
-    assert.deepEqual([await database.holds("private/diary", "a secret"), await database.rows("owners", "private/diary")], [[true, true], 1]);
+    assert.deepEqual(
+      [await database.holds("private/diary", "a secret"), await database.rows("owners", "private/diary")],
+      [[true, true], 1],
+    );
     const purge = await run(["purge", "private/diary", ...database.flags]);
     assert.ok(purge.ok, purge.output);
-    assert.deepEqual([await database.holds("private/diary", "a secret"), await database.rows("owners", "private/diary")], [[false, false], 0]);
+    assert.deepEqual(
+      [await database.holds("private/diary", "a secret"), await database.rows("owners", "private/diary")],
+      [[false, false], 0],
+    );
     await ada.gets("PURGED");
     await ada.doc.close();
     const later = await readyRelay(t, flags);
     await (await client(t, later, "private/diary", key.token())).gets("PURGED");
-    for (const relay of [first, second, later]) assert.equal((await relay.write("private/diary", 1, key.admin)).status, 410);
+    for (const relay of [first, second, later])
+      assert.equal((await relay.write("private/diary", 1, key.admin)).status, 410);
 
     const lift = await run(["purge", "--lift", "private/diary", ...database.flags]);
     assert.ok(lift.ok, lift.output);
     await until("the name is free", async () => (await first.write("private/diary", "new", key.admin)).status === 200);
-    for (const relay of [second, later]) await (await client(t, relay, "private/diary", key.token())).sees("value", "new");
+    for (const relay of [second, later])
+      await (await client(t, relay, "private/diary", key.token())).sees("value", "new");
   });
 
   test("the HTTP API reads and lists what the other relay has just written", async (t, server) => {
@@ -253,23 +327,42 @@ await suite("features across relays", 5, (test) => {
     }
     await watcher.sees("value", 9);
     const { etag } = await send(first, "GET", "/api/documents/notes/a");
-    assert.equal((await send(second, "GET", "/api/documents/notes/a", { headers: { "if-none-match": etag } })).status, 304);
+    assert.equal(
+      (await send(second, "GET", "/api/documents/notes/a", { headers: { "if-none-match": etag } })).status,
+      304,
+    );
 
-    for (const name of ["notes/é", "notes/B", "notes/%00", "notes/%25", "notes0"]) assert.equal((await first.write(name, 1)).status, 200);
+    for (const name of ["notes/é", "notes/B", "notes/%00", "notes/%25", "notes0"])
+      assert.equal((await first.write(name, 1)).status, 200);
     await (await client(t, first, "notes/never written")).synced();
-    const list = async (/** @type {string} */ query) => JSON.parse((await second.request(`/api/documents?${query}`)).text);
+    const list = async (/** @type {string} */ query) =>
+      JSON.parse((await second.request(`/api/documents?${query}`)).text);
     const page = await list("prefix=notes/&limit=3");
     const rest = await list(`prefix=notes/&after=${encodeURIComponent(page.next)}`);
-    assert.deepEqual([page, rest].map(({ documents }) => documents.map(({ name }) => name)), [["notes/\0", "notes/%", "notes/B"], ["notes/a", "notes/é"]]);
+    assert.deepEqual(
+      [page, rest].map(({ documents }) => documents.map(({ name }) => name)),
+      [
+        ["notes/\0", "notes/%", "notes/B"],
+        ["notes/a", "notes/é"],
+      ],
+    );
     assert.equal(`"${rest.documents[0].version}"`, etag);
-    assert.deepEqual((await list("prefix=notes/%25")).documents.map(({ name }) => name), ["notes/%"]);
+    assert.deepEqual(
+      (await list("prefix=notes/%25")).documents.map(({ name }) => name),
+      ["notes/%"],
+    );
   });
 
   test("only the relay that committed a change sends its webhook", async (t, server) => {
     const [database, hook] = [await server.createDatabase(), await service(t)];
     const secret = scratch(`whsec_${noise(32)}`);
-    const [first, second] = await Promise.all(["first", "second"].map((path) => readyRelay(t, [...database.flags, "--webhook", `${hook.url}/${path}`, "--webhook-key", secret])));
-    const posted = (/** @type {string} */ path) => hook.requests.filter(({ url }) => url === path).flatMap(({ body }) => JSON.parse(body).documents);
+    const [first, second] = await Promise.all(
+      ["first", "second"].map((path) =>
+        readyRelay(t, [...database.flags, "--webhook", `${hook.url}/${path}`, "--webhook-key", secret]),
+      ),
+    );
+    const posted = (/** @type {string} */ path) =>
+      hook.requests.filter(({ url }) => url === path).flatMap(({ body }) => JSON.parse(body).documents);
     const [ada, bob] = [await client(t, first, "plan"), await client(t, second, "plan")];
     await bob.synced();
     await ada.save("value", 1);
@@ -285,7 +378,8 @@ await suite("features across relays", 5, (test) => {
     const { first, second } = await twoRelays(t, server);
     const clients = await Promise.all(["a", "b", "c"].map((name) => client(t, first, name)));
     for (const each of clients) await each.save("value", 1);
-    const holds = (/** @type {import("./support.mjs").Relay} */ relay, /** @type {number} */ count) => until(`${count} documents are held`, async () => (await metric(relay, "documents")) === count);
+    const holds = (/** @type {import("./support.mjs").Relay} */ relay, /** @type {number} */ count) =>
+      until(`${count} documents are held`, async () => (await metric(relay, "documents")) === count);
     await holds(first, 3);
     assert.equal(await metric(second, "documents"), 0);
     assert.ok((await metric(first, "deltas_stored_total")) >= 3);
@@ -300,7 +394,9 @@ await suite("features across relays", 5, (test) => {
 
   test("without a standby or a bucket, `replicated` and attachments are refused", async (t, server) => {
     const relay = await readyRelay(t, (await server.createDatabase()).flags);
-    const upload = await send(relay, "PUT", `/api/attachments/${"0".repeat(64)}?document=plan&size=1`, { body: Buffer.from("x") });
+    const upload = await send(relay, "PUT", `/api/attachments/${"0".repeat(64)}?document=plan&size=1`, {
+      body: Buffer.from("x"),
+    });
     assert.equal(JSON.parse(upload.body.toString()).code, "ATTACHMENTS_UNSUPPORTED");
     const ada = await client(t, relay, "plan");
     await assert.rejects(ada.save("value", 1, "replicated"), { code: "NOT_REPLICATED" });

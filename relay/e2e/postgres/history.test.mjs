@@ -1,9 +1,30 @@
 // Version history on relays that share a database.
 import assert from "node:assert/strict";
 import { erasesAfterMemoryIsLowered, stopsAloudAndStillErases } from "../history-limits.mjs";
-import { AUTH, creditsEveryKindOfWrite, dropsTheVersionsOfAReusedName, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, losesNoConfirmedName, NAME, refillsADocumentFromItsHistory, restoresOnce, routes } from "../history.mjs";
+import {
+  AUTH,
+  creditsEveryKindOfWrite,
+  dropsTheVersionsOfAReusedName,
+  erasesAndPurgesEveryVersion,
+  HISTORY,
+  keepsTheFilesOfNamedVersions,
+  losesNoConfirmedName,
+  NAME,
+  refillsADocumentFromItsHistory,
+  restoresOnce,
+  routes,
+} from "../history.mjs";
 import { scratch } from "../support.mjs";
-import { needsSeaweed, prints, readyRelay, readyRelays, refusesToStart, startSeaweed, startServer, suite } from "./support.mjs";
+import {
+  needsSeaweed,
+  prints,
+  readyRelay,
+  readyRelays,
+  refusesToStart,
+  startSeaweed,
+  startServer,
+  suite,
+} from "./support.mjs";
 
 const FLAGS = [...AUTH.slice(0, 4), ...HISTORY];
 
@@ -14,13 +35,20 @@ async function site(t, server) {
     flags: database.flags,
     start: (/** @type {string[]} */ more) => readyRelay(t, [...database.flags, ...more]),
     holds: async (/** @type {string} */ text) =>
-      Number(await database.sql(`SELECT count(*) FROM driftwood.histories WHERE position('${text}'::bytea IN content) > 0`)) > 0,
+      Number(
+        await database.sql(`SELECT count(*) FROM driftwood.histories WHERE position('${text}'::bytea IN content) > 0`),
+      ) > 0,
   };
 }
 
 await suite("version history across relays", 3, (test) => {
   test("the author of every kind of write is named, also after restore and migrate", async (t, server) => {
-    const [database, restored, backup, folder] = [await server.createDatabase(), await server.createDatabase(), scratch(), scratch()];
+    const [database, restored, backup, folder] = [
+      await server.createDatabase(),
+      await server.createDatabase(),
+      scratch(),
+      scratch(),
+    ];
     const [first, second] = await readyRelays(t, 2, [...database.flags, ...FLAGS]);
     const blame = await creditsEveryKindOfWrite(t, first, second);
     const versions = await routes(first).list();
@@ -56,15 +84,19 @@ await suite("version history across relays", 3, (test) => {
       await prints(["backup", backup, ...database.flags], /1 documents/);
       await edit(relay);
       await prints(["restore", backup, ...restored.flags], /1 documents/);
-      const row = await database.sql("select format('%L, %L, %s, %L', id, name, stamp, content) from driftwood.histories");
+      const row = await database.sql(
+        "select format('%L, %L, %s, %L', id, name, stamp, content) from driftwood.histories",
+      );
       await restored.sql(`delete from driftwood.histories; insert into driftwood.histories values (${row})`);
       return readyRelay(t, [...restored.flags, ...HISTORY]);
     });
   });
 
-  test("a history stops aloud at the memory limit, still erases, and resumes", async (t, server) => stopsAloudAndStillErases(t, await site(t, server)));
+  test("a history stops aloud at the memory limit, still erases, and resumes", async (t, server) =>
+    stopsAloudAndStillErases(t, await site(t, server)));
 
-  test("a history that an erasure cannot reach leaves the database", async (t, server) => erasesAfterMemoryIsLowered(t, await site(t, server)));
+  test("a history that an erasure cannot reach leaves the database", async (t, server) =>
+    erasesAfterMemoryIsLowered(t, await site(t, server)));
 
   test("--database-ignore-fsync covers histories", async (t) => {
     const { flags } = await startServer(t, { settings: { fsync: "off" } });
@@ -76,11 +108,23 @@ await suite("version history across relays", 3, (test) => {
 
   test("no confirmed name is lost when relays are killed", async (t, server) => {
     const { flags } = await server.createDatabase();
-    await losesNoConfirmedName(t, 2, (_, port) => readyRelay(t, [...flags, ...HISTORY, "--listen", `127.0.0.1:${port}`]));
+    await losesNoConfirmedName(t, 2, (_, port) =>
+      readyRelay(t, [...flags, ...HISTORY, "--listen", `127.0.0.1:${port}`]),
+    );
   });
 
-  test("the files of named versions stay in the bucket", async (t, server) => {
-    const [env, flags] = [await startSeaweed(t), ["--attachments", "s3://files/live", "--expire", "notes/:attachments=1s", ...HISTORY]];
-    await keepsTheFilesOfNamedVersions(t, ...(await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...flags], env)));
-  }, needsSeaweed());
+  test(
+    "the files of named versions stay in the bucket",
+    async (t, server) => {
+      const [env, flags] = [
+        await startSeaweed(t),
+        ["--attachments", "s3://files/live", "--expire", "notes/:attachments=1s", ...HISTORY],
+      ];
+      await keepsTheFilesOfNamedVersions(
+        t,
+        ...(await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...flags], env)),
+      );
+    },
+    needsSeaweed(),
+  );
 });

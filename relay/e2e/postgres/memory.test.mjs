@@ -9,7 +9,16 @@ const BLANK = new Uint8Array(250_000);
 async function fill(writer, prefix, max) {
   const refused = new Promise((done) => writer.doc.on("error", () => done(false)));
   for (let saved = 0; saved < max; saved++) {
-    if (!(await Promise.race([writer.save(`${prefix}${saved}`, BLANK).then(() => true, () => false), refused]))) return saved;
+    if (
+      !(await Promise.race([
+        writer.save(`${prefix}${saved}`, BLANK).then(
+          () => true,
+          () => false,
+        ),
+        refused,
+      ]))
+    )
+      return saved;
   }
   return max;
 }
@@ -17,7 +26,11 @@ async function fill(writer, prefix, max) {
 await suite("memory", 3, (test) => {
   test("a quota counts content that compresses well", async (t, server) => {
     const { flags } = await server.createDatabase();
-    const writer = await client(t, await readyRelay(t, [...flags, "--quota", "users/*/:bytes=256KiB"]), "users/ada/frames");
+    const writer = await client(
+      t,
+      await readyRelay(t, [...flags, "--quota", "users/*/:bytes=256KiB"]),
+      "users/ada/frames",
+    );
     assert.equal(await fill(writer, "frame", 100), 8);
     await writer.gets("QUOTA_BYTES");
   });

@@ -4,7 +4,18 @@ import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { root, scratch, until } from "../support.mjs";
-import { client, content, databaseUrl, prints, readyRelay, readyRelays, refusesToStart, startServer, storeFlags, suite } from "./support.mjs";
+import {
+  client,
+  content,
+  databaseUrl,
+  prints,
+  readyRelay,
+  readyRelays,
+  refusesToStart,
+  startServer,
+  storeFlags,
+  suite,
+} from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Database} Database */
 
@@ -15,19 +26,27 @@ const CURRENT = "Driftwood schema revision 4";
 const revision = (database) => database.sql("SELECT obj_description('driftwood.meta'::regclass)");
 
 /** Creates the schema as 0.1.1 does. @param {Database} database */
-const createFirstSchema = (database) => database.sql("CREATE SCHEMA driftwood", FIRST_SCHEMA, "UPDATE driftwood.meta SET version = 1");
+const createFirstSchema = (database) =>
+  database.sql("CREATE SCHEMA driftwood", FIRST_SCHEMA, "UPDATE driftwood.meta SET version = 1");
 
 /** Adds a user that may change rows but not the schema, and returns its flags. @param {{ port: number }} server @param {Database} database */
 async function limitedUser(server, database) {
   const user = `user_${database.name}`;
-  await database.sql(`CREATE ROLE ${user} LOGIN PASSWORD 'secret'`, `GRANT USAGE ON SCHEMA driftwood TO ${user}`, `GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA driftwood TO ${user}`);
+  await database.sql(
+    `CREATE ROLE ${user} LOGIN PASSWORD 'secret'`,
+    `GRANT USAGE ON SCHEMA driftwood TO ${user}`,
+    `GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA driftwood TO ${user}`,
+  );
   return storeFlags(databaseUrl([server.port], database.name, `${user}:secret`));
 }
 
 await suite("migration", 4, (test) => {
   test("the statements of the first schema are those of 0.1.1", () => {
     const statements = FIRST_SCHEMA.replaceAll(/--.*|\s/g, "");
-    assert.equal(createHash("sha256").update(statements).digest("hex"), "56aef7f7367c9a844354b84278b9402cc44224fce1cead75c954d924bc4e21bb");
+    assert.equal(
+      createHash("sha256").update(statements).digest("hex"),
+      "56aef7f7367c9a844354b84278b9402cc44224fce1cead75c954d924bc4e21bb",
+    );
   });
 
   test("relays upgrade the first schema together, while another relay writes", async (t, server) => {
@@ -89,9 +108,17 @@ await suite("migration", 4, (test) => {
     const [source, copy] = [await server.createDatabase(), await server.createDatabase()];
     await Promise.all([source, copy].map(createFirstSchema));
     await copy.sql("DELETE FROM driftwood.meta");
-    await source.sql("CREATE PUBLICATION everything FOR ALL TABLES", "SELECT pg_create_logical_replication_slot('copy', 'pgoutput')");
-    await copy.sql(`CREATE SUBSCRIPTION copy CONNECTION '${source.url}' PUBLICATION everything WITH (create_slot = false)`);
-    await until("the tables are copied", async () => (await copy.sql("SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel")) === "t");
+    await source.sql(
+      "CREATE PUBLICATION everything FOR ALL TABLES",
+      "SELECT pg_create_logical_replication_slot('copy', 'pgoutput')",
+    );
+    await copy.sql(
+      `CREATE SUBSCRIPTION copy CONNECTION '${source.url}' PUBLICATION everything WITH (create_slot = false)`,
+    );
+    await until(
+      "the tables are copied",
+      async () => (await copy.sql("SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel")) === "t",
+    );
 
     const relay = await readyRelay(t, source.flags);
     await source.sql("UPDATE driftwood.meta SET attachments = 's3://files'");
@@ -103,7 +130,9 @@ await suite("migration", 4, (test) => {
   test("a dump that locks the schema postpones the upgrade, not the start", async (t, server) => {
     const database = await server.createDatabase();
     await createFirstSchema(database);
-    const dump = assert.rejects(database.sql("BEGIN", "LOCK driftwood.meta IN ACCESS SHARE MODE", "SELECT pg_sleep(600)"));
+    const dump = assert.rejects(
+      database.sql("BEGIN", "LOCK driftwood.meta IN ACCESS SHARE MODE", "SELECT pg_sleep(600)"),
+    );
     const sleeper = `FROM pg_stat_activity WHERE datname = '${database.name}' AND wait_event = 'PgSleep'`;
     await until("the dump has its lock", () => server.sql(`SELECT pid ${sleeper}`));
     const relay = await readyRelay(t, database.flags);
@@ -118,7 +147,10 @@ await suite("migration", 4, (test) => {
   test("an upgrade can be repeated, and a later revision is left alone", async (t, server) => {
     const database = await server.createDatabase();
     await (await readyRelay(t, database.flags)).write("plan", 1);
-    for (const [before, after] of [["", CURRENT], ["Driftwood schema revision 99", "Driftwood schema revision 99"]]) {
+    for (const [before, after] of [
+      ["", CURRENT],
+      ["Driftwood schema revision 99", "Driftwood schema revision 99"],
+    ]) {
       await database.sql(`COMMENT ON TABLE driftwood.meta IS '${before}'`);
       assert.deepEqual(await content(await readyRelay(t, database.flags), "plan"), { m: { value: 1 } });
       assert.equal(await revision(database), after);

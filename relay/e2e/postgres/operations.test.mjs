@@ -7,8 +7,23 @@ import { createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { certificate, scratch, signingKey, until } from "../support.mjs";
 import {
-  client, content, databaseUrl, documentId, freePort, FULL_SCALE, metric, needsPgBouncer, prints, readyRelay, readyRelays, refusesToStart,
-  send, startPgBouncer, startServer, storeFlags, suite,
+  client,
+  content,
+  databaseUrl,
+  documentId,
+  freePort,
+  FULL_SCALE,
+  metric,
+  needsPgBouncer,
+  prints,
+  readyRelay,
+  readyRelays,
+  refusesToStart,
+  send,
+  startPgBouncer,
+  startServer,
+  storeFlags,
+  suite,
 } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
@@ -23,7 +38,10 @@ async function populate(t, relay) {
   for (let value = 1; value <= 3; value++) await ada.save("value", value);
   await ada.doc.close();
   for (const name of ["notes/b", "gone"]) assert.equal((await relay.write(name, name, key.admin)).status, 200);
-  assert.equal((await send(relay, "DELETE", "/api/documents/gone", { headers: { authorization: `Bearer ${key.admin}` } })).status, 200);
+  assert.equal(
+    (await send(relay, "DELETE", "/api/documents/gone", { headers: { authorization: `Bearer ${key.admin}` } })).status,
+    200,
+  );
 }
 
 /** @param {import("./support.mjs").Relay} relay */
@@ -38,9 +56,15 @@ async function cloneOriginal(database, /** @type {number} */ first, /** @type {n
   const name = "convert_to('copy/' || number, 'UTF8')";
   const replaced = { name, id: `substring(sha256('driftwood document'::bytea || '\\x00'::bytea || ${name}) FOR 16)` };
   for (const table of ["documents", "records"]) {
-    const columns = (await database.sql(`SELECT column_name FROM information_schema.columns WHERE table_schema = 'driftwood' AND table_name = '${table}' AND is_generated = 'NEVER'`)).split("\n");
+    const columns = (
+      await database.sql(
+        `SELECT column_name FROM information_schema.columns WHERE table_schema = 'driftwood' AND table_name = '${table}' AND is_generated = 'NEVER'`,
+      )
+    ).split("\n");
     const values = columns.map((column) => replaced[column] ?? column);
-    await database.sql(`INSERT INTO driftwood.${table} (${columns.join()}) SELECT ${values.join()} FROM driftwood.${table}, generate_series(${first}, ${last}) number WHERE id = ${documentId("original")}`);
+    await database.sql(
+      `INSERT INTO driftwood.${table} (${columns.join()}) SELECT ${values.join()} FROM driftwood.${table}, generate_series(${first}, ${last}) number WHERE id = ${documentId("original")}`,
+    );
   }
   await database.sql("ANALYZE");
 }
@@ -65,7 +89,9 @@ await suite("operations", 4, (test) => {
       assert.equal(await metric(relay, "documents"), 1);
       const bytes = 1024 * Number(execFileSync("ps", ["-o", "rss=", "-p", `${relay.pid}`], { encoding: "utf8" }));
       await relay.stop();
-      t.diagnostic(`${documents} documents: ready in ${readyMs.toFixed(0)} ms, ${(bytes / 1e6).toFixed(1)} MB resident`);
+      t.diagnostic(
+        `${documents} documents: ready in ${readyMs.toFixed(0)} ms, ${(bytes / 1e6).toFixed(1)} MB resident`,
+      );
       return bytes;
     }
     const many = FULL_SCALE ? 1_000_000 : 50_000;
@@ -91,11 +117,16 @@ await suite("operations", 4, (test) => {
   test("a wrong URL, password or right stops the start, and no output has the password", async (t, server) => {
     const database = await server.createDatabase();
     await server.sql("CREATE ROLE limited LOGIN PASSWORD 'right-hunter2'");
-    const url = (password = "right-hunter2", port = server.port, name = database.name) => databaseUrl([port], name, `limited:${password}`);
+    const url = (password = "right-hunter2", port = server.port, name = database.name) =>
+      databaseUrl([port], name, `limited:${password}`);
     const closedPort = await freePort();
     const outputs = await Promise.all([
       refusesToStart(t, ["--store", "postgres"], /--database-url/),
-      refusesToStart(t, storeFlags("postgres://limited:right-hunter2@127.0.0.1:no-port/name"), /invalid database URL.*`port`/),
+      refusesToStart(
+        t,
+        storeFlags("postgres://limited:right-hunter2@127.0.0.1:no-port/name"),
+        /invalid database URL.*`port`/,
+      ),
       refusesToStart(t, storeFlags(url(undefined, closedPort)), /refused/i),
       refusesToStart(t, storeFlags(url(undefined, undefined, "absent")), /"absent" does not exist/),
       refusesToStart(t, storeFlags(url("wrong-hunter2")), /password/),
@@ -105,13 +136,20 @@ await suite("operations", 4, (test) => {
 
     // The schema exists, but the user may only read it.
     await (await readyRelay(t, database.flags)).stop();
-    await database.sql("GRANT USAGE ON SCHEMA driftwood TO limited", "GRANT SELECT ON ALL TABLES IN SCHEMA driftwood TO limited");
+    await database.sql(
+      "GRANT USAGE ON SCHEMA driftwood TO limited",
+      "GRANT SELECT ON ALL TABLES IN SCHEMA driftwood TO limited",
+    );
     outputs.push(await refusesToStart(t, storeFlags(url()), /permission|privilege|right/));
 
     await database.sql("GRANT INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA driftwood TO limited");
     const relay = await readyRelay(t, storeFlags(url()));
     assert.equal((await relay.write("plan", 1)).status, 200);
-    outputs.push(relay.log(), await prints(["doctor", ...storeFlags(url())], /^ok/m), await prints(["--print-config", ...storeFlags(url()), "--bus-url", url()], /database-url/));
+    outputs.push(
+      relay.log(),
+      await prints(["doctor", ...storeFlags(url())], /^ok/m),
+      await prints(["--print-config", ...storeFlags(url()), "--bus-url", url()], /database-url/),
+    );
     for (const output of outputs) assert.doesNotMatch(output, /hunter2/);
   });
 
@@ -138,37 +176,62 @@ await suite("operations", 4, (test) => {
     const frozen = createServer((socket) => socket.on("error", () => {}).resume());
     await once(frozen.listen(0, "127.0.0.1"), "listening");
     t.after(() => frozen.close());
-    const relay = await readyRelay(t, storeFlags(`${databaseUrl([frozen.address().port, server.port], database.name)}?connect_timeout=2`));
+    const relay = await readyRelay(
+      t,
+      storeFlags(`${databaseUrl([frozen.address().port, server.port], database.name)}?connect_timeout=2`),
+    );
     await until("a write succeeds", async () => (await relay.write("plan", 1)).status === 200);
     assert.ok((await database.rows("records", "plan")) > 0);
   });
 
-  test("PgBouncer in transaction mode needs a direct --bus-url", async (t, server) => {
-    const [database, pooler] = [await server.createDatabase(), await startPgBouncer(t, server)];
-    const pooled = databaseUrl([pooler.port], database.name);
-    await Promise.all([[], ["--bus-url", pooled]].map((bus) => refusesToStart(t, [...storeFlags(pooled), ...bus], /--bus-url/)));
-    const [relay] = await readyRelays(t, 2, [...storeFlags(pooled), "--bus-url", database.url]);
-    await relay.write("plan", 1);
-    await prints(["verify", ...storeFlags(pooled)], /^1 documents in \d+ deltas, 0 damaged/m);
-  }, needsPgBouncer());
+  test(
+    "PgBouncer in transaction mode needs a direct --bus-url",
+    async (t, server) => {
+      const [database, pooler] = [await server.createDatabase(), await startPgBouncer(t, server)];
+      const pooled = databaseUrl([pooler.port], database.name);
+      await Promise.all(
+        [[], ["--bus-url", pooled]].map((bus) => refusesToStart(t, [...storeFlags(pooled), ...bus], /--bus-url/)),
+      );
+      const [relay] = await readyRelays(t, 2, [...storeFlags(pooled), "--bus-url", database.url]);
+      await relay.write("plan", 1);
+      await prints(["verify", ...storeFlags(pooled)], /^1 documents in \d+ deltas, 0 damaged/m);
+    },
+    needsPgBouncer(),
+  );
 
   test("sslmode and sslrootcert work as in libpq", async (t, plain) => {
     const [own, other] = [await certificate(), await certificate()];
     const server = await startServer(t, {
       settings: { ssl: "on", listen_addresses: "localhost" },
-      files: { "server.crt": readFileSync(own.cert), "server.key": readFileSync(own.key), "pg_hba.conf": "hostssl all all samehost trust\n" },
+      files: {
+        "server.crt": readFileSync(own.cert),
+        "server.key": readFileSync(own.key),
+        "pg_hba.conf": "hostssl all all samehost trust\n",
+      },
     });
     // The certificate names 127.0.0.1, but not localhost.
-    const flags = (/** @type {string} */ query, host = "127.0.0.1") => storeFlags(`${server.url.replace("127.0.0.1", host)}${query}`);
-    const accepted = [flags(""), flags("?sslmode=require"), flags(`?sslmode=verify-full&sslrootcert=${own.cert}`), flags(`?sslmode=verify-ca&sslrootcert=${own.cert}`, "localhost")];
-    accepted.push(flags(`?sslmode=verify-full&sslrootcert=${scratch(Buffer.from(`\ufeff${readFileSync(own.cert, "utf8")}`, "utf16le"))}`));
+    const flags = (/** @type {string} */ query, host = "127.0.0.1") =>
+      storeFlags(`${server.url.replace("127.0.0.1", host)}${query}`);
+    const accepted = [
+      flags(""),
+      flags("?sslmode=require"),
+      flags(`?sslmode=verify-full&sslrootcert=${own.cert}`),
+      flags(`?sslmode=verify-ca&sslrootcert=${own.cert}`, "localhost"),
+    ];
+    accepted.push(
+      flags(
+        `?sslmode=verify-full&sslrootcert=${scratch(Buffer.from(`\ufeff${readFileSync(own.cert, "utf8")}`, "utf16le"))}`,
+      ),
+    );
     for (const each of accepted) {
       const relay = await readyRelay(t, each);
       assert.equal((await relay.write("plan", 1)).status, 200);
       await relay.stop();
     }
     await Promise.all([
-      ...["require", "verify-ca", "verify-full"].map((mode) => refusesToStart(t, flags(`?sslmode=${mode}&sslrootcert=${other.cert}`), /certificate/)),
+      ...["require", "verify-ca", "verify-full"].map((mode) =>
+        refusesToStart(t, flags(`?sslmode=${mode}&sslrootcert=${other.cert}`), /certificate/),
+      ),
       refusesToStart(t, flags(`?sslmode=verify-full&sslrootcert=${own.cert}`, "localhost"), /certificate/),
       refusesToStart(t, flags(`?sslmode=verify-full&sslrootcert=${scratch()}`), /sslrootcert/),
       refusesToStart(t, flags("?sslmode=disable"), /no encryption/),
@@ -194,7 +257,12 @@ await suite("operations", 4, (test) => {
   });
 
   test("a backup restores into an empty database or a folder", async (t, server) => {
-    const [source, target, file, folder] = [await server.createDatabase(), await server.createDatabase(), scratch(), scratch()];
+    const [source, target, file, folder] = [
+      await server.createDatabase(),
+      await server.createDatabase(),
+      scratch(),
+      scratch(),
+    ];
     await populate(t, await readyRelay(t, [...source.flags, ...AUTHENTICATION]));
     await prints(["backup", file, ...source.flags], /2 documents/);
     await prints(["verify", file], /2 documents/);
@@ -212,7 +280,8 @@ await suite("operations", 4, (test) => {
     const original = await readyRelay(t, ["--data", before, ...AUTHENTICATION]);
     await populate(t, original);
     await original.stop();
-    const details = async (/** @type {string[]} */ flags) => (await prints(["inspect", "notes/a", ...flags], /ada/)).match(/^(digest|replica).*/gm);
+    const details = async (/** @type {string[]} */ flags) =>
+      (await prints(["inspect", "notes/a", ...flags], /ada/)).match(/^(digest|replica).*/gm);
     const expected = await details(["--data", before]);
 
     await prints(["migrate", "--from", before, "--to", database.url], /2 documents/);

@@ -4,14 +4,32 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { certificate, execute, scratch, signingKey, until } from "../support.mjs";
 import {
-  client, databaseUrl, documentId, metric, needsPgBouncer, needsRecentPostgres, prints, readyRelay, refusesToStart, responds, startBalancer,
-  startPgBouncer, startServer, storeFlags, suite, within,
+  client,
+  databaseUrl,
+  documentId,
+  metric,
+  needsPgBouncer,
+  needsRecentPostgres,
+  prints,
+  readyRelay,
+  refusesToStart,
+  responds,
+  startBalancer,
+  startPgBouncer,
+  startServer,
+  storeFlags,
+  suite,
+  within,
 } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 
 const key = signingKey();
-const NEON = { fsync: "off", synchronous_standby_names: "walproposer", "neon.timeline_id": "0123456789abcdef0123456789abcdef" };
+const NEON = {
+  fsync: "off",
+  synchronous_standby_names: "walproposer",
+  "neon.timeline_id": "0123456789abcdef0123456789abcdef",
+};
 
 /** A private CA, and a certificate from it. That of version 3 names 127.0.0.1. @param {1 | 3} version */
 async function issuedCertificate(version) {
@@ -19,8 +37,11 @@ async function issuedCertificate(version) {
   mkdirSync(cwd);
   writeFileSync(join(cwd, "config"), "[req]\ndistinguished_name=name\n[name]\n[names]\nsubjectAltName=IP:127.0.0.1\n");
   const openssl = (/** @type {string} */ args) => execute("openssl", args.split(" "), { cwd });
-  const hasVersion = async () => (await openssl("x509 -in server.crt -noout -text")).stdout.includes(`Version: ${version}`);
-  await openssl("req -config config -x509 -newkey rsa:2048 -nodes -subj /CN=root -addext basicConstraints=CA:TRUE -keyout ca.key -out ca.crt");
+  const hasVersion = async () =>
+    (await openssl("x509 -in server.crt -noout -text")).stdout.includes(`Version: ${version}`);
+  await openssl(
+    "req -config config -x509 -newkey rsa:2048 -nodes -subj /CN=root -addext basicConstraints=CA:TRUE -keyout ca.key -out ca.crt",
+  );
   await openssl("req -config config -newkey rsa:2048 -nodes -subj /CN=database -keyout server.key -out server.csr");
   const signing = "-in server.csr -CA ca.crt -CAkey ca.key -set_serial 1 -out server.crt";
   await openssl(`x509 -req ${signing}${version === 3 ? " -extfile config -extensions names" : ""}`);
@@ -34,7 +55,11 @@ async function issuedCertificate(version) {
 function startTlsServer(t, { cert, key }, recent = false) {
   const access = "hostssl all postgres samehost trust\nhostssl all all samehost scram-sha-256\n";
   const settings = { ssl: "on", listen_addresses: "localhost", password_encryption: "scram-sha-256" };
-  return startServer(t, { recent, settings, files: { "server.crt": readFileSync(cert), "server.key": readFileSync(key), "pg_hba.conf": access } });
+  return startServer(t, {
+    recent,
+    settings,
+    files: { "server.crt": readFileSync(cert), "server.key": readFileSync(key), "pg_hba.conf": access },
+  });
 }
 
 /** Checks that a relay starts and stores a change. @param {Test} t @param {string} url @param {object} [env] */
@@ -57,7 +82,12 @@ async function limitedDatabase(t, server, limit) {
     if (bytes.includes("too many connections")) seen.refusals++;
   });
   const url = databaseUrl([Number(new URL(proxy.url).port)], name, name);
-  return { flags: [...storeFlags(url), "--auth-key", key.file, "--auth-rule", "*:write"], seen, connections: proxy.connections, whileLocked };
+  return {
+    flags: [...storeFlags(url), "--auth-key", key.file, "--auth-rule", "*:write"],
+    seen,
+    connections: proxy.connections,
+    whileLocked,
+  };
 }
 
 /**
@@ -65,7 +95,10 @@ async function limitedDatabase(t, server, limit) {
  * user. Further ones would wait for a turn instead of a connection.
  * @param {import("./support.mjs").Relay} relay
  */
-const burst = (relay) => Promise.all(["ada", "ada", "bob", "bob"].map(async (sub) => (await relay.request("/api/documents", key.token({ sub }))).status));
+const burst = (relay) =>
+  Promise.all(
+    ["ada", "ada", "bob", "bob"].map(async (sub) => (await relay.request("/api/documents", key.token({ sub }))).status),
+  );
 const ALL_SERVED = [200, 200, 200, 200];
 
 await suite("providers", 4, (test) => {
@@ -92,29 +125,40 @@ await suite("providers", 4, (test) => {
     await refusesToStart(t, server.flags, /fsync = off.*--database-ignore-fsync/);
   });
 
-  test("--database-ignore-fsync covers relays and commands, also through a pooler", async (t) => {
-    const server = await startServer(t, { settings: { fsync: "off" } });
-    const [pooler, target, file] = [await startPgBouncer(t, server), await server.createDatabase(), scratch()];
-    const flags = [...storeFlags(databaseUrl([pooler.port])), "--bus-url", server.url, "--database-ignore-fsync"];
-    const ada = await client(t, await readyRelay(t, flags), "plan");
-    await ada.save("value", 1);
-    await assert.rejects(ada.save("value", 2, "replicated"), { code: "NOT_REPLICATED" });
-    await prints(["doctor", ...flags], /--database-ignore-fsync is set/);
-    await prints(["backup", file, ...flags], /1 documents/);
-    await prints(["restore", file, ...target.flags, "--database-ignore-fsync"], /1 documents/);
-    await prints(["purge", "plan", ...flags], /purged/);
-    await refusesToStart(t, [...server.flags, "--database-replicated-storage"], /fsync = off/);
-  }, needsPgBouncer());
+  test(
+    "--database-ignore-fsync covers relays and commands, also through a pooler",
+    async (t) => {
+      const server = await startServer(t, { settings: { fsync: "off" } });
+      const [pooler, target, file] = [await startPgBouncer(t, server), await server.createDatabase(), scratch()];
+      const flags = [...storeFlags(databaseUrl([pooler.port])), "--bus-url", server.url, "--database-ignore-fsync"];
+      const ada = await client(t, await readyRelay(t, flags), "plan");
+      await ada.save("value", 1);
+      await assert.rejects(ada.save("value", 2, "replicated"), { code: "NOT_REPLICATED" });
+      await prints(["doctor", ...flags], /--database-ignore-fsync is set/);
+      await prints(["backup", file, ...flags], /1 documents/);
+      await prints(["restore", file, ...target.flags, "--database-ignore-fsync"], /1 documents/);
+      await prints(["purge", "plan", ...flags], /purged/);
+      await refusesToStart(t, [...server.flags, "--database-replicated-storage"], /fsync = off/);
+    },
+    needsPgBouncer(),
+  );
 
   test("--database-replicated-storage makes `replicated` available without a standby", async (t, server) => {
     const database = await server.createDatabase();
     const first = await readyRelay(t, [...database.flags, "--database-replicated-storage"]);
-    const second = await readyRelay(t, [...database.flags, "--config", scratch("database-replicated-storage = true\n")]);
+    const second = await readyRelay(t, [
+      ...database.flags,
+      "--config",
+      scratch("database-replicated-storage = true\n"),
+    ]);
     const [ada, bob] = [await client(t, first, "plan"), await client(t, second, "plan")];
     await ada.save("value", 1, "replicated");
     await bob.sees("value", 1);
     await within("the other relay reports the change as replicated", bob.doc.saved("replicated"));
-    assert.doesNotMatch(await prints(["doctor", ...database.flags, "--database-replicated-storage"], /declared replicated/), /can lose/);
+    assert.doesNotMatch(
+      await prints(["doctor", ...database.flags, "--database-replicated-storage"], /declared replicated/),
+      /can lose/,
+    );
     await prints(["doctor", ...database.flags], /can lose.*--database-replicated-storage/);
   });
 
@@ -122,12 +166,25 @@ await suite("providers", 4, (test) => {
     const identity = await issuedCertificate(1);
     const server = await startTlsServer(t, identity);
     await server.sql("CREATE ROLE bound LOGIN SUPERUSER PASSWORD 'secret'");
-    for (const [query, version] of [["", "TLSv1.3"], ["sslmode=require&ssl_max_protocol_version=TLSv1.2", "TLSv1.2"], [`sslmode=verify-ca&sslrootcert=${identity.cert}`, "TLSv1.3"]]) {
+    for (const [query, version] of [
+      ["", "TLSv1.3"],
+      ["sslmode=require&ssl_max_protocol_version=TLSv1.2", "TLSv1.2"],
+      [`sslmode=verify-ca&sslrootcert=${identity.cert}`, "TLSv1.3"],
+    ]) {
       const { name } = await server.createDatabase();
       await works(t, `${databaseUrl([server.port], name, "bound:secret")}?channel_binding=require&${query}`);
-      assert.equal(await server.sql(`SELECT DISTINCT version FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE datname = '${name}' AND ssl AND usename = 'bound'`), version);
+      assert.equal(
+        await server.sql(
+          `SELECT DISTINCT version FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE datname = '${name}' AND ssl AND usename = 'bound'`,
+        ),
+        version,
+      );
     }
-    for (const query of ["sslmode=verify-full", `sslrootcert=${identity.ca}`, `sslrootcert=${(await certificate()).cert}`]) {
+    for (const query of [
+      "sslmode=verify-full",
+      `sslrootcert=${identity.ca}`,
+      `sslrootcert=${(await certificate()).cert}`,
+    ]) {
       await refusesToStart(t, storeFlags(`${server.url}?${query}`), /reissue it as X.509 version 3/);
     }
   });
@@ -139,31 +196,62 @@ await suite("providers", 4, (test) => {
     await works(t, `${url}&sslrootcert=env:DATABASE_CA`, { DATABASE_CA: readFileSync(identity.ca, "utf8") });
     await Promise.all([
       refusesToStart(t, storeFlags(url), /UnknownIssuer.*add sslrootcert=FILE/),
-      refusesToStart(t, storeFlags(`${url}&sslrootcert=env:DATABASE_CA`), /sslrootcert env:DATABASE_CA.*unset/, { DATABASE_CA: "" }),
-      refusesToStart(t, storeFlags(`${url}&sslrootcert=env:DATABASE_CA`), /certificate/, { DATABASE_CA: readFileSync(other.ca, "utf8") }),
-      refusesToStart(t, storeFlags(`${url.replace("127.0.0.1", "localhost")}&sslrootcert=${identity.ca}`), /subjectAltName.*verify-ca/),
+      refusesToStart(t, storeFlags(`${url}&sslrootcert=env:DATABASE_CA`), /sslrootcert env:DATABASE_CA.*unset/, {
+        DATABASE_CA: "",
+      }),
+      refusesToStart(t, storeFlags(`${url}&sslrootcert=env:DATABASE_CA`), /certificate/, {
+        DATABASE_CA: readFileSync(other.ca, "utf8"),
+      }),
+      refusesToStart(
+        t,
+        storeFlags(`${url.replace("127.0.0.1", "localhost")}&sslrootcert=${identity.ca}`),
+        /subjectAltName.*verify-ca/,
+      ),
     ]);
   });
 
-  test("sslnegotiation=direct works", async (t) => {
-    const identity = await issuedCertificate(3);
-    const server = await startTlsServer(t, identity, true);
-    for (const query of ["sslmode=require", `sslmode=verify-full&sslrootcert=${identity.ca}`]) await works(t, `${server.url}?sslnegotiation=direct&${query}`);
-  }, needsRecentPostgres());
+  test(
+    "sslnegotiation=direct works",
+    async (t) => {
+      const identity = await issuedCertificate(3);
+      const server = await startTlsServer(t, identity, true);
+      for (const query of ["sslmode=require", `sslmode=verify-full&sslrootcert=${identity.ca}`])
+        await works(t, `${server.url}?sslnegotiation=direct&${query}`);
+    },
+    needsRecentPostgres(),
+  );
 
   test("sslnegotiation=direct on a server without it names the cause", async (t, server) => {
-    await refusesToStart(t, storeFlags(`${server.url}?sslmode=require&sslnegotiation=direct`), /needs PostgreSQL 17 or later, with TLS on/);
+    await refusesToStart(
+      t,
+      storeFlags(`${server.url}?sslmode=require&sslnegotiation=direct`),
+      /needs PostgreSQL 17 or later, with TLS on/,
+    );
   });
 
   test("the parameters of providers and of libpq are honoured, ignored or refused by name", async (t, server) => {
     const database = await server.createDatabase();
-    const ignored = "supa=base-pooler.x&pgbouncer=true&schema=public&connection_limit=1&gssencmode=disable&client_encoding=LATIN1";
-    await works(t, `${database.url}?${ignored}&sslmode=allow&target_session_attrs=primary&keepalives_count=3&fallback_application_name=ada@example`);
-    assert.equal(await server.sql(`SELECT DISTINCT application_name FROM pg_stat_activity WHERE datname = '${database.name}' AND application_name LIKE '%@%'`), "ada@example");
-    await works(t, `postgres://localhost/absent?host=127.0.0.1&port=${server.port}&dbname=${database.name}&user=postgres`);
+    const ignored =
+      "supa=base-pooler.x&pgbouncer=true&schema=public&connection_limit=1&gssencmode=disable&client_encoding=LATIN1";
+    await works(
+      t,
+      `${database.url}?${ignored}&sslmode=allow&target_session_attrs=primary&keepalives_count=3&fallback_application_name=ada@example`,
+    );
+    assert.equal(
+      await server.sql(
+        `SELECT DISTINCT application_name FROM pg_stat_activity WHERE datname = '${database.name}' AND application_name LIKE '%@%'`,
+      ),
+      "ada@example",
+    );
+    await works(
+      t,
+      `postgres://localhost/absent?host=127.0.0.1&port=${server.port}&dbname=${database.name}&user=postgres`,
+    );
     assert.equal(await database.sql(`SELECT count(*) FROM driftwood.documents WHERE id = ${documentId("plan")}`), "1");
     await Promise.all([
-      ...["ssl=true", "sslmode=no-verify", "sslmode=disable&sslmode=verify-full"].map((query) => refusesToStart(t, storeFlags(`${database.url}?${query}`), /server does not support TLS/)),
+      ...["ssl=true", "sslmode=no-verify", "sslmode=disable&sslmode=verify-full"].map((query) =>
+        refusesToStart(t, storeFlags(`${database.url}?${query}`), /server does not support TLS/),
+      ),
       refusesToStart(t, storeFlags(`${database.url}?gssencmode=require`), /`gssencmode`.*not supported/),
       refusesToStart(t, storeFlags(`${database.url}?sslmod=require`), /`sslmod` is unknown/),
     ]);
@@ -210,7 +298,14 @@ await suite("providers", 4, (test) => {
 
   test("a relay needs three connections", async (t, server) => {
     const database = await server.createDatabase();
-    assert.equal((await (await readyRelay(t, [...database.flags, "--database-connections", "3"])).write("plan", 1)).status, 200);
-    await refusesToStart(t, [...server.flags, "--database-connections", "2"], /--database-connections must be at least 3/);
+    assert.equal(
+      (await (await readyRelay(t, [...database.flags, "--database-connections", "3"])).write("plan", 1)).status,
+      200,
+    );
+    await refusesToStart(
+      t,
+      [...server.flags, "--database-connections", "2"],
+      /--database-connections must be at least 3/,
+    );
   });
 });

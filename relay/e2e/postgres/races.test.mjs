@@ -47,7 +47,9 @@ async function claimant(t, relay, name, user, replica) {
   const messages = [];
   socket.on("message", (message) => messages.push(message));
   await once(socket, "open");
-  socket.send(Buffer.from([HELLO, 1, 1, 0, ...randomBytes(8), 1, ...withLength(key.token({ sub: user })), ...withLength("test")]));
+  socket.send(
+    Buffer.from([HELLO, 1, 1, 0, ...randomBytes(8), 1, ...withLength(key.token({ sub: user })), ...withLength("test")]),
+  );
   socket.send(Buffer.from([OPEN, 1, ...withLength(name), 0, 1, ...replica]));
   await until("the relay opens the document", () => messages.some(([tag]) => tag === OPEN));
   return {
@@ -69,7 +71,7 @@ await suite("races between two relays", 4, (test) => {
       const typing = setInterval(() => ada.doc.text("body").insert(0, "x"), 2);
       const [purge, write] = await Promise.all([
         // A write reads the document first, so it needs a head start to win.
-        sleep(round % 12 * 8).then(() => send(purging, "DELETE", `/api/documents/${name}`)),
+        sleep((round % 12) * 8).then(() => send(purging, "DELETE", `/api/documents/${name}`)),
         writing.write(name, 1),
       ]).finally(() => clearInterval(typing));
       assert.equal(purge.status, 200);
@@ -93,11 +95,20 @@ await suite("races between two relays", 4, (test) => {
       const [name, replica] = [`claimed/${round}`, randomBytes(8).fill(1, 7)];
       const claimants = await Promise.all(users.map((user, index) => claimant(t, relays[index], name, user, replica)));
       for (const { write } of round % 2 ? claimants.toReversed() : claimants) write();
-      await until("both users have an answer", () => claimants.every((each) => each.wasRefused() || each.wasAcknowledged()));
+      await until("both users have an answer", () =>
+        claimants.every((each) => each.wasRefused() || each.wasAcknowledged()),
+      );
       const winner = claimants.findIndex((each) => each.wasAcknowledged());
-      assert.deepEqual(claimants.map((each) => [each.wasAcknowledged(), each.wasRefused()]), [[winner === 0, winner === 1], [winner === 1, winner === 0]]);
+      assert.deepEqual(
+        claimants.map((each) => [each.wasAcknowledged(), each.wasRefused()]),
+        [
+          [winner === 0, winner === 1],
+          [winner === 1, winner === 0],
+        ],
+      );
       assert.equal(await database.rows("owners", name), 1);
-      for (const relay of relays) assert.deepEqual(await content(relay, name, key.admin), { m: { author: users[winner] } });
+      for (const relay of relays)
+        assert.deepEqual(await content(relay, name, key.admin), { m: { author: users[winner] } });
       wins[winner]++;
     }
     t.diagnostic(`${ROUNDS} rounds: the users won ${wins.join(" and ")}`);
@@ -108,10 +119,20 @@ await suite("races between two relays", 4, (test) => {
     const wins = [0, 0];
     /** @param {string} name @param {object} condition @param {number} total */
     async function race(name, condition, total) {
-      const changes = (/** @type {number} */ value) => [{ op: "set", at: ["m"], key: "winner", value }, { op: "count", at: ["total"], by: 1 }];
-      const responses = await Promise.all(relays.map((relay, index) => relay.request(`/api/documents/${name}`, undefined, { changes: changes(index) }, condition)));
+      const changes = (/** @type {number} */ value) => [
+        { op: "set", at: ["m"], key: "winner", value },
+        { op: "count", at: ["total"], by: 1 },
+      ];
+      const responses = await Promise.all(
+        relays.map((relay, index) =>
+          relay.request(`/api/documents/${name}`, undefined, { changes: changes(index) }, condition),
+        ),
+      );
       const statuses = responses.map(({ status }) => status);
-      assert.deepEqual(statuses.toSorted((a, b) => a - b), [200, 412]);
+      assert.deepEqual(
+        statuses.toSorted((a, b) => a - b),
+        [200, 412],
+      );
       const winner = statuses.indexOf(200);
       for (const relay of relays) assert.deepEqual(await content(relay, name), { m: { winner }, total });
       wins[winner]++;
@@ -121,7 +142,8 @@ await suite("races between two relays", 4, (test) => {
       // A relay that has the document open must not judge by its own copy.
       if (round % 2) for (const relay of relays) await (await client(t, relay, name)).synced();
       await race(name, { "if-none-match": "*" }, 1);
-      for (const [index, relay] of relays.entries()) await race(name, { "if-match": (await send(relay, "GET", `/api/documents/${name}`)).etag }, 2 + index);
+      for (const [index, relay] of relays.entries())
+        await race(name, { "if-match": (await send(relay, "GET", `/api/documents/${name}`)).etag }, 2 + index);
     }
     t.diagnostic(`${3 * ROUNDS} races: the relays won ${wins.join(" and ")}`);
   });
@@ -137,8 +159,13 @@ await suite("races between two relays", 4, (test) => {
           { op: "assign", at: ["sum"], kind: "counter", value: 5 * round },
           { op: "count", at: ["requests"], by: 1 },
         ];
-        const responses = await Promise.all(relays.map((relay) => relay.request("/api/documents/invoice", undefined, { changes })));
-        assert.deepEqual(responses.map(({ status }) => status), [200, 200]);
+        const responses = await Promise.all(
+          relays.map((relay) => relay.request("/api/documents/invoice", undefined, { changes })),
+        );
+        assert.deepEqual(
+          responses.map(({ status }) => status),
+          [200, 200],
+        );
         const { state, sum, requests } = await content(relays[0], "invoice");
         assert.deepEqual([state, sum, requests], [`paid ${round}`, 5 * round, 2 * round]);
       }
@@ -152,17 +179,27 @@ await suite("races between two relays", 4, (test) => {
 
   test("a restore and a write take effect one after another, while clients type", async (t, server) => {
     const relays = await readyRelays(t, 2, [...(await server.createDatabase()).flags, "--history", "*"]);
-    const assign = (value) => relays[1].request("/api/documents/memo", undefined, { changes: [{ op: "assign", at: ["state"], kind: "text", value }] });
+    const assign = (value) =>
+      relays[1].request("/api/documents/memo", undefined, {
+        changes: [{ op: "assign", at: ["state"], kind: "text", value }],
+      });
     await assign("AAAA");
-    const { versions: [{ id }] } = JSON.parse((await relays[0].request("/api/history?document=memo")).text);
+    const {
+      versions: [{ id }],
+    } = JSON.parse((await relays[0].request("/api/history?document=memo")).text);
     const typists = await Promise.all(relays.map((relay) => client(t, relay, "memo")));
     const typing = setInterval(() => typists.forEach(({ doc }) => doc.text("body").insert(0, "x")), 15);
     try {
       for (let round = 0; round < 8; round++) {
         await assign("zzzz");
-        const restore = relays[0].request(`/api/history/versions/${id}/restore?document=memo`, undefined, { only: ["state"] });
+        const restore = relays[0].request(`/api/history/versions/${id}/restore?document=memo`, undefined, {
+          only: ["state"],
+        });
         const responses = await Promise.all([restore, assign("BBBB")]);
-        assert.deepEqual(responses.map(({ status }) => status), [200, 200]);
+        assert.deepEqual(
+          responses.map(({ status }) => status),
+          [200, 200],
+        );
         assert.match((await content(relays[0], "memo")).state, /^(AAAA|BBBB)$/);
       }
     } finally {
@@ -186,17 +223,21 @@ await suite("races between two relays", 4, (test) => {
     assert.ok((await database.holds(...allSecrets)).every(Boolean));
 
     for (const { clients } of rounds) {
-      await Promise.all(clients.map(async (each, index) => {
-        each.map.erase(`secret${1 - index}`);
-        for (const value of [1, 2]) await each.save(`kept${index}`, value);
-      }));
+      await Promise.all(
+        clients.map(async (each, index) => {
+          each.map.erase(`secret${1 - index}`);
+          for (const value of [1, 2]) await each.save(`kept${index}`, value);
+        }),
+      );
     }
     await until("no row holds an erased value", async () => !(await database.holds(...allSecrets)).includes(true));
     const [reader, expected] = [await readyRelay(t, database.flags), { m: { kept0: 2, kept1: 2 } }];
     for (const { name, clients } of rounds) {
       assert.deepEqual(await content(reader, name), expected);
       assert.equal(await database.sql(`SELECT base > 0 FROM driftwood.documents WHERE id = ${documentId(name)}`), "t");
-      await until(`all copies of ${name} are equal`, () => clients.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), expected)));
+      await until(`all copies of ${name} are equal`, () =>
+        clients.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), expected)),
+      );
     }
     t.diagnostic(`${ROUNDS} rounds`);
   });

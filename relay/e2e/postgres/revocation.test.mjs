@@ -2,7 +2,17 @@
 import assert from "node:assert/strict";
 import { run, scratch, signingKey, until } from "../support.mjs";
 import { filePath, stalledDownload, stalledUpload, storeFile } from "../transfers.mjs";
-import { client, content, needsSeaweed, readyRelay, readyRelays, responds, send, startSeaweed, suite } from "./support.mjs";
+import {
+  client,
+  content,
+  needsSeaweed,
+  readyRelay,
+  readyRelays,
+  responds,
+  send,
+  startSeaweed,
+  suite,
+} from "./support.mjs";
 
 const key = signingKey();
 const AUTHENTICATION = ["--auth-key", key.file, "--auth-rule", "*:write"];
@@ -15,7 +25,8 @@ async function succeeds(...args) {
 }
 
 /** @param {import("../support.mjs").Relay} relay */
-const revokeEve = async (relay) => assert.equal((await relay.request("/api/revocations", key.admin, { action: "revoke", user: "eve" })).status, 200);
+const revokeEve = async (relay) =>
+  assert.equal((await relay.request("/api/revocations", key.admin, { action: "revoke", user: "eve" })).status, 200);
 
 await suite("revocations", 4, (test) => {
   // This test comes first, because it waits 30 seconds for the relay's audit.
@@ -25,7 +36,10 @@ await suite("revocations", 4, (test) => {
     await revokeEve(await readyRelay(t, flags));
     await database.sql("DELETE FROM driftwood.revocations");
     await responds(await readyRelay(t, flags), "/api/documents", 401, eve);
-    await until("the row is back", async () => (await database.sql("SELECT count(*) FROM driftwood.revocations")) === "1");
+    await until(
+      "the row is back",
+      async () => (await database.sql("SELECT count(*) FROM driftwood.revocations")) === "1",
+    );
   });
 
   for (const kind of ["log", "redb", "postgres"]) {
@@ -48,19 +62,23 @@ await suite("revocations", 4, (test) => {
       assert.match(await succeeds("backup", online, ...source.flags), totals);
       await relay.stop();
       assert.match(await succeeds("backup", offline, ...source.flags), totals);
-      const owner = async (/** @type {string[]} */ flags) => /^replica.* eve$/m.exec(await succeeds("inspect", "plan", ...flags))[0];
+      const owner = async (/** @type {string[]} */ flags) =>
+        /^replica.* eve$/m.exec(await succeeds("inspect", "plan", ...flags))[0];
       const expected = await owner(source.flags);
 
       for (const store of ["log", "redb", "postgres"]) {
         for (const backup of [online, offline, undefined]) {
           const { place, flags } = await create(store);
-          const args = backup ? ["restore", backup, ...flags] : ["migrate", "--from", source.place, "--to", place, "--store", store];
+          const args = backup
+            ? ["restore", backup, ...flags]
+            : ["migrate", "--from", source.place, "--to", place, "--store", store];
           const [report, age] = (await succeeds(...args)).split("warning: the backup is ");
           assert.match(report, totals);
           assert.equal(age === undefined, backup === undefined);
           assert.equal(await owner(flags), expected);
           const copy = await readyRelay(t, [...flags, ...AUTHENTICATION]);
-          for (const token of [dated, undated]) assert.match((await copy.read("plan", token)).text, /revoked/, args.join(" "));
+          for (const token of [dated, undated])
+            assert.match((await copy.read("plan", token)).text, /revoked/, args.join(" "));
           assert.deepEqual(await content(copy, "plan", key.token({ sub: "eve" })), { m: { value: 1 } });
           assert.equal((await copy.read("gone", key.admin)).status, 410);
           await copy.stop();
@@ -74,21 +92,32 @@ await suite("revocations", 4, (test) => {
     const flags = [...database.flags, ...AUTHENTICATION];
     const [first, second] = await readyRelays(t, 2, flags);
     const deaf = await readyRelay(t, [...flags, "--bus-url", otherBus.url]);
-    const changes = await Promise.all([second, deaf].map((relay) => stalledUpload(t, relay, "POST /api/documents/plan", key.token({ sub: "eve" }), 100)));
+    const changes = await Promise.all(
+      [second, deaf].map((relay) =>
+        stalledUpload(t, relay, "POST /api/documents/plan", key.token({ sub: "eve" }), 100),
+      ),
+    );
     const [start, posted] = [Date.now(), revokeEve(first)];
     for (const change of changes) assert.match(await change.response(), /^HTTP.1.1 401/);
     t.diagnostic(`the requests ended after ${Date.now() - start} ms`);
     await posted;
   });
 
-  test("revoke ends stalled transfers of a bucket on another relay", async (t, server) => {
-    const flags = [...(await server.createDatabase()).flags, ...AUTHENTICATION, "--attachments", "s3://files/live"];
-    const [first, second] = await readyRelays(t, 2, flags, await startSeaweed(t));
-    await storeFile(first, "plan", key.admin);
-    const eve = key.token({ sub: "eve" });
-    const [download, upload] = [await stalledDownload(t, second, filePath("plan"), eve), await stalledUpload(t, second, `PUT ${filePath("draft")}`, eve)];
-    await revokeEve(first);
-    await download.isCut();
-    assert.match(await upload.response(), /^HTTP.1.1 401/);
-  }, needsSeaweed());
+  test(
+    "revoke ends stalled transfers of a bucket on another relay",
+    async (t, server) => {
+      const flags = [...(await server.createDatabase()).flags, ...AUTHENTICATION, "--attachments", "s3://files/live"];
+      const [first, second] = await readyRelays(t, 2, flags, await startSeaweed(t));
+      await storeFile(first, "plan", key.admin);
+      const eve = key.token({ sub: "eve" });
+      const [download, upload] = [
+        await stalledDownload(t, second, filePath("plan"), eve),
+        await stalledUpload(t, second, `PUT ${filePath("draft")}`, eve),
+      ];
+      await revokeEve(first);
+      await download.isCut();
+      assert.match(await upload.response(), /^HTTP.1.1 401/);
+    },
+    needsSeaweed(),
+  );
 });

@@ -13,9 +13,14 @@ const WARNING = "the store was restored, copied or failed over";
 /** Three users, each on a relay of their own. They take turns, so that their changes depend on each other. */
 async function startTeam(t, url) {
   const ports = [await freePort(), await freePort(), await freePort()];
-  const start = (at = url) => Promise.all(ports.map((port) => readyRelay(t, [...storeFlags(at), ...AUTHENTICATION, "--listen", `127.0.0.1:${port}`])));
+  const start = (at = url) =>
+    Promise.all(
+      ports.map((port) => readyRelay(t, [...storeFlags(at), ...AUTHENTICATION, "--listen", `127.0.0.1:${port}`])),
+    );
   let relays = await start();
-  const users = await Promise.all(relays.map((relay, index) => client(t, relay, "plan", key.token({ sub: `user${index}` }))));
+  const users = await Promise.all(
+    relays.map((relay, index) => client(t, relay, "plan", key.token({ sub: `user${index}` }))),
+  );
   const m = {};
   return {
     users,
@@ -32,7 +37,10 @@ async function startTeam(t, url) {
       relays = await start(at);
     },
     warnings: () => relays.filter((relay) => relay.log().includes(WARNING)).length,
-    isRestored: () => until("the database has every turn", async () => isDeepStrictEqual(JSON.parse((await relays[0].read("plan", key.admin)).text), { m })),
+    isRestored: () =>
+      until("the database has every turn", async () =>
+        isDeepStrictEqual(JSON.parse((await relays[0].read("plan", key.admin)).text), { m }),
+      ),
   };
 }
 
@@ -132,7 +140,9 @@ await suite("rollback", 3, (test) => {
       await server.start();
     });
     await team.takeTurns();
-    const identity = await server.sql("SELECT seq, convert_from(principal, 'UTF8') FROM driftwood.owners WHERE id = 'identity'");
+    const identity = await server.sql(
+      "SELECT seq, convert_from(principal, 'UTF8') FROM driftwood.owners WHERE id = 'identity'",
+    );
     assert.match(identity, /^0\|.*"system".*"timeline"/);
     assert.equal(team.warnings(), 0);
   });
@@ -140,5 +150,8 @@ await suite("rollback", 3, (test) => {
 
 async function catchUp(primary, standby) {
   const position = await primary.sql("SELECT pg_current_wal_lsn()");
-  await until("the standby catches up", async () => (await standby.sql(`SELECT pg_last_wal_replay_lsn() >= '${position}'`)) === "t");
+  await until(
+    "the standby catches up",
+    async () => (await standby.sql(`SELECT pg_last_wal_replay_lsn() >= '${position}'`)) === "t",
+  );
 }

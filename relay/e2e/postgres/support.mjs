@@ -25,16 +25,20 @@ const postgres = installed("--version", join(binaries, "initdb"));
 const pgbouncer = installed("--version", process.env.DRIFTWOOD_PGBOUNCER ?? "pgbouncer");
 
 export { FULL_SCALE } from "../support.mjs";
-export const needsPostgres = () => missing({ "PostgreSQL (or set DRIFTWOOD_POSTGRES_BIN to the folder of initdb)": postgres });
+export const needsPostgres = () =>
+  missing({ "PostgreSQL (or set DRIFTWOOD_POSTGRES_BIN to the folder of initdb)": postgres });
 export const needsPgBouncer = () => missing({ "PgBouncer (or set DRIFTWOOD_PGBOUNCER to its binary)": pgbouncer });
 const recentBinaries = process.env.DRIFTWOOD_RECENT_POSTGRES_BIN ?? binaries;
 export function needsRecentPostgres() {
   const initdb = installed("--version", join(recentBinaries, "initdb"));
   const version = initdb && Number(/\d+/.exec(execFileSync(initdb, ["--version"], { encoding: "utf8" }))?.[0]);
-  return missing({ "PostgreSQL 17 or later (or set DRIFTWOOD_RECENT_POSTGRES_BIN to the folder of its initdb)": version >= 17 });
+  return missing({
+    "PostgreSQL 17 or later (or set DRIFTWOOD_RECENT_POSTGRES_BIN to the folder of its initdb)": version >= 17,
+  });
 }
 const weed = process.env.DRIFTWOOD_WEED ?? "weed";
-export const needsSeaweed = () => missing({ "SeaweedFS (or set DRIFTWOOD_WEED to its binary)": installed("version", weed) });
+export const needsSeaweed = () =>
+  missing({ "SeaweedFS (or set DRIFTWOOD_WEED to its binary)": installed("version", weed) });
 
 // PostgreSQL and PgBouncer refuse to run as root.
 const idOfNobody = (/** @type {string} */ flag) => Number(execFileSync("id", [flag, "nobody"], { encoding: "utf8" }));
@@ -67,7 +71,9 @@ function writeServerFile(folder, name, content) {
 
 /** @param {string} name @param {string[]} args @param {object} [options] */
 async function postgresTool(name, args, options, folder = binaries) {
-  return (await execute(join(folder, name), args, { env: serverEnv, cwd: tmpdir(), maxBuffer: 1 << 28, ...options })).stdout.trim();
+  return (
+    await execute(join(folder, name), args, { env: serverEnv, cwd: tmpdir(), maxBuffer: 1 << 28, ...options })
+  ).stdout.trim();
 }
 
 /** @type {Set<number>} */
@@ -87,7 +93,11 @@ export async function freePort() {
 }
 
 /** @param {Promise<unknown>} promise */
-const succeeds = (promise) => promise.then(() => true, () => false);
+const succeeds = (promise) =>
+  promise.then(
+    () => true,
+    () => false,
+  );
 
 /**
  * Starts a server process and waits until it is ready.
@@ -117,34 +127,51 @@ async function daemon(program, args, { stopSignal, isReady, ...options }) {
 }
 
 /** A connection URL for one or more loopback ports. @param {number[]} ports */
-export const databaseUrl = (ports, name = "postgres", user = "postgres") => `postgres://${user}@${ports.map((port) => `127.0.0.1:${port}`).join()}/${name}`;
+export const databaseUrl = (ports, name = "postgres", user = "postgres") =>
+  `postgres://${user}@${ports.map((port) => `127.0.0.1:${port}`).join()}/${name}`;
 
 /** The flags that select a database. @param {string} url */
 export const storeFlags = (url) => ["--store", "postgres", "--database-url", url];
 
 /** A document's key in the database, as an SQL literal. @param {string} name */
-export const documentId = (name) => `'\\x${createHash("sha256").update(`driftwood document\0${name}`).digest("hex").slice(0, 32)}'::bytea`;
+export const documentId = (name) =>
+  `'\\x${createHash("sha256").update(`driftwood document\0${name}`).digest("hex").slice(0, 32)}'::bytea`;
 
 /** @param {number} port @param {string} name */
 function database(port, name) {
   const url = databaseUrl([port], name);
   /** Runs the statements in turn, and returns their rows as text. @param {string[]} statements */
-  const sql = (...statements) => postgresTool("psql", ["-XqAt", "-v", "ON_ERROR_STOP=1", ...statements.flatMap((statement) => ["-c", statement]), url]);
+  const sql = (...statements) =>
+    postgresTool("psql", [
+      "-XqAt",
+      "-v",
+      "ON_ERROR_STOP=1",
+      ...statements.flatMap((statement) => ["-c", statement]),
+      url,
+    ]);
   return {
-    name, url, sql,
+    name,
+    url,
+    sql,
     flags: storeFlags(url),
     /** The number of a document's rows in a table. @param {string} table @param {string} document */
-    rows: async (table, document) => Number(await sql(`SELECT count(*) FROM driftwood.${table} WHERE id = ${documentId(document)}`)),
+    rows: async (table, document) =>
+      Number(await sql(`SELECT count(*) FROM driftwood.${table} WHERE id = ${documentId(document)}`)),
     /**
      * Locks a table until `action` ends. It gets a function that counts the statements that wait for the lock.
      * One session does everything, because starting a process for each query can outlast those statements' time limits.
      * @param {string} table @param {(waiting: () => Promise<number>) => Promise<void>} action
      */
     whileLocked: async (table, action) => {
-      const psql = spawn(join(binaries, "psql"), ["-XqAt", "-v", "ON_ERROR_STOP=1", url], { env: serverEnv, stdio: ["pipe", "pipe", "inherit"] });
+      const psql = spawn(join(binaries, "psql"), ["-XqAt", "-v", "ON_ERROR_STOP=1", url], {
+        env: serverEnv,
+        stdio: ["pipe", "pipe", "inherit"],
+      });
       const rows = createInterface(psql.stdout)[Symbol.asyncIterator]();
       const waiting = async () => {
-        psql.stdin.write("SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid));\n");
+        psql.stdin.write(
+          "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid));\n",
+        );
         return Number((await rows.next()).value);
       };
       try {
@@ -164,7 +191,10 @@ function database(port, name) {
     /** Whether any row of any table contains each of these byte strings. @param {(Uint8Array | string)[]} needles */
     async holds(...needles) {
       const dump = await postgresTool("pg_dump", ["--data-only", url]);
-      return needles.map((needle) => dump.includes(Buffer.from(needle).toString("hex")) || (typeof needle === "string" && dump.includes(needle)));
+      return needles.map(
+        (needle) =>
+          dump.includes(Buffer.from(needle).toString("hex")) || (typeof needle === "string" && dump.includes(needle)),
+      );
     },
   };
 }
@@ -177,20 +207,50 @@ function database(port, name) {
 export async function startServer(t, { settings = {}, files = {}, primary, recent = false } = {}) {
   const programs = recent ? recentBinaries : binaries;
   const [folder, port] = [serverFolder(), await freePort()];
-  if (primary) await postgresTool("pg_basebackup", ["-D", folder, "-d", primary.url, "--write-recovery-conf", "--checkpoint=fast", "--no-sync"], account);
-  else await postgresTool("initdb", ["-D", folder, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"], account, programs);
-  const access = ["all postgres 127.0.0.1/32 trust", "replication postgres 127.0.0.1/32 trust", "sameuser all 127.0.0.1/32 trust", "all all 127.0.0.1/32 scram-sha-256"];
+  if (primary)
+    await postgresTool(
+      "pg_basebackup",
+      ["-D", folder, "-d", primary.url, "--write-recovery-conf", "--checkpoint=fast", "--no-sync"],
+      account,
+    );
+  else
+    await postgresTool(
+      "initdb",
+      ["-D", folder, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"],
+      account,
+      programs,
+    );
+  const access = [
+    "all postgres 127.0.0.1/32 trust",
+    "replication postgres 127.0.0.1/32 trust",
+    "sameuser all 127.0.0.1/32 trust",
+    "all all 127.0.0.1/32 scram-sha-256",
+  ];
   const contents = { "pg_hba.conf": access.map((rule) => `host ${rule}\n`).join(""), ...files };
   for (const [name, content] of Object.entries(contents)) writeServerFile(folder, name, content);
-  const all = { port, listen_addresses: "127.0.0.1", unix_socket_directories: "", max_connections: 300, wal_retrieve_retry_interval: "200ms", ...settings };
+  const all = {
+    port,
+    listen_addresses: "127.0.0.1",
+    unix_socket_directories: "",
+    max_connections: 300,
+    wal_retrieve_retry_interval: "200ms",
+    ...settings,
+  };
   const args = ["-D", folder, ...Object.entries(all).map(([name, value]) => `--${name}=${value}`)];
   const main = database(port, "postgres");
   // SIGQUIT ends every server process at once, without a checkpoint. The next start recovers as after a crash.
-  const launch = () => daemon(join(programs, "postgres"), args, { cwd: folder, ...account, stopSignal: "SIGQUIT", isReady: () => succeeds(main.sql("SELECT 1")) });
+  const launch = () =>
+    daemon(join(programs, "postgres"), args, {
+      cwd: folder,
+      ...account,
+      stopSignal: "SIGQUIT",
+      isReady: () => succeeds(main.sql("SELECT 1")),
+    });
   let server = await launch();
   t.after(() => server.stop());
   return {
-    ...main, port,
+    ...main,
+    port,
     crash: () => server.stop(),
     start: async () => void (server = await launch()),
     /** Copies the server's files, and returns a function that puts them back. Both restart the server. */
@@ -220,7 +280,10 @@ export async function startServer(t, { settings = {}, files = {}, primary, recen
 export async function startPair(t, mode) {
   const primary = await startServer(t, { settings: mode === "sync" ? { synchronous_standby_names: "*" } : {} });
   const standby = await startServer(t, { primary });
-  await until("the standby streams", async () => (await primary.sql("SELECT state, sync_state FROM pg_stat_replication")) === `streaming|${mode}`);
+  await until(
+    "the standby streams",
+    async () => (await primary.sql("SELECT state, sync_state FROM pg_stat_replication")) === `streaming|${mode}`,
+  );
   // The standby comes first, so that a relay has to look for the writable server.
   return { primary, standby, url: databaseUrl([standby.port, primary.port]) };
 }
@@ -228,16 +291,36 @@ export async function startPair(t, mode) {
 /** Starts PgBouncer in transaction mode. @param {Test} t @param {Server} server */
 export async function startPgBouncer(t, server) {
   const [folder, port] = [serverFolder(), await freePort()];
-  const configure = (/** @type {Server} */ target) => writeServerFile(folder, "pgbouncer.ini", [
-    "[databases]", `* = host=127.0.0.1 port=${target.port}`,
-    "[pgbouncer]", "listen_addr = 127.0.0.1", `listen_port = ${port}`, "unix_socket_dir =", "auth_type = trust", "auth_file = users.txt",
-    // The pool is smaller than the relays' connection count, so that they share server sessions.
-    "pool_mode = transaction", "default_pool_size = 6", "max_client_conn = 300", "server_login_retry = 1", "",
-  ].join("\n"));
+  const configure = (/** @type {Server} */ target) =>
+    writeServerFile(
+      folder,
+      "pgbouncer.ini",
+      [
+        "[databases]",
+        `* = host=127.0.0.1 port=${target.port}`,
+        "[pgbouncer]",
+        "listen_addr = 127.0.0.1",
+        `listen_port = ${port}`,
+        "unix_socket_dir =",
+        "auth_type = trust",
+        "auth_file = users.txt",
+        // The pool is smaller than the relays' connection count, so that they share server sessions.
+        "pool_mode = transaction",
+        "default_pool_size = 6",
+        "max_client_conn = 300",
+        "server_login_retry = 1",
+        "",
+      ].join("\n"),
+    );
   configure(server);
   writeServerFile(folder, "users.txt", '"postgres" ""\n');
   const isReady = () => succeeds(database(port, "postgres").sql("SELECT 1"));
-  const { stop, reload } = await daemon(pgbouncer, ["pgbouncer.ini"], { cwd: folder, ...account, stopSignal: "SIGKILL", isReady });
+  const { stop, reload } = await daemon(pgbouncer, ["pgbouncer.ini"], {
+    cwd: folder,
+    ...account,
+    stopSignal: "SIGKILL",
+    isReady,
+  });
   t.after(stop);
   return {
     port,
@@ -253,10 +336,25 @@ export async function startPgBouncer(t, server) {
 export async function startSeaweed(t) {
   const folder = serverFolder(tmpdir());
   const credentials = [{ accessKey: "test", secretKey: "test-secret" }];
-  writeServerFile(folder, "s3.json", JSON.stringify({ identities: [{ name: "relay", actions: ["Admin"], credentials }] }));
+  writeServerFile(
+    folder,
+    "s3.json",
+    JSON.stringify({ identities: [{ name: "relay", actions: ["Admin"], credentials }] }),
+  );
   const args = [
-    "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-master.telemetry=false", "-master.peers=none", "-volume.max=64", "-volume.minFreeSpace=0",
-    "-filer.localSocket=filer.sock", "-s3", "-s3.config=s3.json", "-s3.localSocket=s3.sock", "-s3.port.iceberg=0",
+    "-logtostderr",
+    "server",
+    "-dir=.",
+    "-ip=127.0.0.1",
+    "-master.telemetry=false",
+    "-master.peers=none",
+    "-volume.max=64",
+    "-volume.minFreeSpace=0",
+    "-filer.localSocket=filer.sock",
+    "-s3",
+    "-s3.config=s3.json",
+    "-s3.localSocket=s3.sock",
+    "-s3.port.iceberg=0",
   ];
   /** @type {Record<string, string>} */
   const urls = {};
@@ -266,7 +364,11 @@ export async function startSeaweed(t) {
     args.push(`-${service}.port=${port}`, `-${service}.port.grpc=${await freePort()}`);
   }
   // A bucket is a directory of the filer. The write succeeds once a volume is ready.
-  const createBucket = () => fetch(`${urls.filer}/buckets/files/ready`, { method: "PUT", body: "ready" }).then(({ ok }) => ok, () => false);
+  const createBucket = () =>
+    fetch(`${urls.filer}/buckets/files/ready`, { method: "PUT", body: "ready" }).then(
+      ({ ok }) => ok,
+      () => false,
+    );
   const isReady = async () => (await succeeds(fetch(urls.s3))) && createBucket();
   t.after((await daemon(weed, args, { cwd: folder, stopSignal: "SIGKILL", isReady })).stop);
   return { AWS_ENDPOINT_URL: urls.s3, AWS_ACCESS_KEY_ID: "test", AWS_SECRET_ACCESS_KEY: "test-secret" };
@@ -280,7 +382,8 @@ export async function startBalancer(t, relays, onDownload = () => {}) {
   /** @type {Set<import("node:net").Socket>} */
   const sockets = new Set();
   let [turn, gate, isCut] = [0, Promise.resolve(), false];
-  const track = (/** @type {import("node:net").Socket} */ socket) => sockets.add(socket.on("error", () => {}).on("close", () => sockets.delete(socket)));
+  const track = (/** @type {import("node:net").Socket} */ socket) =>
+    sockets.add(socket.on("error", () => {}).on("close", () => sockets.delete(socket)));
   const server = createServer({ noDelay: true }, (near) => {
     track(near);
     void gate.then(() => {
@@ -288,7 +391,10 @@ export async function startBalancer(t, relays, onDownload = () => {}) {
       if (near.destroyed) return;
       const far = connect({ host: "127.0.0.1", port: relays[turn++ % relays.length].port, noDelay: true });
       track(far.on("data", onDownload).on("close", () => near.destroy()));
-      near.on("close", () => far.destroy()).pipe(far).pipe(near);
+      near
+        .on("close", () => far.destroy())
+        .pipe(far)
+        .pipe(near);
     });
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -334,11 +440,15 @@ export async function readyRelay(t, flags, env) {
 }
 
 /** @param {Test} t @param {number} count @param {string[]} flags @param {object} [env] */
-export const readyRelays = (t, count, flags, env) => Promise.all(Array.from({ length: count }, () => readyRelay(t, flags, env)));
+export const readyRelays = (t, count, flags, env) =>
+  Promise.all(Array.from({ length: count }, () => readyRelay(t, flags, env)));
 
 /** Returns the error of a relay that must not start. @param {Test} t @param {string[]} flags @param {RegExp} expected @param {object} [env] */
 export async function refusesToStart(t, flags, expected, env) {
-  const error = await startRelay(t, flags, env).then(() => assert.fail(`the relay started with ${flags.join(" ")}`), String);
+  const error = await startRelay(t, flags, env).then(
+    () => assert.fail(`the relay started with ${flags.join(" ")}`),
+    String,
+  );
   assert.match(error, expected);
   assert.doesNotMatch(error, /panicked/);
   return error;
@@ -353,7 +463,8 @@ export async function prints(args, expected, ok = true) {
 }
 
 /** Waits for a status. @param {Relay} relay @param {string} path @param {number} status @param {string} [token] */
-export const responds = (relay, path, status, token) => until(`${path} responds with ${status}`, async () => (await relay.request(path, token)).status === status);
+export const responds = (relay, path, status, token) =>
+  until(`${path} responds with ${status}`, async () => (await relay.request(path, token)).status === status);
 
 /** A document's content through the HTTP API. @param {Relay} relay @param {string} name @param {string} [token] */
 export async function content(relay, name, token) {
@@ -364,8 +475,16 @@ export async function content(relay, name, token) {
 
 /** An HTTP request with any method. @param {Relay} relay @param {string} method @param {string} path @param {{ headers?: object, body?: Buffer }} options */
 export async function send(relay, method, path, { headers, ...options } = {}) {
-  const response = await fetch(`http://${relay.host}${path}`, { method, headers: { connection: "close", ...headers }, ...options });
-  return { status: response.status, etag: response.headers.get("etag"), body: Buffer.from(await response.arrayBuffer()) };
+  const response = await fetch(`http://${relay.host}${path}`, {
+    method,
+    headers: { connection: "close", ...headers },
+    ...options,
+  });
+  return {
+    status: response.status,
+    etag: response.headers.get("etag"),
+    body: Buffer.from(await response.arrayBuffer()),
+  };
 }
 
 /** The value of a series without labels. @param {Relay} relay @param {string} name */
@@ -383,16 +502,22 @@ export async function within(what, promise) {
 
 /** Opens a document on its own connection. @param {Test} t @param {{ url: string }} relay @param {string} name @param {string} [token] */
 export async function client(t, relay, name, token, openDocument = open) {
-  const doc = await openDocument(name, { relay: relay.url, ...(token && { token }), ...(openDocument === open && { namespace: randomUUID() }) });
+  const doc = await openDocument(name, {
+    relay: relay.url,
+    ...(token && { token }),
+    ...(openDocument === open && { namespace: randomUUID() }),
+  });
   t.after(() => doc.close());
   /** @type {{ code: string, message: string }[]} */
   const errors = [];
   doc.on("error", (error) => errors.push(error));
   return {
-    doc, errors,
+    doc,
+    errors,
     map: doc.map("m"),
     /** Sets a key and waits for the acknowledgement. @param {string} key @param {unknown} value */
-    save: (key, value, level = "relay") => within(`${key} of ${name} is saved`, doc.map("m").set(key, value).saved(level)),
+    save: (key, value, level = "relay") =>
+      within(`${key} of ${name} is saved`, doc.map("m").set(key, value).saved(level)),
     synced: () => within(`${name} is synced`, doc.synced()),
     /** @param {string} code */
     gets: (code) => until(`${code} for ${name}`, () => errors.find((error) => error.code === code)),
@@ -415,13 +540,20 @@ export function suite(title, concurrency, declare) {
     let shared;
     let stopShared = () => {};
     after(() => stopShared());
-    declare((name, body, skip = false) => void it(name, { skip }, async (t) => {
-      try {
-        await body(t, body.length > 1 ? await (shared ??= startServer({ after: (stop) => (stopShared = stop) })) : undefined);
-      } catch (error) {
-        for (const relay of relaysOfTest.get(t)?.slice(-5) ?? []) t.diagnostic(`relay ${relay.host}:\n${relay.log().split("\n").slice(-15).join("\n")}`);
-        throw error;
-      }
-    }));
+    declare(
+      (name, body, skip = false) =>
+        void it(name, { skip }, async (t) => {
+          try {
+            await body(
+              t,
+              body.length > 1 ? await (shared ??= startServer({ after: (stop) => (stopShared = stop) })) : undefined,
+            );
+          } catch (error) {
+            for (const relay of relaysOfTest.get(t)?.slice(-5) ?? [])
+              t.diagnostic(`relay ${relay.host}:\n${relay.log().split("\n").slice(-15).join("\n")}`);
+            throw error;
+          }
+        }),
+    );
   });
 }

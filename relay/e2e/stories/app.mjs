@@ -40,17 +40,20 @@
 
 /** Reads the stored views and summaries directly, because a preview hides and deletes outdated ones. @param {string} [namespace] */
 async function cachedRows(namespace) {
-  const result = (/** @type {IDBRequest} */ request) => new Promise((resolve, reject) => {
-    request.addEventListener("success", () => resolve(request.result));
-    request.addEventListener("error", () => reject(request.error));
-  });
+  const result = (/** @type {IDBRequest} */ request) =>
+    new Promise((resolve, reject) => {
+      request.addEventListener("success", () => resolve(request.result));
+      request.addEventListener("error", () => reject(request.error));
+    });
   const name = namespace === undefined ? "driftwood" : `driftwood:${namespace}`;
   if (!(await indexedDB.databases()).some((database) => database.name === name)) return [];
   const database = await result(indexedDB.open(name));
   const store = database.transaction("records").objectStore("records");
   database.close();
   const [keys, values] = await Promise.all([result(store.getAllKeys()), result(store.getAll())]);
-  return keys.flatMap(([section, note], index) => (/^(view|idx)/.test(section) ? [[section, note, JSON.stringify(values[index])]] : []));
+  return keys.flatMap(([section, note], index) =>
+    /^(view|idx)/.test(section) ? [[section, note, JSON.stringify(values[index])]] : [],
+  );
 }
 
 /**
@@ -96,15 +99,24 @@ export function createApp(driftwood, storageIn, send) {
   }
 
   /** Returns the text of a local copy. `read` rejects offline for a deleted note that the device lacks. @param {string} name */
-  const storedText = (name) => notes.read(name).then((note) => note?.body ?? "", (error) => {
-    if (error.code !== "OFFLINE") throw error;
-    return "";
-  });
+  const storedText = (name) =>
+    notes.read(name).then(
+      (note) => note?.body ?? "",
+      (error) => {
+        if (error.code !== "OFFLINE") throw error;
+        return "";
+      },
+    );
 
   /** Stands in for the workspace. One open document keeps the client connected. @param {object} options */
   async function singleDocuments(options) {
     const home = await driftwood.open("notes/home", options);
-    return { open: (name) => driftwood.open(name, options), on() {}, synced: () => home.synced(), close: () => home.close() };
+    return {
+      open: (name) => driftwood.open(name, options),
+      on() {},
+      synced: () => home.synced(),
+      close: () => home.close(),
+    };
   }
 
   /** @param {{ scope: string, blob?: string, passphrase?: string }} source */
@@ -118,14 +130,26 @@ export function createApp(driftwood, storageIn, send) {
      * With `withoutNamespace`, the npm package uses the default namespace. With `vault`, the workspace is that vault's scope, and the
      * keys come from its blob or are new.
      */
-    async start({ folder, user, relay, token, keepAttachments, summaries, withoutWorkspace, withoutNamespace, vault: source }) {
+    async start({
+      folder,
+      user,
+      relay,
+      token,
+      keepAttachments,
+      summaries,
+      withoutWorkspace,
+      withoutNamespace,
+      vault: source,
+    }) {
       vault = source && (await openVault(source));
       const namespace = withoutNamespace ? undefined : user;
       account = { namespace, storage: storageIn(folder) };
       tokens.set(namespace, token);
       const summarize = summaries ? ({ body = "" }) => body : undefined;
       const options = { ...account, relay, token: () => tokens.get(namespace) };
-      notes = await (withoutWorkspace ? singleDocuments(options) : driftwood.workspace(vault?.scope ?? "notes/", { ...options, vault, keepAttachments, summarize }));
+      notes = await (withoutWorkspace
+        ? singleDocuments(options)
+        : driftwood.workspace(vault?.scope ?? "notes/", { ...options, vault, keepAttachments, summarize }));
       notes.on("error", reportError);
       [changes, hasStorageFailed] = [[], false];
       notes.on("change", (change) => changes.push(change));
@@ -168,7 +192,8 @@ export function createApp(driftwood, storageIn, send) {
       };
       busy = new AbortController();
       do {
-        for (const { reason } of await Promise.allSettled([update(), workspace.read(name)])) if (reason) codes.add(reason.code);
+        for (const { reason } of await Promise.allSettled([update(), workspace.read(name)]))
+          if (reason) codes.add(reason.code);
         await new Promise((resolve) => setTimeout(resolve, 20));
       } while (!busy.signal.aborted);
       return [...codes];
@@ -184,29 +209,32 @@ export function createApp(driftwood, storageIn, send) {
       await doc?.close();
     },
     /** Inserts a text, attaches a file if there is one, and waits until both are saved locally. */
-    write: ({ name, text, file }) => withNote(name, async (doc) => {
-      if (file) doc.map("files").set(text, await doc.attach(new Blob([file])));
-      await doc.text("body").insert(0, text).saved("local");
-    }),
+    write: ({ name, text, file }) =>
+      withNote(name, async (doc) => {
+        if (file) doc.map("files").set(text, await doc.attach(new Blob([file])));
+        await doc.text("body").insert(0, text).saved("local");
+      }),
     /** Inserts each note's name into its text, in one bulk edit. */
     async writeNames({ names }) {
       const { failed } = await notes.update(names, (doc, name) => doc.text("body").insert(0, name));
       if (failed.length > 0) throw failed[0].error;
     },
     /** Sets the reference under a key, or removes it if `reference` is missing. Waits until that is saved locally. */
-    refer: ({ name, key, reference }) => withNote(name, async (doc) => {
-      const files = doc.map("files");
-      await (reference ? files.set(key, reference) : files.delete(key)).saved("local");
-    }),
+    refer: ({ name, key, reference }) =>
+      withNote(name, async (doc) => {
+        const files = doc.map("files");
+        await (reference ? files.set(key, reference) : files.delete(key)).saved("local");
+      }),
     delete: ({ name }) => notes.delete(name),
     discard: ({ name }) => notes.delete(name, { discard: true }),
     restore: ({ name }) => notes.restore(name),
     recover: ({ name }) => notes.recover(name),
     /** Erases a note's text and references. */
-    erase: ({ name }) => withNote(name, async (doc) => {
-      doc.erase(doc.map("files"));
-      await doc.erase(doc.text("body")).saved("local");
-    }),
+    erase: ({ name }) =>
+      withNote(name, async (doc) => {
+        doc.erase(doc.map("files"));
+        await doc.erase(doc.text("body")).saved("local");
+      }),
     /** Removes the local copy. */
     async destroy({ name }) {
       await driftwood.destroy(name, account);
@@ -215,15 +243,23 @@ export function createApp(driftwood, storageIn, send) {
     /** Removes the user's data. Only the npm package has this command. */
     wipe: () => driftwood.wipe(account),
     /** Returns whether an offline device has a file. */
-    hasFile: ({ name, reference }) => withNote(name, (doc) => doc.attachment(reference, { wait: false }).then(() => true, (error) => {
-      if (error.code !== "OFFLINE") throw error;
-      return false;
-    })),
+    hasFile: ({ name, reference }) =>
+      withNote(name, (doc) =>
+        doc.attachment(reference, { wait: false }).then(
+          () => true,
+          (error) => {
+            if (error.code !== "OFFLINE") throw error;
+            return false;
+          },
+        ),
+      ),
     /** @returns {Promise<Stores>} */
     async stores({ names }) {
       const preview = await driftwood.previewWorkspace?.("notes/", account);
       return {
-        copies: Object.fromEntries(await Promise.all(names.map(async (name) => [name, (await notes.read(name))?.body ?? ""]))),
+        copies: Object.fromEntries(
+          await Promise.all(names.map(async (name) => [name, (await notes.read(name))?.body ?? ""])),
+        ),
         recoverable: await notes.expiredNames(),
         unsent: await driftwood.unsent(account),
         trash: notes.deletedNames(),
@@ -249,11 +285,12 @@ export function createApp(driftwood, storageIn, send) {
     /** Deletes the local copies of a note's files that the relay has. */
     evict: ({ name }) => withNote(name, driftwood.evictAttachments),
     /** Waits until the relay has a note, and returns the text that the wait covers. */
-    saved: ({ name }) => withNote(name, async (doc) => {
-      const text = doc.text("body").toString();
-      await doc.saved("relay");
-      return text;
-    }),
+    saved: ({ name }) =>
+      withNote(name, async (doc) => {
+        const text = doc.text("body").toString();
+        await doc.saved("relay");
+        return text;
+      }),
     synced: () => notes.synced(),
     /** Returns the names of the notes whose files await uploading. The npm package also names those with unsent edits. */
     unsent: () => driftwood.unsent(account),
@@ -292,6 +329,9 @@ export function createApp(driftwood, storageIn, send) {
 
   return ({ id, op, ...options }) => {
     const run = async () => commands[op](options);
-    run().then((value) => send({ id, value }), (error) => send({ id, error: describe(error) }));
+    run().then(
+      (value) => send({ id, value }),
+      (error) => send({ id, error: describe(error) }),
+    );
   };
 }

@@ -21,7 +21,13 @@ export async function createDevice(t, { index, profile, user, relay }, { origin,
   /** The commands that the program is running, including those of a user who has signed out. @type {Set<number>} */
   const running = new Set();
   let nextId = 0;
-  const accountOf = (/** @type {string} */ user) => ({ index, profile, relay, user, label: `device ${index} (${profile}, ${user})` });
+  const accountOf = (/** @type {string} */ user) => ({
+    index,
+    profile,
+    relay,
+    user,
+    label: `device ${index} (${profile}, ${user})`,
+  });
 
   /** @param {Reply} reply */
   function onReply(reply) {
@@ -51,11 +57,12 @@ export async function createDevice(t, { index, profile, user, relay }, { origin,
     isRunning: () => program !== undefined,
     isIdle: () => running.size === 0,
     /** Runs a command of `app.mjs`. @param {string} op @param {object} [options] @returns {Promise<Reply>} */
-    request: (op, options) => new Promise((resolve) => {
-      waiting.set(nextId, resolve);
-      running.add(nextId);
-      program.send({ id: nextId++, op, ...options });
-    }),
+    request: (op, options) =>
+      new Promise((resolve) => {
+        waiting.set(nextId, resolve);
+        running.add(nextId);
+        program.send({ id: nextId++, op, ...options });
+      }),
     /** Launches the program if necessary, and signs a user in. @param {string} user @param {string} token @param {object} [options] Further options of `start`. */
     async start(user, token, options) {
       abandonRequests();

@@ -6,7 +6,8 @@ import { Excuses } from "./excuses.mjs";
 const forbidden = { code: "FORBIDDEN", message: "no access" };
 const overQuota = { code: "UPLOAD_FAILED", message: "the changes remain unsent: no room (QUOTA_BYTES)" };
 const download = { code: "DOWNLOAD_FAILED", message: "1 documents could not be downloaded" };
-const explained = (/** @type {Excuses} */ excuses) => [forbidden, overQuota, download].filter((error) => excuses.explains(error));
+const explained = (/** @type {Excuses} */ excuses) =>
+  [forbidden, overQuota, download].filter((error) => excuses.explains(error));
 
 await test("a failed background transfer needs a fault that explains its cause", () => {
   const excuses = new Excuses();

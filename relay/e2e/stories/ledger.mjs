@@ -47,16 +47,32 @@ export class Ledger {
   /** @param {Account} author @param {import("./story.mjs").Step} step @param {string} seen */
   begin(author, { op, name, bytes }, seen = "") {
     const text = ["write", "attach"].includes(op) ? `[${this.now}]` : undefined;
-    const file = bytes && { sha256: createHash("sha256").update(fileContent(text, bytes)).digest("hex"), size: bytes, type: "" };
+    const file = bytes && {
+      sha256: createHash("sha256").update(fileContent(text, bytes)).digest("hex"),
+      size: bytes,
+      type: "",
+    };
     /** @type {Action} */
-    const action = { op, name, author, text, file, seen, began: this.now, ended: Infinity, leftAt: Infinity, isSaved: false };
+    const action = {
+      op,
+      name,
+      author,
+      text,
+      file,
+      seen,
+      began: this.now,
+      ended: Infinity,
+      leftAt: Infinity,
+      isSaved: false,
+    };
     this.actions.push(action);
     return action;
   }
 
   /** Records that a device can reach its relay. @param {number} index */
   markConnected(index) {
-    for (const action of this.actions) if (action.author.index === index) action.leftAt = Math.min(action.leftAt, this.now);
+    for (const action of this.actions)
+      if (action.author.index === index) action.leftAt = Math.min(action.leftAt, this.now);
   }
 
   /** The writes that were saved locally, by one account or by all. @param {Account} [author] */
@@ -66,7 +82,9 @@ export class Ledger {
 
   /** Whether a discard can have covered a write. @param {Action} write */
   #mayBeDiscarded({ name, author, began, leftAt }) {
-    return this.actions.some((it) => it.op === "discard" && it.name === name && it.ended >= (isSame(it.author, author) ? began : leftAt));
+    return this.actions.some(
+      (it) => it.op === "discard" && it.name === name && it.ended >= (isSame(it.author, author) ? began : leftAt),
+    );
   }
 
   /** The saved writes whose file must reach the relays. A discard cancels the upload. */
@@ -92,7 +110,8 @@ export class Ledger {
       for (const item of hasFile ? [write.text, write.file.sha256] : [write.text]) {
         if (isUnaware && this.#forgotten.has(item)) continue;
         const key = `${relay} ${item}`;
-        if (!this.#claims.has(key)) this.#claims.set(key, { relay, item, write, source: `${source} on ${label} in step ${this.now}` });
+        if (!this.#claims.has(key))
+          this.#claims.set(key, { relay, item, write, source: `${source} on ${label} in step ${this.now}` });
       }
     }
   }
@@ -101,15 +120,26 @@ export class Ledger {
   claimWorkspace(account, source, writes) {
     // The acknowledgement of a write from after the loss proves that the device has heard from the relay.
     const loss = this.#losses.get(account.relay);
-    if (loss && source.includes("synced") && writes.some(({ began }) => began > loss.at)) loss.aware.push({ ...account });
+    if (loss && source.includes("synced") && writes.some(({ began }) => began > loss.at))
+      loss.aware.push({ ...account });
     this.claim(account, source, writes);
   }
 
   /** Records the statements in a report. @param {Account} account @param {Report} report @param {Action[]} writes Those saved before it. */
   claimReport(account, { saved, unsent, unsentCount, isSynced }, writes) {
-    this.claim(account, "the note's status", writes.filter(({ name }) => saved.includes(name)));
-    if (unsent) this.claim(account, "unsent()", writes.filter(({ name }) => !unsent.includes(name)));
-    if (isSynced || unsentCount === 0) this.claimWorkspace(account, `the workspace's status.${isSynced ? "synced" : "unsent"}`, writes);
+    this.claim(
+      account,
+      "the note's status",
+      writes.filter(({ name }) => saved.includes(name)),
+    );
+    if (unsent)
+      this.claim(
+        account,
+        "unsent()",
+        writes.filter(({ name }) => !unsent.includes(name)),
+      );
+    if (isSynced || unsentCount === 0)
+      this.claimWorkspace(account, `the workspace's status.${isSynced ? "synced" : "unsent"}`, writes);
   }
 
   /** Returns the claims about a relay so far, so that they can be checked against a later reading. @param {number} relay */
@@ -124,13 +154,17 @@ export class Ledger {
       const { relay, item, write, source } = claim;
       const [isText, { text, files }] = [item === write.text, holdings[write.name]];
       if ((isText ? text : files).includes(item) || this.#mayBeDiscarded(write)) continue;
-      yield violation(STATUS, `${source} covered the ${isText ? "text" : "file of"} ${write.text} in ${write.name}, which relay ${relay} lacks`);
+      yield violation(
+        STATUS,
+        `${source} covered the ${isText ? "text" : "file of"} ${write.text} in ${write.name}, which relay ${relay} lacks`,
+      );
     }
   }
 
   /** Records that a store with these holdings is replaced. @param {number[]} relays @param {Holdings[]} before @param {Holdings[]} after */
   forget(relays, before, after) {
-    const items = (/** @type {Holdings[]} */ holdings) => holdings.flatMap(Object.values).flatMap(({ text, files }) => [...insertions(text), ...files]);
+    const items = (/** @type {Holdings[]} */ holdings) =>
+      holdings.flatMap(Object.values).flatMap(({ text, files }) => [...insertions(text), ...files]);
     for (const item of items(before)) if (!items(after).includes(item)) this.#forgotten.add(item);
     for (const relay of relays) this.#losses.set(relay, { at: this.now, aware: [] });
     for (const [key, { relay }] of this.#claims) if (relays.includes(relay)) this.#claims.delete(key);
@@ -140,14 +174,18 @@ export class Ledger {
   *checkCopy({ label, user }, { stored, open, listed }, writes) {
     for (const write of writes) {
       const { name, text } = write;
-      if (!stored[name].includes(text) && !this.#mayBeDiscarded(write)) yield violation(LOST, `${label} saved ${text} in ${name}, and now has "${stored[name]}"`);
+      if (!stored[name].includes(text) && !this.#mayBeDiscarded(write))
+        yield violation(LOST, `${label} saved ${text} in ${name}, and now has "${stored[name]}"`);
     }
     for (const name of NOTES.filter((it) => !notesOf(user).includes(it))) {
       if (stored[name] || listed.includes(name)) yield violation(AGREE, `${label} has ${name} of another account`);
     }
     for (const [name, text] of [...Object.entries(stored), ...Object.entries(open)]) {
-      const written = [...new Set(insertions(text))].filter((part) => this.actions.some((it) => it.name === name && it.text === part));
-      if (written.join("") !== text) yield violation(AGREE, `${label} has "${text}" in ${name}, which is not what was written there`);
+      const written = [...new Set(insertions(text))].filter((part) =>
+        this.actions.some((it) => it.name === name && it.text === part),
+      );
+      if (written.join("") !== text)
+        yield violation(AGREE, `${label} has "${text}" in ${name}, which is not what was written there`);
     }
   }
 
@@ -156,12 +194,20 @@ export class Ledger {
     const actions = this.actions.filter((it) => it.name === name);
     const deletions = actions.filter(({ op }) => op === "delete" || op === "discard");
     /** @param {Action} deletion @param {Action} other */
-    const covers = (deletion, other) => other === deletion || other.op === "delete" || deletion.seen.includes(other.text)
-      || (other.isSaved && isSame(other.author, deletion.author) && other.ended < deletion.began);
-    if (deletions.some((deletion) => deletion.isSaved && actions.every((other) => covers(deletion, other)))) return false;
+    const covers = (deletion, other) =>
+      other === deletion ||
+      other.op === "delete" ||
+      deletion.seen.includes(other.text) ||
+      (other.isSaved && isSame(other.author, deletion.author) && other.ended < deletion.began);
+    if (deletions.some((deletion) => deletion.isSaved && actions.every((other) => covers(deletion, other))))
+      return false;
     /** @param {Action} write @param {Action} deletion */
-    const isUnseen = (write, deletion) => deletion.ended < (isSame(write.author, deletion.author) ? write.began : write.leftAt);
-    if (actions.some((write) => write.text && write.isSaved && deletions.every((deletion) => isUnseen(write, deletion)))) return true;
+    const isUnseen = (write, deletion) =>
+      deletion.ended < (isSame(write.author, deletion.author) ? write.began : write.leftAt);
+    if (
+      actions.some((write) => write.text && write.isSaved && deletions.every((deletion) => isUnseen(write, deletion)))
+    )
+      return true;
   }
 
   /**
@@ -174,34 +220,55 @@ export class Ledger {
       const readers = reports.filter(([{ user }]) => notesOf(user).includes(name));
       // A workspace downloads a deleted note only when the app asks for it. The npm package's report asks, and the Rust client's does not.
       const isDeleted = readers.every(([, { listed }]) => !listed.includes(name));
-      const holders = readers.filter(([{ profile }, { stored }]) => !(isDeleted && profile === "rust" && stored[name] === ""));
+      const holders = readers.filter(
+        ([{ profile }, { stored }]) => !(isDeleted && profile === "rust" && stored[name] === ""),
+      );
       const copies = [
         ...relays.map((holdings, index) => [`relay ${index}`, holdings[name].text]),
         ...holders.map(([{ label }, { stored }]) => [label, stored[name]]),
-        ...readers.filter(([, { open }]) => name in open).map(([{ label }, { open }]) => [`the open note on ${label}`, open[name]]),
+        ...readers
+          .filter(([, { open }]) => name in open)
+          .map(([{ label }, { open }]) => [`the open note on ${label}`, open[name]]),
       ];
-      const where = (/** @type {(text: string) => boolean} */ test) => copies.filter(([, text]) => test(text)).map(([label]) => label);
-      for (const write of this.savedWrites().filter((it) => it.name === name && isPresent(it) && !this.#mayBeDiscarded(it))) {
+      const where = (/** @type {(text: string) => boolean} */ test) =>
+        copies.filter(([, text]) => test(text)).map(([label]) => label);
+      for (const write of this.savedWrites().filter(
+        (it) => it.name === name && isPresent(it) && !this.#mayBeDiscarded(it),
+      )) {
         const lacking = where((text) => !text.includes(write.text));
-        if (lacking.length > 0) yield violation(lacking.length === copies.length ? LOST : STUCK, `${write.text} in ${name} has not reached ${lacking.join(", ")}`);
+        if (lacking.length > 0)
+          yield violation(
+            lacking.length === copies.length ? LOST : STUCK,
+            `${write.text} in ${name} has not reached ${lacking.join(", ")}`,
+          );
       }
-      if (new Set(copies.map(([, text]) => text)).size > 1) yield violation(AGREE, `${name} differs: ${copies.map(([label, text]) => `${label} has "${text}"`).join(", ")}`);
+      if (new Set(copies.map(([, text]) => text)).size > 1)
+        yield violation(
+          AGREE,
+          `${name} differs: ${copies.map(([label, text]) => `${label} has "${text}"`).join(", ")}`,
+        );
       if (absent.length > 0) continue;
 
-      for (const { seen, began } of this.actions.filter((it) => it.op === "discard" && it.name === name && it.isSaved)) {
+      for (const { seen, began } of this.actions.filter(
+        (it) => it.op === "discard" && it.name === name && it.isSaved,
+      )) {
         const keeping = where((text) => insertions(seen).some((part) => text.includes(part)));
-        if (keeping.length > 0) yield violation(AGREE, `text that step ${began} discarded from ${name} is on ${keeping.join(", ")}`);
+        if (keeping.length > 0)
+          yield violation(AGREE, `text that step ${began} discarded from ${name} is on ${keeping.join(", ")}`);
       }
       const expected = this.#mustBeListed(name) ?? readers[0]?.[1].listed.includes(name);
       for (const [{ label }, { listed }] of readers) {
-        if (listed.includes(name) !== expected) yield violation(AGREE, `${label} ${expected ? "does not list" : "lists the deleted note"} ${name}`);
+        if (listed.includes(name) !== expected)
+          yield violation(AGREE, `${label} ${expected ? "does not list" : "lists the deleted note"} ${name}`);
       }
     }
     for (const { name, text, file, author } of this.#uploadableFiles().filter(isPresent)) {
-      if (!relays[author.relay][name].files.includes(file.sha256)) yield violation(STUCK, `the file of ${text} in ${name} has not reached relay ${author.relay}`);
+      if (!relays[author.relay][name].files.includes(file.sha256))
+        yield violation(STUCK, `the file of ${text} in ${name} has not reached relay ${author.relay}`);
     }
     for (const [{ label }, { isSynced, unsent = [], detail }] of reports) {
-      if (!isSynced || unsent.length > 0) yield violation(STUCK, `${label} is not in sync: ${detail}, unsent [${unsent.join()}]`);
+      if (!isSynced || unsent.length > 0)
+        yield violation(STUCK, `${label} is not in sync: ${detail}, unsent [${unsent.join()}]`);
     }
   }
 }

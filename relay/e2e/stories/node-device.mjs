@@ -9,6 +9,10 @@ import { createApp } from "./app.mjs";
 
 globalThis.WebSocket ??= WebSocket;
 let storage;
-const run = createApp({ ...driftwood, ...attachments, ...encryption }, (folder) => (storage ??= fileStorage(folder)), (reply) => console.log(JSON.stringify(reply)));
+const run = createApp(
+  { ...driftwood, ...attachments, ...encryption },
+  (folder) => (storage ??= fileStorage(folder)),
+  (reply) => console.log(JSON.stringify(reply)),
+);
 for await (const line of createInterface(process.stdin)) run(JSON.parse(line));
 process.exit();

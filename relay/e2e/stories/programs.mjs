@@ -21,7 +21,8 @@ import { chromiumPath, program, until } from "../support.mjs";
 export const SURVIVES_FILE_LIMIT = ["sh", "-c", `trap '' XFSZ; exec "$@"`, "sh"];
 
 /** Makes the kernel refuse a process's writes to files. @param {number} pid @param {boolean} isFull */
-export const limitFiles = (pid, isFull) => execFileSync("prlimit", [`--pid=${pid}`, `--fsize=${isFull ? 0 : "unlimited"}:`]);
+export const limitFiles = (pid, isFull) =>
+  execFileSync("prlimit", [`--pid=${pid}`, `--fsize=${isFull ? 0 : "unlimited"}:`]);
 
 /** @type {Set<number>} */
 const groups = new Set();
@@ -44,7 +45,8 @@ function startGroup([command, ...args], onReply) {
   child.stderr.on("data", (bytes) => (log += bytes));
   child.stdin.on("error", () => {});
   const exited = once(child, "exit").then(([code, signal]) => {
-    if (groups.has(child.pid)) onReply({ error: { code: "CRASH", message: `the process ended with ${code ?? signal}: ${log.slice(-2000)}` } });
+    if (groups.has(child.pid))
+      onReply({ error: { code: "CRASH", message: `the process ended with ${code ?? signal}: ${log.slice(-2000)}` } });
   });
   const kill = () => {
     killGroup(child.pid);
@@ -54,16 +56,29 @@ function startGroup([command, ...args], onReply) {
 }
 
 /** A program that exchanges lines of JSON. @param {string[]} command @returns {Launch} */
-const withJsonLines = (...command) => ({ onReply }) => {
-  const { child, kill } = startGroup([...SURVIVES_FILE_LIMIT, ...command], onReply);
-  // A killed process can leave half a line.
-  createInterface(child.stdout).on("line", (line) => groups.has(child.pid) && onReply(JSON.parse(line)));
-  return { kill, send: (request) => void child.stdin.write(`${JSON.stringify(request)}\n`), setDiskFull: (isFull) => limitFiles(child.pid, isFull) };
-};
+const withJsonLines =
+  (...command) =>
+  ({ onReply }) => {
+    const { child, kill } = startGroup([...SURVIVES_FILE_LIMIT, ...command], onReply);
+    // A killed process can leave half a line.
+    createInterface(child.stdout).on("line", (line) => groups.has(child.pid) && onReply(JSON.parse(line)));
+    return {
+      kill,
+      send: (request) => void child.stdin.write(`${JSON.stringify(request)}\n`),
+      setDiskFull: (isFull) => limitFiles(child.pid, isFull),
+    };
+  };
 
 /** Playwright cannot kill a browser with a persistent profile, so it only connects to this one. @type {Launch} */
 async function inChromium({ folder, origin, onReply }) {
-  const flags = ["--headless", "--no-sandbox", "--disable-gpu", "--disable-background-networking", "--remote-debugging-port=0", `--user-data-dir=${folder}`];
+  const flags = [
+    "--headless",
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-background-networking",
+    "--remote-debugging-port=0",
+    `--user-data-dir=${folder}`,
+  ];
   const { kill, log } = startGroup([chromiumPath, ...flags, "about:blank"], onReply);
   const [endpoint] = await until("Chromium starts", () => /ws:\S+(?=\n)/.exec(log()));
   const [context] = (await chromium.connectOverCDP(endpoint, { timeout: 120_000 })).contexts();
@@ -72,7 +87,9 @@ async function inChromium({ folder, origin, onReply }) {
   await page.exposeFunction("reply", onReply);
   await page.goto(`${origin}/settings`, { timeout: 120_000 });
   await page.evaluate(async () => {
-    const [{ createApp }, ...entries] = await Promise.all(["/app.mjs", "/dist/index.js", "/dist/attachments.js", "/dist/preview.js"].map((path) => import(path)));
+    const [{ createApp }, ...entries] = await Promise.all(
+      ["/app.mjs", "/dist/index.js", "/dist/attachments.js", "/dist/preview.js"].map((path) => import(path)),
+    );
     globalThis.run = createApp(Object.assign({}, ...entries), () => undefined, globalThis.reply);
   });
   const devtools = await context.newCDPSession(page);
@@ -80,8 +97,10 @@ async function inChromium({ folder, origin, onReply }) {
     kill,
     // The call fails only if the browser has ended, which is reported above.
     send: (request) => void page.evaluate((it) => globalThis.run(it), request).catch(() => {}),
-    setDiskFull: (isFull) => devtools.send("Storage.overrideQuotaForOrigin", { origin, ...(isFull && { quotaSize: 1 }) }),
-    evictStorage: () => devtools.send("Storage.clearDataForOrigin", { origin, storageTypes: "indexeddb,local_storage" }),
+    setDiskFull: (isFull) =>
+      devtools.send("Storage.overrideQuotaForOrigin", { origin, ...(isFull && { quotaSize: 1 }) }),
+    evictStorage: () =>
+      devtools.send("Storage.clearDataForOrigin", { origin, storageTypes: "indexeddb,local_storage" }),
   };
 }
 

@@ -12,7 +12,10 @@ const key = signingKey();
 
 /** @param {string} user @param {string} right The right to the shared notes. @param {number} [exp] */
 export function tokenFor(user, right, exp) {
-  const docs = [{ prefix: `notes/${user}/`, right: "write" }, ...(right === "none" ? [] : [{ prefix: "notes/shared/", right }])];
+  const docs = [
+    { prefix: `notes/${user}/`, right: "write" },
+    ...(right === "none" ? [] : [{ prefix: "notes/shared/", right }]),
+  ];
   return key.token({ sub: user, docs, ...(exp && { exp }) });
 }
 
@@ -34,15 +37,17 @@ export async function startRelays(t, { store, relays: count }, origin, server) {
   const bucket = server && (await Bucket.start(t));
   let quota = "none";
   const admin = key.token({ sub: "backend", docs: EVERYTHING });
-  const relays = await Promise.all(Array.from({ length: count }, async () => ({
-    port: await freePort(),
-    data: scratch(),
-    backup: "",
-    quota,
-    isDiskFull: false,
-    /** @type {import("../support.mjs").Relay | undefined} */
-    process: undefined,
-  })));
+  const relays = await Promise.all(
+    Array.from({ length: count }, async () => ({
+      port: await freePort(),
+      data: scratch(),
+      backup: "",
+      quota,
+      isDiskFull: false,
+      /** @type {import("../support.mjs").Relay | undefined} */
+      process: undefined,
+    })),
+  );
   const all = [...relays.keys()];
   /** The relays that share a store with one relay. @param {number} index */
   const sharing = (index) => (database ? all : [index]);
@@ -52,10 +57,19 @@ export async function startRelays(t, { store, relays: count }, origin, server) {
   /** @param {number} index */
   async function start(index) {
     const relay = relays[index];
-    const flags = ["--listen", `127.0.0.1:${relay.port}`, "--auth-key", key.file, "--allow-origin", origin, ...(database?.flags ?? ["--data", relay.data])];
+    const flags = [
+      "--listen",
+      `127.0.0.1:${relay.port}`,
+      "--auth-key",
+      key.file,
+      "--allow-origin",
+      origin,
+      ...(database?.flags ?? ["--data", relay.data]),
+    ];
     if (database) flags.push("--attachments", `s3://files/${database.name}`);
     if (quota !== "none") flags.push("--quota", `notes/:${quota}`);
-    if (store === "linked") flags.push("--peer-token", scratch(key.token({ sub: `relay-${index}`, role: "relay", docs: EVERYTHING })));
+    if (store === "linked")
+      flags.push("--peer-token", scratch(key.token({ sub: `relay-${index}`, role: "relay", docs: EVERYTHING })));
     if (store === "linked" && index > 0) flags.push("--peer", `ws://127.0.0.1:${relays[0].port}`);
     relay.quota = quota;
     relay.process = await startRelay(t, flags, bucket?.env, SURVIVES_FILE_LIMIT);
@@ -71,12 +85,16 @@ export async function startRelays(t, { store, relays: count }, origin, server) {
 
   /** Whether a relay has exited, or is about to after a failed write. @param {import("../support.mjs").Relay} process */
   async function isEnding(process) {
-    const answers = await process.request("/healthz").then(() => true, () => false);
+    const answers = await process.request("/healthz").then(
+      () => true,
+      () => false,
+    );
     return !answers || process.log().includes("fatal storage error");
   }
 
   /** @param {number} index */
-  const isHealthy = (index) => relays[index].process !== undefined && !sharing(index).some((it) => relays[it].isDiskFull);
+  const isHealthy = (index) =>
+    relays[index].process !== undefined && !sharing(index).some((it) => relays[it].isDiskFull);
 
   /** The faults that are in force for a relay's devices. @param {number} index @returns {import("./excuses.mjs").Fault[]} */
   const faultsOf = (index) => [
@@ -89,22 +107,38 @@ export async function startRelays(t, { store, relays: count }, origin, server) {
   async function read(index, names = NOTES) {
     const { process } = relays[index];
     /** Returns the JSON at a path, or `{}`. A relay that is reconnecting to its database responds with 503. @param {string} path */
-    const get = (path) => until(`relay ${index} serves ${path}`, async () => {
-      const { status, text } = await process.request(path, admin);
-      assert.ok([200, 404, 503].includes(status), `relay ${index} responded to ${path} with ${status}: ${text}`);
-      return status !== 503 && JSON.parse(text);
-    });
-    return Object.fromEntries(await Promise.all(names.map(async (name) => {
-      const [{ body = "" }, { attachments = [] }] = await Promise.all([get(`/api/documents/${name}`), get(`/api/attachments?document=${name}`)]);
-      return [name, { text: body, files: attachments.map(({ sha256 }) => sha256) }];
-    })));
+    const get = (path) =>
+      until(`relay ${index} serves ${path}`, async () => {
+        const { status, text } = await process.request(path, admin);
+        assert.ok([200, 404, 503].includes(status), `relay ${index} responded to ${path} with ${status}: ${text}`);
+        return status !== 503 && JSON.parse(text);
+      });
+    return Object.fromEntries(
+      await Promise.all(
+        names.map(async (name) => {
+          const [{ body = "" }, { attachments = [] }] = await Promise.all([
+            get(`/api/documents/${name}`),
+            get(`/api/attachments?document=${name}`),
+          ]);
+          return [name, { text: body, files: attachments.map(({ sha256 }) => sha256) }];
+        }),
+      ),
+    );
   }
 
   await Promise.all(all.map(start));
   return {
     ports: relays.map(({ port }) => ({ port })),
-    sharing, start, kill, isHealthy, faultsOf, read,
-    logs: () => relays.map(({ process }, index) => `relay ${index}:\n${process?.log().split("\n").slice(-10).join("\n") ?? "stopped"}`),
+    sharing,
+    start,
+    kill,
+    isHealthy,
+    faultsOf,
+    read,
+    logs: () =>
+      relays.map(
+        ({ process }, index) => `relay ${index}:\n${process?.log().split("\n").slice(-10).join("\n") ?? "stopped"}`,
+      ),
     /** Restarts the relays with a quota. A relay that is stopped, or whose store fails, gets it with its next start. @param {string} limit */
     async setQuota(limit) {
       quota = limit;

@@ -18,14 +18,25 @@ async function play(t, story, server) {
   try {
     await world.play(t, story, server);
   } catch (error) {
-    t.diagnostic([...world.trace, error.message, ...world.relayLogs(), `replay: DRIFTWOOD_SEED=${story.seed} cargo xtask test --just stories`].join("\n"));
+    t.diagnostic(
+      [
+        ...world.trace,
+        error.message,
+        ...world.relayLogs(),
+        `replay: DRIFTWOOD_SEED=${story.seed} cargo xtask test --just stories`,
+      ].join("\n"),
+    );
     throw error;
   }
 }
 
 await it("the promises hold for a device that first hears of a note after its deletion", { skip }, (t) => {
   const [writer, late, name] = [0, 2, SHARED[0]];
-  const steps = [{ op: "kill", device: late }, ...["write", "saved", "delete", "synced"].map((op) => ({ op, device: writer, name })), { op: "start", device: late }];
+  const steps = [
+    { op: "kill", device: late },
+    ...["write", "saved", "delete", "synced"].map((op) => ({ op, device: writer, name })),
+    { op: "start", device: late },
+  ];
   return play(t, { ...generate(0), steps });
 });
 

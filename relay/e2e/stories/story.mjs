@@ -13,17 +13,38 @@ export const notesOf = (user) => [...SHARED, `notes/${user}/0`];
 export const NOTES = [...new Set(USERS.flatMap(notesOf))];
 
 const STEPS = 60;
-const USES = { write: 10, attach: 3, fetch: 2, open: 3, close: 2, delete: 2, discard: 1, restore: 1, saved: 3, synced: 3 };
+const USES = {
+  write: 10,
+  attach: 3,
+  fetch: 2,
+  open: 3,
+  close: 2,
+  delete: 2,
+  discard: 1,
+  restore: 1,
+  saved: 3,
+  synced: 3,
+};
 /** Each fault of a device or relay, and the step that ends it. */
-const ENDINGS = { offline: "online", silentlyOffline: "online", kill: "start", diskFull: "diskFree", expireToken: "renewToken", killRelay: "startRelay", relayDiskFull: "relayDiskFree" };
+const ENDINGS = {
+  offline: "online",
+  silentlyOffline: "online",
+  kill: "start",
+  diskFull: "diskFree",
+  expireToken: "renewToken",
+  killRelay: "startRelay",
+  relayDiskFull: "relayDiskFree",
+};
 
 /** @param {number} seed */
 function randomness(seed) {
   let count = 0;
-  const below = (/** @type {number} */ limit) => createHash("sha256").update(`${seed} ${count++}`).digest().readUInt32BE() % limit;
+  const below = (/** @type {number} */ limit) =>
+    createHash("sha256").update(`${seed} ${count++}`).digest().readUInt32BE() % limit;
   /** @template T @param {T[]} items */
   const pick = (items) => items[below(items.length)];
-  const weighted = (/** @type {Record<string, number>} */ weights) => pick(Object.entries(weights).flatMap(([key, weight]) => Array(weight).fill(key)));
+  const weighted = (/** @type {Record<string, number>} */ weights) =>
+    pick(Object.entries(weights).flatMap(([key, weight]) => Array(weight).fill(key)));
   return { below, pick, weighted };
 }
 
@@ -34,9 +55,22 @@ export function generate(seed) {
   const store = ["embedded", "linked", "postgres"][seed % 3];
   const losesData = seed % 2 === 1;
   const relays = store === "embedded" ? 1 : 2;
-  const devices = ["node", "chromium", "rust", pick(["node", "rust"])].map((profile) => ({ profile, user: pick(USERS), relay: below(relays) }));
+  const devices = ["node", "chromium", "rust", pick(["node", "rust"])].map((profile) => ({
+    profile,
+    user: pick(USERS),
+    relay: below(relays),
+  }));
   const faults = {
-    offline: 3, silentlyOffline: 2, kill: 4, expireToken: 2, killRelay: 2, switchUser: 2, diskFull: 3, relayDiskFull: 1, right: 2, quota: 1,
+    offline: 3,
+    silentlyOffline: 2,
+    kill: 4,
+    expireToken: 2,
+    killRelay: 2,
+    switchUser: 2,
+    diskFull: 3,
+    relayDiskFull: 1,
+    right: 2,
+    quota: 1,
     ...(losesData && { backup: 2, restoreRelay: 2, wipeRelay: 2 }),
   };
 
@@ -66,11 +100,14 @@ export function generate(seed) {
     const isDisturbed = (/** @type {string} */ kind) => [...current.keys()].some((subject) => subject.startsWith(kind));
     if (op === "right") begin(user, { op, user, right: pick(["read", "none"]) }, { op, user, right: "write" });
     else if (op === "quota") begin(op, { op, quota: pick(["bytes=20kB", "documents=2"]) }, { op, quota: "none" });
-    else if (op === "killRelay" || op === "relayDiskFull") begin(store === "postgres" ? "relays" : `relay ${relay}`, { op, relay }, { op: ENDINGS[op], relay });
-    else if (op === "offline" || op === "silentlyOffline") begin(`link ${device}`, { op, device }, { op: ENDINGS[op], device });
+    else if (op === "killRelay" || op === "relayDiskFull")
+      begin(store === "postgres" ? "relays" : `relay ${relay}`, { op, relay }, { op: ENDINGS[op], relay });
+    else if (op === "offline" || op === "silentlyOffline")
+      begin(`link ${device}`, { op, device }, { op: ENDINGS[op], device });
     else if (op in ENDINGS) begin(`device ${device}`, { op, device }, { op: ENDINGS[op], device });
     else if (op !== "switchUser") steps.push(...(isDisturbed("relay") ? [] : [{ op, relay }]));
-    else if (!current.has(`device ${device}`)) steps.push({ op, device, user: (signedIn[device] = USERS.find((it) => it !== signedIn[device])) });
+    else if (!current.has(`device ${device}`))
+      steps.push({ op, device, user: (signedIn[device] = USERS.find((it) => it !== signedIn[device])) });
   }
 
   while (steps.length < STEPS || current.size > 0) {
@@ -87,6 +124,11 @@ export function generate(seed) {
 
 /** @param {Story} story @param {Step} step */
 export function describeStep({ devices }, { op, device, relay, ...rest }) {
-  const subject = device === undefined ? (relay === undefined ? "all" : `relay ${relay}`) : `device ${device} (${devices[device].profile})`;
+  const subject =
+    device === undefined
+      ? relay === undefined
+        ? "all"
+        : `relay ${relay}`
+      : `device ${device} (${devices[device].profile})`;
   return [`${subject}:`, op, ...Object.values(rest).filter((value) => value !== undefined)].join(" ");
 }

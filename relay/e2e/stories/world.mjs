@@ -38,14 +38,19 @@ export class World {
     const origin = await serveApp(t, "relay/e2e/stories/app.mjs");
     this.#relays = await startRelays(t, story, origin, server);
     const onError = this.#onError.bind(this);
-    this.#devices = await Promise.all(story.devices.map((setup, index) => createDevice(t, { index, ...setup }, { origin, onError, ...this.#relays.ports[setup.relay] })));
+    this.#devices = await Promise.all(
+      story.devices.map((setup, index) =>
+        createDevice(t, { index, ...setup }, { origin, onError, ...this.#relays.ports[setup.relay] }),
+      ),
+    );
     await Promise.all(this.#devices.map((device) => this.#signIn(device)));
     this.trace.push(...this.#devices.map(({ account }) => `${account.label} uses relay ${account.relay}`));
 
     for (const step of story.steps) {
       this.trace.push(`${this.#nextStep()}. ${describeStep(story, step)}`);
       await this.#run(step);
-      for (const { account, faults } of this.#devices) if (!faults.has("offline")) this.#ledger.markConnected(account.index);
+      for (const { account, faults } of this.#devices)
+        if (!faults.has("offline")) this.#ledger.markConnected(account.index);
       const device = this.#devices[step.device];
       if (device?.isRunning()) await this.#inspect(device);
       if (device) await this.#checkClaims(device.account.relay, { onlyNew: true });
@@ -82,7 +87,10 @@ export class World {
     const line = `      ${device.account.label} reports ${code}: ${message}`;
     if (!this.trace.slice(-5).includes(line)) this.trace.push(line);
     this.#excuseCurrentFaults(device);
-    if (!device.excuses.explains(error)) this.#violations.push(violation(code === "DOT_CONFLICT" ? AGREE : STUCK, `no fault explains that ${line.trim()}`));
+    if (!device.excuses.explains(error))
+      this.#violations.push(
+        violation(code === "DOT_CONFLICT" ? AGREE : STUCK, `no fault explains that ${line.trim()}`),
+      );
   }
 
   /** @param {Iterable<string>} violations */
@@ -94,8 +102,12 @@ export class World {
   /** Waits for a command that no fault may block. @param {Device} device @param {string} what @param {Promise<Reply>} request */
   async #complete({ account }, what, request) {
     let reply;
-    for (const end = Date.now() + STUCK_MS; !reply && Date.now() < end; this.#require()) reply = await atMost(1000, request);
-    if (!reply || reply.error) this.#require([violation(STUCK, `${what} on ${account.label} ${reply ? `failed: ${reply.error.message}` : "does not end"}`)]);
+    for (const end = Date.now() + STUCK_MS; !reply && Date.now() < end; this.#require())
+      reply = await atMost(1000, request);
+    if (!reply || reply.error)
+      this.#require([
+        violation(STUCK, `${what} on ${account.label} ${reply ? `failed: ${reply.error.message}` : "does not end"}`),
+      ]);
     return reply.value;
   }
 
@@ -122,12 +134,18 @@ export class World {
 
   /** @param {Device} device @param {number} [expiry] */
   #giveToken(device, expiry) {
-    return this.#complete(device, "token", device.request("token", { token: this.#tokenFor(device, device.account.user, expiry) }));
+    return this.#complete(
+      device,
+      "token",
+      device.request("token", { token: this.#tokenFor(device, device.account.user, expiry) }),
+    );
   }
 
   /** Runs an action while no device can reach these relays. @param {number[]} relays @param {() => Promise<void>} action */
   async #isolate(relays, action) {
-    const devices = this.#devices.filter(({ account, faults }) => relays.includes(account.relay) && !faults.has("offline"));
+    const devices = this.#devices.filter(
+      ({ account, faults }) => relays.includes(account.relay) && !faults.has("offline"),
+    );
     this.#excuse("disconnected", devices);
     for (const { link } of devices) link.cut();
     await action();
@@ -139,9 +157,14 @@ export class World {
     const { op, relay, name } = step;
     const [device, relays, ledger] = [this.#devices[step.device], this.#relays, this.#ledger];
     switch (op) {
-      case "write": case "attach": case "delete": case "discard": case "restore":
+      case "write":
+      case "attach":
+      case "delete":
+      case "discard":
+      case "restore":
         return this.#change(device, step);
-      case "open": case "close":
+      case "open":
+      case "close":
         if (op === "close") this.#excuse("closing", [device]);
         return atMost(device.faults.has("diskFull") ? PATIENCE_MS : STUCK_MS, device.request(op, { name }));
       case "fetch": {
@@ -149,19 +172,26 @@ export class World {
         const write = files.findLast((it) => it.name === name) ?? files.at(-1);
         return write && atMost(PATIENCE_MS, this.#fetch(device, write));
       }
-      case "saved": case "synced":
+      case "saved":
+      case "synced":
         return atMost(PATIENCE_MS, this.#waitForRelay(device, step));
 
-      case "offline": case "silentlyOffline":
+      case "offline":
+      case "silentlyOffline":
         device.faults.add("offline");
         return device.link.cut({ silently: op === "silentlyOffline" });
       case "online":
         device.faults.delete("offline");
         return device.link.reconnect();
-      case "kill": return device.kill();
-      case "start": return this.#signIn(device);
-      case "switchUser": return this.#switchUser(device, step.user);
-      case "diskFull": case "diskFree": return device.setDiskFull(op === "diskFull");
+      case "kill":
+        return device.kill();
+      case "start":
+        return this.#signIn(device);
+      case "switchUser":
+        return this.#switchUser(device, step.user);
+      case "diskFull":
+      case "diskFree":
+        return device.setDiskFull(op === "diskFull");
       case "expireToken": {
         const expiry = Math.floor(Date.now() / 1000) + 1;
         device.faults.add("expiredToken");
@@ -173,20 +203,28 @@ export class World {
         return this.#giveToken(device);
       case "right": {
         this.#rights[step.user] = step.right;
-        const affected = this.#devices.filter((it) => it.account.user === step.user && it.isRunning() && !it.faults.has("expiredToken"));
+        const affected = this.#devices.filter(
+          (it) => it.account.user === step.user && it.isRunning() && !it.faults.has("expiredToken"),
+        );
         return Promise.all(affected.map((it) => this.#giveToken(it)));
       }
 
       case "quota":
         this.#excuse("disconnected", this.#devices);
         return relays.setQuota(step.quota);
-      case "killRelay": return relays.kill(relay);
+      case "killRelay":
+        return relays.kill(relay);
       // The check comes before the devices can upload anything again.
-      case "startRelay": return this.#isolate([relay], () => relays.start(relay).then(() => this.#checkClaims(relay)));
-      case "relayDiskFull": return relays.fillDisk(relay);
-      case "relayDiskFree": return this.#isolate([relay], () => relays.freeDisk(relay).then(() => this.#checkClaims(relay)));
-      case "backup": return relays.backup(relay);
-      case "restoreRelay": case "wipeRelay":
+      case "startRelay":
+        return this.#isolate([relay], () => relays.start(relay).then(() => this.#checkClaims(relay)));
+      case "relayDiskFull":
+        return relays.fillDisk(relay);
+      case "relayDiskFree":
+        return this.#isolate([relay], () => relays.freeDisk(relay).then(() => this.#checkClaims(relay)));
+      case "backup":
+        return relays.backup(relay);
+      case "restoreRelay":
+      case "wipeRelay":
         return this.#isolate(relays.sharing(relay), async () => {
           // A relay learns late of the files that another relay of its database has stored.
           const readAll = () => Promise.all(relays.sharing(relay).map((index) => relays.read(index)));
@@ -194,7 +232,8 @@ export class World {
           await relays.replaceStore(relay, { fromBackup: op === "restoreRelay" });
           ledger.forget(relays.sharing(relay), before, await readAll());
         });
-      default: throw new Error(`unknown step ${op}`);
+      default:
+        throw new Error(`unknown step ${op}`);
     }
   }
 
@@ -205,10 +244,12 @@ export class World {
     const action = this.#ledger.begin(device.account, step, seen);
     const { name, text, file } = action;
     if (!text && !seen && device.account.profile === "rust") this.#excuse("absentNote", [device]);
-    const request = device.request(text ? "write" : step.op, { name, text, file: file && fileContent(text, file.size) }).then((reply) => {
-      Object.assign(action, { ended: this.#ledger.now, isSaved: !reply.error });
-      return reply;
-    });
+    const request = device
+      .request(text ? "write" : step.op, { name, text, file: file && fileContent(text, file.size) })
+      .then((reply) => {
+        Object.assign(action, { ended: this.#ledger.now, isSaved: !reply.error });
+        return reply;
+      });
     // A write needs only the device's storage. The other changes may need a download.
     if (text && !device.hadFullDisk) await this.#complete(device, step.op, request);
     else await atMost(PATIENCE_MS, request);
@@ -217,7 +258,8 @@ export class World {
   /** @param {Device} device @param {import("./ledger.mjs").Action} write */
   async #fetch(device, { name, text, file }) {
     const reply = await device.request("fetch", { name, reference: file });
-    if (!reply.error && reply.value !== fileContent(text, file.size)) this.#violations.push(violation(LOST, `${device.account.label} got other content for the file of ${text}`));
+    if (!reply.error && reply.value !== fileContent(text, file.size))
+      this.#violations.push(violation(LOST, `${device.account.label} got other content for the file of ${text}`));
     return reply;
   }
 
@@ -228,7 +270,12 @@ export class World {
     const { value, error } = await device.request(op, { name });
     if (error) return;
     if (op === "synced") ledger.claimWorkspace(account, "synced()", own);
-    else ledger.claim(account, "saved()", all.filter((it) => it.name === name && (own.includes(it) || value.includes(it.text))));
+    else
+      ledger.claim(
+        account,
+        "saved()",
+        all.filter((it) => it.name === name && (own.includes(it) || value.includes(it.text))),
+      );
   }
 
   /** Checks a device's copies and records its claims. @param {Device} device @returns {Promise<import("./app.mjs").Report | undefined>} */
@@ -237,7 +284,9 @@ export class World {
     const [writes, wasIdle] = [this.#ledger.savedWrites(account), device.isIdle()];
     const request = device.request("report", { names: NOTES });
     // Even reading takes a lock, which can need a write.
-    const report = device.faults.has("diskFull") ? (await atMost(PATIENCE_MS, request))?.value : await this.#complete(device, "report", request);
+    const report = device.faults.has("diskFull")
+      ? (await atMost(PATIENCE_MS, request))?.value
+      : await this.#complete(device, "report", request);
     if (!report) return undefined;
     this.#ledger.claimReport(account, report, writes);
     this.#require(this.#ledger.checkCopy(account, report, writes));
@@ -257,7 +306,10 @@ export class World {
   async #checkClaims(relay, { onlyNew = false } = {}) {
     if (!this.#relays.isHealthy(relay)) return undefined;
     const claims = this.#ledger.claimsAbout(relay).filter(({ isChecked }) => !(onlyNew && isChecked));
-    const holdings = await this.#relays.read(relay, NOTES.filter((name) => !onlyNew || claims.some(({ write }) => write.name === name)));
+    const holdings = await this.#relays.read(
+      relay,
+      NOTES.filter((name) => !onlyNew || claims.some(({ write }) => write.name === name)),
+    );
     this.#require(this.#ledger.checkClaims(claims, holdings));
     return holdings;
   }
@@ -265,7 +317,9 @@ export class World {
   /** Waits until all copies agree, without opening a note. @param {import("./ledger.mjs").Account[]} absent */
   async #converge(absent) {
     for (const end = Date.now() + STUCK_MS; ; await sleep(200)) {
-      const reports = await Promise.all(this.#devices.map(async (device) => [device.account, await this.#inspect(device)]));
+      const reports = await Promise.all(
+        this.#devices.map(async (device) => [device.account, await this.#inspect(device)]),
+      );
       const holdings = await Promise.all(this.#relays.ports.map((_, relay) => this.#checkClaims(relay)));
       const violations = [...this.#ledger.checkEnding(reports, holdings, absent)];
       if (violations.length === 0) return;
@@ -275,7 +329,9 @@ export class World {
 
   async #finish() {
     this.trace.push("The faults have ended.");
-    const absent = this.#devices.flatMap(({ accounts, account }) => [...accounts.values()].filter(({ user }) => user !== account.user));
+    const absent = this.#devices.flatMap(({ accounts, account }) =>
+      [...accounts.values()].filter(({ user }) => user !== account.user),
+    );
     await this.#converge(absent);
     if (absent.length > 0) {
       this.trace.push("The users who signed out return to their devices.");
@@ -289,9 +345,12 @@ export class World {
     }
     await this.#converge([]);
     this.trace.push("Every device fetches every file.");
-    await Promise.all(this.#devices.map(async (device) => {
-      for (const write of this.#ledger.filesFor(device.account.user)) await this.#complete(device, `fetching the file of ${write.text}`, this.#fetch(device, write));
-    }));
+    await Promise.all(
+      this.#devices.map(async (device) => {
+        for (const write of this.#ledger.filesFor(device.account.user))
+          await this.#complete(device, `fetching the file of ${write.text}`, this.#fetch(device, write));
+      }),
+    );
     this.#require();
   }
 }

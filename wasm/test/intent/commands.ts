@@ -3,7 +3,15 @@ import { baseKeymap, chainCommands, lift, setBlockType, wrapIn } from "prosemirr
 import { Schema, type Node } from "prosemirror-model";
 import { liftListItem, sinkListItem, splitListItem, wrapInList } from "prosemirror-schema-list";
 import { TextSelection, type Command } from "prosemirror-state";
-import { addColumnAfter, addColumnBefore, addRowAfter, addRowBefore, deleteColumn, deleteRow, tableNodes } from "prosemirror-tables";
+import {
+  addColumnAfter,
+  addColumnBefore,
+  addRowAfter,
+  addRowBefore,
+  deleteColumn,
+  deleteRow,
+  tableNodes,
+} from "prosemirror-tables";
 import type { EditorView } from "prosemirror-view";
 
 const attrs = { align: { default: null }, colour: { default: null } };
@@ -20,49 +28,77 @@ export const schema: Schema = new Schema({
     text: { group: "inline" },
     icon: { group: "inline", inline: true, attrs: { src: {}, ...attrs }, toDOM: () => ["img"] },
   },
-  marks: { link: { attrs: { href: {}, title: { default: null } }, toDOM: () => ["a", 0] }, style: { attrs, toDOM: () => ["span", 0] } },
+  marks: {
+    link: { attrs: { href: {}, title: { default: null } }, toDOM: () => ["a", 0] },
+    style: { attrs, toDOM: () => ["span", 0] },
+  },
 });
 
 export const node = (type: string, ...content: (Node | string)[]): Node =>
-  schema.node(type, null, content.flatMap((child) => (typeof child !== "string" ? child : child ? schema.text(child) : [])));
+  schema.node(
+    type,
+    null,
+    content.flatMap((child) => (typeof child !== "string" ? child : child ? schema.text(child) : [])),
+  );
 export const p = (...content: (Node | string)[]): Node => node("paragraph", ...content);
 export const row = (...cells: string[]): Node => node("table_row", ...cells.map((text) => node("table_cell", p(text))));
 
 export const PAGE = node(
   "doc",
-  node("heading", "abc"), p("def"), p(), p("ghi"),
-  node("list", node("item", p("jkl")), node("item", p("mno"), node("list", node("item", p("pq")))), node("item", p("rst"))),
-  p("uvw"), node("quote", p("xyz"), p("ABC")), schema.node("picture", { src: "#" }), p("DEF"),
-  node("table", row("GH", "IJ", "KL"), row("MN", "OP", "QR")), p("STU"),
+  node("heading", "abc"),
+  p("def"),
+  p(),
+  p("ghi"),
+  node(
+    "list",
+    node("item", p("jkl")),
+    node("item", p("mno"), node("list", node("item", p("pq")))),
+    node("item", p("rst")),
+  ),
+  p("uvw"),
+  node("quote", p("xyz"), p("ABC")),
+  schema.node("picture", { src: "#" }),
+  p("DEF"),
+  node("table", row("GH", "IJ", "KL"), row("MN", "OP", "QR")),
+  p("STU"),
 );
 
 type Action = (view: EditorView, fresh: () => string) => boolean;
 
-const run = (command: Command): Action => (view) => command(view.state, view.dispatch);
+const run =
+  (command: Command): Action =>
+  (view) =>
+    command(view.state, view.dispatch);
 const type: Action = (view, fresh) => {
   view.dispatch(view.state.tr.insertText(fresh()));
   return true;
 };
-const insert = (name: string): Action => (view, fresh) => {
-  view.dispatch(view.state.tr.replaceSelectionWith(schema.node(name, { src: fresh() })));
-  return true;
-};
-const set = (name: string, up: number): Action => (view, fresh) => {
-  const { $from } = view.state.selection;
-  if (!(name in $from.node($from.depth - up).attrs)) return false;
-  view.dispatch(view.state.tr.setNodeAttribute($from.before($from.depth - up), name, name === "done" || fresh()));
-  return true;
-};
+const insert =
+  (name: string): Action =>
+  (view, fresh) => {
+    view.dispatch(view.state.tr.replaceSelectionWith(schema.node(name, { src: fresh() })));
+    return true;
+  };
+const set =
+  (name: string, up: number): Action =>
+  (view, fresh) => {
+    const { $from } = view.state.selection;
+    if (!(name in $from.node($from.depth - up).attrs)) return false;
+    view.dispatch(view.state.tr.setNodeAttribute($from.before($from.depth - up), name, name === "done" || fresh()));
+    return true;
+  };
 /** Adds cells and types into each. */
-const grow = (command: Command): Action => (view, fresh) => {
-  if (!command(view.state, view.dispatch)) return false;
-  const { tr, doc } = view.state;
-  doc.descendants((cell, pos) => {
-    if (cell.type.name === "table_cell" && cell.nodeSize === 4) tr.insertText(fresh(), tr.mapping.map(pos + 2));
-  });
-  view.dispatch(tr);
-  return true;
-};
+const grow =
+  (command: Command): Action =>
+  (view, fresh) => {
+    if (!command(view.state, view.dispatch)) return false;
+    const { tr, doc } = view.state;
+    doc.descendants((cell, pos) => {
+      if (cell.type.name === "table_cell" && cell.nodeSize === 4) tr.insertText(fresh(), tr.mapping.map(pos + 2));
+    });
+    view.dispatch(tr);
+    return true;
+  };
 const item = schema.nodes["item"]!;
 const enter = run(chainCommands(splitListItem(item), baseKeymap["Enter"]!));
 

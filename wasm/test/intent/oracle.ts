@@ -32,7 +32,12 @@ function placesOf(doc: Node): Places {
         ancestors: path.map(({ type }) => type.name).join(),
         row: table ? $pos.index(table) : undefined,
         column: table ? $pos.index(table + 1) : undefined,
-        props: { type: block.type.name, align: block.attrs["align"], colour: block.attrs["colour"], done: path.at(-1)?.attrs["done"] === true },
+        props: {
+          type: block.type.name,
+          align: block.attrs["align"],
+          colour: block.attrs["colour"],
+          done: path.at(-1)?.attrs["done"] === true,
+        },
       });
     });
   });
@@ -43,15 +48,21 @@ function placesOf(doc: Node): Places {
 export function violation(original: Node, results: readonly Node[], mergedDoc: Node): string | undefined {
   const [base, merged, authors] = [placesOf(original), placesOf(mergedDoc), results.map(placesOf)];
   const isDeleted = (token: string): boolean => base.has(token) && authors.some((author) => !author.has(token));
-  const share = (places: Places, key: "block" | "top" | "row" | "column", a: string, b: string): boolean => places.get(a)?.[key] === places.get(b)?.[key];
-  const mates = (places: Places, key: "block" | "row" | "column", token: string): string[] => [...base.keys()].filter((other) => places.has(other) && share(places, key, token, other));
+  const share = (places: Places, key: "block" | "top" | "row" | "column", a: string, b: string): boolean =>
+    places.get(a)?.[key] === places.get(b)?.[key];
+  const mates = (places: Places, key: "block" | "row" | "column", token: string): string[] =>
+    [...base.keys()].filter((other) => places.has(other) && share(places, key, token, other));
   const survivors = [...base.keys()].filter((token) => !isDeleted(token));
 
   // Whatever no one deleted is there exactly once. Deleting a row or column also deletes what is added to it.
   for (const author of [base, ...authors]) {
     for (const [token, { row }] of author) {
       const count = merged.get(token)?.count ?? 0;
-      const lostItsCell = row !== undefined && [mates(author, "row", token), mates(author, "column", token)].some((all) => all.length > 0 && all.every(isDeleted));
+      const lostItsCell =
+        row !== undefined &&
+        [mates(author, "row", token), mates(author, "column", token)].some(
+          (all) => all.length > 0 && all.every(isDeleted),
+        );
       if (count > (isDeleted(token) ? 0 : 1)) return "doubled or not deleted";
       if (count === 0 && !isDeleted(token) && !lostItsCell) return "lost";
     }
@@ -59,34 +70,52 @@ export function violation(original: Node, results: readonly Node[], mergedDoc: N
 
   // Neighbours are split or joined only if someone did so.
   const neighbours = survivors.slice(1).map((token, i) => [survivors[i]!, token] as const);
-  const changes = (places: Places, key: "block" | "top", [a, b]: readonly [string, string]): boolean => share(places, key, a, b) !== share(base, key, a, b);
-  const joined = neighbours.filter((pair) => !share(base, "block", ...pair) && authors.some((author) => changes(author, "block", pair))).map(([, second]) => second);
+  const changes = (places: Places, key: "block" | "top", [a, b]: readonly [string, string]): boolean =>
+    share(places, key, a, b) !== share(base, key, a, b);
+  const joined = neighbours
+    .filter((pair) => !share(base, "block", ...pair) && authors.some((author) => changes(author, "block", pair)))
+    .map(([, second]) => second);
   for (const pair of neighbours) {
-    if (changes(merged, "block", pair) !== authors.some((author) => changes(author, "block", pair))) return "wrong split or join";
+    if (changes(merged, "block", pair) !== authors.some((author) => changes(author, "block", pair)))
+      return "wrong split or join";
   }
 
   for (const author of authors) {
     const others = authors.filter((other) => other !== author);
-    const isMoved = (token: string): boolean => others.some((other) => other.get(token)?.ancestors !== base.get(token)!.ancestors);
+    const isMoved = (token: string): boolean =>
+      others.some((other) => other.get(token)?.ancestors !== base.get(token)!.ancestors);
     const tokens = [...author.keys()].filter((token) => merged.has(token));
     for (const [i, token] of tokens.entries()) {
       const [own, now, previous] = [author.get(token)!, merged.get(token)!, tokens[i - 1]];
       // Content keeps its row and column, and its order.
       if ((own.row === undefined) !== (now.row === undefined)) return "wrong cell";
       for (const other of own.row === undefined ? [] : tokens) {
-        if ((["row", "column"] as const).some((key) => share(author, key, token, other) !== share(merged, key, token, other))) return "wrong cell";
+        if (
+          (["row", "column"] as const).some(
+            (key) => share(author, key, token, other) !== share(merged, key, token, other),
+          )
+        )
+          return "wrong cell";
       }
       if (previous && merged.get(previous)!.pos > now.pos) return "reordered";
       // A list or quote stays whole, unless someone else lifts or splits a part of it.
-      if (previous && own.ancestors && share(author, "top", previous, token) && !share(merged, "top", previous, token)) {
+      if (
+        previous &&
+        own.ancestors &&
+        share(author, "top", previous, token) &&
+        !share(merged, "top", previous, token)
+      ) {
         const inside = (other: string): boolean => share(author, "top", token, other);
-        const isCut = neighbours.some((pair) => pair.every(inside) && others.some((other) => changes(other, "top", pair)));
+        const isCut = neighbours.some(
+          (pair) => pair.every(inside) && others.some((other) => changes(other, "top", pair)),
+        );
         if (!isCut && !survivors.filter(inside).some(isMoved)) return "torn container";
       }
       if (base.has(token)) continue;
       // New text stays in its block. At a concurrent split, either half will do.
       const [before, after] = [mates(author, "block", token), mates(merged, "block", token)];
-      if (before.length > 0 ? !before.some((other) => isDeleted(other) || after.includes(other)) : after.length > 0) return "wrong block";
+      if (before.length > 0 ? !before.some((other) => isDeleted(other) || after.includes(other)) : after.length > 0)
+        return "wrong block";
       const startsNewItem = before.length === 0 && mergedDoc.resolve(now.block).index() === 0;
       if (startsNewItem && now.props["done"] && !own.props["done"]) return "wrong attribute";
     }
@@ -96,11 +125,20 @@ export function violation(original: Node, results: readonly Node[], mergedDoc: N
   for (const token of survivors) {
     if (mates(base, "block", token)[0] !== token || joined.includes(token)) continue;
     const [old, now, versions] = [base.get(token)!, merged.get(token)!, authors.map((author) => author.get(token)!)];
-    const moves = authors.filter((author) => survivors.some((other) => author.get(other)!.ancestors !== base.get(other)!.ancestors));
-    if (moves.length < 2 && joined.length === 0 && now.ancestors !== (moves[0] ?? base).get(token)!.ancestors) return "wrong nesting";
+    const moves = authors.filter((author) =>
+      survivors.some((other) => author.get(other)!.ancestors !== base.get(other)!.ancestors),
+    );
+    if (moves.length < 2 && joined.length === 0 && now.ancestors !== (moves[0] ?? base).get(token)!.ancestors)
+      return "wrong nesting";
     for (const name of Object.keys(old.props)) {
       // A block that moves into another item shows that item's tick.
-      if (name === "done" && results.some((doc, i) => !versions[i]!.ancestors.endsWith("item") || doc.resolve(versions[i]!.block).index() > 0)) continue;
+      if (
+        name === "done" &&
+        results.some(
+          (doc, i) => !versions[i]!.ancestors.endsWith("item") || doc.resolve(versions[i]!.block).index() > 0,
+        )
+      )
+        continue;
       const written = versions.map(({ props }) => props[name]).filter((value) => value !== old.props[name]);
       if (!(written.length > 0 ? written : [old.props[name]]).includes(now.props[name])) return "wrong attribute";
     }

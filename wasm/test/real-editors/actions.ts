@@ -21,14 +21,20 @@ export function words(): () => string {
 }
 
 export const tiptapPage = (word: () => string): string =>
-  "<h1>_</h1><p>__</p><ul><li>_</li><li>_<ul><li>__</li></ul></li></ul><p>__</p><blockquote><p>_</p></blockquote><table><tr><td>_</td><td>_</td></tr><tr><td>_</td><td>_</td></tr></table><p>__</p>".replaceAll("_", word);
+  "<h1>_</h1><p>__</p><ul><li>_</li><li>_<ul><li>__</li></ul></li></ul><p>__</p><blockquote><p>_</p></blockquote><table><tr><td>_</td><td>_</td></tr><tr><td>_</td><td>_</td></tr></table><p>__</p>".replaceAll(
+    "_",
+    word,
+  );
 
 export const blockNotePage = (word: () => string): PartialBlock[] => [
   { type: "heading", content: word() },
   { content: word() + word(), children: [{ content: word() }, { content: word() }] },
   { type: "bulletListItem", content: word() + word() },
   { type: "checkListItem", content: word() },
-  { type: "table", content: { type: "tableContent", rows: [{ cells: [word(), word()] }, { cells: [word(), word()] }] } },
+  {
+    type: "table",
+    content: { type: "tableContent", rows: [{ cells: [word(), word()] }, { cells: [word(), word()] }] },
+  },
   { content: word() + word() },
 ];
 
@@ -46,14 +52,21 @@ function gaps({ view }: User): number[] {
 /** Selects up to a few words from the caret, across blocks or cells. */
 function extend(user: User, { random }: Source): void {
   const { doc, tr, selection } = user.view.state;
-  const later = gaps(user).filter((pos) => pos > selection.from).slice(0, 4);
+  const later = gaps(user)
+    .filter((pos) => pos > selection.from)
+    .slice(0, 4);
   const to = later[random(4)] ?? selection.from;
   const [first, last] = [cellAround(selection.$from), cellAround(doc.resolve(to))];
   const isCells = first && last && first.pos !== last.pos && first.node(-1) === last.node(-1);
-  user.view.dispatch(tr.setSelection(isCells ? new CellSelection(first, last) : TextSelection.create(doc, selection.from, to)));
+  user.view.dispatch(
+    tr.setSelection(isCells ? new CellSelection(first, last) : TextSelection.create(doc, selection.from, to)),
+  );
 }
 
-const key = (name: string) => (user: User): boolean => press(user, name);
+const key =
+  (name: string) =>
+  (user: User): boolean =>
+    press(user, name);
 const typeWord = ({ view }: User, { word }: Source): void => view.dispatch(view.state.tr.insertText(word()));
 
 const COMMON: Actions<User> = {
@@ -69,7 +82,8 @@ const COMMON: Actions<User> = {
   "move a row or column"({ view }, { random }) {
     const table = findTable(view.state.selection.$from)?.node;
     if (!table) return;
-    const [move, count] = random(2) === 0 ? [moveTableRow, table.childCount] : [moveTableColumn, table.child(0).childCount];
+    const [move, count] =
+      random(2) === 0 ? [moveTableRow, table.childCount] : [moveTableColumn, table.child(0).childCount];
     const from = random(count);
     move({ from, to: (from + 1 + random(Math.max(1, count - 1))) % count })(view.state, view.dispatch);
   },
@@ -96,8 +110,10 @@ export const TIPTAP: Actions<TiptapUser> = {
   "task list": ({ editor }) => editor.commands.toggleTaskList(),
   quote: ({ editor }) => editor.commands.toggleBlockquote(),
   code: ({ editor }) => editor.commands.toggleCodeBlock(),
-  "paste blocks": ({ view }, { word }) => view.pasteHTML(`<p>${word()}</p><ul><li>${word()}</li></ul>`, {} as ClipboardEvent),
-  "change a table": ({ editor }, { random }) => editor.commands[(["addRowAfter", "addColumnBefore", "deleteRow", "deleteColumn"] as const)[random(4)]!](),
+  "paste blocks": ({ view }, { word }) =>
+    view.pasteHTML(`<p>${word()}</p><ul><li>${word()}</li></ul>`, {} as ClipboardEvent),
+  "change a table": ({ editor }, { random }) =>
+    editor.commands[(["addRowAfter", "addColumnBefore", "deleteRow", "deleteColumn"] as const)[random(4)]!](),
   "drag a block"({ view }, { random }) {
     const { doc, tr, selection } = view.state;
     const target = doc.resolve(0).posAtIndex(random(doc.childCount + 1));
@@ -113,10 +129,13 @@ export const BLOCKNOTE: Actions<BlockNoteUser> = {
   "move down": ({ editor }) => editor.moveBlocksDown(),
   "set type"({ editor }, { random }) {
     const { block } = editor.getTextCursorPosition();
-    if (block.type !== "table") editor.updateBlock(block, { type: (["heading", "paragraph", "checkListItem"] as const)[random(3)]! });
+    if (block.type !== "table")
+      editor.updateBlock(block, { type: (["heading", "paragraph", "checkListItem"] as const)[random(3)]! });
   },
-  "insert a block": ({ editor }, { word }) => editor.insertBlocks([{ content: word() }], editor.getTextCursorPosition().block, "after"),
-  "remove a block": ({ editor }) => editor.document.length > 3 && editor.removeBlocks([editor.getTextCursorPosition().block]),
+  "insert a block": ({ editor }, { word }) =>
+    editor.insertBlocks([{ content: word() }], editor.getTextCursorPosition().block, "after"),
+  "remove a block": ({ editor }) =>
+    editor.document.length > 3 && editor.removeBlocks([editor.getTextCursorPosition().block]),
   "paste blocks": ({ editor }, { word }) => editor.pasteHTML(`<p>${word()}</p><ul><li>${word()}</li></ul>`),
 };
 

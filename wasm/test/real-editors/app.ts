@@ -10,17 +10,35 @@ import type { EditorView } from "prosemirror-view";
 
 import { open, type Doc } from "driftwood-sync";
 import "driftwood-sync/attachments";
-import { driftwood, insertPictures, isFromText, nodeOf, pictures, redo, seedPage, trackPosition, undo } from "driftwood-sync/prosemirror";
+import {
+  driftwood,
+  insertPictures,
+  isFromText,
+  nodeOf,
+  pictures,
+  redo,
+  seedPage,
+  trackPosition,
+  undo,
+} from "driftwood-sync/prosemirror";
 
 const docs: Doc[] = [];
 const views: EditorView[] = [];
 const extensions = [
-  StarterKit.configure({ undoRedo: false }), TaskList, TaskItem.configure({ nested: true }), TableKit,
-  UniqueID.configure({ types: ["paragraph", "heading", "taskItem"], filterTransaction: (transaction) => !isFromText(transaction) }),
+  StarterKit.configure({ undoRedo: false }),
+  TaskList,
+  TaskItem.configure({ nested: true }),
+  TableKit,
+  UniqueID.configure({
+    types: ["paragraph", "heading", "taskItem"],
+    filterTransaction: (transaction) => !isFromText(transaction),
+  }),
 ];
 
 const Picture = Node.create({
-  name: "image", group: "inline", inline: true,
+  name: "image",
+  group: "inline",
+  inline: true,
   addAttributes: () => ({ src: { default: null }, alt: { default: null } }),
   parseHTML: () => [{ tag: "img[src]" }],
   renderHTML: ({ HTMLAttributes }) => ["img", HTMLAttributes],
@@ -53,7 +71,10 @@ const harness = {
   /** Each of these editors has a separate document. */
   async addPictureEditor(): Promise<void> {
     const { doc, element } = await replica();
-    const sync = Extension.create({ name: "driftwood", addProseMirrorPlugins: () => [...driftwood(doc, doc.text("page")), pictures(doc)] });
+    const sync = Extension.create({
+      name: "driftwood",
+      addProseMirrorPlugins: () => [...driftwood(doc, doc.text("page")), pictures(doc)],
+    });
     const editor = new Editor({ element, extensions: [StarterKit.configure({ undoRedo: false }), Picture, sync] });
     await new Promise((created) => editor.on("create", created));
     harness.tiptap.push(editor);
@@ -65,7 +86,14 @@ const harness = {
   /** A PNG of random pixels, which exceeds the size limit of a value. */
   async photo(): Promise<DataTransfer> {
     const [canvas, transfer] = [new OffscreenCanvas(500, 400), new DataTransfer()];
-    canvas.getContext("2d")!.putImageData(new ImageData(new Uint8ClampedArray(800_000).map(() => Math.random() * 256), 500), 0, 0);
+    canvas.getContext("2d")!.putImageData(
+      new ImageData(
+        new Uint8ClampedArray(800_000).map(() => Math.random() * 256),
+        500,
+      ),
+      0,
+      0,
+    );
     transfer.items.add(new File([await canvas.convertToBlob()], "photo.png", { type: "image/png" }));
     return transfer;
   },
@@ -76,7 +104,12 @@ const harness = {
 
   async addBlockNote(early?: (editor: BlockNoteEditor) => unknown): Promise<void> {
     const { doc, element } = await replica();
-    const sync = createExtension(() => ({ key: "yUndo", prosemirrorPlugins: driftwood(doc, doc.text("page")), undoCommand: undo, redoCommand: redo }));
+    const sync = createExtension(() => ({
+      key: "yUndo",
+      prosemirrorPlugins: driftwood(doc, doc.text("page")),
+      undoCommand: undo,
+      redoCommand: redo,
+    }));
     const positions = createExtension(({ editor }) => ({
       key: "yPositionMapping",
       mapPosition: (position: number, side?: "left" | "right") => trackPosition(editor.prosemirrorView, position, side),
@@ -93,7 +126,8 @@ const harness = {
     const view = views[index]!;
     const { doc, tr } = view.state;
     doc.descendants((node, pos) => {
-      if (node.text?.includes(text)) tr.setSelection(TextSelection.create(doc, pos + node.text.indexOf(text) + text.length));
+      if (node.text?.includes(text))
+        tr.setSelection(TextSelection.create(doc, pos + node.text.indexOf(text) + text.length));
     });
     view.dispatch(tr);
     view.focus();
@@ -108,7 +142,8 @@ const harness = {
     }
     for (const { state } of views) {
       const stored = nodeOf(state.schema, docs[0]!.text("page"));
-      if (!stored.eq(state.doc)) throw new Error(`displayed ${JSON.stringify(state.doc)}, stored ${JSON.stringify(stored)}`);
+      if (!stored.eq(state.doc))
+        throw new Error(`displayed ${JSON.stringify(state.doc)}, stored ${JSON.stringify(stored)}`);
     }
     return docs[0]!.text("page").toString();
   },

@@ -42,7 +42,10 @@ interface History {
 }
 
 interface Stored {
-  readonly copies: Map<string, { readonly identity: string; readonly link: Link; readonly block: string; readonly slots: readonly string[] }[]>;
+  readonly copies: Map<
+    string,
+    { readonly identity: string; readonly link: Link; readonly block: string; readonly slots: readonly string[] }[]
+  >;
   /** The keys of all rows and columns. */
   readonly slots: Set<string>;
   readonly blocks: Set<string | undefined>;
@@ -60,13 +63,19 @@ function stored({ text }: User): Stored {
   let [line, start] = ["", 0];
   const endLine = (descriptor: Descriptor): void => {
     // A moved row or column is known by its first key, so that its move does not count as a deletion.
-    const slots = descriptor?.more?.flatMap(({ slot = [] }) => slot.map((key) => key.replace(/^.+?moved\d+x/, ""))) ?? [];
+    const slots =
+      descriptor?.more?.flatMap(({ slot = [] }) => slot.map((key) => key.replace(/^.+?moved\d+x/, ""))) ?? [];
     for (const slot of slots) result.slots.add(slot);
     result.blocks.add(descriptor?.ids?.at(-1));
     for (const { 0: word, index } of line.matchAll(WORD)) {
       // A cursor is a flag byte, eight bytes of replica ID, and the sequence number as a varint.
       const bytes = atob(text.cursor(start + index, "right"));
-      const copy = { identity: bytes.slice(1, bytes.charCodeAt(9) < 0x80 ? 10 : 11), link: links[start + index], block: descriptor?.ids?.at(-1) ?? "", slots };
+      const copy = {
+        identity: bytes.slice(1, bytes.charCodeAt(9) < 0x80 ? 10 : 11),
+        link: links[start + index],
+        block: descriptor?.ids?.at(-1) ?? "",
+        slots,
+      };
       result.copies.set(word, [...(result.copies.get(word) ?? []), copy]);
     }
     [line, start] = ["", start + line.length];
@@ -96,26 +105,45 @@ export class Ledger {
     const description = step();
     const [after, now] = [wordsOf(user.view.state.doc), stored(user)];
     const isUndo = /^(undo|redo)/.test(description);
-    for (const slot of old.slots) if (!now.slots.has(slot)) this.slotDeleters.set(slot, (this.slotDeleters.get(slot) ?? new Set<User>()).add(user));
+    for (const slot of old.slots)
+      if (!now.slots.has(slot)) this.slotDeleters.set(slot, (this.slotDeleters.get(slot) ?? new Set<User>()).add(user));
     for (const slot of now.slots) if (isUndo && !old.slots.has(slot)) this.slotDeleters.get(slot)?.delete(user);
     for (const word of after) {
       if (this.words.has(word)) continue;
       const written = description.startsWith("paste") ? countOf(after, word) : 1;
-      this.words.set(word, { author: user, deleters: new Set(), formerDeleters: new Set(), slots: new Set(), formerBlocks: new Set(), changes: [], written });
+      this.words.set(word, {
+        author: user,
+        deleters: new Set(),
+        formerDeleters: new Set(),
+        slots: new Set(),
+        formerBlocks: new Set(),
+        changes: [],
+        written,
+      });
     }
     // A block that is only emptied keeps its line, and one that is joined keeps its words.
-    const kept = new Set([...now.blocks, ...after.flatMap((word) => old.copies.get(word) ?? []).map(({ block }) => block)]);
+    const kept = new Set([
+      ...now.blocks,
+      ...after.flatMap((word) => old.copies.get(word) ?? []).map(({ block }) => block),
+    ]);
     const isDeletedWhole = (block: string): boolean => old.blocks.has(block) && !kept.has(block);
     for (const [word, { author, deleters, formerDeleters, slots, formerBlocks, changes }] of this.words) {
       const [was, is] = [old.copies.get(word) ?? [], now.copies.get(word) ?? []];
       const growth = countOf(after, word) - countOf(before, word);
       // An undo must not remove the words of other users.
-      if (growth < 0 && (!isUndo || author === user || formerDeleters.has(user))) for (const users of [deleters, formerDeleters]) users.add(user);
+      if (growth < 0 && (!isUndo || author === user || formerDeleters.has(user)))
+        for (const users of [deleters, formerDeleters]) users.add(user);
       if (growth > 0) deleters.delete(user);
       for (const copy of [...was, ...is]) for (const slot of copy.slots) slots.add(slot);
       const copy = is.find(({ identity }) => !was.some((other) => other.identity === identity));
       const add = (kind: Change["kind"]): unknown =>
-        changes.push({ kind, isUnlinked: copy !== undefined && !copy.link, isWholeLine: Boolean(copy?.link?.[4]), knownTo: new Set([user]), concurrent: changes.filter(({ knownTo }) => !knownTo.has(user)) });
+        changes.push({
+          kind,
+          isUnlinked: copy !== undefined && !copy.link,
+          isWholeLine: Boolean(copy?.link?.[4]),
+          knownTo: new Set([user]),
+          concurrent: changes.filter(({ knownTo }) => !knownTo.has(user)),
+        });
       // A block that survives its deletion also has the words that were deleted from it before.
       if (was.length === 0 && [...formerBlocks].some(isDeletedWhole)) add("block deletion");
       if (growth < 0) for (const { block } of was) formerBlocks.add(block);
@@ -128,7 +156,8 @@ export class Ledger {
 
   /** Notes that two users have exchanged their changes. */
   recordSync(a: User, b: User): void {
-    for (const { changes } of this.words.values()) for (const { knownTo } of changes) if (knownTo.has(a) || knownTo.has(b)) knownTo.add(a).add(b);
+    for (const { changes } of this.words.values())
+      for (const { knownTo } of changes) if (knownTo.has(a) || knownTo.has(b)) knownTo.add(a).add(b);
   }
 
   /** The words that a page has too seldom or too often, each with the anomaly that explains it, if one does. */
@@ -138,7 +167,8 @@ export class Ledger {
       const count = countOf(shown, word);
       const story = `(${changes.map(({ kind, isUnlinked, concurrent }) => `${kind}${isUnlinked ? " without a link" : ""}, concurrent with ${concurrent.length}`).join("; ")})`;
       if (count > written) return { problem: `${word} is doubled ${story}`, anomaly: causeOfDouble(changes) };
-      if (deleters.size > 0) return count < written ? [] : { problem: `${word} is back ${story}`, anomaly: causeOfReturn(changes) };
+      if (deleters.size > 0)
+        return count < written ? [] : { problem: `${word} is back ${story}`, anomaly: causeOfReturn(changes) };
       return count > 0 ? [] : { problem: `${word} is lost ${story}`, anomaly: this.causeOfLoss([...slots]) };
     });
   }
@@ -146,23 +176,37 @@ export class Ledger {
   private causeOfLoss(slots: readonly string[]): Anomaly | undefined {
     const deleters = slots.flatMap((slot) => this.slotDeleters.get(slot) ?? []);
     if (deleters.length === 0) return undefined;
-    return deleters.some(({ size }) => size > 0) ? "deleted with its row or column" : "missing from a restored row or column";
+    return deleters.some(({ size }) => size > 0)
+      ? "deleted with its row or column"
+      : "missing from a restored row or column";
   }
 }
 
 /** Whether two concurrent changes pass the two tests. */
-const races = (changes: readonly Change[], first: (change: Change) => boolean, second: (change: Change) => boolean): boolean =>
-  changes.some((a) => a.concurrent.some((b) => (first(a) && second(b)) || (first(b) && second(a))));
+const races = (
+  changes: readonly Change[],
+  first: (change: Change) => boolean,
+  second: (change: Change) => boolean,
+): boolean => changes.some((a) => a.concurrent.some((b) => (first(a) && second(b)) || (first(b) && second(a))));
 
 const isDeletion = ({ kind }: Change): boolean => kind === "deletion" || kind === "block deletion";
 const isRewrite = ({ kind }: Change): boolean => kind === "rewrite";
 
 function causeOfDouble(changes: readonly Change[]): Anomaly | undefined {
-  return changes.some(({ kind }) => kind === "undone deletion") && races(changes, isDeletion, () => true) ? "doubled by an undone deletion" : undefined;
+  return changes.some(({ kind }) => kind === "undone deletion") && races(changes, isDeletion, () => true)
+    ? "doubled by an undone deletion"
+    : undefined;
 }
 
 function causeOfReturn(changes: readonly Change[]): Anomaly | undefined {
-  if (races(changes, ({ kind }) => kind === "block deletion", ({ kind, isWholeLine }) => kind.endsWith("move") && isWholeLine)) return "back with a block that was deleted while it moved";
+  if (
+    races(
+      changes,
+      ({ kind }) => kind === "block deletion",
+      ({ kind, isWholeLine }) => kind.endsWith("move") && isWholeLine,
+    )
+  )
+    return "back with a block that was deleted while it moved";
   if (races(changes, isDeletion, isRewrite)) return "back through a concurrent rewrite";
   return changes.some(({ kind }) => kind.startsWith("undone")) ? "back through another user's undo" : undefined;
 }

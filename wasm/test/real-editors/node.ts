@@ -43,11 +43,17 @@ async function replica(): Promise<Pick<User, "doc" | "text" | "errors">> {
 }
 
 /** A user whose editor is mounted in `element`. */
-function userOf<E extends Editor | BlockNoteEditor>(own: Pick<User, "doc" | "text" | "errors">, editor: E, element: HTMLElement): User & { editor: E } {
+function userOf<E extends Editor | BlockNoteEditor>(
+  own: Pick<User, "doc" | "text" | "errors">,
+  editor: E,
+  element: HTMLElement,
+): User & { editor: E } {
   const viewOf = (): EditorView => (editor instanceof Editor ? editor.view : editor.prosemirrorView);
   let isOpen = true;
   const user = {
-    ...own, editor, view: viewOf(),
+    ...own,
+    editor,
+    view: viewOf(),
     close(): void {
       if (isOpen) editor.unmount();
       isOpen = false;
@@ -65,15 +71,30 @@ function userOf<E extends Editor | BlockNoteEditor>(own: Pick<User, "doc" | "tex
   return user;
 }
 
-export const uniqueIds = (): AnyExtension => UniqueID.configure({ types: ["paragraph", "heading", "listItem", "taskItem"], filterTransaction: (transaction) => !isFromText(transaction) });
+export const uniqueIds = (): AnyExtension =>
+  UniqueID.configure({
+    types: ["paragraph", "heading", "listItem", "taskItem"],
+    filterTransaction: (transaction) => !isFromText(transaction),
+  });
 
 /** With `bound: false`, the editor has no binding. */
-export async function tiptap({ extensions = [] as AnyExtension[], trailingNode = false, bound = true } = {}): Promise<TiptapUser> {
+export async function tiptap({
+  extensions = [] as AnyExtension[],
+  trailingNode = false,
+  bound = true,
+} = {}): Promise<TiptapUser> {
   const own = await replica();
-  const sync = Extension.create({ name: "driftwood", addProseMirrorPlugins: () => (bound ? driftwood(own.doc, own.text, { cursors: false }) : []) });
+  const sync = Extension.create({
+    name: "driftwood",
+    addProseMirrorPlugins: () => (bound ? driftwood(own.doc, own.text, { cursors: false }) : []),
+  });
   const kit = StarterKit.configure({ undoRedo: false, trailingNode: trailingNode && {} });
   const element = document.createElement("div");
-  const editor = new Editor({ element, injectCSS: false, extensions: [kit, TaskList, TaskItem.configure({ nested: true }), TableKit, ...extensions, sync] });
+  const editor = new Editor({
+    element,
+    injectCSS: false,
+    extensions: [kit, TaskList, TaskItem.configure({ nested: true }), TableKit, ...extensions, sync],
+  });
   closers.push(() => editor.destroy());
   await new Promise((created) => editor.on("create", created));
   return userOf(own, editor, element);
@@ -81,12 +102,20 @@ export async function tiptap({ extensions = [] as AnyExtension[], trailingNode =
 
 export async function blockNote({ bound = true } = {}): Promise<BlockNoteUser> {
   const own = await replica();
-  const sync = createExtension(() => ({ key: "yUndo", prosemirrorPlugins: driftwood(own.doc, own.text, { cursors: false }), undoCommand: undo, redoCommand: redo }));
+  const sync = createExtension(() => ({
+    key: "yUndo",
+    prosemirrorPlugins: driftwood(own.doc, own.text, { cursors: false }),
+    undoCommand: undo,
+    redoCommand: redo,
+  }));
   const positions = createExtension(({ editor }) => ({
     key: "yPositionMapping",
     mapPosition: (position: number, side?: "left" | "right") => trackPosition(editor.prosemirrorView, position, side),
   }));
-  const editor = BlockNoteEditor.create({ extensions: bound ? [sync(), positions()] : [], disableExtensions: ["history"] });
+  const editor = BlockNoteEditor.create({
+    extensions: bound ? [sync(), positions()] : [],
+    disableExtensions: ["history"],
+  });
   const element = document.body.appendChild(document.createElement("div"));
   editor.mount(element);
   closers.push(() => element.remove());
@@ -100,7 +129,8 @@ export async function sync(...users: User[]): Promise<void> {
     await Promise.resolve();
     if (new Set(users.map(({ doc }) => doc.version().join())).size === 1) return;
     if (round > 6) throw new Error("the editors keep writing");
-    for (const from of users) for (const to of users) if (from !== to) to.doc.import(from.doc.export({ since: to.doc.version() }));
+    for (const from of users)
+      for (const to of users) if (from !== to) to.doc.import(from.doc.export({ since: to.doc.version() }));
   }
 }
 
@@ -136,8 +166,13 @@ export function before({ view }: User, words: string): number {
 }
 
 export const after = (user: User, words: string): number => before(user, words) + words.length;
-export const select = ({ view }: User, anchor: number, head = anchor): void => view.dispatch(view.state.tr.setSelection(TextSelection.create(view.state.doc, anchor, head)));
-export const linesOf = ({ view: { state: { doc } } }: User): string[] => doc.textBetween(0, doc.content.size, "\n").split("\n");
+export const select = ({ view }: User, anchor: number, head = anchor): void =>
+  view.dispatch(view.state.tr.setSelection(TextSelection.create(view.state.doc, anchor, head)));
+export const linesOf = ({
+  view: {
+    state: { doc },
+  },
+}: User): string[] => doc.textBetween(0, doc.content.size, "\n").split("\n");
 
 export function type({ view }: User, words: string): void {
   for (const letter of words) view.dispatch(view.state.tr.insertText(letter));
@@ -146,7 +181,12 @@ export function type({ view }: User, words: string): void {
 /** Presses a key such as "Shift-Tab" or "Mod-z". Returns whether a key binding handled it. */
 export function press({ view }: User, name: string): boolean {
   const parts = name.split("-");
-  const event = new KeyboardEvent("keydown", { key: parts.at(-1)!, shiftKey: parts.includes("Shift"), ctrlKey: parts.includes("Mod"), altKey: parts.includes("Alt") });
+  const event = new KeyboardEvent("keydown", {
+    key: parts.at(-1)!,
+    shiftKey: parts.includes("Shift"),
+    ctrlKey: parts.includes("Mod"),
+    altKey: parts.includes("Alt"),
+  });
   return view.someProp("handleKeyDown", (handle) => handle(view, event)) ?? false;
 }
 

@@ -21,14 +21,18 @@ export const extensions = [
   Mark.create({ ...spec("comment", "mark", ["threadId"]), excludes: "" }),
 ];
 
-const mention = createInlineContentSpec({ type: "mention", propSchema: { user: { default: "" } }, content: "none" }, { render: () => ({ dom: document.createElement("cite") }) });
+const mention = createInlineContentSpec(
+  { type: "mention", propSchema: { user: { default: "" } }, content: "none" },
+  { render: () => ({ dom: document.createElement("cite") }) },
+);
 
 /** @param {import("prosemirror-state").Plugin[]} prosemirrorPlugins */
-export const createBlockNote = (prosemirrorPlugins) => BlockNoteEditor.create({
-  schema: BlockNoteSchema.create().extend({ inlineContentSpecs: { mention } }),
-  extensions: [createExtension(() => ({ key: "binding", prosemirrorPlugins, tiptapExtensions: [CommentMark] }))()],
-  disableExtensions: ["history"],
-});
+export const createBlockNote = (prosemirrorPlugins) =>
+  BlockNoteEditor.create({
+    schema: BlockNoteSchema.create().extend({ inlineContentSpecs: { mention } }),
+    extensions: [createExtension(() => ({ key: "binding", prosemirrorPlugins, tiptapExtensions: [CommentMark] }))()],
+    disableExtensions: ["history"],
+  });
 
 const pages = { default: getSchema(extensions), blocks: createBlockNote([]).pmSchema };
 export const pagesOf = () => pages;

@@ -11,13 +11,17 @@ const root = join(import.meta.dirname, "../../..");
  * @returns {(name: string, data: Uint8Array) => void} Stores a document.
  */
 export function prepareMigration(folder, pages) {
-  const [, script] = /```ts\n(\/\/ node migrate\.mjs.*?)```/s.exec(readFileSync(join(root, "docs/guides/from-yjs.md"), "utf8"));
+  const [, script] = /```ts\n(\/\/ node migrate\.mjs.*?)```/s.exec(
+    readFileSync(join(root, "docs/guides/from-yjs.md"), "utf8"),
+  );
   mkdirSync(folder, { recursive: true });
   writeFileSync(join(folder, "migrate.mjs"), script);
   writeFileSync(join(folder, "pages.mjs"), pages);
   symlinkSync(join(root, "node_modules"), join(folder, "node_modules"), "junction");
   const database = new Database(join(folder, "hocuspocus.sqlite"));
-  database.exec("PRAGMA synchronous = OFF; CREATE TABLE documents (name varchar(255) NOT NULL UNIQUE, data blob NOT NULL)");
+  database.exec(
+    "PRAGMA synchronous = OFF; CREATE TABLE documents (name varchar(255) NOT NULL UNIQUE, data blob NOT NULL)",
+  );
   const store = database.prepare("INSERT OR REPLACE INTO documents VALUES (?, ?)");
   return (name, data) => void store.run(name, Buffer.from(data));
 }

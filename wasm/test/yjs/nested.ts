@@ -6,10 +6,21 @@ import type { Container, DeltaInsert, Doc } from "driftwood-sync";
 import { dice } from "../dice.js";
 
 /** Content with the kind of each container. */
-export type Tree = { map: Record<string, Tree> } | { list: Tree[] } | { text: [unknown, object][] } | { value: unknown };
+export type Tree =
+  | { map: Record<string, Tree> }
+  | { list: Tree[] }
+  | { text: [unknown, object][] }
+  | { value: unknown };
 
 const KEYS = ["a", "b", "c", "", "ü/😀"];
-const MARKS = [{ bold: true }, { bold: null }, { link: "x" }, { link: { href: "y" } }, { link: null }, { italic: true, "comment:1": 1 }];
+const MARKS = [
+  { bold: true },
+  { bold: null },
+  { link: "x" },
+  { link: { href: "y" } },
+  { link: null },
+  { italic: true, "comment:1": 1 },
+];
 
 const yRoots = (ydoc: Y.Doc): unknown[] => [ydoc.getMap("map"), ydoc.getArray("list"), ydoc.getText("text")];
 const roots = (doc: Doc): Container[] => [doc.map("map"), doc.list("list"), doc.text("text")];
@@ -23,21 +34,31 @@ function childrenOf(item: unknown): unknown[] {
 }
 
 const spell = (delta: DeltaInsert[]): [unknown, object][] =>
-  delta.flatMap(({ insert, attributes = {} }) => (typeof insert === "string" ? Array.from(insert) : [insert]).map((part): [unknown, object] => [part, attributes]));
+  delta.flatMap(({ insert, attributes = {} }) =>
+    (typeof insert === "string" ? Array.from(insert) : [insert]).map((part): [unknown, object] => [part, attributes]),
+  );
 
 function treeOf(item: unknown): Tree {
   if (item instanceof Y.Text || (isContainer(item) && item.kind === "text")) return { text: spell(item.toDelta()) };
-  if (item instanceof Y.Map || (isContainer(item) && item.kind === "map")) return { map: Object.fromEntries([...item.entries()].map(([key, child]) => [key, treeOf(child)])) };
+  if (item instanceof Y.Map || (isContainer(item) && item.kind === "map"))
+    return { map: Object.fromEntries([...item.entries()].map(([key, child]) => [key, treeOf(child)])) };
   return item instanceof Y.Array || isContainer(item) ? { list: childrenOf(item).map(treeOf) } : { value: item };
 }
 
-export const contentOf = (doc: Doc | Y.Doc): Tree => ({ list: (doc instanceof Y.Doc ? yRoots(doc) : roots(doc)).map(treeOf) });
+export const contentOf = (doc: Doc | Y.Doc): Tree => ({
+  list: (doc instanceof Y.Doc ? yRoots(doc) : roots(doc)).map(treeOf),
+});
 
 /** The values and characters in document order, each with the root and the keys that lead to it. */
 export function tokensOf(tree: Tree, path = ""): string[] {
-  if ("map" in tree) return Object.keys(tree.map).sort().flatMap((key) => tokensOf(tree.map[key]!, `${path}.${key}`));
+  if ("map" in tree)
+    return Object.keys(tree.map)
+      .sort()
+      .flatMap((key) => tokensOf(tree.map[key]!, `${path}.${key}`));
   if ("list" in tree) return tree.list.flatMap((child, i) => tokensOf(child, path ? `${path}[]` : String(i)));
-  return ("text" in tree ? tree.text.map(([part]) => part) : [tree.value]).map((token) => `${path}=${JSON.stringify(token)}`);
+  return ("text" in tree ? tree.text.map(([part]) => part) : [tree.value]).map(
+    (token) => `${path}=${JSON.stringify(token)}`,
+  );
 }
 
 export class Author {
@@ -54,11 +75,20 @@ export class Author {
 
   #value(): never {
     const n = this.#count++;
-    return this.#pick([n, n + 0.5, `s${n}`, { deep: [null, true, {}], n }, [n], Uint8Array.of(n >> 8, n & 255)]) as never;
+    return this.#pick([
+      n,
+      n + 0.5,
+      `s${n}`,
+      { deep: [null, true, {}], n },
+      [n],
+      Uint8Array.of(n >> 8, n & 255),
+    ]) as never;
   }
 
   #word(): string {
-    return String.fromCodePoint(...Array.from({ length: 1 + this.random(5) }, () => (this.random(6) ? 0x4e00 : 0x20000) + this.#count++));
+    return String.fromCodePoint(
+      ...Array.from({ length: 1 + this.random(5) }, () => (this.random(6) ? 0x4e00 : 0x20000) + this.#count++),
+    );
   }
 
   #descend(from: readonly unknown[]): unknown {
@@ -70,9 +100,28 @@ export class Author {
   #textEdit(delta: DeltaInsert[]): object[] {
     const widths = spell(delta).map(([part]) => (typeof part === "string" ? part.length : 1));
     const at = this.random(widths.length + 1);
-    const [retain, length] = [widths.slice(0, at), widths.slice(at, at + 1 + this.random(5))].map((part) => part.reduce((a, b) => a + b, 0));
-    const insertions = [{ insert: this.#word() }, { insert: this.#word(), attributes: { bold: true } }, { insert: { embed: this.#count++ } }];
-    return [{ retain }, this.#pick(length ? [...insertions, { delete: length }, ...MARKS.slice(this.random(5)).slice(0, 2).map((attributes) => ({ retain: length, attributes }))] : insertions)];
+    const [retain, length] = [widths.slice(0, at), widths.slice(at, at + 1 + this.random(5))].map((part) =>
+      part.reduce((a, b) => a + b, 0),
+    );
+    const insertions = [
+      { insert: this.#word() },
+      { insert: this.#word(), attributes: { bold: true } },
+      { insert: { embed: this.#count++ } },
+    ];
+    return [
+      { retain },
+      this.#pick(
+        length
+          ? [
+              ...insertions,
+              { delete: length },
+              ...MARKS.slice(this.random(5))
+                .slice(0, 2)
+                .map((attributes) => ({ retain: length, attributes })),
+            ]
+          : insertions,
+      ),
+    ];
   }
 
   editYjs(ydoc: Y.Doc, edits: number): Y.Doc {
@@ -90,18 +139,24 @@ export class Author {
 
   editDriftwood(doc: Doc, edits: number): void {
     for (let i = 0; i < edits; i += 1) {
-      const [container, removal] = [this.#descend(roots(doc)) as Container, this.#pick(["delete", "erase", undefined, undefined, undefined] as const)];
+      const [container, removal] = [
+        this.#descend(roots(doc)) as Container,
+        this.#pick(["delete", "erase", undefined, undefined, undefined] as const),
+      ];
       if (container.kind === "text") container.applyDelta(this.#textEdit(container.toDelta()));
       else if (container.kind === "map" && removal) container[removal](this.#pick(KEYS));
       else if (container.kind === "map") container.set(this.#pick(KEYS), this.#value());
-      else if (container.kind === "list" && removal && container.length > 0) container[removal](this.random(container.length));
+      else if (container.kind === "list" && removal && container.length > 0)
+        container[removal](this.random(container.length));
       else if (container.kind === "list") container.insert(this.random(container.length + 1), this.#value());
     }
   }
 
   /** A document that three clients have edited, two of them concurrently. */
   history(): Y.Doc {
-    const [first, second, third] = [10, 20, 30].map((clientID) => Object.assign(new Y.Doc({ gc: this.random(4) > 0 }), { clientID })) as [Y.Doc, Y.Doc, Y.Doc];
+    const [first, second, third] = [10, 20, 30].map((clientID) =>
+      Object.assign(new Y.Doc({ gc: this.random(4) > 0 }), { clientID }),
+    ) as [Y.Doc, Y.Doc, Y.Doc];
     const base = Y.encodeStateAsUpdate(this.editYjs(first, 10 + this.random(40)));
     for (const other of [second, third]) {
       Y.applyUpdate(other, base);

@@ -43,7 +43,10 @@ export class Semaphore {
   constructor(private free: number) {}
 
   async run<T>(task: () => Promise<T>): Promise<T> {
-    if (this.free-- <= 0) await new Promise<void>((resolve) => { this.#queue.push(resolve); });
+    if (this.free-- <= 0)
+      await new Promise<void>((resolve) => {
+        this.#queue.push(resolve);
+      });
     return task().finally(() => {
       this.free += 1;
       this.#queue.shift()?.();

@@ -16,7 +16,8 @@ export interface CopyNote extends FileId {
 type Place = Pick<ClientInfo, "namespace" | "stored" | "adapter">;
 
 const prefixOf = ({ namespace }: Place): string => `driftwood-copy:${JSON.stringify(namespace ?? null)}`;
-const keyOf = (place: Place, { document, sha256, size, owner }: CopyNote): string => prefixOf(place) + JSON.stringify({ document, sha256, size, owner });
+const keyOf = (place: Place, { document, sha256, size, owner }: CopyNote): string =>
+  prefixOf(place) + JSON.stringify({ document, sha256, size, owner });
 
 function withStorage<T>({ stored, adapter }: Place, action: (storage: Storage) => T): T | undefined {
   try {
@@ -37,7 +38,10 @@ export function removeCopyNote(place: Place, note: CopyNote): void {
 
 export function copyNotes(place: Place): CopyNote[] {
   const prefix = prefixOf(place);
-  const read = (storage: Storage): CopyNote[] => Object.keys(storage).filter((key) => key.startsWith(prefix)).map((key) => JSON.parse(key.slice(prefix.length)) as CopyNote);
+  const read = (storage: Storage): CopyNote[] =>
+    Object.keys(storage)
+      .filter((key) => key.startsWith(prefix))
+      .map((key) => JSON.parse(key.slice(prefix.length)) as CopyNote);
   return withStorage(place, read) ?? [];
 }
 

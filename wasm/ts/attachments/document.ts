@@ -11,7 +11,15 @@ import { isReachable } from "./http.js";
 import { Link } from "./link.js";
 import { MemoryTable } from "./memory-table.js";
 import { fileCipher, type FileContent, plainFileError, SEALED_FORMAT } from "./sealing.js";
-import { AttachmentStore, type FileId, isComplete, isCopyRecord, isUnsent, PART_BYTES, type StoredFile } from "./store.js";
+import {
+  AttachmentStore,
+  type FileId,
+  isComplete,
+  isCopyRecord,
+  isUnsent,
+  PART_BYTES,
+  type StoredFile,
+} from "./store.js";
 import type { Owner } from "./table.js";
 import { finishCopies, SaveTracker } from "./tracker.js";
 import { type Uploader, uploaderOf, warnUnsent } from "./uploader.js";
@@ -41,10 +49,25 @@ export class DocumentAttachments {
     const { name, session } = host;
     const client = session.demand((raw) => raw.client());
     this.#uploader = uploaderOf(client);
-    this.#store = new AttachmentStore(this.#uploader.table, name, () => this.#owner(), () => session.closed);
+    this.#store = new AttachmentStore(
+      this.#uploader.table,
+      name,
+      () => this.#owner(),
+      () => session.closed,
+    );
     this.#link = new Link(client, session, name);
     this.#downloader = new Downloader(this.#store, this.#link);
-    this.#tracker = new SaveTracker(host, new AttachmentStore(this.#uploader.table, name, () => this.#owner(), () => this.#isDestroyed), this.#uploader, this.#link);
+    this.#tracker = new SaveTracker(
+      host,
+      new AttachmentStore(
+        this.#uploader.table,
+        name,
+        () => this.#owner(),
+        () => this.#isDestroyed,
+      ),
+      this.#uploader,
+      this.#link,
+    );
     this.#uploader.observe(name, this.#tracker);
     this.loaded = this.#tracker.load();
   }
@@ -73,7 +96,10 @@ export class DocumentAttachments {
     if (this.isEncrypted) throw plainFileError(this.host.name, id.sha256);
     const blob = await this.#storedBlob(id, type, options);
     if (typeof ref.key === "string" && (await readerOf(blob)(0, 1))[0] === SEALED_FORMAT) {
-      throw new DriftwoodError("DECRYPTION_FAILED", `the reference to attachment ${id.sha256} has a malformed key; pass it as doc.attach() returned it`);
+      throw new DriftwoodError(
+        "DECRYPTION_FAILED",
+        `the reference to attachment ${id.sha256} has a malformed key; pass it as doc.attach() returned it`,
+      );
     }
     return blob;
   }
@@ -85,26 +111,33 @@ export class DocumentAttachments {
       const { relays } = this.#link.checkOpen();
       if (!(error instanceof DriftwoodError && error.code.startsWith("STORAGE_")) || relays.length === 0) throw error;
       // The file can be displayed even if it cannot be stored.
-      return new Downloader(new AttachmentStore(new MemoryTable(), this.host.name, () => undefined), this.#link).blob(id, type, options);
+      return new Downloader(new AttachmentStore(new MemoryTable(), this.host.name, () => undefined), this.#link).blob(
+        id,
+        type,
+        options,
+      );
     }
   }
 
   async prefetch(refs: Iterable<AttachmentRef> | undefined, given?: AttachmentOptions): Promise<void> {
     const [link, options] = [this.#link, checkedOptions(given)];
-    if (refs !== undefined && !(Symbol.iterator in Object(refs))) throw new DriftwoodError("INVALID_ARGUMENT", "refs must be an array of attachment references");
+    if (refs !== undefined && !(Symbol.iterator in Object(refs)))
+      throw new DriftwoodError("INVALID_ARGUMENT", "refs must be an array of attachment references");
     if (link.checkOpen().state === "local" && refs === undefined) return;
     const files = (refs === undefined ? await this.#allFiles(options) : this.#transferable([...refs])).map(checkedRef);
     const total = files.reduce((sum, { size }) => sum + size, 0);
     let received = 0;
-    await Promise.all(files.map(async (file) => {
-      let counted = 0;
-      const advance = (to: number): void => {
-        if (to !== counted) options.onProgress?.({ received: (received += to - counted), total });
-        counted = to;
-      };
-      await this.#downloader.fetch(file, { ...options, onProgress: (progress) => advance(progress.received) });
-      advance(file.size);
-    }));
+    await Promise.all(
+      files.map(async (file) => {
+        let counted = 0;
+        const advance = (to: number): void => {
+          if (to !== counted) options.onProgress?.({ received: (received += to - counted), total });
+          counted = to;
+        };
+        await this.#downloader.fetch(file, { ...options, onProgress: (progress) => advance(progress.received) });
+        advance(file.size);
+      }),
+    );
   }
 
   /** Leaves out and reports the references without a key, if the document is encrypted. */
@@ -123,12 +156,19 @@ export class DocumentAttachments {
   async #allFiles(options: AttachmentOptions): Promise<FileId[]> {
     const listed = await this.#link.retry(() => this.#link.request((relay) => relay.list()), options);
     const hashes = new Set(listed.map(({ sha256 }) => sha256));
-    const referenced = this.host.session.demand((raw) => raw.references()).map(([sha256, size, key]) => ({ sha256, size, key }));
+    const referenced = this.host.session
+      .demand((raw) => raw.references())
+      .map(([sha256, size, key]) => ({ sha256, size, key }));
     const unlisted = this.#transferable(referenced.filter(({ sha256 }) => !hashes.has(sha256)));
     if (options.wait === true) return [...listed, ...unlisted];
     const stored = await this.#store.files();
     for (const { sha256 } of unlisted.filter((file) => !isComplete(stored.get(file.sha256)))) {
-      this.#tracker.warn(new DriftwoodError("ATTACHMENT_MISSING", `attachment ${sha256} was not prefetched, because the relay does not have it yet; pass { wait: true } to wait for it`));
+      this.#tracker.warn(
+        new DriftwoodError(
+          "ATTACHMENT_MISSING",
+          `attachment ${sha256} was not prefetched, because the relay does not have it yet; pass { wait: true } to wait for it`,
+        ),
+      );
     }
     return listed;
   }
@@ -140,7 +180,9 @@ export class DocumentAttachments {
     const confirmed = held.length > 0 ? await this.#confirmed(held.map(([sha256]) => sha256)) : undefined;
     for (const [sha256] of held) if (confirmed?.has(sha256) === false) await this.#tracker.enqueue(sha256);
     await finishCopies();
-    await this.#store.delete((file, sha256) => !isUnsent(file) && !isCopyRecord(file) && (!isAtStake(file) || confirmed?.has(sha256) === true));
+    await this.#store.delete(
+      (file, sha256) => !isUnsent(file) && !isCopyRecord(file) && (!isAtStake(file) || confirmed?.has(sha256) === true),
+    );
     await this.#tracker.refresh();
     for (const workspace of this.#uploader.workspaces) workspace.copyChanged(this.host.name);
   }
@@ -236,7 +278,12 @@ export class DocumentAttachments {
       throw error;
     }
     this.#tracker.added(id);
-    return Object.freeze({ ...id, type, ...(typeof name === "string" && { name }), ...(key !== undefined && { key: referenceKey(key, id.sha256) }) });
+    return Object.freeze({
+      ...id,
+      type,
+      ...(typeof name === "string" && { name }),
+      ...(key !== undefined && { key: referenceKey(key, id.sha256) }),
+    });
   }
 
   /** Reading it fails once the document is closed or the signal is aborted. */
@@ -258,7 +305,8 @@ export class DocumentAttachments {
   #owner(): Owner {
     const owner = this.host.session.raw.owner();
     const { table } = this.#uploader;
-    if (owner !== undefined && owner !== this.#knownOwner && table instanceof MemoryTable) table.adopt(this.host.name, owner);
+    if (owner !== undefined && owner !== this.#knownOwner && table instanceof MemoryTable)
+      table.adopt(this.host.name, owner);
     this.#knownOwner = owner;
     return owner;
   }
@@ -267,8 +315,16 @@ export class DocumentAttachments {
 /** A reference comes from the document, where any writer could have put any value. */
 function checkedRef(ref: unknown): FileId {
   const { sha256, size } = Object(ref) as Record<string, unknown>;
-  if (typeof sha256 !== "string" || !/^[\da-f]{64}$/.test(sha256) || !Number.isSafeInteger(size) || (size as number) < 0) {
-    throw new DriftwoodError("INVALID_ARGUMENT", "expected an attachment reference with a sha256 and a size, as doc.attach() returns it");
+  if (
+    typeof sha256 !== "string" ||
+    !/^[\da-f]{64}$/.test(sha256) ||
+    !Number.isSafeInteger(size) ||
+    (size as number) < 0
+  ) {
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "expected an attachment reference with a sha256 and a size, as doc.attach() returns it",
+    );
   }
   return { sha256, size: size as number };
 }

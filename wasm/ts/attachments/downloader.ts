@@ -15,7 +15,10 @@ export class Downloader {
   /** The running request of each file, which concurrent callers share. */
   readonly #requests = new Map<string, Promise<number>>();
 
-  constructor(private readonly store: AttachmentStore, private readonly link: Requester) {}
+  constructor(
+    private readonly store: AttachmentStore,
+    private readonly link: Requester,
+  ) {}
 
   /** The content of a file. A damaged local copy is downloaded again, unless it is the only copy. */
   async blob(id: FileId, type: string, options: AttachmentOptions): Promise<Blob> {
@@ -70,12 +73,19 @@ export class Downloader {
   async #copyAgain(id: FileId): Promise<boolean> {
     if (!(await this.store.file(id.sha256))?.wasWanted) return false;
     // After a refusal, the caller goes on waiting for the file as for any other.
-    return this.link.request((relay) => relay.begin(id, true)).then(({ stored }) => stored, () => false);
+    return this.link
+      .request((relay) => relay.begin(id, true))
+      .then(
+        ({ stored }) => stored,
+        () => false,
+      );
   }
 
   #sharedRequest(id: FileId, offset: number): Promise<number> {
     const key = id.sha256 + String(id.size);
-    const request = this.#requests.get(key) ?? this.#slots.run(() => this.#request(id, offset)).finally(() => this.#requests.delete(key));
+    const request =
+      this.#requests.get(key) ??
+      this.#slots.run(() => this.#request(id, offset)).finally(() => this.#requests.delete(key));
     this.#requests.set(key, request);
     return request;
   }
@@ -89,5 +99,8 @@ export class Downloader {
 }
 
 function mismatch({ sha256 }: FileId): DriftwoodError {
-  return new DriftwoodError("HASH_MISMATCH", `the content of attachment ${sha256} does not match the hash and size in its reference`);
+  return new DriftwoodError(
+    "HASH_MISMATCH",
+    `the content of attachment ${sha256} does not match the hash and size in its reference`,
+  );
 }

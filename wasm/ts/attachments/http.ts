@@ -1,6 +1,14 @@
 /** The client of the relay's HTTP interface for attachments. */
 import { DriftwoodError } from "../error.js";
-import { type Connection, type Endpoint, onAnyEndpoint, QUERY_TIMEOUT_MS, readBody, type Service, TransientError } from "../relay-http.js";
+import {
+  type Connection,
+  type Endpoint,
+  onAnyEndpoint,
+  QUERY_TIMEOUT_MS,
+  readBody,
+  type Service,
+  TransientError,
+} from "../relay-http.js";
 import type { FileId } from "./store.js";
 
 export { type Connection, isReachable, TransientError } from "../relay-http.js";
@@ -40,11 +48,16 @@ function unsupportedError(base: string, problem: string): DriftwoodError {
 const ATTACHMENTS: Service = {
   name: "attachments",
   offlineError,
-  unsupportedError: (base, status) => unsupportedError(base, status === 413 ? "refuses request bodies of 1 MiB" : `answered with status ${status}`),
+  unsupportedError: (base, status) =>
+    unsupportedError(base, status === 413 ? "refuses request bodies of 1 MiB" : `answered with status ${status}`),
 };
 
 /** Tries `task` on each relay until it succeeds. */
-export function onAnyRelay<T>(connection: Connection, document: string, task: (relay: RelayApi) => Promise<T>): Promise<T> {
+export function onAnyRelay<T>(
+  connection: Connection,
+  document: string,
+  task: (relay: RelayApi) => Promise<T>,
+): Promise<T> {
   // A relay that is assembling the file ends the search, because another one would only receive it a second time.
   const isFinal = (error: unknown): boolean => error instanceof TransientError && error.code === "NOT_STORED_YET";
   return onAnyEndpoint(ATTACHMENTS, connection, document, (endpoint) => task(new RelayApi(endpoint)), isFinal);
@@ -68,11 +81,17 @@ export class RelayApi {
    */
   async begin({ sha256, size }: FileId, copies: boolean): Promise<RemoteStatus> {
     try {
-      return await this.endpoint.call({ method: "POST", path: `/${sha256}`, query: { size: String(size), ...(copies && { copy: "true" }) } });
+      return await this.endpoint.call({
+        method: "POST",
+        path: `/${sha256}`,
+        query: { size: String(size), ...(copies && { copy: "true" }) },
+      });
     } catch (error) {
       if ((error as DriftwoodError).code !== "FORBIDDEN") throw error;
       // A user who may only read can still learn that no upload is needed.
-      const status = await this.endpoint.call<RemoteStatus>({ path: `/${sha256}/status`, query: {} }).catch(() => undefined);
+      const status = await this.endpoint
+        .call<RemoteStatus>({ path: `/${sha256}/status`, query: {} })
+        .catch(() => undefined);
       if (!status?.stored) throw error;
       return status;
     }
@@ -84,19 +103,37 @@ export class RelayApi {
    */
   send({ sha256, size }: FileId, offset: number, body: Uint8Array<ArrayBuffer>): Promise<RemoteStatus> {
     const headers = { "upload-offset": String(offset) };
-    const [start, timeoutMs] = [performance.now(), Math.min(Math.max(3 * lastPart.ms, QUERY_TIMEOUT_MS), PART_TIMEOUT_MAX_MS)];
-    return this.endpoint.call<RemoteStatus>({ method: "PUT", path: `/${sha256}`, query: { size: String(size) }, headers, body, timeoutMs }).finally(() => {
-      const ms = performance.now() - start;
-      if (ms > lastPart.ms || body.length >= lastPart.bytes) lastPart = { ms, bytes: body.length };
-    });
+    const [start, timeoutMs] = [
+      performance.now(),
+      Math.min(Math.max(3 * lastPart.ms, QUERY_TIMEOUT_MS), PART_TIMEOUT_MAX_MS),
+    ];
+    return this.endpoint
+      .call<RemoteStatus>({
+        method: "PUT",
+        path: `/${sha256}`,
+        query: { size: String(size) },
+        headers,
+        body,
+        timeoutMs,
+      })
+      .finally(() => {
+        const ms = performance.now() - start;
+        if (ms > lastPart.ms || body.length >= lastPart.bytes) lastPart = { ms, bytes: body.length };
+      });
   }
 
   receive({ sha256, size }: FileId, start: number, end: number): Promise<Uint8Array<ArrayBuffer>> {
     const parse = async (response: Response, progressed: () => void): Promise<Uint8Array<ArrayBuffer>> => {
-      if (response.status !== 206 && end - start < size) throw unsupportedError(this.endpoint.base, "ignores Range headers");
+      if (response.status !== 206 && end - start < size)
+        throw unsupportedError(this.endpoint.base, "ignores Range headers");
       return readBody(response, progressed);
     };
-    return this.endpoint.call({ path: `/${sha256}`, query: {}, headers: { range: `bytes=${start}-${end - 1}` }, parse });
+    return this.endpoint.call({
+      path: `/${sha256}`,
+      query: {},
+      headers: { range: `bytes=${start}-${end - 1}` },
+      parse,
+    });
   }
 
   /** The file's status. If a connection can be spared, the relay holds the request until `wait` is true or 20 seconds have passed. */
@@ -104,6 +141,8 @@ export class RelayApi {
     const path = `/${sha256}/status`;
     if (longPolls >= LONG_POLLS_MAX) return this.endpoint.call({ path, query: {} });
     longPolls += 1;
-    return this.endpoint.call<RemoteStatus>({ path, query: { wait } }).finally(() => { longPolls -= 1; });
+    return this.endpoint.call<RemoteStatus>({ path, query: { wait } }).finally(() => {
+      longPolls -= 1;
+    });
   }
 }

@@ -10,7 +10,8 @@ import { WorkspaceAttachments } from "./workspace.js";
 /** Connects attachments to the core. Calling it again changes nothing. */
 export function installAttachments(): void {
   attachmentHooks.forDocument = (host) => new DocumentAttachments(host);
-  attachmentHooks.upload = (client, hasLostData, late) => (late ? uploaderOf(client).queueAgain(...late) : uploaderOf(client).scan(hasLostData));
+  attachmentHooks.upload = (client, hasLostData, late) =>
+    late ? uploaderOf(client).queueAgain(...late) : uploaderOf(client).scan(hasLostData);
   attachmentHooks.forWorkspace = (...parameters) => new WorkspaceAttachments(...parameters);
   attachmentHooks.unsent = async (setup) => {
     const outboxes = memoryTables(setup).map((table) => readOutbox(table, table.ownersVisibleTo(setup.login?.user)));
@@ -21,7 +22,9 @@ export function installAttachments(): void {
     removeCopyNotes(setup, document);
     for (const table of memoryTables(setup)) {
       if (document === undefined) table.clear();
-      else for (const owner of table.ownersVisibleTo(setup.login?.user)) await new AttachmentStore(table, document, () => owner).delete(() => true);
+      else
+        for (const owner of table.ownersVisibleTo(setup.login?.user))
+          await new AttachmentStore(table, document, () => owner).delete(() => true);
     }
   };
 }

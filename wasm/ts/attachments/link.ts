@@ -10,7 +10,11 @@ export class Link {
   readonly #stateChanged = new Notifier();
   #state: string | undefined;
 
-  constructor(private readonly client: RawClient, private readonly session: Session, private readonly document: string) {}
+  constructor(
+    private readonly client: RawClient,
+    private readonly session: Session,
+    private readonly document: string,
+  ) {}
 
   /** `undefined` once the document is closed. */
   info(): ClientInfo | undefined {
@@ -50,7 +54,11 @@ export class Link {
     for (let failures = 0; ; failures++) {
       while (!isReachable(this.checkOpen())) {
         const { refusal, state } = this.session.status.current;
-        if (state === "local") throw new DriftwoodError("ATTACHMENT_MISSING", "the attachment is not on this device, and the document has no relay");
+        if (state === "local")
+          throw new DriftwoodError(
+            "ATTACHMENT_MISSING",
+            "the attachment is not on this device, and the document has no relay",
+          );
         if (refusal !== undefined) throw new DriftwoodError(refusal.code, refusal.message);
         if (!wait) throw offlineError();
         await this.pause(pollPause(), signal);

@@ -38,7 +38,9 @@ export class MemoryTable implements Table {
   }
 
   #find(prefixes: readonly RowKey[]): Row[] {
-    return [...this.#rows.values()].filter(([key]) => prefixes.some((prefix) => prefix.every((part, index) => part === key[index])));
+    return [...this.#rows.values()].filter(([key]) =>
+      prefixes.some((prefix) => prefix.every((part, index) => part === key[index])),
+    );
   }
 }
 

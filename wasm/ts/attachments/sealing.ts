@@ -21,9 +21,15 @@ export interface FileCipher {
 
 export function fileCipher(): FileCipher {
   if (attachmentHooks.cipher !== undefined) return attachmentHooks.cipher;
-  throw new DriftwoodError("ENCRYPTION_NOT_IMPORTED", 'the attachment is encrypted; to read it, add: import "driftwood-sync/encryption"');
+  throw new DriftwoodError(
+    "ENCRYPTION_NOT_IMPORTED",
+    'the attachment is encrypted; to read it, add: import "driftwood-sync/encryption"',
+  );
 }
 
 export function plainFileError(document: string, sha256: string): DriftwoodError {
-  return new DriftwoodError("ATTACHMENT_MISSING", `attachment ${sha256} is not encrypted, so the encrypted document "${document}" cannot hold it; attach the file to that document, and store the new reference`);
+  return new DriftwoodError(
+    "ATTACHMENT_MISSING",
+    `attachment ${sha256} is not encrypted, so the encrypted document "${document}" cannot hold it; attach the file to that document, and store the new reference`,
+  );
 }

@@ -78,13 +78,24 @@ export function isCopyRecord(file: StoredFile): boolean {
 }
 
 export function lostError(sha256: string): DriftwoodError {
-  return new DriftwoodError("ATTACHMENT_MISSING", `the browser deleted attachment ${sha256} before it was uploaded; attach the file again, or remove its reference`);
+  return new DriftwoodError(
+    "ATTACHMENT_MISSING",
+    `the browser deleted attachment ${sha256} before it was uploaded; attach the file again, or remove its reference`,
+  );
 }
 
 /** Lists an owner's files that match. */
-export async function readFiles(table: Table, owner: Owner, matches: (file: StoredFile) => boolean): Promise<(FileId & { document: string })[]> {
+export async function readFiles(
+  table: Table,
+  owner: Owner,
+  matches: (file: StoredFile) => boolean,
+): Promise<(FileId & { document: string })[]> {
   const rows = (await table.read([[section(FILES, owner)]])).filter(([, file]) => matches(file as StoredFile));
-  return rows.map(([key, file]) => ({ document: String(key[1]), sha256: String(key[2]), size: (file as StoredFile).size }));
+  return rows.map(([key, file]) => ({
+    document: String(key[1]),
+    sha256: String(key[2]),
+    size: (file as StoredFile).size,
+  }));
 }
 
 export class AttachmentStore {
@@ -119,7 +130,16 @@ export class AttachmentStore {
         return [
           // The part comes first. If WebKit refuses a Blob after another write, the transaction often never ends.
           [this.#key(PARTS, sha256, offset / PART_BYTES), asBlob ? new Blob([bytes]) : bytes],
-          [this.#key(FILES, sha256), { ...file, size, received, state: "partial", hasDownloads: isDownload || file?.hasDownloads === true } satisfies StoredFile],
+          [
+            this.#key(FILES, sha256),
+            {
+              ...file,
+              size,
+              received,
+              state: "partial",
+              hasDownloads: isDownload || file?.hasDownloads === true,
+            } satisfies StoredFile,
+          ],
         ];
       });
     } catch (error) {
@@ -140,7 +160,11 @@ export class AttachmentStore {
       await this.deletePartial(sha256);
       return false;
     }
-    await this.#update(sha256, (now) => (now?.state === "partial" && now.received === size ? [this.#withState(sha256, now, now.isWanted ? "local" : "settled")] : []));
+    await this.#update(sha256, (now) =>
+      now?.state === "partial" && now.received === size
+        ? [this.#withState(sha256, now, now.isWanted ? "local" : "settled")]
+        : [],
+    );
     return true;
   }
 
@@ -150,18 +174,26 @@ export class AttachmentStore {
     await this.#update(sha256, (file) => {
       exists = isComplete(file);
       if (!exists) return file?.isWanted ? this.#entry(sha256, destination) : [];
-      return this.#queued(sha256, isAttached && file!.reference === "removed" ? { ...file!, reference: undefined } : file!, destination);
+      return this.#queued(
+        sha256,
+        isAttached && file!.reference === "removed" ? { ...file!, reference: undefined } : file!,
+        destination,
+      );
     });
     return exists;
   }
 
   /** Queues all complete files that a relay has acknowledged, and those that it was asked to copy, except removed ones. `hashes` limits that to the files which it contains. */
   enqueueAll(destination: Destination, hashes?: string): Promise<void> {
-    return this.table.update([this.#key(FILES)], (rows) => [...filesIn(rows)].flatMap(([sha256, file]): Row[] => {
-      if (file.reference === "removed" || hashes?.includes(sha256) === false) return [];
-      if (isComplete(file)) return isUnsent(file) ? [] : this.#queued(sha256, file, destination);
-      return file.wasWanted ? [[this.#key(FILES, sha256), { ...file, isWanted: true }], ...this.#entry(sha256, destination)] : [];
-    }));
+    return this.table.update([this.#key(FILES)], (rows) =>
+      [...filesIn(rows)].flatMap(([sha256, file]): Row[] => {
+        if (file.reference === "removed" || hashes?.includes(sha256) === false) return [];
+        if (isComplete(file)) return isUnsent(file) ? [] : this.#queued(sha256, file, destination);
+        return file.wasWanted
+          ? [[this.#key(FILES, sha256), { ...file, isWanted: true }], ...this.#entry(sha256, destination)]
+          : [];
+      }),
+    );
   }
 
   /** Records whether the document refers to a file. A file whose reference returns is queued again. */
@@ -169,7 +201,9 @@ export class AttachmentStore {
     return this.#update(sha256, (file) => {
       if (file === undefined) return [];
       const hasReturned = isComplete(file) && file.reference === "removed" && reference === "present";
-      return hasReturned ? this.#queued(sha256, { ...file, reference }, destination) : [[this.#key(FILES, sha256), { ...file, reference }]];
+      return hasReturned
+        ? this.#queued(sha256, { ...file, reference }, destination)
+        : [[this.#key(FILES, sha256), { ...file, reference }]];
     });
   }
 
@@ -179,7 +213,15 @@ export class AttachmentStore {
     await this.table.update([this.#key(FILES)], (rows) => {
       files = [...filesIn(rows)];
       return files.flatMap(([sha256, file]): Row[] => [
-        [this.#key(FILES, sha256), { ...file, reference: "removed", isWanted: false, state: isComplete(file) ? "settled" : "partial" } satisfies StoredFile],
+        [
+          this.#key(FILES, sha256),
+          {
+            ...file,
+            reference: "removed",
+            isWanted: false,
+            state: isComplete(file) ? "settled" : "partial",
+          } satisfies StoredFile,
+        ],
         [this.#key(OUTBOX, sha256), undefined],
       ]);
     });
@@ -191,17 +233,26 @@ export class AttachmentStore {
     return this.#update(sha256, (file) => {
       if (this.isClosed()) return [];
       if (isComplete(file)) return this.#queued(sha256, { ...file!, reference: "present" }, destination);
-      const wanted: StoredFile = { size, received: 0, state: "partial", ...(file?.size === size && file), isWanted: true, reference: "present" };
+      const wanted: StoredFile = {
+        size,
+        received: 0,
+        state: "partial",
+        ...(file?.size === size && file),
+        isWanted: true,
+        reference: "present",
+      };
       return [[this.#key(FILES, sha256), wanted], ...this.#entry(sha256, destination)];
     });
   }
 
   /** Records unsent files as wanted after the browser has deleted them, unless another tab has stored them again. */
   markLost(files: readonly [string, StoredFile][], destination: Destination): Promise<void> {
-    return this.table.update([this.#key(FILES)], (rows) => files.flatMap(([sha256, { size, reference }]): Row[] => {
-      const lost: StoredFile = { size, received: 0, state: "partial", isWanted: true, isLost: true, reference };
-      return filesIn(rows).has(sha256) ? [] : [[this.#key(FILES, sha256), lost], ...this.#entry(sha256, destination)];
-    }));
+    return this.table.update([this.#key(FILES)], (rows) =>
+      files.flatMap(([sha256, { size, reference }]): Row[] => {
+        const lost: StoredFile = { size, received: 0, state: "partial", isWanted: true, isLost: true, reference };
+        return filesIn(rows).has(sha256) ? [] : [[this.#key(FILES, sha256), lost], ...this.#entry(sha256, destination)];
+      }),
+    );
   }
 
   /** Completes wanted files with the content that other documents of the same owner have. */
@@ -225,7 +276,9 @@ export class AttachmentStore {
   /** Whether this document, or another of the same owner, has the file's content, and it does not begin like a sealed file. */
   async isKnownAsPlain(sha256: string): Promise<boolean> {
     const own = await this.file(sha256);
-    const holder = isComplete(own) ? { ...own!, document: this.document } : (await readFiles(this.table, this.owner(), isComplete)).find((file) => file.sha256 === sha256);
+    const holder = isComplete(own)
+      ? { ...own!, document: this.document }
+      : (await readFiles(this.table, this.owner(), isComplete)).find((file) => file.sha256 === sha256);
     if (holder === undefined) return false;
     const [first] = await new AttachmentStore(this.table, holder.document, this.owner).read(sha256, 0, 1);
     return holder.size === 0 || (first !== undefined && first !== SEALED_FORMAT);
@@ -239,7 +292,10 @@ export class AttachmentStore {
       if (!isAbandoned) return [];
       const wasWanted = file?.reference !== "removed" && (file?.isWanted === true || file?.wasWanted === true);
       const rest = file?.received || wasWanted ? { ...file, isWanted: false, wasWanted } : undefined;
-      return [[this.#key(OUTBOX, sha256), undefined], isComplete(file) ? this.#withState(sha256, file!, "settled") : [this.#key(FILES, sha256), rest]];
+      return [
+        [this.#key(OUTBOX, sha256), undefined],
+        isComplete(file) ? this.#withState(sha256, file!, "settled") : [this.#key(FILES, sha256), rest],
+      ];
     });
     return isAbandoned;
   }
@@ -274,12 +330,18 @@ export class AttachmentStore {
   }
 
   damaged(sha256: string): DriftwoodError {
-    return new DriftwoodError("STORE_CORRUPT", `the local copy of attachment ${sha256} is damaged; discard it and attach the file again`);
+    return new DriftwoodError(
+      "STORE_CORRUPT",
+      `the local copy of attachment ${sha256} is damaged; discard it and attach the file again`,
+    );
   }
 
   delete(matches: (file: StoredFile, sha256: string) => boolean): Promise<void> {
-    return this.table.update([this.#key(FILES)], (rows) => [...filesIn(rows)].flatMap(([sha256, file]) =>
-      (matches(file, sha256) ? [FILES, PARTS, OUTBOX].map((kind): Row => [this.#key(kind, sha256), undefined]) : [])));
+    return this.table.update([this.#key(FILES)], (rows) =>
+      [...filesIn(rows)].flatMap(([sha256, file]) =>
+        matches(file, sha256) ? [FILES, PARTS, OUTBOX].map((kind): Row => [this.#key(kind, sha256), undefined]) : [],
+      ),
+    );
   }
 
   deletePartial(sha256: string): Promise<void> {
@@ -288,7 +350,8 @@ export class AttachmentStore {
 
   async #parts(sha256: string, start: number, end: number): Promise<(Blob | Uint8Array<ArrayBuffer>)[]> {
     const keys: RowKey[] = [];
-    for (let index = Math.floor(start / PART_BYTES); index * PART_BYTES < end; index++) keys.push(this.#key(PARTS, sha256, index));
+    for (let index = Math.floor(start / PART_BYTES); index * PART_BYTES < end; index++)
+      keys.push(this.#key(PARTS, sha256, index));
     return (await this.table.read(keys)).map(([, part]) => part as Blob | Uint8Array<ArrayBuffer>);
   }
 
@@ -303,7 +366,10 @@ export class AttachmentStore {
   }
 
   #withState(sha256: string, { size, reference }: StoredFile, state: StoredFile["state"]): Row {
-    return [this.#key(FILES, sha256), { size, received: size, state, ...(reference && { reference }) } satisfies StoredFile];
+    return [
+      this.#key(FILES, sha256),
+      { size, received: size, state, ...(reference && { reference }) } satisfies StoredFile,
+    ];
   }
 
   #queued(sha256: string, file: StoredFile, destination: Destination): Row[] {

@@ -26,7 +26,10 @@ export function ownerOf([first]: RowKey): Owner {
 const isRemoval = ([key]: Row): boolean => key[0] === "removed";
 
 export class DatabaseTable implements Table {
-  constructor(private readonly client: RawClient, public storesBlobs: boolean) {}
+  constructor(
+    private readonly client: RawClient,
+    public storesBlobs: boolean,
+  ) {}
 
   async read(prefixes: readonly RowKey[]): Promise<Row[]> {
     return (await guardedAsync(() => this.client.read(prefixes))).filter((row) => !isRemoval(row));
@@ -35,10 +38,12 @@ export class DatabaseTable implements Table {
   /** If another tab has destroyed documents, they are closed here before `change` runs, so that it cannot store their files again. */
   async update(prefixes: readonly RowKey[], change: (rows: Row[]) => Row[]): Promise<void> {
     let isFenced = false;
-    await guardedAsync(() => this.client.update(prefixes, (rows) => {
-      isFenced = rows.some(isRemoval);
-      return isFenced ? [] : change(rows);
-    }));
+    await guardedAsync(() =>
+      this.client.update(prefixes, (rows) => {
+        isFenced = rows.some(isRemoval);
+        return isFenced ? [] : change(rows);
+      }),
+    );
     if (!isFenced) return;
     await this.read([]);
     await this.update(prefixes, change);

@@ -7,7 +7,15 @@ import type { Host } from "./document.js";
 import { type RemoteStatus, retryRule } from "./http.js";
 import type { Link } from "./link.js";
 import { plainFileError } from "./sealing.js";
-import { type AttachmentStore, type Destination, type FileId, isComplete, isUnsent, lostError, type StoredFile } from "./store.js";
+import {
+  type AttachmentStore,
+  type Destination,
+  type FileId,
+  isComplete,
+  isUnsent,
+  lostError,
+  type StoredFile,
+} from "./store.js";
 import { destinationOf, type Uploader, type UploadObserver } from "./uploader.js";
 
 const NOTHING_PENDING: Summary = [0, 0, 0, 0];
@@ -37,7 +45,12 @@ export class SaveTracker implements UploadObserver {
   #reviewTimer: ReturnType<typeof setTimeout> | undefined;
 
   /** `store` must accept content after the document is closed, so that the files of its last edits are still copied. */
-  constructor(private readonly host: Host, private readonly store: AttachmentStore, private readonly uploader: Uploader, private readonly link: Link) {
+  constructor(
+    private readonly host: Host,
+    private readonly store: AttachmentStore,
+    private readonly uploader: Uploader,
+    private readonly link: Link,
+  ) {
     this.review(false);
     active.add(this);
   }
@@ -53,7 +66,9 @@ export class SaveTracker implements UploadObserver {
     if (!this.host.session.closed) this.review(true);
     if (!this.link.info()?.relays.length) return;
     const unsent = [...this.#files].filter(([, file]) => isUnsent(file));
-    await Promise.all(unsent.map(([sha256]) => this.enqueue(sha256))).catch((error: unknown) => this.report(asDriftwoodError(error)));
+    await Promise.all(unsent.map(([sha256]) => this.enqueue(sha256))).catch((error: unknown) =>
+      this.report(asDriftwoodError(error)),
+    );
   }
 
   async enqueue(sha256: string, isAttached: boolean = false): Promise<boolean> {
@@ -69,9 +84,15 @@ export class SaveTracker implements UploadObserver {
     // Another tab may have stored the file of a merged reference, and not uploaded it yet.
     if (guarded(() => raw.takeMergedHashes(), raw)) void this.#write(() => Promise.resolve());
     const hasHashes = guarded(() => raw.hasWrittenHashes(isThorough), raw);
-    if (!hasHashes && !(isThorough && [...this.#files.values()].some((file) => isUnsent(file) || file.reference === "removed"))) return;
+    if (
+      !hasHashes &&
+      !(isThorough && [...this.#files.values()].some((file) => isUnsent(file) || file.reference === "removed"))
+    )
+      return;
     let added: [sha256: string, size: number][] = [];
-    this.uploader.update((queue) => { added = queue.review(raw); });
+    this.uploader.update((queue) => {
+      added = queue.review(raw);
+    });
     const files = this.#withoutPlain(added.map(([sha256, size]) => ({ sha256, size })));
     const due = files.filter(({ sha256 }) => this.#files.get(sha256)?.state !== "local");
     const lacking = due.filter(({ sha256 }) => !isComplete(this.#files.get(sha256)));
@@ -92,11 +113,15 @@ export class SaveTracker implements UploadObserver {
 
   /** An encrypted document takes no file whose reference lacks a key. Nothing is stored about it, so no other client can upload it. */
   #withoutPlain(files: FileId[]): FileId[] {
-    const { name, session: { raw, isEncrypted } } = this.host;
+    const {
+      name,
+      session: { raw, isEncrypted },
+    } = this.host;
     if (!isEncrypted || files.length === 0) return files;
     const keys = new Map(guarded(() => raw.references(), raw).map(([sha256, , key]) => [sha256, key]));
     // A listener may edit the document, so it must not run during a review.
-    for (const { sha256 } of files) if (!keys.get(sha256)) queueMicrotask(() => this.uploader.warn(name, plainFileError(name, sha256)));
+    for (const { sha256 } of files)
+      if (!keys.get(sha256)) queueMicrotask(() => this.uploader.warn(name, plainFileError(name, sha256)));
     return files.filter(({ sha256 }) => keys.get(sha256));
   }
 
@@ -131,14 +156,18 @@ export class SaveTracker implements UploadObserver {
   #write(task: (destination: Destination) => Promise<void>): Promise<unknown> {
     const info = this.uploader.client.info();
     let failure: DriftwoodError | undefined;
-    const write = this.uploader.whileBusy(async () => {
-      if (info !== undefined) await task(destinationOf(info)).catch((error: unknown) => this.report((failure = asDriftwoodError(error))));
-      await (this.host.session.closed ? this.uploader.readOutbox() : this.refresh());
-    }).catch(reportUncaught).then(() => {
-      this.#writes.delete(write);
-      if (this.#writes.size === 0 && this.host.session.closed) active.delete(this);
-      return failure;
-    });
+    const write = this.uploader
+      .whileBusy(async () => {
+        if (info !== undefined)
+          await task(destinationOf(info)).catch((error: unknown) => this.report((failure = asDriftwoodError(error))));
+        await (this.host.session.closed ? this.uploader.readOutbox() : this.refresh());
+      })
+      .catch(reportUncaught)
+      .then(() => {
+        this.#writes.delete(write);
+        if (this.#writes.size === 0 && this.host.session.closed) active.delete(this);
+        return failure;
+      });
     this.#writes.add(write);
     active.add(this);
     return write;
@@ -165,14 +194,23 @@ export class SaveTracker implements UploadObserver {
 
   #filesChanged(): void {
     this.#reviewedVersion = undefined;
-    const files = [...this.#files].map(([sha256, file]) => ({ ...file, sha256, state: isUnsent(file) ? "local" : file.state }));
-    const isPending = files.some(({ state, reference }) => state === "local" || state === "relay" || reference === "removed");
+    const files = [...this.#files].map(([sha256, file]) => ({
+      ...file,
+      sha256,
+      state: isUnsent(file) ? "local" : file.state,
+    }));
+    const isPending = files.some(
+      ({ state, reference }) => state === "local" || state === "relay" || reference === "removed",
+    );
     if (!isPending && this.#summary[0] + this.#summary[1] === 0) return;
     if (this.host.session.closed) {
       if (!isPending) this.#publish(NOTHING_PENDING);
       return;
     }
-    this.uploader.update((queue) => queue.setFiles(this.host.name, files), () => this.store);
+    this.uploader.update(
+      (queue) => queue.setFiles(this.host.name, files),
+      () => this.store,
+    );
     this.progressed();
   }
 
@@ -195,7 +233,8 @@ export class SaveTracker implements UploadObserver {
     if (this.#writes.size > 0 || this.uploader.requeuing) await Promise.all([this.stored(), this.uploader.requeuing]);
     const [unsent, unreplicated] = this.#summary;
     if (unsent === 0 && (level === "relay" || unreplicated === 0)) return;
-    if (this.link.checkOpen().state === "local") throw new DriftwoodError("NO_RELAY", "this document was opened without a relay");
+    if (this.link.checkOpen().state === "local")
+      throw new DriftwoodError("NO_RELAY", "this document was opened without a relay");
     await this.uploader.wait(this.store, level === "replicated");
   }
 
@@ -242,7 +281,8 @@ export class SaveTracker implements UploadObserver {
   }
 
   #checked(sha256: string, result: RemoteStatus | QueueFailure): void {
-    if (!this.host.session.closed) this.uploader.update((queue) => queue.checked(performance.now(), { document: this.host.name, sha256 }, result));
+    if (!this.host.session.closed)
+      this.uploader.update((queue) => queue.checked(performance.now(), { document: this.host.name, sha256 }, result));
   }
 
   #publish(summary: Summary): void {

@@ -1,13 +1,31 @@
 /** Executes the commands of a client's attachment queue, for open and closed documents. */
 import { lossKey } from "../attachment-hooks.js";
-import { type ClientInfo, type FilesOutcome, type QueueCommand, type QueuedFile, type QueueFailure, type RawClient, RawQueue, type RawWorkspace, type Summary } from "../core.js";
+import {
+  type ClientInfo,
+  type FilesOutcome,
+  type QueueCommand,
+  type QueuedFile,
+  type QueueFailure,
+  type RawClient,
+  RawQueue,
+  type RawWorkspace,
+  type Summary,
+} from "../core.js";
 import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
 import { guarded, guardedAsync } from "../load.js";
 import { parseToken } from "../login.js";
 import { callBack } from "../trap.js";
 import { Notifier } from "./async.js";
 import { type CopyNote, copyNotes, removeCopyNote } from "./copy-notes.js";
-import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryRule, TransientError } from "./http.js";
+import {
+  type Connection,
+  isReachable,
+  type Limits,
+  onAnyRelay,
+  type RelayApi,
+  retryRule,
+  TransientError,
+} from "./http.js";
 import { inOneTab } from "./lock.js";
 import { MemoryTable, memoryTableOf } from "./memory-table.js";
 import { plainFileError } from "./sealing.js";
@@ -96,17 +114,28 @@ export class Uploader {
   /** Whether the stored files must still be queued again, because the relay has lost data. */
   #hasLostData = false;
 
-  constructor(readonly client: RawClient, info: ClientInfo) {
+  constructor(
+    readonly client: RawClient,
+    info: ClientInfo,
+  ) {
     this.table = info.stored ? new DatabaseTable(client, !info.adapter) : memoryTableOf(info);
   }
 
   /** Checks against the relay's limit; offline, against the last one seen. */
   async checkSize(size: number): Promise<void> {
     if (this.#limits === undefined || size > this.#limits.max_bytes) {
-      this.#limits = await onAnyRelay(() => this.client.info(), "", (relay) => relay.limits(LIMITS_TIMEOUT_MS)).catch(() => this.#limits);
+      this.#limits = await onAnyRelay(
+        () => this.client.info(),
+        "",
+        (relay) => relay.limits(LIMITS_TIMEOUT_MS),
+      ).catch(() => this.#limits);
     }
     const limit = this.#limits?.max_bytes ?? DEFAULT_MAX_BYTES;
-    if (size > limit) throw new DriftwoodError("LIMIT_ATTACHMENT_SIZE", `the file has ${size} bytes, but the relay's limit for an attachment is ${limit}`);
+    if (size > limit)
+      throw new DriftwoodError(
+        "LIMIT_ATTACHMENT_SIZE",
+        `the file has ${size} bytes, but the relay's limit for an attachment is ${limit}`,
+      );
   }
 
   /** Starts all uploads that are due. The client calls it on connecting, with each new token, and every 30 seconds. */
@@ -121,25 +150,29 @@ export class Uploader {
       const info = this.client.info();
       if (info === undefined) return;
       const store = new AttachmentStore(this.table, document, () => ownerOfClient(info));
-      if (![...await store.files()].some(([sha256, file]) => hashes.includes(sha256) && !isUnsent(file))) return;
+      if (![...(await store.files())].some(([sha256, file]) => hashes.includes(sha256) && !isUnsent(file))) return;
       await store.enqueueAll(destinationOf(info), hashes);
       await this.#listUnsent(false);
       await this.observers.get(document)?.refresh();
     };
     // The module is still running, so the work starts later. After a failure, the next scan checks all files.
     const earlier = Promise.allSettled([this.requeuing]);
-    const requeuing: Promise<void> = earlier.then(() => this.whileBusy(requeue)).catch(() => this.scan(true)).finally(() => {
-      this.#busy -= 1;
-      if (this.requeuing === requeuing) this.requeuing = undefined;
-      this.#notify();
-    });
+    const requeuing: Promise<void> = earlier
+      .then(() => this.whileBusy(requeue))
+      .catch(() => this.scan(true))
+      .finally(() => {
+        this.#busy -= 1;
+        if (this.requeuing === requeuing) this.requeuing = undefined;
+        this.#notify();
+      });
     this.#busy += 1;
     this.requeuing = requeuing;
   }
 
   /** Queues the file of a copied reference, which ends the need for its note. */
   async want(store: AttachmentStore, note: CopyNote, info: ClientInfo): Promise<void> {
-    if (await this.#isMisplaced(store, note.sha256)) this.warn(store.document, plainFileError(store.document, note.sha256));
+    if (await this.#isMisplaced(store, note.sha256))
+      this.warn(store.document, plainFileError(store.document, note.sha256));
     else await store.want(note, destinationOf(info));
     removeCopyNote(info, note);
   }
@@ -162,7 +195,9 @@ export class Uploader {
     if (info === undefined) return;
     for (const note of copyNotes(info)) {
       // A guest's copy moves to the user who opens it.
-      const isOwn = opened ? note.document === opened.document && [undefined, opened.owner()].includes(note.owner) : note.owner === ownerOfClient(info);
+      const isOwn = opened
+        ? note.document === opened.document && [undefined, opened.owner()].includes(note.owner)
+        : note.owner === ownerOfClient(info);
       if (!isOwn) continue;
       const store = opened ?? new AttachmentStore(this.table, note.document, () => note.owner);
       await this.want(store, note, info);
@@ -221,16 +256,24 @@ export class Uploader {
 
   /** Waits for the files of an open document that are pending now. */
   wait(store: AttachmentStore, needsReplication: boolean): Promise<void> {
-    return new Promise((resolve, reject) => this.update((queue) => {
-      const number = queue.wait(store.document, needsReplication);
-      if (number === undefined) resolve();
-      else this.#waits.set(number, (error) => (error === undefined ? resolve() : reject(error)));
-    }, () => store));
+    return new Promise((resolve, reject) =>
+      this.update(
+        (queue) => {
+          const number = queue.wait(store.document, needsReplication);
+          if (number === undefined) resolve();
+          else this.#waits.set(number, (error) => (error === undefined ? resolve() : reject(error)));
+        },
+        () => store,
+      ),
+    );
   }
 
   /** Waits until a document's uploads have ended, the connection is lost, or no upload makes progress. */
   async finish(document: string): Promise<void> {
-    while (isReachable(this.client.info()) && [...this.#uploads.values()].some((upload) => upload.document === document)) {
+    while (
+      isReachable(this.client.info()) &&
+      [...this.#uploads.values()].some((upload) => upload.document === document)
+    ) {
       if (!(await this.#advanced.wait(CLOSE_UPLOAD_MS))) return;
     }
   }
@@ -243,7 +286,11 @@ export class Uploader {
       return [queue.poll(performance.now()), queue.nextDeadline()] as const;
     }, this.#queue);
     clearTimeout(this.#timer);
-    if (deadline >= 0) this.#timer = setTimeout(() => callBack(() => this.update(() => undefined)), Math.max(deadline - performance.now(), 1));
+    if (deadline >= 0)
+      this.#timer = setTimeout(
+        () => callBack(() => this.update(() => undefined)),
+        Math.max(deadline - performance.now(), 1),
+      );
     for (const command of commands) this.#execute(command, storeOf);
     this.#notify();
   }
@@ -255,18 +302,34 @@ export class Uploader {
   #execute([kind, document, sha256, number, error]: QueueCommand, storeOf: StoreOf | undefined): void {
     const [upload, observer] = [this.#uploads.get(sha256 + document)!, this.observers.get(document)];
     switch (kind) {
-      case "queued": return this.#queued({ document, sha256 }, storeOf!);
-      case "upload": return this.#inBackground(() => this.#attempt(upload));
-      case "ended": return this.#ended(upload, number);
-      case "report": return this.#report(document, error as DriftwoodError);
-      case "readOutbox": return this.#inBackground(() => this.readOutbox());
-      case "check": return void observer?.check(sha256).catch(reportUncaught);
-      case "setState": return void observer?.setState(sha256, number === SETTLED).catch(reportUncaught);
-      case "setReference": return observer?.setReference(sha256, number === PRESENT);
-      case "prefetch": return this.#inBackground(() => this.#prefetch(document));
-      case "discarded": return this.#endWait(number, new DriftwoodError("DISCARDED", "an attachment was discarded before it was saved"));
-      case "closed": return this.#endWait(number, new DriftwoodError("CLOSED", "the document was closed"));
-      case "saved": case "refused": return this.#endWait(number, error);
+      case "queued":
+        return this.#queued({ document, sha256 }, storeOf!);
+      case "upload":
+        return this.#inBackground(() => this.#attempt(upload));
+      case "ended":
+        return this.#ended(upload, number);
+      case "report":
+        return this.#report(document, error as DriftwoodError);
+      case "readOutbox":
+        return this.#inBackground(() => this.readOutbox());
+      case "check":
+        return void observer?.check(sha256).catch(reportUncaught);
+      case "setState":
+        return void observer?.setState(sha256, number === SETTLED).catch(reportUncaught);
+      case "setReference":
+        return observer?.setReference(sha256, number === PRESENT);
+      case "prefetch":
+        return this.#inBackground(() => this.#prefetch(document));
+      case "discarded":
+        return this.#endWait(
+          number,
+          new DriftwoodError("DISCARDED", "an attachment was discarded before it was saved"),
+        );
+      case "closed":
+        return this.#endWait(number, new DriftwoodError("CLOSED", "the document was closed"));
+      case "saved":
+      case "refused":
+        return this.#endWait(number, error);
     }
   }
 
@@ -283,7 +346,10 @@ export class Uploader {
   /** Keeps the client connected during `task`, also after its last document closes. */
   #inBackground(task: () => Promise<void> | void): void {
     this.client.retain();
-    Promise.resolve().then(task).finally(() => this.client.release()).catch(reportUncaught);
+    Promise.resolve()
+      .then(task)
+      .finally(() => this.client.release())
+      .catch(reportUncaught);
   }
 
   async #prefetch(document: string): Promise<void> {
@@ -297,10 +363,15 @@ export class Uploader {
     this.#hasLostData = false;
     try {
       // A database can also hold the documents of other relays.
-      const synced = table instanceof MemoryTable ? undefined : new Set(await guardedAsync(() => this.client.syncedDocuments()));
+      const synced =
+        table instanceof MemoryTable ? undefined : new Set(await guardedAsync(() => this.client.syncedDocuments()));
       // The grants under which a file was stored are unknown, so this token may not cover it.
       const destination = { ...destinationOf(info), grants: info.user && "" };
-      for (const document of new Set((await readFiles(table, owner, (file) => isComplete(file) || file.wasWanted === true)).map((file) => file.document))) {
+      for (const document of new Set(
+        (await readFiles(table, owner, (file) => isComplete(file) || file.wasWanted === true)).map(
+          (file) => file.document,
+        ),
+      )) {
         if (synced?.has(document) === false) continue;
         // The files of an unreadable document are all kept.
         const hashes = await guardedAsync(() => this.client.unerasedHashes(document)).catch(() => undefined);
@@ -329,14 +400,23 @@ export class Uploader {
   async #listUnsent(retries: boolean): Promise<void> {
     const entries = await readOutbox(this.table, [undefined, this.client.info()?.user]);
     const info = this.client.info();
-    const own = entries.filter(({ owner, user, relays }) =>
-      [owner, user].every((who) => who === undefined || who === info?.user) && relays.some((relay) => info?.relays.includes(relay)));
+    const own = entries.filter(
+      ({ owner, user, relays }) =>
+        [owner, user].every((who) => who === undefined || who === info?.user) &&
+        relays.some((relay) => info?.relays.includes(relay)),
+    );
     const owners = new Map(own.map(({ document, sha256, owner }) => [sha256 + document, owner] as const).reverse());
     const grants = info && destinationOf(info).grants;
     // Version 0.1.1 recorded only the first line.
     const sameGrants = [grants, grants?.split("\n")[0]];
-    const outbox = own.map((entry) => ({ ...entry, hasOtherGrants: entry.grants !== undefined && !sameGrants.includes(entry.grants) }));
-    this.update((queue) => queue.outboxRead(outbox, retries), ({ document, sha256 }) => new AttachmentStore(this.table, document, () => owners.get(sha256 + document)));
+    const outbox = own.map((entry) => ({
+      ...entry,
+      hasOtherGrants: entry.grants !== undefined && !sameGrants.includes(entry.grants),
+    }));
+    this.update(
+      (queue) => queue.outboxRead(outbox, retries),
+      ({ document, sha256 }) => new AttachmentStore(this.table, document, () => owners.get(sha256 + document)),
+    );
     for (const [name, observer] of retries ? this.observers : []) {
       if (observer.hasPending || entries.some(({ document }) => document === name)) await observer.refresh();
     }
@@ -344,17 +424,25 @@ export class Uploader {
 
   #readFailed({ code, message }: DriftwoodError): void {
     // The `storage` event reports unavailable storage, and its recovery starts another scan.
-    if (code !== "STORAGE_UNAVAILABLE") this.#reportToAll(`the queued attachments could not be read: ${message} (${code})`);
+    if (code !== "STORAGE_UNAVAILABLE")
+      this.#reportToAll(`the queued attachments could not be read: ${message} (${code})`);
   }
 
   async #attempt(upload: Upload): Promise<void> {
     const { document, sha256, connection } = upload;
     let result: boolean | QueueFailure = isReachable(connection());
     try {
-      if (result) await inOneTab(`dw-upload:${sha256}:${document}`, () => onAnyRelay(connection, document, (relay) => this.#send(upload, relay)));
+      if (result)
+        await inOneTab(`dw-upload:${sha256}:${document}`, () =>
+          onAnyRelay(connection, document, (relay) => this.#send(upload, relay)),
+        );
     } catch (thrown) {
       const cause = asDriftwoodError(thrown);
-      const error = new DriftwoodError(cause.code, `attachment ${sha256} of "${document}" remains unsent: ${cause.message}`, { cause });
+      const error = new DriftwoodError(
+        cause.code,
+        `attachment ${sha256} of "${document}" remains unsent: ${cause.message}`,
+        { cause },
+      );
       const rule = retryRule(thrown);
       const isAbandoned = rule < 0 && (await this.#abandonIfRemoved(upload).catch(() => false));
       result = isAbandoned || (isReachable(connection()) && { error, rule });
@@ -368,7 +456,8 @@ export class Uploader {
     if (!this.observers.has(document) && (await store.file(sha256))?.reference === "present") {
       const answers = await Promise.all([...this.workspaces].map((workspace) => workspace.lacksReference(upload)));
       const info = this.client.info();
-      if (info !== undefined && answers.includes(true) && !this.observers.has(document)) await store.setReference(sha256, "removed", destinationOf(info));
+      if (info !== undefined && answers.includes(true) && !this.observers.has(document))
+        await store.setReference(sha256, "removed", destinationOf(info));
     }
     return store.abandon(sha256, (file) => file?.reference === "removed");
   }
@@ -384,14 +473,18 @@ export class Uploader {
       return;
     }
     if (isMisplaced) {
-      throw new DriftwoodError("ATTACHMENT_MISSING", "the file is plain, but its document has an encrypted name; discard the attachment, or open the document with { plain: true }");
+      throw new DriftwoodError(
+        "ATTACHMENT_MISSING",
+        "the file is plain, but its document has an encrypted name; discard the attachment, or open the document with { plain: true }",
+      );
     }
     const id = { sha256, size: file.size };
     let status = await relay.begin(id, file.isWanted === true);
     if (file.isWanted) {
       if (!status.stored) await store.copyFromOthers([id]);
       if (!status.stored && (await store.file(sha256))?.isLost) throw lostError(sha256);
-      if (await store.abandon(sha256, (now) => now?.state !== "local")) return status.stored ? undefined : this.#warnMissing(upload);
+      if (await store.abandon(sha256, (now) => now?.state !== "local"))
+        return status.stored ? undefined : this.#warnMissing(upload);
     }
     const limits = (this.#limits ??= await relay.limits());
     while (!status.stored) {
@@ -405,7 +498,8 @@ export class Uploader {
       if (now?.state !== "local") return;
       if (bytes.length !== end - start) throw store.damaged(sha256);
       status = await relay.send(id, start, bytes);
-      if (!status.stored && !(status.offset > start)) throw new TransientError("TRANSFER_FAILED", "the relay did not keep an uploaded part");
+      if (!status.stored && !(status.offset > start))
+        throw new TransientError("TRANSFER_FAILED", "the relay did not keep an uploaded part");
       this.#advanced.notify();
     }
     await store.acknowledge(sha256, status.replicated);
@@ -444,5 +538,7 @@ export class Uploader {
 
 /** The document is closed, so it cannot emit an event. */
 export function warnUnsent(document: string): void {
-  console.warn(`driftwood-sync: "${document}" was closed with unsent attachments that exist only in memory; open it again and wait until it is saved`);
+  console.warn(
+    `driftwood-sync: "${document}" was closed with unsent attachments that exist only in memory; open it again and wait until it is saved`,
+  );
 }

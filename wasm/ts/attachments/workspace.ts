@@ -23,7 +23,11 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   isSettled = true;
   #refusals: FilesOutcome[2] = [];
 
-  constructor(private readonly raw: RawWorkspace, private readonly keepsFiles: boolean, private readonly host: WorkspaceHost) {
+  constructor(
+    private readonly raw: RawWorkspace,
+    private readonly keepsFiles: boolean,
+    private readonly host: WorkspaceHost,
+  ) {
     this.#uploader = uploaderOf(raw.client());
     this.#uploader.workspaces.add(this);
   }
@@ -74,7 +78,10 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   }
 
   async lacksReference({ document, sha256 }: QueuedFile): Promise<boolean> {
-    return this.raw.covers(document) && (await guardedAsync(() => this.raw.references(document))).every(([other]) => other !== sha256);
+    return (
+      this.raw.covers(document) &&
+      (await guardedAsync(() => this.raw.references(document))).every(([other]) => other !== sha256)
+    );
   }
 
   report(document: string, { code, message }: DriftwoodError): void {
@@ -118,7 +125,12 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     if (failures.length === 0 || isEnded()) return undefined;
     const thrown = failures.find((error) => asDriftwoodError(error).code !== "ATTACHMENT_MISSING") ?? failures[0];
     const cause = asDriftwoodError(thrown);
-    return { error: new DriftwoodError(cause.code, `an attachment of "${document}" was not downloaded: ${cause.message}`, { cause }), rule: retryRule(thrown) };
+    return {
+      error: new DriftwoodError(cause.code, `an attachment of "${document}" was not downloaded: ${cause.message}`, {
+        cause,
+      }),
+      rule: retryRule(thrown),
+    };
   }
 }
 

@@ -20,7 +20,8 @@ interface EarlyEdits {
 
 const earlyEdits = StateField.define<EarlyEdits | undefined>({
   create: ({ doc }) => ({ base: doc, changes: ChangeSet.empty(doc.length), handOver: { isDone: false } }),
-  update: (early, { changes }) => (early?.handOver.isDone === false ? { ...early, changes: early.changes.compose(changes) } : undefined),
+  update: (early, { changes }) =>
+    early?.handOver.isDone === false ? { ...early, changes: early.changes.compose(changes) } : undefined,
 });
 
 /**

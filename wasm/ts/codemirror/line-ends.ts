@@ -37,7 +37,8 @@ function createExtension(): Extension {
   ];
 }
 
-const splitsCrlf = (doc: Text, position: number): boolean => position > 0 && doc.sliceString(position - 1, position + 1) === "\r\n";
+const splitsCrlf = (doc: Text, position: number): boolean =>
+  position > 0 && doc.sliceString(position - 1, position + 1) === "\r\n";
 
 /** The CRLF pairs directly after a caret, which the arrow keys step over as a unit. */
 function pairsAtSelection({ doc, selection }: EditorState): DecorationSet {
@@ -48,12 +49,18 @@ function pairsAtSelection({ doc, selection }: EditorState): DecorationSet {
 function selectionOutside({ newDoc, newSelection: { ranges, mainIndex } }: Transaction): EditorSelection | undefined {
   if (!ranges.some(({ anchor, head }) => splitsCrlf(newDoc, anchor) || splitsCrlf(newDoc, head))) return undefined;
   const outside = (position: number): number => (splitsCrlf(newDoc, position) ? position - 1 : position);
-  return EditorSelection.create(ranges.map(({ anchor, head, goalColumn }) => EditorSelection.range(outside(anchor), outside(head), goalColumn)), mainIndex);
+  return EditorSelection.create(
+    ranges.map(({ anchor, head, goalColumn }) => EditorSelection.range(outside(anchor), outside(head), goalColumn)),
+    mainIndex,
+  );
 }
 
 /** The changes that restore the CRLF pairs which a transaction separates, and give typed lines the document's line end. */
 function repairs(transaction: Transaction): ChangeSpec[] {
-  const { newDoc, startState: { doc } } = transaction;
+  const {
+    newDoc,
+    startState: { doc },
+  } = transaction;
   const byUser = transaction.annotation(Transaction.userEvent) !== undefined;
   const changes: ChangeSpec[] = [];
   const pair = (newline: number): void => {

@@ -6,7 +6,13 @@ import type { Keyring } from "./keyring.js";
 import { coordinate } from "./rotations.js";
 
 /** The module skips a scope with this cipher. */
-const NO_KEYS: Cipher = { fingerprints: () => new Uint8Array(), keyId: () => undefined, hasKey: () => false, seal: () => undefined, open: () => undefined };
+const NO_KEYS: Cipher = {
+  fingerprints: () => new Uint8Array(),
+  keyId: () => undefined,
+  hasKey: () => false,
+  seal: () => undefined,
+  open: () => undefined,
+};
 
 /** The latest vault for each scope of a connection. */
 const latest = new WeakMap<RawClient, Map<string, VaultConnections>>();
@@ -51,7 +57,9 @@ export class VaultConnections implements VaultSupport {
     latest.set(client, scopes.set(this.#scope, this));
     keyedHashes.set(client, (name, label, hash) => {
       const id = client.keyId(name)?.join();
-      return [...scopes.values()].find(({ keyring }) => keyring.keyId(name)?.join() === id)?.keyring.keyedHash(name, label, hash);
+      return [...scopes.values()]
+        .find(({ keyring }) => keyring.keyId(name)?.join() === id)
+        ?.keyring.keyedHash(name, label, hash);
     });
     this.#dropEnded();
     this.#clients.add(client);

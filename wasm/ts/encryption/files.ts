@@ -38,7 +38,10 @@ function seal(plain: FileContent, key: string): FileContent {
   const read = async (start: number, end: number): Promise<Uint8Array<ArrayBuffer>> => {
     const range = new Uint8Array(end - start);
     if (start === 0) range[0] = FORMAT;
-    const [first, limit] = [Math.floor(Math.max(start - HEADER_BYTES, 0) / SEALED_PART_BYTES), Math.ceil((end - HEADER_BYTES) / SEALED_PART_BYTES)];
+    const [first, limit] = [
+      Math.floor(Math.max(start - HEADER_BYTES, 0) / SEALED_PART_BYTES),
+      Math.ceil((end - HEADER_BYTES) / SEALED_PART_BYTES),
+    ];
     for await (const parts of readParts(plain, 0, PLAIN_PART_BYTES, first, limit)) {
       for (const [number, part] of parts) {
         const offset = HEADER_BYTES + number * SEALED_PART_BYTES;
@@ -58,25 +61,41 @@ async function open(sealed: FileContent, key: string, type: string): Promise<Blo
   // A browser can move Blobs to disk, so the content need not fit into memory.
   const pieces: Blob[] = [];
   for await (const parts of readParts(sealed, HEADER_BYTES, SEALED_PART_BYTES, 0, count)) {
-    pieces.push(new Blob(parts.map(([number, part]) => {
-      try {
-        return partCipher(secret, number, count).decrypt(part) as Uint8Array<ArrayBuffer>;
-      } catch {
-        throw decryptionError();
-      }
-    })));
+    pieces.push(
+      new Blob(
+        parts.map(([number, part]) => {
+          try {
+            return partCipher(secret, number, count).decrypt(part) as Uint8Array<ArrayBuffer>;
+          } catch {
+            throw decryptionError();
+          }
+        }),
+      ),
+    );
   }
   return new Blob(pieces, { type });
 }
 
 /** Reads the parts from `first` to before `limit`, a few at a time. Part 0 begins at `offset`. */
-async function* readParts(file: FileContent, offset: number, partBytes: number, first: number, limit: number): AsyncGenerator<[number, Uint8Array][]> {
+async function* readParts(
+  file: FileContent,
+  offset: number,
+  partBytes: number,
+  first: number,
+  limit: number,
+): AsyncGenerator<[number, Uint8Array][]> {
   for (let number = first; number < limit; number += STEP_PARTS) {
     // In a browser, reading a Blob lets other tasks run. Node can read one within a microtask.
-    if (typeof setImmediate === "function") await new Promise((resolve) => { setImmediate(resolve); });
+    if (typeof setImmediate === "function")
+      await new Promise((resolve) => {
+        setImmediate(resolve);
+      });
     const [start, length] = [offset + number * partBytes, Math.min(STEP_PARTS, limit - number)];
     const bytes = await file.read(start, Math.min(start + length * partBytes, file.size));
-    yield Array.from({ length }, (_, index) => [number + index, bytes.subarray(index * partBytes, (index + 1) * partBytes)]);
+    yield Array.from({ length }, (_, index) => [
+      number + index,
+      bytes.subarray(index * partBytes, (index + 1) * partBytes),
+    ]);
   }
 }
 
@@ -94,5 +113,8 @@ function decodeKey(key: string): Uint8Array {
 }
 
 function decryptionError(): DriftwoodError {
-  return new DriftwoodError("DECRYPTION_FAILED", "the attachment is damaged, or the key in its reference belongs to another file; attach the file again");
+  return new DriftwoodError(
+    "DECRYPTION_FAILED",
+    "the attachment is damaged, or the key in its reference belongs to another file; attach the file again",
+  );
 }

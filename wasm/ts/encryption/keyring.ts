@@ -35,7 +35,12 @@ export function generateKey(): string {
   return VAULT_KEY + encode(randomBytes(KEY_BYTES));
 }
 
-export function derive(secret: Uint8Array, label: "document" | "history" | "keys" | "wrap" | HashLabel, name: string, length: number): Uint8Array {
+export function derive(
+  secret: Uint8Array,
+  label: "document" | "history" | "keys" | "wrap" | HashLabel,
+  name: string,
+  length: number,
+): Uint8Array {
   return hkdf(sha256, secret, undefined, encoder.encode(`driftwood e2ee 1 ${label}\0${name}`), length);
 }
 
@@ -49,7 +54,10 @@ export class Keyring implements Cipher {
 
   constructor(scope: string, keys: readonly string[]) {
     if (!Array.isArray(keys) || keys.length === 0) {
-      throw new DriftwoodError("INVALID_ARGUMENT", "a vault needs an array of one or more keys, such as [generateKey()]");
+      throw new DriftwoodError(
+        "INVALID_ARGUMENT",
+        "a vault needs an array of one or more keys, such as [generateKey()]",
+      );
     }
     this.#scope = scope;
     this.#texts = Object.freeze([...keys]);
@@ -66,7 +74,9 @@ export class Keyring implements Cipher {
   }
 
   share(name: string): string[] {
-    return this.#keys.filter((key) => this.#keyCovers(key, name)).map((key) => SHARED_KEY + encode(documentKey(key, name)));
+    return this.#keys
+      .filter((key) => this.#keyCovers(key, name))
+      .map((key) => SHARED_KEY + encode(documentKey(key, name)));
   }
 
   /** Identifies each key within the scope. */
@@ -81,7 +91,9 @@ export class Keyring implements Cipher {
   }
 
   fingerprints(): Uint8Array {
-    return concatBytes(...this.#keys.filter((key) => !key.isShared).map(({ bytes }) => derive(bytes, "history", "", KEY_ID_BYTES)));
+    return concatBytes(
+      ...this.#keys.filter((key) => !key.isShared).map(({ bytes }) => derive(bytes, "history", "", KEY_ID_BYTES)),
+    );
   }
 
   keyId(name: string): Uint8Array | undefined {
@@ -97,7 +109,13 @@ export class Keyring implements Cipher {
     return keys && randomNonceCipher(isPresence ? keys.presence : keys.delta, associated).encrypt(plain);
   }
 
-  open(name: string, isPresence: boolean, id: Uint8Array, associated: Uint8Array, body: Uint8Array): Uint8Array | undefined {
+  open(
+    name: string,
+    isPresence: boolean,
+    id: Uint8Array,
+    associated: Uint8Array,
+    body: Uint8Array,
+  ): Uint8Array | undefined {
     const keys = this.#find(name, id);
     try {
       return keys && randomNonceCipher(isPresence ? keys.presence : keys.delta, associated).decrypt(body);
@@ -132,7 +150,10 @@ function parseKey(text: unknown, index: number): Key {
     const bytes = decode(text.slice(2));
     if (bytes?.length === KEY_BYTES) return { isShared: text.startsWith(SHARED_KEY), bytes };
   }
-  throw new DriftwoodError("INVALID_ARGUMENT", `the key at index ${index} is malformed; pass keys from generateKey(), vault.keys or vault.share()`);
+  throw new DriftwoodError(
+    "INVALID_ARGUMENT",
+    `the key at index ${index} is malformed; pass keys from generateKey(), vault.keys or vault.share()`,
+  );
 }
 
 function documentKey({ isShared, bytes }: Key, name: string): Uint8Array {
@@ -141,5 +162,9 @@ function documentKey({ isShared, bytes }: Key, name: string): Uint8Array {
 
 function deriveKeys(key: Key, name: string): DerivedKeys {
   const bytes = derive(documentKey(key, name), "keys", name, 2 * KEY_BYTES + KEY_ID_BYTES);
-  return { delta: bytes.subarray(0, KEY_BYTES), presence: bytes.subarray(KEY_BYTES, 2 * KEY_BYTES), id: bytes.subarray(2 * KEY_BYTES) };
+  return {
+    delta: bytes.subarray(0, KEY_BYTES),
+    presence: bytes.subarray(KEY_BYTES, 2 * KEY_BYTES),
+    id: bytes.subarray(2 * KEY_BYTES),
+  };
 }

@@ -24,8 +24,13 @@ export async function reseal<S, P, T>(target: Doc<S, P> | Workspace<S, T>): Prom
   const workspace = internals.get(target);
   if (workspace?.isEncrypted) return resealWorkspace(target as Workspace<S, T>, workspace.synchronizer);
   const session = target instanceof DocumentFace ? DocumentFace.sessionOf(target) : undefined;
-  if (!session?.isEncrypted) throw new DriftwoodError("INVALID_ARGUMENT", "reseal needs an encrypted document or workspace; pass one that was opened with { vault }");
-  if (!session.closed && target.status.state === "local") throw new DriftwoodError("NO_RELAY", "this document was opened without a relay");
+  if (!session?.isEncrypted)
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "reseal needs an encrypted document or workspace; pass one that was opened with { vault }",
+    );
+  if (!session.closed && target.status.state === "local")
+    throw new DriftwoodError("NO_RELAY", "this document was opened without a relay");
   await guardedAsync(() => session.demand((raw) => raw.reseal()));
 }
 
@@ -50,6 +55,7 @@ function isListed(synchronizer: Synchronizer): boolean {
   synchronizer.checkOpen();
   const { state, refusal, listed } = synchronizer.raw.status();
   if (state === "local") throw new DriftwoodError("NO_RELAY", "this workspace was opened without a relay");
-  if (refusal && refusal.code !== "KEY_MISSING" && refusal.code !== "DECRYPTION_FAILED") throw new DriftwoodError(refusal.code, refusal.message);
+  if (refusal && refusal.code !== "KEY_MISSING" && refusal.code !== "DECRYPTION_FAILED")
+    throw new DriftwoodError(refusal.code, refusal.message);
   return listed;
 }

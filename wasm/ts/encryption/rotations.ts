@@ -19,7 +19,9 @@ function parse(text: string): { text: string; from: string; to: string; order: n
 /** The rotations that no later one has reversed. An app may distribute a key for reading before it makes that key the first. */
 function inForce(texts: readonly string[]): ReturnType<typeof parse>[] {
   const all = texts.map(parse);
-  return all.filter(({ from, to, order }) => !all.some((other) => other.from === to && other.to === from && other.order > order));
+  return all.filter(
+    ({ from, to, order }) => !all.some((other) => other.from === to && other.to === from && other.order > order),
+  );
 }
 
 /** Announces the keys that a keyring supersedes. Returns a cipher that stops sealing when another tab supersedes its writing key. */
@@ -27,7 +29,8 @@ export function coordinate(client: RawClient, keyring: Keyring, previous: Keyrin
   const [rotations, ids, ignored] = [client.rotations(), keyring.ids(), ignoredBy.get(client) ?? new Set<string>()];
   const [writing, known, before] = [ids[0], inForce(rotations), previous?.ids() ?? ids];
   ignoredBy.set(client, ignored);
-  for (const { text, from, to } of known) if (from === writing && from !== before[0] && before.includes(to)) ignored.add(text);
+  for (const { text, from, to } of known)
+    if (from === writing && from !== before[0] && before.includes(to)) ignored.add(text);
   const order = 1 + Math.max(0, ...known.map((rotation) => rotation.order));
   for (const id of new Set([...ids, before[0]])) {
     if (id === writing || known.some(({ from, to }) => from === id && to === writing)) continue;
@@ -46,7 +49,9 @@ export function coordinate(client: RawClient, keyring: Keyring, previous: Keyrin
     seal(...parts) {
       if (checked < rotations.length) {
         checked = rotations.length;
-        isSuperseded = inForce(rotations).some(({ text, from, to }) => from === writing && !ids.includes(to) && !ignored.has(text));
+        isSuperseded = inForce(rotations).some(
+          ({ text, from, to }) => from === writing && !ids.includes(to) && !ignored.has(text),
+        );
       }
       return isSuperseded ? undefined : keyring.seal(...parts);
     },

@@ -32,7 +32,14 @@ export class Vault {
 
   /** Reverses {@link wrap}, and takes as long. Rejects with `WRONG_PASSPHRASE` for another passphrase, another scope or an altered blob. */
   static async unwrap(scope: string, blob: string, passphrase: string): Promise<Vault> {
-    return new Vault(scope, await unwrapKeys(checkedScope(scope), checkedText(blob, "the blob"), checkedCharacters(passphrase, "the passphrase")));
+    return new Vault(
+      scope,
+      await unwrapKeys(
+        checkedScope(scope),
+        checkedText(blob, "the blob"),
+        checkedCharacters(passphrase, "the passphrase"),
+      ),
+    );
   }
 
   /** Generated keys cover the names that start with the scope. Keys from {@link share} cover only the name that equals it. */
@@ -59,7 +66,8 @@ export class Vault {
 
   /** Encrypts all keys under a passphrase. It takes 64 MiB and a few seconds, during which the page stays responsive. */
   async wrap(passphrase: string): Promise<string> {
-    if (checkedCharacters(passphrase, "the passphrase") === "") throw new DriftwoodError("INVALID_ARGUMENT", "the passphrase must not be empty");
+    if (checkedCharacters(passphrase, "the passphrase") === "")
+      throw new DriftwoodError("INVALID_ARGUMENT", "the passphrase must not be empty");
     return wrapKeys(this.#scope, this.keys, passphrase);
   }
 }

@@ -45,7 +45,11 @@ export async function unwrapKeys(scope: string, blob: string, passphrase: string
   }
 }
 
-async function stretch(scope: string, passphrase: string, salt: Uint8Array): Promise<{ key: Uint8Array; check: Uint8Array }> {
+async function stretch(
+  scope: string,
+  passphrase: string,
+  salt: Uint8Array,
+): Promise<{ key: Uint8Array; check: Uint8Array }> {
   const asyncTick = globalThis.document?.hidden ? HIDDEN_SLICE_MS : SLICE_MS;
   const secret = await argon2idAsync(encoder.encode(passphrase.normalize("NFC")), salt, { ...ARGON2, asyncTick });
   const bytes = derive(secret, "wrap", scope, KEY_BYTES + CHECK_BYTES);
@@ -53,5 +57,8 @@ async function stretch(scope: string, passphrase: string, salt: Uint8Array): Pro
 }
 
 function wrongPassphrase(scope: string): DriftwoodError {
-  return new DriftwoodError("WRONG_PASSPHRASE", `the passphrase does not unlock the keys of "${scope}"; check the passphrase, and that the blob is unaltered and for this scope`);
+  return new DriftwoodError(
+    "WRONG_PASSPHRASE",
+    `the passphrase does not unlock the keys of "${scope}"; check the passphrase, and that the blob is unaltered and for this scope`,
+  );
 }

@@ -35,7 +35,8 @@ export class Beacon {
       } catch (cause) {
         if (process.platform === "win32" || !hasCode(cause, ...NO_SOCKET_CODES)) throw cause;
         const problem = `cannot create the Unix socket that locks ${this.folder} (${(cause as Error).message})`;
-        const remedy = "use a writable folder on a file system with sockets; in a container, mount a named volume instead of a Windows folder";
+        const remedy =
+          "use a writable folder on a file system with sockets; in a container, mount a named volume instead of a Windows folder";
         throw new Error(`${problem}; ${remedy}`, { cause });
       }
     });
@@ -68,7 +69,11 @@ export class Beacon {
 
   #track(socket: Socket): void {
     this.#sockets.add(socket);
-    socket.on("error", () => socket.destroy()).on("close", () => this.#sockets.delete(socket)).resume().unref();
+    socket
+      .on("error", () => socket.destroy())
+      .on("close", () => this.#sockets.delete(socket))
+      .resume()
+      .unref();
   }
 
   async #withAddress<T>(id: string, use: (path: string) => Promise<T>): Promise<T> {

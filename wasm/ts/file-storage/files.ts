@@ -19,5 +19,6 @@ export async function syncFolder(path: string): Promise<void> {
 export async function createFolder(path: string): Promise<void> {
   const first = await mkdir(path, { recursive: true, mode: 0o700 });
   if (first === undefined) return;
-  for (let created = path; created.length >= first.length; created = dirname(created)) await syncFolder(dirname(created));
+  for (let created = path; created.length >= first.length; created = dirname(created))
+    await syncFolder(dirname(created));
 }

@@ -37,7 +37,9 @@ export class KeyIndex {
 const ENTRY_OVERHEAD_BYTES = 10;
 
 export function logBytes(key: string, location: Location | undefined): number {
-  return location === undefined ? 0 : ENTRY_OVERHEAD_BYTES + key.length + (typeof location === "string" ? location.length : location.size);
+  return location === undefined
+    ? 0
+    : ENTRY_OVERHEAD_BYTES + key.length + (typeof location === "string" ? location.length : location.size);
 }
 
 /** The index of the first element that is not less than `key`. */

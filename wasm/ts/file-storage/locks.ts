@@ -24,7 +24,10 @@ function closeAll(): void {
 export class FolderLocks {
   readonly #claims = new Set<string>();
 
-  private constructor(private readonly folder: string, private readonly beacon: Beacon) {}
+  private constructor(
+    private readonly folder: string,
+    private readonly beacon: Beacon,
+  ) {}
 
   static async open(folder: string): Promise<FolderLocks> {
     const locks = new FolderLocks(folder, new Beacon(folder));
@@ -80,7 +83,9 @@ export class FolderLocks {
     } finally {
       this.#withdraw("waiting");
     }
-    throw new Error(`another process has held the lock in ${this.folder} for ${WAIT_MS_MAX / 1000} s; resume or end it`);
+    throw new Error(
+      `another process has held the lock in ${this.folder} for ${WAIT_MS_MAX / 1000} s; resume or end it`,
+    );
   }
 
   #claim(name: string): void {

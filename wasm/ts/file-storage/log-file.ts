@@ -55,7 +55,10 @@ interface FrameIndex extends Provenance {
 export class LogFile {
   readonly #descriptor: number;
 
-  constructor(private readonly path: string, flags: "r+" | "w") {
+  constructor(
+    private readonly path: string,
+    flags: "r+" | "w",
+  ) {
     this.#descriptor = openSync(path, flags, FILE_MODE);
   }
 
@@ -64,14 +67,23 @@ export class LogFile {
   }
 
   damaged(problem: string): DriftwoodError {
-    return new DriftwoodError("STORE_CORRUPT", `${this.path} ${problem}; restore its folder from a backup, or move the folder away to sync afresh`);
+    return new DriftwoodError(
+      "STORE_CORRUPT",
+      `${this.path} ${problem}; restore its folder from a backup, or move the folder away to sync afresh`,
+    );
   }
 
   readHeader(): Header {
     const bytes = this.read(0, HEADER_BYTES);
-    if (bytes.toString("latin1", 0, 8) !== MAGIC) throw this.damaged("is not a Driftwood log, or was converted as text");
-    if (bytes.length < HEADER_BYTES || bytes.readUInt32LE(24) !== crc32(bytes.subarray(0, 24))) throw this.damaged("has a damaged header");
-    if (bytes.readUInt32LE(8) > FORMAT) throw new DriftwoodError("FORMAT_TOO_NEW", `${this.path} was written by a newer driftwood-sync; upgrade the package`);
+    if (bytes.toString("latin1", 0, 8) !== MAGIC)
+      throw this.damaged("is not a Driftwood log, or was converted as text");
+    if (bytes.length < HEADER_BYTES || bytes.readUInt32LE(24) !== crc32(bytes.subarray(0, 24)))
+      throw this.damaged("has a damaged header");
+    if (bytes.readUInt32LE(8) > FORMAT)
+      throw new DriftwoodError(
+        "FORMAT_TOO_NEW",
+        `${this.path} was written by a newer driftwood-sync; upgrade the package`,
+      );
     return { generation: bytes.readUIntLE(12, 6), committed: bytes.readUIntLE(18, 6) };
   }
 
@@ -96,7 +108,11 @@ export class LogFile {
     if (crc32(json) !== prefix.readUInt32LE(4)) return undefined;
     const index = JSON.parse(json.toString()) as FrameIndex;
     const frame = locate(index, valuesStart);
-    if (frame.end > fileSize || (checkValues && crc32(this.read(valuesStart, frame.end - valuesStart)) !== index.valuesCrc)) return undefined;
+    if (
+      frame.end > fileSize ||
+      (checkValues && crc32(this.read(valuesStart, frame.end - valuesStart)) !== index.valuesCrc)
+    )
+      return undefined;
     return frame;
   }
 
@@ -120,7 +136,8 @@ export class LogFile {
   }
 
   write(offset: number, bytes: Uint8Array): void {
-    for (let done = 0; done < bytes.length;) done += writeSync(this.#descriptor, bytes, done, bytes.length - done, offset + done);
+    for (let done = 0; done < bytes.length;)
+      done += writeSync(this.#descriptor, bytes, done, bytes.length - done, offset + done);
   }
 
   truncate(size: number): void {
@@ -128,7 +145,9 @@ export class LogFile {
   }
 
   sync(): Promise<void> {
-    return new Promise((resolve, reject) => { fsync(this.#descriptor, (error) => (error ? reject(error) : resolve())); });
+    return new Promise((resolve, reject) => {
+      fsync(this.#descriptor, (error) => (error ? reject(error) : resolve()));
+    });
   }
 
   close(): void {

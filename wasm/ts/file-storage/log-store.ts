@@ -47,7 +47,10 @@ export class LogStore {
     const needsCompaction = await this.#withLog(async (log) => {
       await this.#replay(log);
       const index = this.#index;
-      const changes = await run({ keys: async (first, last) => index.keys(first, last), get: (key) => this.#get(log, key) });
+      const changes = await run({
+        keys: async (first, last) => index.keys(first, last),
+        get: (key) => this.#get(log, key),
+      });
       if (changes.size === 0) return false;
       const keysBefore = index.locations.size;
       await this.#append(log, this.epoch, await this.#values.extract(changes));
@@ -62,7 +65,11 @@ export class LogStore {
     await createFolder(this.#values.folder);
     const files = await this.#values.names();
     if (!existsSync(this.#path)) {
-      if (files.length > 0) throw new DriftwoodError("STORE_CORRUPT", `${this.#path} is missing; restore it, or move its folder away to sync afresh`);
+      if (files.length > 0)
+        throw new DriftwoodError(
+          "STORE_CORRUPT",
+          `${this.#path} is missing; restore it, or move its folder away to sync afresh`,
+        );
       await this.#replaceLog(() => Promise.resolve());
     }
     await this.#withLog((log) => this.#replay(log));
@@ -79,7 +86,9 @@ export class LogStore {
 
   async #get(log: LogFile, key: string): Promise<Uint8Array | undefined> {
     const location = this.#index.locations.get(key);
-    return typeof location === "string" ? this.#values.read(location) : location && log.read(location.offset, location.size);
+    return typeof location === "string"
+      ? this.#values.read(location)
+      : location && log.read(location.offset, location.size);
   }
 
   async #replay(log: LogFile): Promise<void> {
@@ -101,7 +110,8 @@ export class LogStore {
       await this.#commit(log, frame);
     }
     if (index.end < size) log.truncate(index.end);
-    if (index.provenance === undefined || !this.#witnesses.matches(index.provenance.seal)) await this.#append(log, randomBytes(8).toString("hex"), []);
+    if (index.provenance === undefined || !this.#witnesses.matches(index.provenance.seal))
+      await this.#append(log, randomBytes(8).toString("hex"), []);
   }
 
   async #append(log: LogFile, epoch: string, entries: readonly Entry[]): Promise<void> {

@@ -52,7 +52,11 @@ export class Witnesses {
     const path = this.#path(slot);
     if (statSync(path, { throwIfNoEntry: false }) === undefined) this.#rewrite(slot);
     const { dev, ino, ctimeNs } = statSync(path, { bigint: true });
-    return createHash("sha256").update([this.#bootId, dev, ino, ctimeNs].join()).update(readFileSync(path)).digest("base64").slice(0, 12);
+    return createHash("sha256")
+      .update([this.#bootId, dev, ino, ctimeNs].join())
+      .update(readFileSync(path))
+      .digest("base64")
+      .slice(0, 12);
   }
 }
 

@@ -26,7 +26,8 @@ export function blameText(text: TextNode, authors: Authors): readonly AuthorRang
       const end = utf16Length === characters ? offset + count : skipCharacters(content, offset, count);
       const [user, verified] = [credit?.[2] ?? undefined, credit?.[3] ?? false];
       const previous = ranges.at(-1);
-      if (previous && previous.user === user && previous.verified === verified && previous.time === time) previous.end = end;
+      if (previous && previous.user === user && previous.verified === verified && previous.time === time)
+        previous.end = end;
       else ranges.push({ start: offset, end, user, verified, time });
       [offset, seq] = [end, seq + count];
     }

@@ -13,7 +13,16 @@ import { type Authors, blameText } from "./blame.js";
 import { HistoryLink } from "./link.js";
 import { decodeVersion, PastSession } from "./past-doc.js";
 import { untag } from "./tagged.js";
-import type { AuthorRange, History, ListOptions, PastDoc, RequestOptions, RestoreOptions, Version, VersionChange } from "./types.js";
+import type {
+  AuthorRange,
+  History,
+  ListOptions,
+  PastDoc,
+  RequestOptions,
+  RestoreOptions,
+  Version,
+  VersionChange,
+} from "./types.js";
 
 const LIMIT_MAX = 3_000;
 
@@ -27,7 +36,8 @@ interface RestoreRequest {
 const clients = new WeakMap<DocumentFace, HistoryClient>();
 
 export function historyOf(doc: unknown): HistoryClient {
-  if (!(doc instanceof DocumentFace)) throw new DriftwoodError("INVALID_ARGUMENT", "history needs an open document; await open() first");
+  if (!(doc instanceof DocumentFace))
+    throw new DriftwoodError("INVALID_ARGUMENT", "history needs an open document; await open() first");
   if (!clients.has(doc)) clients.set(doc, new HistoryClient(doc));
   return clients.get(doc)!;
 }
@@ -50,7 +60,10 @@ export class HistoryClient implements History {
     if (limit !== undefined && !(Number.isInteger(limit) && limit >= 1 && limit <= LIMIT_MAX)) {
       throw new DriftwoodError("INVALID_ARGUMENT", `limit must be an integer from 1 to ${LIMIT_MAX}`);
     }
-    const query = { ...(limit !== undefined && { limit: String(limit) }), ...(before !== undefined && { before: checkedId(before) }) };
+    const query = {
+      ...(limit !== undefined && { limit: String(limit) }),
+      ...(before !== undefined && { before: checkedId(before) }),
+    };
     if (before === undefined) await this.#link.flush(signal);
     const { versions } = await this.#json<{ versions: unknown }>({ query, signal });
     return untag(versions) as readonly Version[];
@@ -61,11 +74,24 @@ export class HistoryClient implements History {
   }
 
   async diff(from: string | undefined, to: string, options?: RequestOptions): Promise<readonly VersionChange[]> {
-    const query = { ...(from !== undefined && { from: checkedId(from) }), to: checkedId(to), values: "tagged", unit: "utf16" };
-    const { changes } = await this.#json<{ changes: unknown }>({ path: "/diff", query, signal: signalOf("diff", options) });
+    const query = {
+      ...(from !== undefined && { from: checkedId(from) }),
+      to: checkedId(to),
+      values: "tagged",
+      unit: "utf16",
+    };
+    const { changes } = await this.#json<{ changes: unknown }>({
+      path: "/diff",
+      query,
+      signal: signalOf("diff", options),
+    });
     // The relay includes the page format's registers for `showDiff` of 0.1.2.
-    const shown = (changes as VersionChange[]).filter((change) => change.kind !== "format" || !change.name.startsWith("block:~"));
-    return untag(shown.filter((change) => (change.path[0] ?? ("key" in change && change.key)) !== IMPORTS)) as readonly VersionChange[];
+    const shown = (changes as VersionChange[]).filter(
+      (change) => change.kind !== "format" || !change.name.startsWith("block:~"),
+    );
+    return untag(
+      shown.filter((change) => (change.path[0] ?? ("key" in change && change.key)) !== IMPORTS),
+    ) as readonly VersionChange[];
   }
 
   async restore(id: string, options?: RestoreOptions): Promise<Write> {
@@ -91,8 +117,14 @@ export class HistoryClient implements History {
     if (!doc.status.synced) await link.whileOnline(() => doc.synced(), signal);
     await link.until(() => session.demand((raw) => raw.includesState(state)), signal);
     // The relay would refuse the edit, and it would then block the document's uploads.
-    if (doc.status.access === "read") throw new DriftwoodError("HISTORY_FORBIDDEN", "restoring a version needs the write right, and this token may only read");
-    session.guard?.checkReversal(() => session.demand((raw) => raw.prepareRestore(state, only) && raw.endRestore(true)));
+    if (doc.status.access === "read")
+      throw new DriftwoodError(
+        "HISTORY_FORBIDDEN",
+        "restoring a version needs the write right, and this token may only read",
+      );
+    session.guard?.checkReversal(() =>
+      session.demand((raw) => raw.prepareRestore(state, only) && raw.endRestore(true)),
+    );
     // Edits that arrive from now on are concurrent with the restore, and so survive it.
     const body = session.demand((raw) => raw.prepareRestore(state, only));
     let applies = false;
@@ -104,7 +136,8 @@ export class HistoryClient implements History {
       if (body === undefined) return true;
       if (isOvertaken()) return false;
       const checksum = checksumOf(state);
-      applies = admitsRestores !== true || (await this.#admit({ method: "PUT", path, query: { checksum }, body, signal }));
+      applies =
+        admitsRestores !== true || (await this.#admit({ method: "PUT", path, query: { checksum }, body, signal }));
       if (!applies && checksumOf(await this.#state(id, signal)) === checksum) await link.until(isOvertaken, signal);
       return applies;
     } finally {
@@ -121,7 +154,9 @@ export class HistoryClient implements History {
       await this.#json(call);
       // In a mesh, an upload that overtakes the keeper's copy would make the author look doubtful. If that copy does not arrive, the
       // caller applies its own.
-      await this.#link.until(() => this.#session.demand((raw) => raw.includesState(call.body)), call.signal).catch(() => undefined);
+      await this.#link
+        .until(() => this.#session.demand((raw) => raw.includesState(call.body)), call.signal)
+        .catch(() => undefined);
     } catch (error) {
       const code = error instanceof DriftwoodError ? error.code : undefined;
       if (code === "RESTORE_OVERTAKEN") return false;
@@ -136,7 +171,9 @@ export class HistoryClient implements History {
     const body = JSON.stringify({ label: label === null ? null : checkedCharacters(label, "the label") });
     const path = `/versions/${id === undefined ? "now" : checkedId(id)}/name`;
     if (id === undefined) await this.#link.whileOnline(() => this.#doc.saved("relay"), signal);
-    return untag(await this.#json({ method: "PUT", path, headers: { "content-type": "application/json" }, body, signal })) as Version;
+    return untag(
+      await this.#json({ method: "PUT", path, headers: { "content-type": "application/json" }, body, signal }),
+    ) as Version;
   }
 
   async blame(text: DocText, options?: RequestOptions): Promise<readonly AuthorRange[]> {
@@ -155,7 +192,9 @@ export class HistoryClient implements History {
 
   async forget(options: { readonly before: string } & RequestOptions): Promise<number> {
     const signal = signalOf("forget", options, "before");
-    return (await this.#json<{ dropped: number }>({ method: "DELETE", query: { before: checkedId(options?.before) }, signal })).dropped;
+    return (
+      await this.#json<{ dropped: number }>({ method: "DELETE", query: { before: checkedId(options?.before) }, signal })
+    ).dropped;
   }
 
   #state(id: string, signal: AbortSignal | undefined): Promise<Uint8Array> {
@@ -164,7 +203,10 @@ export class HistoryClient implements History {
 
   /** A large diff may take longer than the timeout, so the body is read in chunks. */
   #json<T>(call: Call<T>): Promise<T> {
-    return this.#link.request({ ...call, parse: async (...response) => JSON.parse(new TextDecoder().decode(await readBody(...response))) as T });
+    return this.#link.request({
+      ...call,
+      parse: async (...response) => JSON.parse(new TextDecoder().decode(await readBody(...response))) as T,
+    });
   }
 }
 
@@ -173,16 +215,22 @@ opaque(HistoryClient);
 /** Checks a call's options, and returns their signal. */
 function signalOf(caller: string, options: RequestOptions | undefined, ...others: string[]): AbortSignal | undefined {
   const names = [...others, "signal"];
-  if (options !== undefined && typeof options !== "object") throw new DriftwoodError("INVALID_ARGUMENT", `the options of ${caller} must be an object: { ${names.join(", ")} }`);
+  if (options !== undefined && typeof options !== "object")
+    throw new DriftwoodError("INVALID_ARGUMENT", `the options of ${caller} must be an object: { ${names.join(", ")} }`);
   checkOptions(caller, options, names);
   return options?.signal;
 }
 
 function handlesOf(only: RestoreOptions["only"], session: Session): Uint32Array {
   const containers: unknown[] = only === undefined ? [] : [only].flat();
-  const isOwn = (container: unknown): container is ContainerNode => container instanceof ContainerNode && container.session === session;
-  if (containers.every(isOwn) && (only === undefined || containers.length > 0)) return Uint32Array.from(containers, ({ handle }) => handle);
-  throw new DriftwoodError("INVALID_ARGUMENT", 'only must be one or more containers of this document, such as doc.text("body")');
+  const isOwn = (container: unknown): container is ContainerNode =>
+    container instanceof ContainerNode && container.session === session;
+  if (containers.every(isOwn) && (only === undefined || containers.length > 0))
+    return Uint32Array.from(containers, ({ handle }) => handle);
+  throw new DriftwoodError(
+    "INVALID_ARGUMENT",
+    'only must be one or more containers of this document, such as doc.text("body")',
+  );
 }
 
 /** The 32-bit FNV-1a hash, by which the relay recognizes a state from before an erasure. */
@@ -192,5 +240,8 @@ function checksumOf(state: Uint8Array): string {
 
 function checkedId(id: unknown): string {
   if (typeof id === "string" && /^[\w-]+$/.test(id)) return id;
-  throw new DriftwoodError("INVALID_ARGUMENT", "expected a version ID; pass the id of a version that list() or name() returned");
+  throw new DriftwoodError(
+    "INVALID_ARGUMENT",
+    "expected a version ID; pass the id of a version that list() or name() returned",
+  );
 }

@@ -1,7 +1,15 @@
 /** A document's history requests. They wait for a connection that is starting, but never for one that is down. */
 import type { ClientInfo } from "../core.js";
 import { DriftwoodError } from "../error.js";
-import { type Call, type Endpoint, isReachable, onAnyEndpoint, QUERY_TIMEOUT_MS, type Service, TransientError } from "../relay-http.js";
+import {
+  type Call,
+  type Endpoint,
+  isReachable,
+  onAnyEndpoint,
+  QUERY_TIMEOUT_MS,
+  type Service,
+  TransientError,
+} from "../relay-http.js";
 import type { Session } from "../session.js";
 
 const POLL_MS = 10;
@@ -13,16 +21,26 @@ const PROBE_TIMEOUT_MS = 5_000;
 const RELAY_LEVEL = 1;
 
 const unsupportedError = (base: string, problem: string): DriftwoodError =>
-  new DriftwoodError("HISTORY_UNSUPPORTED", `${base} ${problem}; upgrade the relay and start it with --history, and let its proxy forward this URL`);
+  new DriftwoodError(
+    "HISTORY_UNSUPPORTED",
+    `${base} ${problem}; upgrade the relay and start it with --history, and let its proxy forward this URL`,
+  );
 
 const HISTORY: Service = {
   name: "history",
-  offlineError: () => new TransientError("OFFLINE", "the history is on the relay, and no relay is connected; try again when the document is online"),
+  offlineError: () =>
+    new TransientError(
+      "OFFLINE",
+      "the history is on the relay, and no relay is connected; try again when the document is online",
+    ),
   unsupportedError: (base, status) => unsupportedError(base, `answered with status ${status}`),
 };
 
 export class HistoryLink {
-  constructor(private readonly session: Session, private readonly document: string) {}
+  constructor(
+    private readonly session: Session,
+    private readonly document: string,
+  ) {}
 
   async request<T>(call: Call<T>): Promise<T> {
     await this.#connect(call.signal);
@@ -43,7 +61,11 @@ export class HistoryLink {
     const version = session.ask((raw) => raw.version());
     const isSaved = (): boolean => session.ask((raw) => raw.isVersionSaved(RELAY_LEVEL, version));
     if (!isSaved()) session.ask((raw) => raw.requestAck());
-    await poll(() => session.closed || session.status.current.state !== "online" || isSaved(), signal, FLUSH_TIMEOUT_MS);
+    await poll(
+      () => session.closed || session.status.current.state !== "online" || isSaved(),
+      signal,
+      FLUSH_TIMEOUT_MS,
+    );
   }
 
   /** Waits for a promise of the document that would stay pending while it is offline or refused, and rejects in those cases. */
@@ -51,7 +73,11 @@ export class HistoryLink {
     await this.#connect(signal);
     let isSettled = false;
     const promise = start();
-    void promise.catch(() => undefined).then(() => { isSettled = true; });
+    void promise
+      .catch(() => undefined)
+      .then(() => {
+        isSettled = true;
+      });
     await poll(() => {
       if (isSettled) return true;
       this.#checkConnected();
@@ -68,24 +94,37 @@ export class HistoryLink {
       this.#checkConnected();
       return condition();
     };
-    if (!(await poll(isMet, signal, QUERY_TIMEOUT_MS))) throw new TransientError("UNAVAILABLE", "the history has changes that have not reached this device; try again later");
+    if (!(await poll(isMet, signal, QUERY_TIMEOUT_MS)))
+      throw new TransientError(
+        "UNAVAILABLE",
+        "the history has changes that have not reached this device; try again later",
+      );
   }
 
   async #send<T>(call: Call<T>): Promise<T> {
-    return onAnyEndpoint(HISTORY, () => this.#info(), this.document, (endpoint) => send(endpoint, { query: {}, ...call }));
+    return onAnyEndpoint(
+      HISTORY,
+      () => this.#info(),
+      this.document,
+      (endpoint) => send(endpoint, { query: {}, ...call }),
+    );
   }
 
   async #connect(signal: AbortSignal | undefined): Promise<void> {
     // The relay cannot read the document, so any history that it served would be forged.
-    if (this.session.isEncrypted) throw new DriftwoodError("HISTORY_UNSUPPORTED", "an encrypted document has no shared history; use doc.journal");
+    if (this.session.isEncrypted)
+      throw new DriftwoodError("HISTORY_UNSUPPORTED", "an encrypted document has no shared history; use doc.journal");
     const hasStarted = (): boolean => this.session.closed || this.session.status.current.state !== "connecting";
     if (!(await poll(hasStarted, signal, PURGE_CHECK_MS))) {
       // A purged document never comes online, so the relay is asked whether that is the cause.
       let purged: DriftwoodError | undefined;
-      void this.#send({ path: "/authors", signal, parse: async (response) => response.body?.cancel() }).catch((error: unknown) => {
-        if (error instanceof DriftwoodError && error.code === "PURGED") purged = error;
-      });
-      if (!(await poll(() => hasStarted() || purged !== undefined, signal, QUERY_TIMEOUT_MS))) throw HISTORY.offlineError();
+      void this.#send({ path: "/authors", signal, parse: async (response) => response.body?.cancel() }).catch(
+        (error: unknown) => {
+          if (error instanceof DriftwoodError && error.code === "PURGED") purged = error;
+        },
+      );
+      if (!(await poll(() => hasStarted() || purged !== undefined, signal, QUERY_TIMEOUT_MS)))
+        throw HISTORY.offlineError();
       if (purged !== undefined) throw purged;
     }
     this.#checkConnected();
@@ -100,7 +139,11 @@ export class HistoryLink {
     if (info === undefined) throw new DriftwoodError("CLOSED", "the document was closed");
     if (isReachable(info)) return;
     const { state, refusal } = this.session.status.current;
-    if (state === "local") throw new DriftwoodError("NO_RELAY", "the history is on the relay, and this document was opened without one; pass { relay } to open(), or use doc.journal");
+    if (state === "local")
+      throw new DriftwoodError(
+        "NO_RELAY",
+        "the history is on the relay, and this document was opened without one; pass { relay } to open(), or use doc.journal",
+      );
     throw refusal === undefined ? HISTORY.offlineError() : new DriftwoodError(refusal.code, refusal.message);
   }
 }
@@ -121,7 +164,8 @@ async function send<T>(endpoint: Endpoint, call: Call<T>): Promise<T> {
     return await endpoint.call(call);
   } catch (error) {
     const wasBlocked = error instanceof TransientError && error.cause instanceof TypeError;
-    if (wasBlocked && (await lacksCorsHeaders(endpoint.base))) throw unsupportedError(endpoint.base, "answered without CORS headers");
+    if (wasBlocked && (await lacksCorsHeaders(endpoint.base)))
+      throw unsupportedError(endpoint.base, "answered without CORS headers");
     throw error;
   }
 }
@@ -132,6 +176,9 @@ async function send<T>(endpoint: Endpoint, call: Call<T>): Promise<T> {
  */
 async function lacksCorsHeaders(url: string): Promise<boolean> {
   const succeeds = (mode: RequestMode): Promise<boolean> =>
-    fetch(url, { mode, credentials: "omit", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) }).then(() => true, () => false);
+    fetch(url, { mode, credentials: "omit", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) }).then(
+      () => true,
+      () => false,
+    );
   return (await succeeds("no-cors")) && !(await succeeds("cors"));
 }

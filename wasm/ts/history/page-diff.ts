@@ -13,7 +13,14 @@ import { within } from "../prosemirror/pairing.js";
 import { Page, positionIn } from "../prosemirror/page.js";
 import { pictureRef } from "../prosemirror/picture-source.js";
 import type { DocText } from "../types.js";
-import { type Appearance, appearanceOf, type DiffOptions, elementOf, PILCROW, type TextVersionChange } from "./text-changes.js";
+import {
+  type Appearance,
+  appearanceOf,
+  type DiffOptions,
+  elementOf,
+  PILCROW,
+  type TextVersionChange,
+} from "./text-changes.js";
 
 /** The options of `showDiff` for a page. */
 export interface PageDiffOptions extends DiffOptions {
@@ -38,35 +45,64 @@ class LineIndex {
     for (const line of page.blocks.lines) {
       let inLine = 0;
       for (const segment of line.extent?.segments ?? []) {
-        if (segment.length > 0) this.#spans.push({ start: startOf(segment), end: startOf(segment) + segment.length, line, inLine, isTerminator: false });
+        if (segment.length > 0)
+          this.#spans.push({
+            start: startOf(segment),
+            end: startOf(segment) + segment.length,
+            line,
+            inLine,
+            isTerminator: false,
+          });
         inLine += segment.length;
       }
       const last = line.extent?.end;
-      if (last) this.#spans.push({ start: last.at + last.length - 1, end: last.at + last.length, line, inLine, isTerminator: true });
+      if (last)
+        this.#spans.push({
+          start: last.at + last.length - 1,
+          end: last.at + last.length,
+          line,
+          inLine,
+          isTerminator: true,
+        });
     }
     const stored = page.arrangement?.pairs;
     const shown = stored ? this.#spans.splice(0) : [];
     for (const span of shown) {
-      for (const { a, b, length } of within(stored!, span.start, span.end)) this.#spans.push({ ...span, start: b, end: b + length, inLine: span.inLine + a - span.start });
+      for (const { a, b, length } of within(stored!, span.start, span.end))
+        this.#spans.push({ ...span, start: b, end: b + length, inLine: span.inLine + a - span.start });
     }
     this.#spans.sort((a, b) => a.start - b.start);
   }
 
   parts(from: number, to: number): Part[] {
     const parts: Part[] = [];
-    for (let i = bisect(this.#spans, ({ end }) => end > from); i < this.#spans.length && this.#spans[i]!.start < to; i++) {
+    for (
+      let i = bisect(this.#spans, ({ end }) => end > from);
+      i < this.#spans.length && this.#spans[i]!.start < to;
+      i++
+    ) {
       const { start, end, line, inLine, isTerminator } = this.#spans[i]!;
       const position = (offset: number): number => positionIn(line, inLine + (isTerminator ? 0 : offset - start));
-      const part = { line, from: position(Math.max(from, start)), to: position(Math.min(to, end)), hasTerminator: isTerminator };
+      const part = {
+        line,
+        from: position(Math.max(from, start)),
+        to: position(Math.min(to, end)),
+        hasTerminator: isTerminator,
+      };
       const previous = parts.at(-1);
-      if (previous?.line === line && previous.to === part.from) Object.assign(previous, { to: part.to, hasTerminator: isTerminator });
+      if (previous?.line === line && previous.to === part.from)
+        Object.assign(previous, { to: part.to, hasTerminator: isTerminator });
       else parts.push(part);
     }
     return parts;
   }
 }
 
-export function decoratePage(page: Page, changes: readonly TextVersionChange[], options: PageDiffOptions): Decoration[] {
+export function decoratePage(
+  page: Page,
+  changes: readonly TextVersionChange[],
+  options: PageDiffOptions,
+): Decoration[] {
   const lines = new LineIndex(page);
   const oldLines = options.before && new LineIndex(new Page(page.schema, options.before));
   const oldContent = options.before?.toString();
@@ -77,16 +113,31 @@ export function decoratePage(page: Page, changes: readonly TextVersionChange[], 
   const formatted = new Set<string>();
   return changes.flatMap((change) => {
     const appearance = appearanceOf(change, options);
-    const inline = ({ from, to }: Part): Decoration => Decoration.inline(from, to, { nodeName: appearance.nodeName, ...appearance.attributes });
-    const pilcrow = (position: number): Decoration => Decoration.widget(position, (view) => elementOf(view.dom.ownerDocument, appearance, PILCROW), { side: side++, marks: [] });
+    const inline = ({ from, to }: Part): Decoration =>
+      Decoration.inline(from, to, { nodeName: appearance.nodeName, ...appearance.attributes });
+    const pilcrow = (position: number): Decoration =>
+      Decoration.widget(position, (view) => elementOf(view.dom.ownerDocument, appearance, PILCROW), {
+        side: side++,
+        marks: [],
+      });
     const { start } = change;
 
     if (change.kind === "format") {
       // The change of a block is reported for its terminator.
-      const whole = ({ line, ...part }: Part): Part => ({ ...part, line, from: line.pos + 1, to: line.pos + line.node.nodeSize - 1 });
-      const parts = lines.parts(start, change.end).map((part) => (change.name === BLOCK ? whole(part) : part)).filter((part) => part.to > part.from && isVisibleFormat(change.name, part.line, oldLines?.page));
+      const whole = ({ line, ...part }: Part): Part => ({
+        ...part,
+        line,
+        from: line.pos + 1,
+        to: line.pos + line.node.nodeSize - 1,
+      });
+      const parts = lines
+        .parts(start, change.end)
+        .map((part) => (change.name === BLOCK ? whole(part) : part))
+        .filter((part) => part.to > part.from && isVisibleFormat(change.name, part.line, oldLines?.page));
       // One edit may change several marks of the same range.
-      return parts.filter(({ from, to }) => !formatted.has(`${from} ${to}`) && formatted.add(`${from} ${to}`)).map(inline);
+      return parts
+        .filter(({ from, to }) => !formatted.has(`${from} ${to}`) && formatted.add(`${from} ${to}`))
+        .map(inline);
     }
 
     if (change.kind === "insert") {
@@ -103,15 +154,27 @@ export function decoratePage(page: Page, changes: readonly TextVersionChange[], 
     const oldStart = start - shift;
     shift -= change.removed.length;
     if (!oldLines || !oldContent?.startsWith(change.removed, oldStart)) {
-      throw new DriftwoodError("INVALID_ARGUMENT", "the changes do not start at this text; take `before` from the version that diff() got as `from`");
+      throw new DriftwoodError(
+        "INVALID_ARGUMENT",
+        "the changes do not start at this text; take `before` from the version that diff() got as `from`",
+      );
     }
     const parts = oldLines.parts(oldStart, oldStart + change.removed.length);
     const pieces = deletedPieces(parts, oldLines.page.doc);
     const position = page.positionAt(start);
     if (pieces.length === 0) return parts.length > 0 ? pilcrow(position) : [];
     return pieces.map((piece, index) => {
-      const [hasTextBefore, hasTextAfter] = [index > 0 && pieces[0] instanceof Fragment, index < pieces.length - 1 && pieces.at(-1) instanceof Fragment];
-      const at = piece instanceof Fragment ? position : placeBlock(page.doc, position, piece, { before: !hasTextBefore && start < options.after.length, after: !hasTextAfter });
+      const [hasTextBefore, hasTextAfter] = [
+        index > 0 && pieces[0] instanceof Fragment,
+        index < pieces.length - 1 && pieces.at(-1) instanceof Fragment,
+      ];
+      const at =
+        piece instanceof Fragment
+          ? position
+          : placeBlock(page.doc, position, piece, {
+              before: !hasTextBefore && start < options.after.length,
+              after: !hasTextAfter,
+            });
       return deletedWidget(at, piece, appearance, side++);
     });
   });
@@ -135,7 +198,8 @@ function deletedPieces(parts: readonly Part[], doc: Node): (Node | Fragment)[] {
     if (line.parent && to - from === line.node.content.size && (hasTerminator || index > 0)) whole.add(line);
   }
   // The loop also visits the parents that it adds.
-  for (const { parent } of whole) if (parent?.parent && !whole.has(parent) && parent.children.every((child) => whole.has(child))) whole.add(parent);
+  for (const { parent } of whole)
+    if (parent?.parent && !whole.has(parent) && parent.children.every((child) => whole.has(child))) whole.add(parent);
   const pieces = new Set<Block | Fragment>();
   for (const { line, from, to } of parts) {
     if (whole.has(line)) pieces.add(pathOf(line).find((block) => whole.has(block))!);
@@ -164,13 +228,15 @@ function deletedWidget(position: number, content: Node | Fragment, appearance: A
   const render = (view: EditorView): HTMLElement => {
     const document = view.dom.ownerDocument;
     const serializer = serializerOf(view, pictures);
-    const struck = (fragment: Fragment): HTMLElement => elementOf(document, appearance, serializer.serializeFragment(fragment, { document }));
+    const struck = (fragment: Fragment): HTMLElement =>
+      elementOf(document, appearance, serializer.serializeFragment(fragment, { document }));
     // The block keeps its own element, so that a deleted list item or table row is valid where it stands.
     const block = (node: Node): HTMLElement => {
       const toDOM = serializer.nodes[node.type.name];
       if (node.isLeaf) return struck(Fragment.from(node));
       const { dom, contentDOM } = DOMSerializer.renderSpec(document, toDOM?.(node) ?? ["div", 0]);
-      if (node.inlineContent) contentDOM?.append(node.childCount > 0 ? struck(node.content) : elementOf(document, appearance, PILCROW));
+      if (node.inlineContent)
+        contentDOM?.append(node.childCount > 0 ? struck(node.content) : elementOf(document, appearance, PILCROW));
       else contentDOM?.append(...node.children.map(block));
       return dom as HTMLElement;
     };
@@ -179,19 +245,30 @@ function deletedWidget(position: number, content: Node | Fragment, appearance: A
     for (const image of element.querySelectorAll("img")) image.style.opacity = "0.4";
     return element;
   };
-  return Decoration.widget(position, render, { side, marks: [], destroy: () => { for (const picture of pictures.splice(0)) picture.destroy?.(); } });
+  return Decoration.widget(position, render, {
+    side,
+    marks: [],
+    destroy: () => {
+      for (const picture of pictures.splice(0)) picture.destroy?.();
+    },
+  });
 }
 
 /** The schema's serializer, except that the editor's node views display attached pictures. Those views are added to `pictures`. */
 function serializerOf(view: EditorView, pictures: NodeView[]): DOMSerializer {
   const { nodes, marks } = DOMSerializer.fromSchema(view.state.schema);
-  const withPictures = Object.values(view.state.schema.nodes).filter(({ isLeaf, isText }) => isLeaf && !isText).map(({ name }) => [name, (node: Node) => {
-    const isAttached = Object.values(node.attrs).some((value) => pictureRef(value) !== undefined);
-    const create = isAttached ? view.someProp("nodeViews", (views) => views[name]) : undefined;
-    if (create === undefined) return nodes[name]?.(node) ?? ["span"];
-    const picture = create(node, view, () => undefined, [], DecorationSet.empty);
-    pictures.push(picture);
-    return picture.dom;
-  }]);
+  const withPictures = Object.values(view.state.schema.nodes)
+    .filter(({ isLeaf, isText }) => isLeaf && !isText)
+    .map(({ name }) => [
+      name,
+      (node: Node) => {
+        const isAttached = Object.values(node.attrs).some((value) => pictureRef(value) !== undefined);
+        const create = isAttached ? view.someProp("nodeViews", (views) => views[name]) : undefined;
+        if (create === undefined) return nodes[name]?.(node) ?? ["span"];
+        const picture = create(node, view, () => undefined, [], DecorationSet.empty);
+        pictures.push(picture);
+        return picture.dom;
+      },
+    ]);
   return new DOMSerializer({ ...nodes, ...Object.fromEntries(withPictures) }, marks);
 }

@@ -17,7 +17,10 @@ export class PastSession extends Session {
   present: Session | undefined;
 
   override demand(): never {
-    throw new DriftwoodError("READ_ONLY", "a past version cannot be edited; restore it, or copy its content into the document");
+    throw new DriftwoodError(
+      "READ_ONLY",
+      "a past version cannot be edited; restore it, or copy its content into the document",
+    );
   }
 
   override replace(): never {
@@ -45,9 +48,17 @@ async function decode(state: Uint8Array): Promise<RawDocument> {
 /** Decodes a version of `doc`, whose session is `present`. */
 export async function decodeVersion(state: Uint8Array, doc: Doc, present: Session): Promise<PastDoc> {
   const decoding = queue.then(() => decode(state));
-  queue = decoding.then(() => undefined, () => undefined);
+  queue = decoding.then(
+    () => undefined,
+    () => undefined,
+  );
   const raw = await decoding;
-  const session = new PastSession(raw, () => undefined, () => [], { size: 0, came: 0 });
+  const session = new PastSession(
+    raw,
+    () => undefined,
+    () => [],
+    { size: 0, came: 0 },
+  );
   session.present = present;
   let snapshot: DocSnapshot | undefined;
   const containers = Object.fromEntries(KINDS.map((kind) => [kind, (name: string) => session.root(name, kind)]));
@@ -62,6 +73,7 @@ export async function decodeVersion(state: Uint8Array, doc: Doc, present: Sessio
 function snapshotOf(session: Session): DocSnapshot {
   const snapshot: Record<string, Value> = {};
   const roots = session.ask((raw) => raw.roots());
-  for (let i = 0; i < roots.length; i += 2) if (roots[i] !== IMPORTS) put(snapshot, roots[i] as string, session.node(roots[i + 1] as Handle).toJSON() as Value);
+  for (let i = 0; i < roots.length; i += 2)
+    if (roots[i] !== IMPORTS) put(snapshot, roots[i] as string, session.node(roots[i + 1] as Handle).toJSON() as Value);
   return Object.freeze(snapshot);
 }

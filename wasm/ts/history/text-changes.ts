@@ -41,28 +41,60 @@ export function authorColour(user: string): string {
 /** The changes of the displayed text. Their offsets are those of that text. */
 export function textChanges(options: DiffOptions): TextVersionChange[] {
   if (!Array.isArray(options?.changes) || options.after?.kind !== "text") {
-    throw new DriftwoodError("INVALID_ARGUMENT", "showDiff needs { changes, after }: the result of diff(from, to), and a text of the version `to`");
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "showDiff needs { changes, after }: the result of diff(from, to), and a text of the version `to`",
+    );
   }
   const { changes, after } = options as DiffOptions;
   const path = after.path();
-  const isText = (other: VersionChange["path"]): boolean => other.length === path.length && other.every((step, depth) => step === path[depth]);
+  const isText = (other: VersionChange["path"]): boolean =>
+    other.length === path.length && other.every((step, depth) => step === path[depth]);
   const found = changes.flatMap((change): TextVersionChange[] => {
     if (change.container === "text") return isText(change.path) ? [change] : [];
     // A text that was deleted or replaced as a whole is a change of its map.
-    if (change.container !== "map" || !isText([...change.path, change.key]) || typeof change.removed !== "string" || change.removed === "") return [];
+    if (
+      change.container !== "map" ||
+      !isText([...change.path, change.key]) ||
+      typeof change.removed !== "string" ||
+      change.removed === ""
+    )
+      return [];
     const { user, verified, time, removed } = change;
-    return [{ path, container: "text", kind: "remove", start: 0, removed, verified, ...(user !== undefined && { user }), ...(time !== undefined && { time }) }];
+    return [
+      {
+        path,
+        container: "text",
+        kind: "remove",
+        start: 0,
+        removed,
+        verified,
+        ...(user !== undefined && { user }),
+        ...(time !== undefined && { time }),
+      },
+    ];
   });
   const content = after.toString();
   const fits = (change: TextVersionChange): boolean =>
-    change.kind === "insert" ? content.startsWith(change.value, change.start) : (change.kind === "format" ? change.end : change.start) <= content.length;
-  if (!found.every(fits)) throw new DriftwoodError("INVALID_ARGUMENT", "the changes do not lead to this text; take `after` from the version that diff() got as `to`");
+    change.kind === "insert"
+      ? content.startsWith(change.value, change.start)
+      : (change.kind === "format" ? change.end : change.start) <= content.length;
+  if (!found.every(fits))
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "the changes do not lead to this text; take `after` from the version that diff() got as `to`",
+    );
   return found;
 }
 
 export interface Appearance {
   readonly nodeName: string;
-  readonly attributes: { readonly class: string; readonly style: string; readonly title: string; readonly "data-user"?: string };
+  readonly attributes: {
+    readonly class: string;
+    readonly style: string;
+    readonly title: string;
+    readonly "data-user"?: string;
+  };
 }
 
 export function appearanceOf(change: TextVersionChange, options: DiffOptions): Appearance {
@@ -71,18 +103,26 @@ export function appearanceOf(change: TextVersionChange, options: DiffOptions): A
   const chosen = user === undefined ? fallback : (options.colour ?? authorColour)(user);
   // An app may take the colour from a user's profile, so it must not be able to end the declaration.
   const colour = /^[\w#(),.%/ -]+$/.test(chosen) ? chosen : fallback;
-  const background = kind === "format" ? "" : `background-color: color-mix(in srgb, ${colour} ${kind === "insert" ? 26 : 14}%, transparent); `;
+  const background =
+    kind === "format"
+      ? ""
+      : `background-color: color-mix(in srgb, ${colour} ${kind === "insert" ? 26 : 14}%, transparent); `;
   const attributes = {
     class: `driftwood-${verb.toLowerCase()}`,
     style: `${background}text-decoration: ${line}; text-decoration-color: ${colour}; text-decoration-thickness: ${kind === "remove" ? 1 : 2}px`,
-    title: options.title?.(change) ?? (user === undefined ? verb : `${verb} by ${user}${verified ? "" : " (not verified)"}`),
+    title:
+      options.title?.(change) ?? (user === undefined ? verb : `${verb} by ${user}${verified ? "" : " (not verified)"}`),
     ...(user !== undefined && { "data-user": user }),
   };
   return { nodeName, attributes };
 }
 
 /** An element with this appearance. Strings among its children become text nodes. */
-export function elementOf(document: Document, { nodeName, attributes }: Appearance, ...children: (Node | string)[]): HTMLElement {
+export function elementOf(
+  document: Document,
+  { nodeName, attributes }: Appearance,
+  ...children: (Node | string)[]
+): HTMLElement {
   const element = document.createElement(nodeName);
   const { style, ...others } = attributes;
   for (const [name, value] of Object.entries(others)) element.setAttribute(name, value);

@@ -43,17 +43,47 @@ export type VersionChange = {
   /** The time by the writer's clock, in Unix milliseconds, if it is known. */
   readonly time?: number;
 } & (
-  | { readonly container: "map"; readonly kind: "set"; readonly key: string; readonly value: Value; readonly removed?: Value }
+  | {
+      readonly container: "map";
+      readonly kind: "set";
+      readonly key: string;
+      readonly value: Value;
+      readonly removed?: Value;
+    }
   | { readonly container: "map"; readonly kind: "delete"; readonly key: string; readonly removed: Value }
   | { readonly container: "text"; readonly kind: "insert"; readonly start: number; readonly value: string }
   | { readonly container: "text"; readonly kind: "remove"; readonly start: number; readonly removed: string }
-  | { readonly container: "text"; readonly kind: "format"; readonly start: number; readonly end: number; readonly name: string; readonly value: Value; readonly removed: Value }
-  | { readonly container: "list" | "set"; readonly kind: "insert"; readonly start: number; readonly value: readonly Value[] }
-  | { readonly container: "list" | "set"; readonly kind: "remove"; readonly start: number; readonly removed: readonly Value[] }
+  | {
+      readonly container: "text";
+      readonly kind: "format";
+      readonly start: number;
+      readonly end: number;
+      readonly name: string;
+      readonly value: Value;
+      readonly removed: Value;
+    }
+  | {
+      readonly container: "list" | "set";
+      readonly kind: "insert";
+      readonly start: number;
+      readonly value: readonly Value[];
+    }
+  | {
+      readonly container: "list" | "set";
+      readonly kind: "remove";
+      readonly start: number;
+      readonly removed: readonly Value[];
+    }
   | { readonly container: "list"; readonly kind: "moveFrom" | "moveTo"; readonly start: number; readonly id: string }
   | { readonly container: "tree"; readonly kind: "remove"; readonly id: string; readonly removed: Value }
   | { readonly container: "tree"; readonly kind: "moveFrom"; readonly id: string }
-  | { readonly container: "tree"; readonly kind: "insert" | "moveTo"; readonly id: string; readonly parent: string | null; readonly start: number }
+  | {
+      readonly container: "tree";
+      readonly kind: "insert" | "moveTo";
+      readonly id: string;
+      readonly parent: string | null;
+      readonly start: number;
+    }
   | { readonly container: "counter"; readonly kind: "add"; readonly value: number }
 );
 

@@ -17,7 +17,8 @@ export function note(text: string): HTMLElement {
 
 /** A table of the first items, followed by the number of omitted ones. */
 export function table<T>(headings: readonly string[], items: readonly T[], cells: (item: T) => Content[]): Content[] {
-  const row = (tag: string, contents: readonly Content[]): HTMLElement => element("tr", "", ...contents.map((cell) => element(tag, "", cell)));
+  const row = (tag: string, contents: readonly Content[]): HTMLElement =>
+    element("tr", "", ...contents.map((cell) => element(tag, "", cell)));
   const rows = items.slice(0, ROWS_MAX).map((item) => row("td", cells(item)));
   const shown = element("table", "", element("thead", "", row("th", headings)), element("tbody", "", ...rows));
   return items.length > ROWS_MAX ? [shown, note(`and ${items.length - ROWS_MAX} more`)] : [shown];

@@ -64,7 +64,10 @@ export class Panel {
     root.adoptedStyleSheets = [sheet];
     const content = [this.#header, ...Object.values(this.#sections).map((section) => section.element)];
     if (parent) root.append(...content);
-    else root.appendChild(element("details", "", element("summary", "", "Driftwood inspector"), ...content)).toggleAttribute("open");
+    else
+      root
+        .appendChild(element("details", "", element("summary", "", "Driftwood inspector"), ...content))
+        .toggleAttribute("open");
     (parent ?? document.body).append(this.#host);
   }
 
@@ -84,7 +87,10 @@ export class Panel {
     const saved = { local: decodeVersion(local), relay: decodeVersion(relay), replicated: decodeVersion(replicated) };
     const { state, refusal } = doc.status;
     this.#log.advance(version, doc.replica);
-    this.#header.replaceChildren(element("code", "", doc.name), element("span", `pill ${state}`, refusal?.code ?? state));
+    this.#header.replaceChildren(
+      element("code", "", doc.name),
+      element("span", `pill ${state}`, refusal?.code ?? state),
+    );
     this.#sections.version.show(this.#version(version, saved));
     this.#sections.unsent.show(this.#unsent(relay));
     this.#sections.changes.show(this.#changes(saved));
@@ -95,7 +101,10 @@ export class Panel {
   #sample(): void {
     const { storedBytes, traffic } = this.doc.stats();
     const { persistent, evictable } = this.doc.status;
-    const stored = [`${formatBytes(storedBytes)} on this device`, note(evictable ? "The browser may evict it." : "Exempt from eviction.")];
+    const stored = [
+      `${formatBytes(storedBytes)} on this device`,
+      note(evictable ? "The browser may evict it." : "Exempt from eviction."),
+    ];
     this.#sections.storage.show(persistent ? stored : [note("In memory only.")]);
     this.#sections.traffic.show(this.#chart.sample(traffic));
   }
@@ -103,7 +112,9 @@ export class Panel {
   #version(version: VersionVector, saved: SavedVersions): Content[] {
     if (version.size === 0) return [note("The document is empty.")];
     const own = this.doc.replica;
-    const entries = [...version].sort(([a, aCount], [b, bCount]) => Number(b === own) - Number(a === own) || bCount - aCount);
+    const entries = [...version].sort(
+      ([a, aCount], [b, bCount]) => Number(b === own) - Number(a === own) || bCount - aCount,
+    );
     return table(["Replica", "Memory", "Device", "Relay"], entries, ([replica, count]) => [
       this.#replica(replica),
       ...[version, saved.local, saved.relay].map((vector) => {
@@ -141,15 +152,19 @@ export class Panel {
     if (conflicts.length === 0) return [note("None.")];
     return table(["Key", "Concurrent values"], conflicts, ({ path, values }) => [
       element("code", "", path),
-      element("div", "values", ...values.flatMap(({ text, replica, shown }) => [
-        element("code", "", text.length > VALUE_LENGTH_MAX ? `${text.slice(0, VALUE_LENGTH_MAX)}…` : text),
-        note(`${this.#name(replica)}, ${shown ? "shown" : "hidden"}`),
-      ])),
+      element(
+        "div",
+        "values",
+        ...values.flatMap(({ text, replica, shown }) => [
+          element("code", "", text.length > VALUE_LENGTH_MAX ? `${text.slice(0, VALUE_LENGTH_MAX)}…` : text),
+          note(`${this.#name(replica)}, ${shown ? "shown" : "hidden"}`),
+        ]),
+      ),
     ]);
   }
 
   #name(replica: string): string {
-    return replica === this.doc.replica ? "This tab" : this.replicaName?.(replica) ?? replica.slice(0, 6);
+    return replica === this.doc.replica ? "This tab" : (this.replicaName?.(replica) ?? replica.slice(0, 6));
   }
 
   #replica(replica: string): HTMLElement {

@@ -21,7 +21,10 @@ export class TrafficChart {
     const total = { sent: relay.sentBytes + tabs.sentBytes, received: relay.receivedBytes + tabs.receivedBytes };
     const before = this.#total ?? total;
     this.#total = total;
-    this.#samples = [...this.#samples.slice(1), { sent: total.sent - before.sent, received: total.received - before.received }];
+    this.#samples = [
+      ...this.#samples.slice(1),
+      { sent: total.sent - before.sent, received: total.received - before.received },
+    ];
 
     const peak = Math.max(...this.#samples.map(({ sent, received }) => sent + received));
     const bar = (sample: Sample, direction: keyof Sample): HTMLElement => {
@@ -29,9 +32,16 @@ export class TrafficChart {
       part.style.height = `${(100 * sample[direction]) / (peak || 1)}%`;
       return part;
     };
-    const links = [{ name: "Relays", ...relay }, { name: "Other tabs", ...tabs }];
+    const links = [
+      { name: "Relays", ...relay },
+      { name: "Other tabs", ...tabs },
+    ];
     return [
-      element("div", "chart", ...this.#samples.map((sample) => element("span", "", bar(sample, "sent"), bar(sample, "received")))),
+      element(
+        "div",
+        "chart",
+        ...this.#samples.map((sample) => element("span", "", bar(sample, "sent"), bar(sample, "received"))),
+      ),
       note(`Last minute, all documents. Peak: ${formatBytes(peak)}/s`),
       ...table(["Link", "Sent", "Received"], links, ({ name, sentBytes, receivedBytes }) => [
         name,

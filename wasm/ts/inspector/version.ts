@@ -18,7 +18,9 @@ export function decodeVersion(bytes: Uint8Array): VersionVector {
   };
   const vector = new Map<string, number>();
   for (let left = varint(); left > 0; left -= 1) {
-    const replica = Array.from({ length: 8 }, () => byte().toString(16).padStart(2, "0")).reverse().join("");
+    const replica = Array.from({ length: 8 }, () => byte().toString(16).padStart(2, "0"))
+      .reverse()
+      .join("");
     vector.set(replica, varint());
   }
   return offset === bytes.length ? vector : invalid();

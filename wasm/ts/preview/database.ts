@@ -26,7 +26,17 @@ export async function begin(namespace: string | undefined): Promise<IDBObjectSto
     const transaction = database.transaction("records", "readwrite");
     // In WebKit's back/forward cache it would stay open, and block every tab.
     const listening = new AbortController();
-    globalThis.addEventListener?.("pagehide", () => { try { transaction.abort(); } catch { /* It is committing. */ } }, listening);
+    globalThis.addEventListener?.(
+      "pagehide",
+      () => {
+        try {
+          transaction.abort();
+        } catch {
+          /* It is committing. */
+        }
+      },
+      listening,
+    );
     transaction.oncomplete = transaction.onabort = () => listening.abort();
     return transaction.objectStore("records");
   } finally {
@@ -35,10 +45,15 @@ export async function begin(namespace: string | undefined): Promise<IDBObjectSto
 }
 
 /** The key suffixes of the owners whose copies `open` would use: the user's, if there is a user, and then the guest's. */
-export async function owners(store: IDBObjectStore, token: string | undefined, relays: readonly string[]): Promise<string[]> {
+export async function owners(
+  store: IDBObjectStore,
+  token: string | undefined,
+  relays: readonly string[],
+): Promise<string[]> {
   const { sub } = claimsOf(token ?? "");
   const lastUser = (key: string): Promise<string | undefined> => result(store.get(["user", key]));
-  const candidates = typeof sub === "string" && sub !== "" ? [sub] : await Promise.all([relays.join(" "), ""].map(lastUser));
+  const candidates =
+    typeof sub === "string" && sub !== "" ? [sub] : await Promise.all([relays.join(" "), ""].map(lastUser));
   const user = candidates.find(Boolean);
   return user === undefined ? [""] : [`@${user}`, ""];
 }

@@ -2,7 +2,10 @@ import type { DocSnapshot, OpenOptions } from "../types.js";
 import type { WorkspaceOptions } from "../workspace/types.js";
 
 /** The options of both previews. Pass the same `relay`, `token`, `namespace` and `storage` as to `open` or `workspace`. */
-export interface CommonPreviewOptions extends Pick<OpenOptions, "relay" | "token" | "namespace" | "storage" | "vault" | "plain"> {
+export interface CommonPreviewOptions extends Pick<
+  OpenOptions,
+  "relay" | "token" | "namespace" | "storage" | "vault" | "plain"
+> {
   /** After this time the preview resolves to `undefined`, so that a blocked database or a silent relay cannot hold up the page. Defaults to 3,000. */
   readonly timeoutMs?: number;
 }

@@ -18,7 +18,8 @@ export function changedRange(a: Node, b: Node, from = 0, same = (x: Node, y: Nod
     toB -= inB[--endB]!.nodeSize;
   }
   const [x, y] = [inA[start]!, inB[start]!];
-  if (endA === start + 1 && endB === start + 1 && x.isBlock && !x.isLeaf && x.sameMarkup(y)) return changedRange(x, y, from + 1, same);
+  if (endA === start + 1 && endB === start + 1 && x.isBlock && !x.isLeaf && x.sameMarkup(y))
+    return changedRange(x, y, from + 1, same);
   return { fromA: from, toA, fromB: from, toB };
 }
 
@@ -33,13 +34,20 @@ export function narrow(a: Node, b: Node, hunks: readonly Hunk[], diff = diffWord
     if (!symbols.has(key)) symbols.set(key, String.fromCharCode(0xe000 + (symbols.size % 0x1900)));
     return symbols.get(key)!;
   };
-  const by = (key: (node: Node) => string) => (hunk: Hunk): Hunk[] => {
-    const { fromA, toA, fromB, toB } = hunk;
-    if (fromA === toA || fromB === toB) return [hunk];
-    const open = (node: Node): string => symbol(key(node));
-    const [x, y] = [spell(a, fromA, toA, open), spell(b, fromB, toB, open)];
-    return diff(x, y).map((part) => ({ fromA: fromA + part.fromA, toA: fromA + part.toA, fromB: fromB + part.fromB, toB: fromB + part.toB }));
-  };
+  const by =
+    (key: (node: Node) => string) =>
+    (hunk: Hunk): Hunk[] => {
+      const { fromA, toA, fromB, toB } = hunk;
+      if (fromA === toA || fromB === toB) return [hunk];
+      const open = (node: Node): string => symbol(key(node));
+      const [x, y] = [spell(a, fromA, toA, open), spell(b, fromB, toB, open)];
+      return diff(x, y).map((part) => ({
+        fromA: fromA + part.fromA,
+        toA: fromA + part.toA,
+        fromB: fromB + part.fromB,
+        toB: fromB + part.toB,
+      }));
+    };
   return hunks.flatMap(by(({ type, attrs }) => type.name + attrsKey(attrs))).flatMap(by(({ type }) => type.name));
 }
 
@@ -98,7 +106,8 @@ export function addedRanges(a: string, b: string): [from: number, to: number][] 
     let from = whole.fromB;
     for (const word of (whole.toB - from <= SEARCHED_MAX && a.slice(whole.fromA, end).match(LONG_WORDS)) || []) {
       const added = b.slice(from, whole.toB);
-      const isInside = (at: number): boolean => WORD.test(added.charAt(at - 1)) && WORD.test(added.charAt(at + word.length));
+      const isInside = (at: number): boolean =>
+        WORD.test(added.charAt(at - 1)) && WORD.test(added.charAt(at + word.length));
       let found = added.indexOf(word);
       while (found >= 0 && isInside(found)) found = added.indexOf(word, found + 1);
       if (found < 0) continue;
@@ -124,7 +133,10 @@ export function spell(parent: Node, from: number, to: number, open: (node: Node)
   parent.nodesBetween(Math.max(from, 0), Math.min(to, parent.content.size), (node, pos) => {
     if (node.isText) text += node.text!.slice(Math.max(0, from - pos), to - pos);
     else if (pos >= from) text += open(node);
-    if (!node.isLeaf) text += spell(node, from - pos - 1, to - pos - 1, open) + (pos + node.nodeSize > to ? "" : node.isTextblock ? "\n" : "\0");
+    if (!node.isLeaf)
+      text +=
+        spell(node, from - pos - 1, to - pos - 1, open) +
+        (pos + node.nodeSize > to ? "" : node.isTextblock ? "\n" : "\0");
     return false;
   });
   return text;
@@ -139,14 +151,20 @@ export function oldPosition(hunks: readonly Hunk[], position: number): number | 
 
 /** Maps the positions of one document to another by comparing their content. */
 export function mapBetween(a: Node, b: Node, range = changedRange(a, b)): StepMap {
-  return mapPlaceholder(a, b) ?? new StepMap(narrow(a, b, [range], diffCharacters).flatMap(({ fromA, toA, fromB, toB }) => [fromA, toA - fromA, toB - fromB]));
+  return (
+    mapPlaceholder(a, b) ??
+    new StepMap(
+      narrow(a, b, [range], diffCharacters).flatMap(({ fromA, toA, fromB, toB }) => [fromA, toA - fromA, toB - fromB]),
+    )
+  );
 }
 
 /** The only paragraph of a new editor stands for the start of the page, not for whichever block resembles it most. */
 function mapPlaceholder(a: Node, b: Node): StepMap | undefined {
   if (a.childCount !== 1) return undefined;
   const [inA, inB] = [a, b].map((doc) => Selection.findFrom(doc.resolve(0), 1, true)?.$from);
-  const isAlone = ({ doc, depth, parent }: ResolvedPos): boolean => doc.content.size === parent.content.size + 2 * depth;
+  const isAlone = ({ doc, depth, parent }: ResolvedPos): boolean =>
+    doc.content.size === parent.content.size + 2 * depth;
   if (!inA || !inB || !isAlone(inA) || isAlone(inB)) return undefined;
   const { content } = inA.parent;
   if ((content.findDiffStart(inB.parent.content) ?? Infinity) < content.size) return undefined;

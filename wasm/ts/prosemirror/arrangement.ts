@@ -7,7 +7,21 @@ import type { Attributes, DeltaInsert, DocText, Side, Value } from "../types.js"
 import type { Atom, Atoms } from "./atoms.js";
 import { bisect } from "./blocks.js";
 import { gapMarksIn, lineageOf } from "./dots.js";
-import { BLOCK, COPY, DELETED, ROOT, START, VERBATIM, decodeDescriptor, deletionsIn, idOf, isRegister, markerIdOf, moveOf, parseRegisterName } from "./format.js";
+import {
+  BLOCK,
+  COPY,
+  DELETED,
+  ROOT,
+  START,
+  VERBATIM,
+  decodeDescriptor,
+  deletionsIn,
+  idOf,
+  isRegister,
+  markerIdOf,
+  moveOf,
+  parseRegisterName,
+} from "./format.js";
 import type { Register } from "./format.js";
 import { lengthOf, newer, piecesOf } from "./lines.js";
 import type { StoredLine } from "./lines.js";
@@ -60,11 +74,17 @@ export class Arrangement {
     readonly clock: number,
   ) {
     shown.reduce((offset, { length }) => (this.offsets.push(offset), offset + length), 0);
-    this.byOffset = [...shown.map((part, i) => [part, this.offsets[i]] as const), ...hidden.map((part) => [part, undefined] as const)].sort(([a], [b]) => a.at - b.at);
+    this.byOffset = [
+      ...shown.map((part, i) => [part, this.offsets[i]] as const),
+      ...hidden.map((part) => [part, undefined] as const),
+    ].sort(([a], [b]) => a.at - b.at);
   }
 
   get delta(): DeltaInsert[] {
-    return this.shown.map(({ insert, attributes, rewrite }) => ({ insert, attributes: rewrite === "copy" ? { ...attributes, [COPY]: true } : attributes }));
+    return this.shown.map(({ insert, attributes, rewrite }) => ({
+      insert,
+      attributes: rewrite === "copy" ? { ...attributes, [COPY]: true } : attributes,
+    }));
   }
 
   /** Pairs the offsets of the arranged text with those of the stored one. */
@@ -97,13 +117,27 @@ export function arrange(text: DocText, lines: readonly StoredLine[], atoms: Atom
   const offsets: number[] = [];
   lines.reduce((offset, { length }) => (offsets.push(offset), offset + length), 0);
   const stranded = new Stranded(text, atoms, lines);
-  const moves: Displacement[] = [...stranded.newLines(offsets), ...[...stranded.places].map(([{ at, length }, place]) => ({ from: at, to: at + length, place }))];
+  const moves: Displacement[] = [
+    ...stranded.newLines(offsets),
+    ...[...stranded.places].map(([{ at, length }, place]) => ({ from: at, to: at + length, place })),
+  ];
   const marks = strandedMarks(text, atoms, stranded);
   if (moves.length + atoms.losers.size + marks.length === 0) return undefined;
 
-  const cuts = [...atoms.all.flatMap(({ at, length }) => [at, at + length]), ...moves.map(({ place }) => place.at), ...marks.flatMap(({ start, end }) => [start.at, end.at])];
-  const parts = partsOf(lines, cuts.sort((a, b) => a - b));
-  const between = (from: number, to: number): Part[] => parts.slice(bisect(parts, ({ at }) => at >= from), bisect(parts, ({ at }) => at >= to));
+  const cuts = [
+    ...atoms.all.flatMap(({ at, length }) => [at, at + length]),
+    ...moves.map(({ place }) => place.at),
+    ...marks.flatMap(({ start, end }) => [start.at, end.at]),
+  ];
+  const parts = partsOf(
+    lines,
+    cuts.sort((a, b) => a - b),
+  );
+  const between = (from: number, to: number): Part[] =>
+    parts.slice(
+      bisect(parts, ({ at }) => at >= from),
+      bisect(parts, ({ at }) => at >= to),
+    );
   const partsIn = ({ at, length }: Atom): Part[] => between(at, at + length);
   for (const { from, to, place } of moves) for (const part of between(from, to)) part.place = place;
   /** By the offset of a winning terminator, the descriptors that its other copies have. */
@@ -111,14 +145,21 @@ export function arrange(text: DocText, lines: readonly StoredLine[], atoms: Atom
   const renewed = new Set<StoredLine>();
   let clock = 0;
   for (const [loser, winner] of atoms.losers) {
-    for (const part of partsIn(loser)) Object.assign(part, { place: undefined, winner: winner.at + part.at - loser.at });
-    for (const part of partsIn(winner)) for (const [name, value] of Object.entries(loser.attributes)) if (follows(name, value) && (isRegister(value) || !(name in part.attributes))) setMark(part, name, value);
+    for (const part of partsIn(loser))
+      Object.assign(part, { place: undefined, winner: winner.at + part.at - loser.at });
+    for (const part of partsIn(winner))
+      for (const [name, value] of Object.entries(loser.attributes))
+        if (follows(name, value) && (isRegister(value) || !(name in part.attributes))) setMark(part, name, value);
     if (loser.isTerminator && loser.attributes[BLOCK]) descriptors.set(winner.at, loser.attributes[BLOCK]);
     // A restored line ranks below the move that it undoes. Another replica may have deleted the winner in favour of that move.
     if (loser.copy!.link.rank !== undefined) renewed.add(winner.line);
     clock = Math.max(clock, loser.copy!.link.clock + 1, winner.copy.link.clock + 1);
   }
-  const losingEnds = new Set(atoms.all.flatMap(({ at, isTerminator, copy }) => (isTerminator && copy?.link.line && stranded.losing.has(copy.link) ? at : [])));
+  const losingEnds = new Set(
+    atoms.all.flatMap(({ at, isTerminator, copy }) =>
+      isTerminator && copy?.link.line && stranded.losing.has(copy.link) ? at : [],
+    ),
+  );
 
   const [shown, hidden]: [Part[], Part[]] = [[], []];
   for (const part of inDisplayedOrder(parts)) {
@@ -129,11 +170,19 @@ export function arrange(text: DocText, lines: readonly StoredLine[], atoms: Atom
       continue;
     }
     // Code that is typed in a moved block loses the mark that it inherited, without which its line breaks would end the block.
-    if (part.place && !startsLine && !part.attributes[BLOCK] && shown.at(-1)!.attributes[VERBATIM]) [part.attributes, part.isTerminator] = [{ ...part.attributes, [VERBATIM]: true }, false];
+    if (part.place && !startsLine && !part.attributes[BLOCK] && shown.at(-1)!.attributes[VERBATIM])
+      [part.attributes, part.isTerminator] = [{ ...part.attributes, [VERBATIM]: true }, false];
     if (isLosingEnd) part.rewrite = "new";
     else if (part.place || renewed.has(part.line)) part.rewrite = "copy";
-    const startsBlock = startsLine || !part.place || (!part.place.isAfter && markerIdOf(part.attributes) === idOf(hostOf(parts, part.place).line.descriptor));
-    if (part.rewrite) part.attributes = filtered(part.attributes, (name) => name !== COPY && !name.startsWith(DELETED) && (name !== START || startsBlock));
+    const startsBlock =
+      startsLine ||
+      !part.place ||
+      (!part.place.isAfter && markerIdOf(part.attributes) === idOf(hostOf(parts, part.place).line.descriptor));
+    if (part.rewrite)
+      part.attributes = filtered(
+        part.attributes,
+        (name) => name !== COPY && !name.startsWith(DELETED) && (name !== START || startsBlock),
+      );
     shown.push(part);
   }
   inheritMarks(shown);
@@ -143,7 +192,8 @@ export function arrange(text: DocText, lines: readonly StoredLine[], atoms: Atom
   return isChanged ? new Arrangement(shown, hidden, gaps, clock) : undefined;
 }
 
-const filtered = (attributes: Attributes, test: (name: string) => boolean): Attributes => Object.fromEntries(Object.entries(attributes).filter(([name]) => test(name)));
+const filtered = (attributes: Attributes, test: (name: string) => boolean): Attributes =>
+  Object.fromEntries(Object.entries(attributes).filter(([name]) => test(name)));
 
 /** Whether a mark follows its characters. The marks that say where a line is do not, because the move decides that. */
 function follows(name: string, value: Value): boolean {
@@ -155,7 +205,8 @@ function follows(name: string, value: Value): boolean {
 function setMark(part: Part, name: string, value: Value): void {
   const old = part.attributes[name];
   const winner = parseRegisterName(name) && isRegister(old) ? (newer(old, value as Register) as Value) : value;
-  part.attributes = winner === null ? filtered(part.attributes, (other) => other !== name) : { ...part.attributes, [name]: winner };
+  part.attributes =
+    winner === null ? filtered(part.attributes, (other) => other !== name) : { ...part.attributes, [name]: winner };
 }
 
 /** Cuts all lines into parts. `cuts` are sorted offsets. */
@@ -169,14 +220,23 @@ function partsOf(lines: readonly StoredLine[], cuts: readonly number[]): Part[] 
       for (const [start, end] = [at, at + lengthOf(piece)]; at < end; at += parts.at(-1)!.length) {
         while (next < cuts.length && cuts[next]! <= at) next += 1;
         const to = Math.min(end, cuts[next] ?? end);
-        parts.push({ at, length: to - at, insert: typeof insert === "string" ? insert.slice(at - start, to - start) : insert, stored: attributes, attributes, line, isTerminator: at === last });
+        parts.push({
+          at,
+          length: to - at,
+          insert: typeof insert === "string" ? insert.slice(at - start, to - start) : insert,
+          stored: attributes,
+          attributes,
+          line,
+          isTerminator: at === last,
+        });
       }
     }
   }
   return parts;
 }
 
-const hostOf = (parts: readonly Part[], { at, isAfter }: Place): Part => parts[bisect(parts, (part) => part.at >= at) - Number(isAfter)]!;
+const hostOf = (parts: readonly Part[], { at, isAfter }: Place): Part =>
+  parts[bisect(parts, (part) => part.at >= at) - Number(isAfter)]!;
 
 /** Puts each part at its place. Parts whose places form a cycle stay where they are stored. */
 function inDisplayedOrder(parts: readonly Part[]): Part[] {
@@ -195,7 +255,7 @@ function inDisplayedOrder(parts: readonly Part[]): Part[] {
     guests.get(host)![Number(part.place.isAfter)]!.push(part);
   }
   const order: Part[] = [];
-  for (const stack = parts.filter(({ place }) => !place).reverse(); stack.length > 0; ) {
+  for (const stack = parts.filter(({ place }) => !place).reverse(); stack.length > 0;) {
     const part = stack.pop()!;
     const [before, after] = guests.get(part) ?? [];
     if (guests.delete(part)) for (const next of [...before!, part, ...after!].reverse()) stack.push(next);
@@ -207,11 +267,18 @@ function inDisplayedOrder(parts: readonly Part[]): Part[] {
 /** Stranded text has lost the marks that it inherited, because the move removed them. It gets those that the text on both sides has. */
 function inheritMarks(shown: readonly Part[]): void {
   for (let from = 0, to = 0; from < shown.length; from = to + 1) {
-    for (to = from; shown[to]?.place; ) to += 1;
+    for (to = from; shown[to]?.place;) to += 1;
     const [left, right] = [shown[from - 1], shown[to]];
     if (from === to || !left || !right || left.isTerminator) continue;
-    const common = filtered(left.attributes, (name) => follows(name, left.attributes[name]!) && !parseRegisterName(name) && isSame(left.attributes[name], right.attributes[name]));
-    for (const part of shown.slice(from, to)) if (!part.isTerminator) part.attributes = { ...common, ...part.attributes };
+    const common = filtered(
+      left.attributes,
+      (name) =>
+        follows(name, left.attributes[name]!) &&
+        !parseRegisterName(name) &&
+        isSame(left.attributes[name], right.attributes[name]),
+    );
+    for (const part of shown.slice(from, to))
+      if (!part.isTerminator) part.attributes = { ...common, ...part.attributes };
   }
 }
 
@@ -223,29 +290,41 @@ function strandedMarks(text: DocText, { all }: Atoms, stranded: Stranded): Stran
     if (ranges.at(-1)?.[1] === at) ranges.at(-1)![1] += length;
     else ranges.push([at, at + length]);
   }
-  return ranges.flatMap((range) => gapMarksIn(text, ...range)).flatMap(({ name, value, ...edges }) => {
-    if (name !== BLOCK && !follows(name, value)) return [];
-    const start = stranded.placeOf(edges.start);
-    const end = start && stranded.placeOf(edges.end);
-    if (!end) return [];
-    const [from, to] = [edges.start, edges.end].map(({ dot, isRight }) => {
-      const { offset, isAlive } = lineageOf(text, dot)!;
-      return offset + Number(isAlive && isRight);
+  return ranges
+    .flatMap((range) => gapMarksIn(text, ...range))
+    .flatMap(({ name, value, ...edges }) => {
+      if (name !== BLOCK && !follows(name, value)) return [];
+      const start = stranded.placeOf(edges.start);
+      const end = start && stranded.placeOf(edges.end);
+      if (!end) return [];
+      const [from, to] = [edges.start, edges.end].map(({ dot, isRight }) => {
+        const { offset, isAlive } = lineageOf(text, dot)!;
+        return offset + Number(isAlive && isRight);
+      });
+      return { name, value, start, end, from: from!, to: to! };
     });
-    return { name, value, start, end, from: from!, to: to! };
-  });
 }
 
 /** Sets the stranded marks on the displayed parts, and returns the offsets of those that apply. Descriptors are only collected. */
-function applyMarks(marks: readonly StrandedMark[], shown: readonly Part[], between: (from: number, to: number) => Part[], descriptors: Map<number, Value>): number[] {
-  const [starts, ends] = [new Map(shown.map(({ at }, i) => [at, i])), new Map(shown.map(({ at, length }, i) => [at + length, i + 1]))];
+function applyMarks(
+  marks: readonly StrandedMark[],
+  shown: readonly Part[],
+  between: (from: number, to: number) => Part[],
+  descriptors: Map<number, Value>,
+): number[] {
+  const [starts, ends] = [
+    new Map(shown.map(({ at }, i) => [at, i])),
+    new Map(shown.map(({ at, length }, i) => [at + length, i + 1])),
+  ];
   const indexOf = ({ at, isAfter }: Place): number => (isAfter ? ends : starts).get(at) ?? NaN;
   return marks.flatMap(({ name, value, start, end, from, to }) => {
     const [first, last] = [indexOf(start), indexOf(end)];
     // A mark that also covers text which stayed may be older than the move.
     if (!(first < last) || between(from, to).some(({ place, winner }) => !place && winner === undefined)) return [];
     const covered = shown.slice(first, last);
-    const tokens = new Set(covered.flatMap(({ place, line }) => (place ? [] : [moveOf(line.descriptor.path.at(-1)!.props)?.[1]])));
+    const tokens = new Set(
+      covered.flatMap(({ place, line }) => (place ? [] : [moveOf(line.descriptor.path.at(-1)!.props)?.[1]])),
+    );
     if (tokens.size > 1 && covered.slice(0, -1).some(({ isTerminator }) => isTerminator)) return [];
     if (name !== BLOCK) for (const part of covered) setMark(part, name, value);
     else if (covered.at(-1)!.isTerminator) descriptors.set(covered.at(-1)!.at, value);
@@ -260,6 +339,7 @@ function nameSecondHalves(shown: readonly Part[], descriptors: ReadonlyMap<numbe
     if (!part.isTerminator) continue;
     const [id, other] = [idOf(part.line.descriptor), descriptors.get(part.at)];
     if (part.place) taken.add(id);
-    else if (other && taken.has(id) && ![id, ""].includes(idOf(decodeDescriptor(other)))) part.attributes = { ...part.attributes, [BLOCK]: other };
+    else if (other && taken.has(id) && ![id, ""].includes(idOf(decodeDescriptor(other))))
+      part.attributes = { ...part.attributes, [BLOCK]: other };
   }
 }

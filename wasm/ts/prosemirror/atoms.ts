@@ -27,7 +27,10 @@ const rankOf = ({ copy: { link } }: Copy): number => link.rank ?? link.clock;
 
 /** The links of some lines, and those that their deletion marks keep. */
 export const linksOf = (lines: readonly StoredLine[]): Value[] =>
-  lines.flatMap(({ links = [], deletions }) => [...links, ...deletions.flatMap(({ links: kept }) => (Array.isArray(kept) ? (kept as Value[]) : []))]);
+  lines.flatMap(({ links = [], deletions }) => [
+    ...links,
+    ...deletions.flatMap(({ links: kept }) => (Array.isArray(kept) ? (kept as Value[]) : [])),
+  ]);
 
 export class Atoms {
   readonly links: Links;
@@ -44,12 +47,18 @@ export class Atoms {
   readonly losers = new Map<Atom, Copy>();
 
   /** `lines` are all lines of the text. Their offsets may be outdated. Those that `isWanted` accepts get atoms. */
-  constructor(text: DocText, lines: readonly StoredLine[], isWanted = (line: StoredLine): boolean => line.links !== undefined || line.segments.length > 1 || !line.terminator || hasMoveMark(line)) {
+  constructor(
+    text: DocText,
+    lines: readonly StoredLine[],
+    isWanted = (line: StoredLine): boolean =>
+      line.links !== undefined || line.segments.length > 1 || !line.terminator || hasMoveMark(line),
+  ) {
     const stretches: { at: number; length: number; lines: StoredLine[] }[] = [];
     let at = 0;
     for (const line of lines) {
       if (isWanted(line)) {
-        if (stretches.length === 0 || stretches.at(-1)!.at + stretches.at(-1)!.length < at) stretches.push({ at, length: 0, lines: [] });
+        if (stretches.length === 0 || stretches.at(-1)!.at + stretches.at(-1)!.length < at)
+          stretches.push({ at, length: 0, lines: [] });
         stretches.at(-1)!.lines.push(line);
         stretches.at(-1)!.length += line.length;
       }
@@ -57,8 +66,13 @@ export class Atoms {
     }
     const wanted = stretches.flatMap((stretch) => stretch.lines);
     this.links = new Links(linksOf(wanted));
-    this.kept = new DotMap([...new Set(wanted.flatMap(({ deletions }) => deletions.map(({ keeps }) => keeps)))].flatMap(parseRuns), (run) => run);
-    const uncut = stretches.flatMap((stretch) => this.read(stretch.lines, stretch.at, runsIn(text, stretch.at, stretch.at + stretch.length)));
+    this.kept = new DotMap(
+      [...new Set(wanted.flatMap(({ deletions }) => deletions.map(({ keeps }) => keeps)))].flatMap(parseRuns),
+      (run) => run,
+    );
+    const uncut = stretches.flatMap((stretch) =>
+      this.read(stretch.lines, stretch.at, runsIn(text, stretch.at, stretch.at + stretch.length)),
+    );
     const live = new DotMap(uncut.filter(isCopy), originalsOf);
     this.all = uncut.flatMap((atom) => (isCopy(atom) ? cutBy(live, atom) : atom));
     this.byDot = new DotMap(this.all, (atom) => atom);
@@ -86,12 +100,26 @@ export class Atoms {
       for (const { insert, attributes = {} } of piecesOf(line)) {
         for (const part of typeof insert === "string" ? insert.split(/([\u{10000}-\u{10ffff}])/u) : ["\ufffc"]) {
           const width = (part.codePointAt(0) ?? 0) > 0xffff ? 2 : 1;
-          for (let rest = part.length / width; rest > 0; ) {
+          for (let rest = part.length / width; rest > 0;) {
             const run = runs.pop()!;
             const count = Math.min(rest, this.links.byCopy.uniform(run), this.kept.uniform(run));
             const [linked, index = 0] = this.links.byCopy.find(run)[0] ?? [];
-            const copy = linked && { link: linked.link, index: linked.index + index, original: plus(linked.original, index) };
-            atoms.push({ replica: run.replica, seq: run.seq, count, at, length: count * width, attributes, line, isTerminator: line.terminator !== undefined && at === end - 1, copy });
+            const copy = linked && {
+              link: linked.link,
+              index: linked.index + index,
+              original: plus(linked.original, index),
+            };
+            atoms.push({
+              replica: run.replica,
+              seq: run.seq,
+              count,
+              at,
+              length: count * width,
+              attributes,
+              line,
+              isTerminator: line.terminator !== undefined && at === end - 1,
+              copy,
+            });
             if (count < run.count) runs.push({ ...plus(run, count), count: run.count - count });
             at += count * width;
             rest -= count;
@@ -109,7 +137,18 @@ function cutBy(live: DotMap<Copy>, atom: Copy): Copy[] {
   for (let done = 0; done < atom.count; done += parts.at(-1)!.count) {
     const original = plus(atom.copy.original, done);
     const count = live.uniform({ ...original, count: atom.count - done });
-    parts.push(count === atom.count ? atom : { ...atom, seq: atom.seq + done, at: atom.at + done, count, length: count, copy: { ...atom.copy, index: atom.copy.index + done, original } });
+    parts.push(
+      count === atom.count
+        ? atom
+        : {
+            ...atom,
+            seq: atom.seq + done,
+            at: atom.at + done,
+            count,
+            length: count,
+            copy: { ...atom.copy, index: atom.copy.index + done, original },
+          },
+    );
   }
   return parts;
 }

@@ -38,27 +38,53 @@ function keyedBlocks(doc: Node, from: number, to: number): Map<string, Part | un
 }
 
 /** The blocks that keep their order, and the outermost of those that do not. Both are in the order of the new document. */
-function matchBlocks(before: Node, after: Node, { fromA, toA, fromB, toB }: Hunk): { all: Match[]; staying: Match[]; moved: Match[] } {
+function matchBlocks(
+  before: Node,
+  after: Node,
+  { fromA, toA, fromB, toB }: Hunk,
+): { all: Match[]; staying: Match[]; moved: Match[] } {
   const old = fromA < toA && fromB < toB ? keyedBlocks(before, fromA, toA) : undefined;
-  const all = [...(old?.size ? keyedBlocks(after, fromB, toB) : [])].flatMap(([key, b]) => (b && old!.get(key) ? { a: old!.get(key)!, b, hasId: key[0] === "#" } : []));
+  const all = [...(old?.size ? keyedBlocks(after, fromB, toB) : [])].flatMap(([key, b]) =>
+    b && old!.get(key) ? { a: old!.get(key)!, b, hasId: key[0] === "#" } : [],
+  );
   const indices = longestAscending(all.map(({ a }) => a.pos));
   const staying = all.filter((_, i) => indices.has(i));
-  const holdsStaying = (match: Match, side: "a" | "b"): boolean => (staying[bisect(staying, (one) => one[side].pos >= match[side].pos)]?.[side].pos ?? Infinity) < endOf(match[side]);
+  const holdsStaying = (match: Match, side: "a" | "b"): boolean =>
+    (staying[bisect(staying, (one) => one[side].pos >= match[side].pos)]?.[side].pos ?? Infinity) < endOf(match[side]);
   const outermost = (matches: Match[], side: "a" | "b"): Match[] => {
     let end = 0;
-    return matches.sort((x, y) => x[side].pos - y[side].pos).filter((match) => match[side].pos >= end && (end = endOf(match[side])));
+    return matches
+      .sort((x, y) => x[side].pos - y[side].pos)
+      .filter((match) => match[side].pos >= end && (end = endOf(match[side])));
   };
-  return { all, staying, moved: outermost(outermost(all.filter((match) => !holdsStaying(match, "a") && !holdsStaying(match, "b")), "a"), "b") };
+  return {
+    all,
+    staying,
+    moved: outermost(
+      outermost(
+        all.filter((match) => !holdsStaying(match, "a") && !holdsStaying(match, "b")),
+        "a",
+      ),
+      "b",
+    ),
+  };
 }
 
 /** Narrows a replaced range to what differs. A block that has changed its place is deleted and inserted whole, which makes it a move. */
 export function narrowByBlocks(before: Node, after: Node, range: Hunk): Hunk[] {
   const { staying, moved } = matchBlocks(before, after, range);
-  const edges = staying.flatMap(({ a, b, hasId }): [number, number][] => {
-    if (!hasId && moved.length === 0) return [];
-    // The end of a changed block is no certain match, because the block may have been split or joined.
-    return moved.length > 0 || a.node.eq(b.node) ? [[a.pos, b.pos], [endOf(a), endOf(b)]] : [[a.pos, b.pos]];
-  }).sort((x, y) => x[0] - y[0] || x[1] - y[1]);
+  const edges = staying
+    .flatMap(({ a, b, hasId }): [number, number][] => {
+      if (!hasId && moved.length === 0) return [];
+      // The end of a changed block is no certain match, because the block may have been split or joined.
+      return moved.length > 0 || a.node.eq(b.node)
+        ? [
+            [a.pos, b.pos],
+            [endOf(a), endOf(b)],
+          ]
+        : [[a.pos, b.pos]];
+    })
+    .sort((x, y) => x[0] - y[0] || x[1] - y[1]);
   const ordered = longestAscending(edges.map(([, b]) => b));
   const [deleted, inserted] = [moved.map(({ a }) => a).sort((x, y) => x.pos - y.pos), moved.map(({ b }) => b)];
   const hunks: Hunk[][] = [];
@@ -101,8 +127,19 @@ export function movingStage(before: Node, after: Node, range: Hunk): Node | unde
   const fits = ({ a, b }: Match): boolean => {
     if (a.node.type === b.node.type) return true;
     const $pos = after.resolve(b.pos);
-    return a.node.isTextblock && b.node.isTextblock && $pos.parent.canReplaceWith($pos.index(), $pos.index() + 1, a.node.type, a.node.marks);
+    return (
+      a.node.isTextblock &&
+      b.node.isTextblock &&
+      $pos.parent.canReplaceWith($pos.index(), $pos.index() + 1, a.node.type, a.node.marks)
+    );
   };
-  const changed = moved.filter(fits).filter(({ a, b }) => !a.node.eq(b.node) && all.every((other) => isInside(other.a, a) === isInside(other.b, b)));
-  return changed.length > 0 ? changed.reduceRight((doc, { a, b }) => doc.replace(b.pos, endOf(b), new Slice(Fragment.from(a.node), 0, 0)), after) : undefined;
+  const changed = moved
+    .filter(fits)
+    .filter(({ a, b }) => !a.node.eq(b.node) && all.every((other) => isInside(other.a, a) === isInside(other.b, b)));
+  return changed.length > 0
+    ? changed.reduceRight(
+        (doc, { a, b }) => doc.replace(b.pos, endOf(b), new Slice(Fragment.from(a.node), 0, 0)),
+        after,
+      )
+    : undefined;
 }

@@ -34,7 +34,17 @@ export interface Blocks {
 
 /** Indexes the blocks that overlap the range `from..to`. */
 export function indexBlocks(doc: Node, origins?: ReadonlyMap<Node, Origin>, from = 0, to = Infinity): Blocks {
-  const root: Block = { id: ROOT, node: doc, pos: -1, parent: undefined, index: 0, children: [], shared: 0, source: undefined, extent: undefined };
+  const root: Block = {
+    id: ROOT,
+    node: doc,
+    pos: -1,
+    parent: undefined,
+    index: 0,
+    children: [],
+    shared: 0,
+    source: undefined,
+    extent: undefined,
+  };
   const [all, lines]: [Block[], Block[]] = [[], []];
   const visit = (parent: Block, depth: number): void => {
     parent.node.forEach((node, offset, index) => {
@@ -75,7 +85,12 @@ export function reindex(root: Block): Blocks {
 
 /** Whether a block is exactly one stored line, displayed with its stored type. */
 export function isSimple({ extent, source, node }: Block): boolean {
-  return extent?.segments.length === 1 && extent.end?.segments.length === 1 && extent.segments[0] === extent.end.segments[0] && source?.stored?.type === node.type;
+  return (
+    extent?.segments.length === 1 &&
+    extent.end?.segments.length === 1 &&
+    extent.segments[0] === extent.end.segments[0] &&
+    source?.stored?.type === node.type
+  );
 }
 
 /** What identifies the move that put a block where it is. */

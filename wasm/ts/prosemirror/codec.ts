@@ -35,13 +35,19 @@ export const isLine = (node: Node): boolean => node.inlineContent || node.childC
 
 /** The attributes, without those that are `null` by default. */
 function attrsOf({ type, attrs }: Node | Mark): Attributes {
-  const entries = Object.entries(attrs).filter(([name, value]) => value !== undefined && (value !== null || type.spec.attrs?.[name]?.default !== null));
+  const entries = Object.entries(attrs).filter(
+    ([name, value]) => value !== undefined && (value !== null || type.spec.attrs?.[name]?.default !== null),
+  );
   return asValue(Object.fromEntries(entries.sort(([a], [b]) => (a < b ? -1 : 1)))) as Attributes;
 }
 
 export function encodeBlock(node: Node): Record<string, Value> {
   const { type } = node;
-  return { ...(type !== plainType(type.schema) && { type: type.name }), ...withPrefix("@", attrsOf(node)), ...withPrefix("#", encodeMarks(node.marks)) };
+  return {
+    ...(type !== plainType(type.schema) && { type: type.name }),
+    ...withPrefix("@", attrsOf(node)),
+    ...withPrefix("#", encodeMarks(node.marks)),
+  };
 }
 
 /** An empty block, unless the schema lacks its type or rejects its attributes. */
@@ -87,7 +93,9 @@ export function decodeMarks(schema: Schema, attributes: Attributes = {}): readon
 
 function overrides(prefix: string, attributes: Attributes): Attributes {
   const entries = Object.entries(underPrefix(prefix, attributes) ?? {});
-  return Object.fromEntries(entries.flatMap(([name, value]) => (Array.isArray(value) ? [[name, value[0] as Value]] : [])));
+  return Object.fromEntries(
+    entries.flatMap(([name, value]) => (Array.isArray(value) ? [[name, value[0] as Value]] : [])),
+  );
 }
 
 export const encodeEmbed = (node: Node): Attributes => asValue(node.mark(Mark.none).toJSON()) as Attributes;
@@ -114,7 +122,9 @@ export function fitInline(type: NodeType, content: readonly Node[]): Fragment {
   const nodes = content.map((node) => {
     const next = match.matchType(node.type);
     match = next ?? match;
-    return (next || node.isText ? node : type.schema.text(isLineBreak(node.type) ? "\n" : OBJECT, node.marks)).mark(type.allowedMarks(node.marks));
+    return (next || node.isText ? node : type.schema.text(isLineBreak(node.type) ? "\n" : OBJECT, node.marks)).mark(
+      type.allowedMarks(node.marks),
+    );
   });
   return Fragment.fromArray(nodes);
 }
@@ -123,7 +133,8 @@ export function fitInline(type: NodeType, content: readonly Node[]): Fragment {
 export function inlineChanges(old: Node, now: Node, stored: Attributes): Record<string, Value> {
   const changes: Record<string, Value> = {};
   for (const mark of old.marks) if (!mark.isInSet(now.marks)) changes[encodeMark(mark)[0]] = null;
-  for (const mark of now.marks) if (!mark.isInSet(old.marks)) Object.assign(changes, markChanges(mark.type.isInSet(old.marks), mark, stored));
+  for (const mark of now.marks)
+    if (!mark.isInSet(old.marks)) Object.assign(changes, markChanges(mark.type.isInSet(old.marks), mark, stored));
   if (now.isText || old === now) return changes;
   for (const name of changedKeys(old.attrs, now.attrs)) changes[NODE_ATTRIBUTE + name] = [asValue(now.attrs[name])];
   if (!old.content.eq(now.content)) changes[NODE_CONTENT] = asValue(now.content.toJSON() ?? []);
@@ -134,9 +145,13 @@ function markChanges(old: Mark | undefined, mark: Mark, stored: Attributes): Att
   const { type, attrs } = mark;
   const [name, value] = encodeMark(mark);
   const specs = Object.values(type.spec.attrs ?? {});
-  if (specs.length < 2 || !type.excludes(type) || !(old || specs.every((spec) => "default" in spec))) return { [name]: value };
+  if (specs.length < 2 || !type.excludes(type) || !(old || specs.every((spec) => "default" in spec)))
+    return { [name]: value };
   const prefix = `${MARK_ATTRIBUTE}${name}:`;
   const outdated = changedKeys({ ...attrs, ...overrides(prefix, stored) }, attrs);
   const changed = [...changedKeys((old ?? type.create()).attrs, attrs), ...outdated];
-  return { [name]: { ...attrsOf(mark), [MERGES]: true }, ...Object.fromEntries(changed.map((key) => [prefix + key, [asValue(attrs[key])]])) };
+  return {
+    [name]: { ...attrsOf(mark), [MERGES]: true },
+    ...Object.fromEntries(changed.map((key) => [prefix + key, [asValue(attrs[key])]])),
+  };
 }

@@ -28,7 +28,8 @@ interface Dropped {
 }
 
 const isLong = ({ text }: Pick<Run, "text">): boolean => text.trim().length >= LENGTH_MIN;
-const copiesOf = (run: Run, { parts }: Dropped): Run[] => parts.map(({ source, at, text }) => ({ ...run, text, copied: { source, at } }));
+const copiesOf = (run: Run, { parts }: Dropped): Run[] =>
+  parts.map(({ source, at, text }) => ({ ...run, text, copied: { source, at } }));
 
 /** The part `from..to` of a dropped text. */
 function slice({ line, text, parts }: Dropped, from: number, to: number): Dropped {
@@ -36,7 +37,9 @@ function slice({ line, text, parts }: Dropped, from: number, to: number): Droppe
   const within = parts.flatMap((part) => {
     const [first, last] = [Math.max(0, from - start), Math.max(0, to - start)];
     start += part.text.length;
-    return first < Math.min(last, part.text.length) ? { ...part, at: part.at + first, text: part.text.slice(first, last) } : [];
+    return first < Math.min(last, part.text.length)
+      ? { ...part, at: part.at + first, text: part.text.slice(first, last) }
+      : [];
   });
   return { line, text: text.slice(from, to), parts: within };
 }
@@ -46,7 +49,8 @@ function slice({ line, text, parts }: Dropped, from: number, to: number): Droppe
  * text, text that stays in its block, and text of any length.
  */
 export function findCopiedText({ old, edited, replaced, moved }: Matching, isRepair: boolean): void {
-  const isNew = ({ kept, copied, text }: Run): boolean => !kept && !copied && text.length >= (isRepair ? 1 : LENGTH_MIN);
+  const isNew = ({ kept, copied, text }: Run): boolean =>
+    !kept && !copied && text.length >= (isRepair ? 1 : LENGTH_MIN);
   const lines = [...edited].filter(([line, runs]) => !moved.has(line) && runs.some(isNew));
   if (lines.length === 0) return;
   const partsOf = droppedParts([...edited.values()].flat().map((run) => ({ ...run, kept: run.kept ?? run.copied })));
@@ -73,7 +77,11 @@ export function findCopiedText({ old, edited, replaced, moved }: Matching, isRep
     if (!found) return run.node.isText && run.text === "" ? [] : [run];
     dropped.delete(found);
     const index = run.text.indexOf(found.text);
-    return [...divide({ ...run, text: run.text.slice(0, index) }, line), ...copiesOf(run, found), ...divide({ ...run, text: run.text.slice(index + found.text.length) }, line)];
+    return [
+      ...divide({ ...run, text: run.text.slice(0, index) }, line),
+      ...copiesOf(run, found),
+      ...divide({ ...run, text: run.text.slice(index + found.text.length) }, line),
+    ];
   };
   /** Links a run that a deleted text contains. */
   const cutOut = (run: Run): Run[] => {
@@ -86,7 +94,11 @@ export function findCopiedText({ old, edited, replaced, moved }: Matching, isRep
     return copiesOf(run, slice(whole, from, to));
   };
   const linkAll = (link: (run: Run, line: Block) => Run[]): void => {
-    for (const [line] of lines) edited.set(line, edited.get(line)!.flatMap((run) => (isNew(run) ? link(run, line) : run)));
+    for (const [line] of lines)
+      edited.set(
+        line,
+        edited.get(line)!.flatMap((run) => (isNew(run) ? link(run, line) : run)),
+      );
   };
   if (!isRepair) return linkAll(divide);
   // Longer matches come first, because a single word or character may occur several times.
@@ -96,13 +108,16 @@ export function findCopiedText({ old, edited, replaced, moved }: Matching, isRep
 
 /** Cuts the `dropped` texts into tokens. Returns a function that links each token of a run to the first equal one, which leaves the set. */
 function tokenLinker(dropped: Set<Dropped>, token: RegExp): (run: Run) => Run[] {
-  const tokens = [...dropped].flatMap((one) => [...one.text.matchAll(token)].map(({ index, 0: text }) => slice(one, index, index + text.length)));
+  const tokens = [...dropped].flatMap((one) =>
+    [...one.text.matchAll(token)].map(({ index, 0: text }) => slice(one, index, index + text.length)),
+  );
   dropped.clear();
   for (const one of tokens) dropped.add(one);
   const byText = new Map<string, Dropped[]>();
   for (const one of tokens.reverse()) if (!byText.get(one.text)?.push(one)) byText.set(one.text, [one]);
-  return (run) => run.text.match(token)!.flatMap((text) => {
-    const found = byText.get(text)?.pop();
-    return found && dropped.delete(found) ? copiesOf(run, found) : { ...run, text };
-  });
+  return (run) =>
+    run.text.match(token)!.flatMap((text) => {
+      const found = byText.get(text)?.pop();
+      return found && dropped.delete(found) ? copiesOf(run, found) : { ...run, text };
+    });
 }

@@ -16,11 +16,14 @@ import { digest } from "./values.js";
 
 const moveOfLeaf = ({ descriptor }: Leaf): Move | undefined => moveOf(descriptor.path.at(-1)!.props);
 
-export const isLinked = ({ segments, end }: Extent): boolean => Boolean(end?.terminator![COPY]) || segments.some(({ pieces }) => pieces.some(({ attributes }) => attributes?.[COPY]));
+export const isLinked = ({ segments, end }: Extent): boolean =>
+  Boolean(end?.terminator![COPY]) || segments.some(({ pieces }) => pieces.some(({ attributes }) => attributes?.[COPY]));
 
 /** The stored text of a block, with U+FFFC for an inline node. */
 export const storedText = ({ segments }: Pick<Extent, "segments">): string =>
-  segments.map(({ pieces }) => pieces.map(({ insert }) => (typeof insert === "string" ? insert : "\ufffc")).join("")).join("");
+  segments
+    .map(({ pieces }) => pieces.map(({ insert }) => (typeof insert === "string" ? insert : "\ufffc")).join(""))
+    .join("");
 
 /** Of two leaves with one ID in text order, the one to display and then the other. Returns `undefined` unless a move without a link made a copy. */
 export function rankCopies(first: Leaf, second: Leaf): [winner: Leaf, loser: Leaf] | undefined {
@@ -36,7 +39,8 @@ export function divideCopy(winner: Leaf, loser: Leaf, id: string): { repeated: S
   // A join puts the moved block's descriptor on the next terminator. After an undo of the move, that line holds only the next block's text.
   const isRestOfJoin = winner.descriptor.joined !== undefined && !hasStart(winner);
   // A line without its own start marker or terminator is text that was typed in the block, and not a copy of it.
-  if (!loser.end || !hasStart(loser) || isRestOfJoin) return { repeated: [], extra: loser.segments.filter(({ length }) => length > 0) };
+  if (!loser.end || !hasStart(loser) || isRestOfJoin)
+    return { repeated: [], extra: loser.segments.filter(({ length }) => length > 0) };
   const move = moveOfLeaf(winner);
   const clock = moveOfLeaf(loser)?.[0];
   const [isOlder, wasCopied] = [move?.[0] !== clock, move?.[2] === digest(text)];
@@ -48,7 +52,8 @@ export function divideCopy(winner: Leaf, loser: Leaf, id: string): { repeated: S
   // An older line that has little in common with the winner is displayed whole. One that was split off, or whose move was undone, may
   // hold nothing but new text, so it must resemble all of the winner and not only a part.
   const mayBeNew = (clock ?? 0) < 0 || loser.segments.some(({ descriptor }) => descriptor);
-  if (isOlder && (wasCopied || common * 2 < (mayBeNew ? shown.length : Math.min(shown.length, text.length)))) hunks = [[0, text.length]];
+  if (isOlder && (wasCopied || common * 2 < (mayBeNew ? shown.length : Math.min(shown.length, text.length))))
+    hunks = [[0, text.length]];
   const [repeated, extra]: [Segment[], Segment[]] = [[], []];
   let end = 0;
   for (const [from, to] of [...hunks, [text.length, text.length] as const]) {
@@ -73,7 +78,10 @@ function addedTo(shown: string, text: string, copied: number | undefined): [from
       const end = start + length;
       const at = digest(text.slice(start, end)) === copied ? shown.indexOf(text.slice(start, end)) : -1;
       if (at < 0 || !ranges.some(([from, to]) => Math.max(from, start) < Math.min(to, end))) continue;
-      const later = addedRanges(shown.slice(at + length), text.slice(end)).map(([from, to]): [number, number] => [end + from, end + to]);
+      const later = addedRanges(shown.slice(at + length), text.slice(end)).map(([from, to]): [number, number] => [
+        end + from,
+        end + to,
+      ]);
       return [...addedRanges(shown.slice(0, at), text.slice(0, start)), ...later];
     }
   }
@@ -93,13 +101,23 @@ function slice(segments: readonly Segment[], from: number, to: number): Segment[
 export function leftoverOf(loser: Leaf, extra: readonly Segment[], id: string): Leaf {
   const { descriptor } = loser;
   const token = moveOfLeaf(loser)?.[1];
-  const ancestors = descriptor.path.slice(0, -1).filter(({ props }) => token === undefined || moveOf(props)?.[1] !== token);
+  const ancestors = descriptor.path
+    .slice(0, -1)
+    .filter(({ props }) => token === undefined || moveOf(props)?.[1] !== token);
   // A table holds nothing but rows, and a row nothing but cells.
-  while (ancestors.length > 0 && slotOf(descriptor.path[descriptor.path.indexOf(ancestors.at(-1)!) + 1])) ancestors.pop();
+  while (ancestors.length > 0 && slotOf(descriptor.path[descriptor.path.indexOf(ancestors.at(-1)!) + 1]))
+    ancestors.pop();
   // The type of a cell's line may require a table around it.
   const hasLeftTable = descriptor.path.some(slotOf) && !ancestors.some(slotOf);
-  const props: Record<string, Value> = hasLeftTable ? {} : Object.fromEntries(Object.entries(descriptor.path.at(-1)!.props).filter(([name]) => name !== MOVE));
+  const props: Record<string, Value> = hasLeftTable
+    ? {}
+    : Object.fromEntries(Object.entries(descriptor.path.at(-1)!.props).filter(([name]) => name !== MOVE));
   // The winner has the block's `id` attribute. An editor would renew a repeated one, and so store the words before an older client can carry them over.
   if (typeof props["@id"] === "string") props["@id"] = id;
-  return { ...loser, segments: extra, descriptor: { ...descriptor, path: [...ancestors, { id, props }] }, isLeftover: true };
+  return {
+    ...loser,
+    segments: extra,
+    descriptor: { ...descriptor, path: [...ancestors, { id, props }] },
+    isLeftover: true,
+  };
 }

@@ -39,19 +39,33 @@ function followed(text: DocText, from: number, to: number, links: readonly Value
   return { keeps: formatRuns(runsIn(text, from, to)), ...(fitting.length > 0 && { links: fitting }) };
 }
 
-const hasDeletionMark = ({ attributes = {} }: DeltaInsert): boolean => Object.keys(attributes).some((name) => name.startsWith(DELETED));
+const hasDeletionMark = ({ attributes = {} }: DeltaInsert): boolean =>
+  Object.keys(attributes).some((name) => name.startsWith(DELETED));
 
 /** Deletes lines under a mark. `gap` is a second mark, which covers only what others insert just before them. */
-export function deleteLines(text: DocText, at: number, length: number, [deletion, gap]: readonly [Deletion, Deletion | undefined], random: () => number): void {
+export function deleteLines(
+  text: DocText,
+  at: number,
+  length: number,
+  [deletion, gap]: readonly [Deletion, Deletion | undefined],
+  random: () => number,
+): void {
   const delta = text.toDelta(at, at + length);
   // An earlier mark is about to lose its live characters. A placeholder lands behind its range and extends the new mark over it.
   if (delta.some(hasDeletionMark)) text.insert(at + length++, " ");
   const end = at + length;
-  const [from, to] = at > 0 ? [boundary(text, Math.max(0, at - 2), -1), end] : [0, boundary(text, Math.min(end + 1, text.length), 1)];
+  const [from, to] =
+    at > 0 ? [boundary(text, Math.max(0, at - 2), -1), end] : [0, boundary(text, Math.min(end + 1, text.length), 1)];
   const [name, second] = freeNames(text, from, to, random);
-  if (deletion.isMove || delta.some(({ attributes }) => deletionsIn(attributes).some(({ keeps }) => keeps !== undefined))) {
+  if (
+    deletion.isMove ||
+    delta.some(({ attributes }) => deletionsIn(attributes).some(({ keeps }) => keeps !== undefined))
+  ) {
     const [own, inherited] = linksIn(delta);
-    const fields = followed(text, at > 0 ? from : end, at > 0 ? at : to, [...own, ...inherited.slice(0, INHERITED_LINKS_MAX)]);
+    const fields = followed(text, at > 0 ? from : end, at > 0 ? at : to, [
+      ...own,
+      ...inherited.slice(0, INHERITED_LINKS_MAX),
+    ]);
     text.mark(from, to, name!, { ...deletion, ...fields }, { expand: at > 0 ? "none" : "before" });
     // Any deletion drops an empty mark that is anchored to the text's start. Only an adjacent one drops this duplicate, which keeps the links.
     if (at === 0 && own.length > 0) text.mark(from, to, name!, { ...deletion, ...fields }, { expand: "none" });
@@ -64,15 +78,30 @@ export function deleteLines(text: DocText, at: number, length: number, [deletion
  * Marks the tombstones that an undo has left, from the offset `at` up to `last`. The mark covers the live characters from `at` to `end` only
  * in order to exist. `links` are those of the tombstones.
  */
-export function coverTombstones(text: DocText, [at, end]: readonly [number, number], last: Dot, links: readonly Value[], random: () => number): void {
+export function coverTombstones(
+  text: DocText,
+  [at, end]: readonly [number, number],
+  last: Dot,
+  links: readonly Value[],
+  random: () => number,
+): void {
   const to = lineageOf(text, last)?.offset;
-  if (to === undefined || to < end || to === text.length && at === 0 && end === 0) return;
+  if (to === undefined || to < end || (to === text.length && at === 0 && end === 0)) return;
   const deletion = { ids: [], parent: ROOT };
   if (end > 0) {
     const from = boundary(text, Math.max(0, at - 2), -1);
-    markThrough(text, from, last, freeNames(text, from, to, random)[0]!, { ...deletion, ...followed(text, from, end, links) });
+    markThrough(text, from, last, freeNames(text, from, to, random)[0]!, {
+      ...deletion,
+      ...followed(text, from, end, links),
+    });
   } else {
     const next = boundary(text, to + 1, 1);
-    text.mark(0, next, freeNames(text, 0, next, random)[0]!, { ...deletion, ...followed(text, to, next, links) }, { expand: "before" });
+    text.mark(
+      0,
+      next,
+      freeNames(text, 0, next, random)[0]!,
+      { ...deletion, ...followed(text, to, next, links) },
+      { expand: "before" },
+    );
   }
 }

@@ -60,10 +60,13 @@ export function formatRuns(runs: readonly DotRun[]): string {
   const merged: DotRun[] = [];
   for (const run of runs) {
     const last = merged.at(-1);
-    if (last?.replica === run.replica && last.seq + last.count === run.seq) merged[merged.length - 1] = { ...last, count: last.count + run.count };
+    if (last?.replica === run.replica && last.seq + last.count === run.seq)
+      merged[merged.length - 1] = { ...last, count: last.count + run.count };
     else merged.push(run);
   }
-  return merged.map((run, i) => `${merged[i - 1]?.replica === run.replica ? run.seq : formatDot(run)}+${run.count}`).join();
+  return merged
+    .map((run, i) => `${merged[i - 1]?.replica === run.replica ? run.seq : formatDot(run)}+${run.count}`)
+    .join();
 }
 
 /** Values for runs of dots. The runs may overlap. */
@@ -78,7 +81,9 @@ export class DotMap<T> {
       if (!this.replicas.get(replica)?.push(entry)) this.replicas.set(replica, [entry]);
     }
     for (const entries of this.replicas.values()) {
-      entries.sort((a, b) => a.seq - b.seq).forEach((entry, i) => (entry.reach = Math.max(entry.end, entries[i - 1]?.reach ?? 0)));
+      entries
+        .sort((a, b) => a.seq - b.seq)
+        .forEach((entry, i) => (entry.reach = Math.max(entry.end, entries[i - 1]?.reach ?? 0)));
     }
   }
 
@@ -97,7 +102,8 @@ export class DotMap<T> {
     const entries = this.replicas.get(replica) ?? [];
     const next = bisect(entries, (entry) => entry.seq > seq);
     let end = Math.min(seq + count, entries[next]?.seq ?? Infinity);
-    for (let i = next - 1; i >= 0 && entries[i]!.reach > seq; i -= 1) if (entries[i]!.end > seq) end = Math.min(end, entries[i]!.end);
+    for (let i = next - 1; i >= 0 && entries[i]!.reach > seq; i -= 1)
+      if (entries[i]!.end > seq) end = Math.min(end, entries[i]!.end);
     return end - seq;
   }
 
@@ -128,8 +134,12 @@ export function tombstonesAt(text: DocText, offset: number): DotRun[] {
 /** Returns `undefined` for a dot that the text never had, or has collected. */
 export function lineageOf(text: DocText, dot: Dot): Lineage | undefined {
   const { session, handle } = text as TextNode;
-  const [offset, isAlive = false, first = 0, parent, isRight] = session.ask((raw) => raw.textLineage(handle, formatDot(dot)));
-  return offset === undefined ? undefined : { offset, isAlive, first, parent: parent === undefined ? undefined : edgeOf(parent, isRight) };
+  const [offset, isAlive = false, first = 0, parent, isRight] = session.ask((raw) =>
+    raw.textLineage(handle, formatDot(dot)),
+  );
+  return offset === undefined
+    ? undefined
+    : { offset, isAlive, first, parent: parent === undefined ? undefined : edgeOf(parent, isRight) };
 }
 
 /** The marks that are anchored to a tombstone in or beside a range. Of overlapping marks, the last one wins. */
@@ -138,7 +148,12 @@ export function gapMarksIn(text: DocText, from: number, to: number): GapMark[] {
   const flat = session.ask((raw) => raw.textGapMarks(handle, from, to));
   const marks: GapMark[] = [];
   for (let i = 0; i < flat.length; i += 6) {
-    marks.push({ name: flat[i] as string, value: flat[i + 1] as Value, start: edgeOf(flat[i + 2], flat[i + 3]), end: edgeOf(flat[i + 4], flat[i + 5]) });
+    marks.push({
+      name: flat[i] as string,
+      value: flat[i + 1] as Value,
+      start: edgeOf(flat[i + 2], flat[i + 3]),
+      end: edgeOf(flat[i + 4], flat[i + 5]),
+    });
   }
   return marks;
 }
@@ -166,5 +181,8 @@ export function edgeOfCursor(cursor: string): Edge | undefined {
   if ((bytes[0]! & 2) === 0) return undefined;
   const replica = new DataView(bytes.buffer).getBigUint64(1, true).toString(16).padStart(16, "0");
   const digits = bytes.subarray(9, bytes.findIndex((byte, i) => i >= 9 && byte < 0x80) + 1);
-  return { dot: { replica, seq: digits.reduceRight((seq, byte) => seq * 128 + (byte & 0x7f), 0) }, isRight: (bytes[0]! & 1) === 1 };
+  return {
+    dot: { replica, seq: digits.reduceRight((seq, byte) => seq * 128 + (byte & 0x7f), 0) },
+    isRight: (bytes[0]! & 1) === 1,
+  };
 }

@@ -68,7 +68,14 @@ export class Edits {
   insert(at: number, insert: DeltaInsert["insert"], attributes: Attributes, copied?: Copied): void {
     const { pieces } = this.spliceAt(at);
     const last = pieces.at(-1);
-    if (last?.attributes === attributes && !copied && !last.copied && typeof last.insert === "string" && typeof insert === "string") last.insert += insert;
+    if (
+      last?.attributes === attributes &&
+      !copied &&
+      !last.copied &&
+      typeof last.insert === "string" &&
+      typeof insert === "string"
+    )
+      last.insert += insert;
     else pieces.push({ insert, attributes, copied });
   }
 
@@ -76,7 +83,8 @@ export class Edits {
   delete(at: number, length: number, deletion?: Deletion): void {
     if (length === 0) return;
     const last = this.lastDelete;
-    const splice = last?.end === at && last.splice.deletion === deletion && !this.splices.has(at) ? last.splice : this.spliceAt(at);
+    const splice =
+      last?.end === at && last.splice.deletion === deletion && !this.splices.has(at) ? last.splice : this.spliceAt(at);
     splice.deleted += length;
     splice.deletion = deletion;
     this.lastDelete = { end: at + length, splice };
@@ -96,16 +104,27 @@ export class Edits {
     const { text } = this;
     for (const [name, ranges] of this.marks) for (const { from, to, value } of ranges) text.mark(from, to, name, value);
     // The originals must be read before they are deleted.
-    const splices = [...this.splices].sort(([a], [b]) => a - b).map(([offset, splice]) => {
-      const links = linksFor(splice.pieces).map((link) => ({ ...link, ancestry: joinAncestries(link.sources.map((range) => ancestryIn(text, ...range))) }));
-      return [offset, splice, links] as const;
-    });
+    const splices = [...this.splices]
+      .sort(([a], [b]) => a - b)
+      .map(([offset, splice]) => {
+        const links = linksFor(splice.pieces).map((link) => ({
+          ...link,
+          ancestry: joinAncestries(link.sources.map((range) => ancestryIn(text, ...range))),
+        }));
+        return [offset, splice, links] as const;
+      });
     let growth = 0;
     for (const [offset, { pieces, deleted, deletion, gap }, links] of splices) {
       const [only] = pieces;
-      if (pieces.length === 1 && typeof only!.insert === "string" && !only!.attributes[BLOCK] && !only!.copied) this.type(offset + growth, only!.insert, only!.attributes);
+      if (pieces.length === 1 && typeof only!.insert === "string" && !only!.attributes[BLOCK] && !only!.copied)
+        this.type(offset + growth, only!.insert, only!.attributes);
       else if (only) text.applyDelta([{ retain: offset + growth }, ...pieces]);
-      for (const { offset: inner, length, ancestry, last: { line, clock = 0 } } of links) {
+      for (const {
+        offset: inner,
+        length,
+        ancestry,
+        last: { line, clock = 0 },
+      } of links) {
         const range = [offset + growth + inner, offset + growth + inner + length] as const;
         writeLink(text, [range], runsIn(text, ...range), { ...ancestry, clock: Math.max(clock, ancestry.clock) }, line);
       }
@@ -123,7 +142,8 @@ export class Edits {
     const inherited = text.toDelta(at, at + typed.length)[0]!.attributes ?? {};
     const looksRight = Mark.sameSet(decodeMarks(schema, inherited), decodeMarks(schema, wanted));
     for (const name of changedKeys(inherited, wanted)) {
-      if (isStructural(name) ? [BLOCK, START, VERBATIM].includes(name) : !looksRight) text.mark(at, at + typed.length, name, wanted[name] ?? null);
+      if (isStructural(name) ? [BLOCK, START, VERBATIM].includes(name) : !looksRight)
+        text.mark(at, at + typed.length, name, wanted[name] ?? null);
     }
   }
 }

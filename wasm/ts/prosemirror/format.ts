@@ -87,7 +87,8 @@ export function parseRegisterName(name: string): [id: string, prop: string] | un
 }
 
 export const isRegister = (value: unknown): value is Register => Array.isArray(value) && Number.isSafeInteger(value[0]);
-export const isDeletion = (value: unknown): value is Deletion => isObject(value) && isStrings(value["ids"]) && typeof value["parent"] === "string";
+export const isDeletion = (value: unknown): value is Deletion =>
+  isObject(value) && isStrings(value["ids"]) && typeof value["parent"] === "string";
 /** An ID becomes part of a mark's name. */
 export const isId = (value: unknown): value is string => typeof value === "string" && /^[^:]{1,200}$/.test(value);
 
@@ -100,16 +101,21 @@ export function markerIdOf({ [START]: marker }: Attributes): string | undefined 
 }
 
 /** Whether a mark belongs to the page format rather than to the schema. */
-export const isStructural = (name: string): boolean => name === BLOCK || name === VERBATIM || /^block:[a-z~]/.test(name);
+export const isStructural = (name: string): boolean =>
+  name === BLOCK || name === VERBATIM || /^block:[a-z~]/.test(name);
 
 export function withPrefix(prefix: string, values: unknown): Record<string, Value> {
-  return isObject(values) ? Object.fromEntries(Object.entries(values).map(([name, value]) => [prefix + name, value])) : {};
+  return isObject(values)
+    ? Object.fromEntries(Object.entries(values).map(([name, value]) => [prefix + name, value]))
+    : {};
 }
 
 /** The entries whose names start with `prefix`, without that prefix. */
 export function underPrefix(prefix: string, values: Attributes): Attributes | undefined {
   const names = Object.keys(values).filter((name) => name.startsWith(prefix));
-  return names.length > 0 ? Object.fromEntries(names.map((name) => [name.slice(prefix.length), values[name]!])) : undefined;
+  return names.length > 0
+    ? Object.fromEntries(names.map((name) => [name.slice(prefix.length), values[name]!]))
+    : undefined;
 }
 
 /** The fields `type`, `attrs`, `in` and `at` are those of page format 1, so its clients can read the line. */
@@ -137,8 +143,21 @@ export function decodeDescriptor(value: Value | undefined): Descriptor {
   const hasIds = Array.isArray(ids) && ids.length === nodes.length && ids.every(isId);
   const path = nodes.map(([name, own], depth) => {
     const extra: unknown = Array.isArray(more) && more[depth];
-    return { id: hasIds ? ids[depth]! : "", props: { ...(isObject(extra) && extra), ...(typeof name === "string" && { type: name }), ...withPrefix("@", own) } };
+    return {
+      id: hasIds ? ids[depth]! : "",
+      props: {
+        ...(isObject(extra) && extra),
+        ...(typeof name === "string" && { type: name }),
+        ...withPrefix("@", own),
+      },
+    };
   });
   const shared = typeof at === "number" && at > 0 ? Math.min(at, path.length - 1) : 0;
-  return { path, shared, after: isId(after) ? after : undefined, joined: isId(joined) ? joined : undefined, isLegacy: !hasIds };
+  return {
+    path,
+    shared,
+    after: isId(after) ? after : undefined,
+    joined: isId(joined) ? joined : undefined,
+    isLegacy: !hasIds,
+  };
 }

@@ -40,10 +40,12 @@ function pageOf(schema: Schema, text: DocText): Page {
 }
 
 /** Implements `nodeOf`. */
-export const read = (schema: Schema, text: DocText): Node => remember(pages.get(text)?.page.schema === schema ? pageOf(schema, text) : Page.read(schema, text));
+export const read = (schema: Schema, text: DocText): Node =>
+  remember(pages.get(text)?.page.schema === schema ? pageOf(schema, text) : Page.read(schema, text));
 
 /** Call it when a page is edited. The edit may be undone after its editor has closed. */
-export const watchUndos = (doc: Doc, { schema, text }: Page): void => completeUndos(doc, text, () => pageOf(schema, text));
+export const watchUndos = (doc: Doc, { schema, text }: Page): void =>
+  completeUndos(doc, text, () => pageOf(schema, text));
 
 function commit(doc: Doc, page: Page, edited: Node, maps: readonly StepMap[]): Node {
   watchUndos(doc, page);
@@ -54,30 +56,45 @@ function commit(doc: Doc, page: Page, edited: Node, maps: readonly StepMap[]): N
 
 /** An editor repairs an edit and reports what it left out. Here the same loss refuses the whole edit, and the message must say so. */
 function refuse({ code, message }: DriftwoodError): never {
-  const problem = message.endsWith("U+FFFD") ? "its text contains half a surrogate pair; repair the text with toWellFormed()" : message.replace(" was not stored", " cannot be stored");
+  const problem = message.endsWith("U+FFFD")
+    ? "its text contains half a surrogate pair; repair the text with toWellFormed()"
+    : message.replace(" was not stored", " cannot be stored");
   throw new DriftwoodError(code, `the edit was refused and nothing was written, because ${problem}`);
 }
 
 /** Implements `applyToPage`. */
 export function applyTransform(doc: Doc, text: DocText, transform: Transform): Node {
-  if (!Array.isArray(transform?.steps)) throw new DriftwoodError("INVALID_ARGUMENT", "expected a ProseMirror Transform or Transaction; pass JSON or a node to updatePage");
+  if (!Array.isArray(transform?.steps))
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "expected a ProseMirror Transform or Transaction; pass JSON or a node to updatePage",
+    );
   try {
     transform.doc.check();
   } catch (cause) {
-    throw new DriftwoodError("INVALID_ARGUMENT", `the edited page does not fit its schema: ${(cause as Error).message}`, { cause });
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      `the edited page does not fit its schema: ${(cause as Error).message}`,
+      { cause },
+    );
   }
   const [target, count = 0] = applied.get(transform) ?? [];
   if (target === text && count < transform.steps.length) {
-    throw new DriftwoodError("INVALID_ARGUMENT", "the first steps of this transform are already stored; begin a new transform from the page that applyToPage returned");
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "the first steps of this transform are already stored; begin a new transform from the page that applyToPage returned",
+    );
   }
   const page = pageOf(transform.doc.type.schema, text);
   if (page.doc.eq(transform.before)) page.adopt(transform.before);
-  const [edit, pairs] = page.doc === transform.before ? [transform] : relocate(transform, page.doc, pairWithPage(transform.before, page));
+  const [edit, pairs] =
+    page.doc === transform.before ? [transform] : relocate(transform, page.doc, pairWithPage(transform.before, page));
   const stored = commit(doc, page, edit.doc, edit.mapping.maps);
   if (transform.docChanged) applied.set(transform, [text, transform.steps.length]);
   // Storing may complete the result, for example with the missing cells of a table.
   const completed = stored === edit.doc ? undefined : keptBy(mapBetween(edit.doc, stored));
-  if (transform.docChanged && (pairs || completed)) rebased.set(transform.doc, [stored, pairs && completed ? compose(pairs, completed) : (pairs ?? completed)!]);
+  if (transform.docChanged && (pairs || completed))
+    rebased.set(transform.doc, [stored, pairs && completed ? compose(pairs, completed) : (pairs ?? completed)!]);
   return stored;
 }
 
@@ -88,7 +105,11 @@ export function update(doc: Doc, text: DocText, schema: Schema, content: Node | 
 }
 
 function checkedPosition(doc: Node, position: number): number {
-  if (checkedCount(position, "a position") > doc.content.size) throw new DriftwoodError("OUT_OF_RANGE", `position ${position} is outside the page, whose size is ${doc.content.size}`);
+  if (checkedCount(position, "a position") > doc.content.size)
+    throw new DriftwoodError(
+      "OUT_OF_RANGE",
+      `position ${position} is outside the page, whose size is ${doc.content.size}`,
+    );
   return position;
 }
 
@@ -115,4 +136,5 @@ export function cursorIn(schema: Schema, text: DocText, position: number, side: 
 }
 
 /** Implements `positionAt`. */
-export const resolveIn = (schema: Schema, text: DocText, cursor: string): number => pageOf(schema, text).resolve(cursor);
+export const resolveIn = (schema: Schema, text: DocText, cursor: string): number =>
+  pageOf(schema, text).resolve(cursor);

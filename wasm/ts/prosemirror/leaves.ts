@@ -49,9 +49,14 @@ export interface Leaves {
 }
 
 /** `characterId` derives an ID from the character at an offset. */
-export function resolveLeaves(schema: Schema, lines: readonly StoredLine[], characterId: (offset: number) => string): Leaves {
+export function resolveLeaves(
+  schema: Schema,
+  lines: readonly StoredLine[],
+  characterId: (offset: number) => string,
+): Leaves {
   const deleted = new Map<string, Deletion>();
-  for (const { deletions } of lines) for (const deletion of deletions) for (const id of deletion.ids) deleted.set(firstKey(id), deletion);
+  for (const { deletions } of lines)
+    for (const deletion of deletions) for (const id of deletion.ids) deleted.set(firstKey(id), deletion);
   const [leaves, hidden]: [Leaf[], Hidden[]] = [[], []];
   const [losers, winners] = [new Set<StoredLine | undefined>(), new Set<Leaf>()];
   const used = new Map<string, Leaf>();
@@ -68,7 +73,11 @@ export function resolveLeaves(schema: Schema, lines: readonly StoredLine[], char
     else leaves.splice(leaves.indexOf(loser), 1, ...rest);
     if (winner === leaf) leaves.push(leaf);
     for (const shown of [winner, ...rest]) used.set(idOf(shown.descriptor), shown);
-    hidden.push(rest[0] ? { segments: repeated, end: undefined } : { segments: repeated, end: loser.end, deletion: { ids: [id], parent: ROOT, isMove: true } });
+    hidden.push(
+      rest[0]
+        ? { segments: repeated, end: undefined }
+        : { segments: repeated, end: loser.end, deletion: { ids: [id], parent: ROOT, isMove: true } },
+    );
     losers.add(loser.end);
     winners.add(winner);
   };
@@ -81,20 +90,28 @@ export function resolveLeaves(schema: Schema, lines: readonly StoredLine[], char
     if (copies) return addCopy(leaf, copies);
     // Two replicas wrote the same terminator, for example by splitting at the same place. Or one ended a line whose text another carried away.
     if (isEmpty && (first || deleted.get(own.id)?.isCarried)) return void hidden.push(leaf);
-    const shown = first ? { ...leaf, descriptor: { ...descriptor, path: [...descriptor.path.slice(0, -1), { ...own, id: unique(own.id) }] } } : leaf;
+    const shown = first
+      ? {
+          ...leaf,
+          descriptor: { ...descriptor, path: [...descriptor.path.slice(0, -1), { ...own, id: unique(own.id) }] },
+        }
+      : leaf;
     if (first || index >= leaves.length) leaves.push(shown);
     else leaves.splice(index, 0, shown);
     used.set(idOf(shown.descriptor), shown);
   };
   let lastLines: Map<string, StoredLine> | undefined;
-  const lastLineOf = (id: string): StoredLine | undefined => (lastLines ??= new Map(lines.map((other) => [ownId(other), other]))).get(id);
-  const endsLater = (id: string, line: StoredLine): boolean => id !== ownId(line) && (lastLineOf(id)?.at ?? -1) > line.at;
+  const lastLineOf = (id: string): StoredLine | undefined =>
+    (lastLines ??= new Map(lines.map((other) => [ownId(other), other]))).get(id);
+  const endsLater = (id: string, line: StoredLine): boolean =>
+    id !== ownId(line) && (lastLineOf(id)?.at ?? -1) > line.at;
   let tableParts: Set<string> | undefined;
   let copied: Set<string> | undefined;
   /** Whether a line's own text must stay apart from that of the block `first`, which has run into it. */
   const staysApart = (first: Descriptor, own: Descriptor): boolean => {
     const cell = first.path.filter(slotOf).at(-1);
-    if (cell && !own.path.some(({ id }) => id === cell.id) && (!first.joined || hasDeletedSlot(first.path, deleted))) return true;
+    if (cell && !own.path.some(({ id }) => id === cell.id) && (!first.joined || hasDeletedSlot(first.path, deleted)))
+      return true;
     return (copied ??= copiedIds(lines)).has(idOf(own));
   };
   /** Whether a segment of another block has run into a line that is hidden with its row or column. A block whose creation was undone has no line. */
@@ -128,7 +145,13 @@ export function resolveLeaves(schema: Schema, lines: readonly StoredLine[], char
         const previous = leaves.at(-1);
         const after = isId(deletion?.after) ? deletion.after : previous && idOf(previous.descriptor);
         const plain = { path: [{ id: characterId(startOf(segment)), props: {} }], shared: 0, after };
-        add({ segments: [segment], end: undefined, descriptor: descriptor ?? plain, parent: descriptor ? undefined : deletion?.parent, isLeftover: true });
+        add({
+          segments: [segment],
+          end: undefined,
+          descriptor: descriptor ?? plain,
+          parent: descriptor ? undefined : deletion?.parent,
+          isLeftover: true,
+        });
         // The terminator stays with its deleted cell.
         if (isTerminated) segments.push(sliceSegment(segment, segment.length, segment.length));
       } else segments.push(segment);
@@ -138,13 +161,18 @@ export function resolveLeaves(schema: Schema, lines: readonly StoredLine[], char
     let { descriptor } = line;
     const marker = segments.find(({ id }) => id !== undefined)?.descriptor;
     if (descriptor.isLegacy) {
-      for (described = Math.max(described, number); described < lines.length && !lines[described]!.terminator?.[BLOCK]; ) described += 1;
+      for (described = Math.max(described, number); described < lines.length && !lines[described]!.terminator?.[BLOCK];)
+        described += 1;
       const id = unique(ownId(line));
-      const inside = described > number ? inContainerOf(schema, lines[described]?.descriptor, id, segments, leaves.at(-1)) : undefined;
+      const inside =
+        described > number
+          ? inContainerOf(schema, lines[described]?.descriptor, id, segments, leaves.at(-1))
+          : undefined;
       descriptor = inside ?? withIds(schema, descriptor, id, line.terminator, leaves.at(-1));
     } else if (marker && idOf(marker) !== idOf(descriptor) && !used.has(idOf(marker))) {
       const start = segments.findIndex(({ id }) => id === ownId(line));
-      if (start > 0 && staysApart(marker, descriptor)) add({ segments: segments.splice(0, start), end: undefined, descriptor: marker }, index);
+      if (start > 0 && staysApart(marker, descriptor))
+        add({ segments: segments.splice(0, start), end: undefined, descriptor: marker }, index);
       // Concurrent splits and joins compete for one terminator, but each block has its own start. One in a deleted cell would hide the line.
       else if (!hasDeletedSlot(marker.path, deleted)) descriptor = marker;
     }
@@ -166,7 +194,11 @@ function copiedIds(lines: readonly StoredLine[]): Set<string> {
 }
 
 /** The deletion that removed a segment's terminator. Without one, another kind of editor joined the lines on purpose. */
-function deletionOf({ id, descriptor, pieces }: Segment, deleted: ReadonlyMap<string, Deletion>, lastLineOf: (id: string) => StoredLine | undefined): Deletion | undefined {
+function deletionOf(
+  { id, descriptor, pieces }: Segment,
+  deleted: ReadonlyMap<string, Deletion>,
+  lastLineOf: (id: string) => StoredLine | undefined,
+): Deletion | undefined {
   const named = deleted.get(id ?? "") ?? deleted.get(descriptor?.joined ?? "");
   // A moved block without a terminator has lost it since the move. Only the segment's own marks then say whether it is an orphan.
   const isOutdated = named?.isMove && deleted.has(id!) && !lastLineOf(id!);
@@ -175,7 +207,11 @@ function deletionOf({ id, descriptor, pieces }: Segment, deleted: ReadonlyMap<st
 }
 
 /** The mark of a deleted row or column can also cover text that was typed beside the table. Such text must not be hidden with the cells. */
-function deletionBeside({ id, pieces }: Segment, deletion: Deletion, tableParts: ReadonlySet<string>): Deletion | undefined {
+function deletionBeside(
+  { id, pieces }: Segment,
+  deletion: Deletion,
+  tableParts: ReadonlySet<string>,
+): Deletion | undefined {
   if (!tableParts.has(deletion.parent)) return undefined;
   const others = pieces.flatMap(deletionsOn).filter(({ parent }) => !tableParts.has(parent));
   // The mark on the gap before a table has no IDs. It also covers what was typed at the start of the first cell, which has a start marker.
@@ -185,4 +221,6 @@ function deletionBeside({ id, pieces }: Segment, deletion: Deletion, tableParts:
 const deletionsOn = (piece: DeltaInsert | undefined): Deletion[] => deletionsIn(piece?.attributes);
 
 const tablesAndRows = (lines: readonly StoredLine[]): Set<string> =>
-  new Set(lines.flatMap(({ descriptor: { path } }) => path.flatMap(({ id }, depth) => (slotOf(path[depth + 1]) ? id : []))));
+  new Set(
+    lines.flatMap(({ descriptor: { path } }) => path.flatMap(({ id }, depth) => (slotOf(path[depth + 1]) ? id : []))),
+  );

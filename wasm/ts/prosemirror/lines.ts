@@ -1,6 +1,18 @@
 /** Reading, step 1: splits a text into lines at its terminators, and each line into segments at its start markers. */
 import type { Attributes, DeltaInsert, DocText, Value } from "../types.js";
-import { BLOCK, COPY, DELETED, START, VERBATIM, decodeDescriptor, idOf, isDeletion, isId, isRegister, parseRegisterName } from "./format.js";
+import {
+  BLOCK,
+  COPY,
+  DELETED,
+  START,
+  VERBATIM,
+  decodeDescriptor,
+  idOf,
+  isDeletion,
+  isId,
+  isRegister,
+  parseRegisterName,
+} from "./format.js";
 import type { Deletion, Descriptor, Register } from "./format.js";
 import { isObject, isSame, keyOf } from "./values.js";
 
@@ -47,8 +59,10 @@ export const looseLength = ({ segments, terminator, descriptor, length }: Stored
   terminator ? (segments.find(({ id }) => id === idOf(descriptor))?.from ?? 0) : length;
 
 /** The delta of a line, with its terminator. */
-export const piecesOf = ({ segments, terminator }: StoredLine): DeltaInsert[] =>
-  [...segments.flatMap(({ pieces }) => pieces), ...(terminator ? [{ insert: "\n", attributes: terminator }] : [])];
+export const piecesOf = ({ segments, terminator }: StoredLine): DeltaInsert[] => [
+  ...segments.flatMap(({ pieces }) => pieces),
+  ...(terminator ? [{ insert: "\n", attributes: terminator }] : []),
+];
 
 /** The part of a delta between two offsets. */
 export function slicePieces(pieces: readonly DeltaInsert[], from: number, to: number): DeltaInsert[] {
@@ -56,7 +70,11 @@ export function slicePieces(pieces: readonly DeltaInsert[], from: number, to: nu
   return pieces.flatMap((piece) => {
     const [first, last] = [Math.max(0, from - start), Math.min(lengthOf(piece), to - start)];
     start += lengthOf(piece);
-    return first >= last ? [] : typeof piece.insert === "string" ? { ...piece, insert: piece.insert.slice(first, last) } : piece;
+    return first >= last
+      ? []
+      : typeof piece.insert === "string"
+        ? { ...piece, insert: piece.insert.slice(first, last) }
+        : piece;
   });
 }
 
@@ -64,7 +82,12 @@ export function slicePieces(pieces: readonly DeltaInsert[], from: number, to: nu
 export function joinPieces(...deltas: (readonly DeltaInsert[])[]): DeltaInsert[] {
   return deltas.reduce<DeltaInsert[]>((joined, delta) => {
     const [last, first] = [joined.at(-1), delta[0]];
-    if (typeof last?.insert !== "string" || typeof first?.insert !== "string" || !isSame(last.attributes ?? {}, first.attributes ?? {})) return joined.concat(delta);
+    if (
+      typeof last?.insert !== "string" ||
+      typeof first?.insert !== "string" ||
+      !isSame(last.attributes ?? {}, first.attributes ?? {})
+    )
+      return joined.concat(delta);
     return joined.slice(0, -1).concat({ ...last, insert: last.insert + first.insert }, delta.slice(1));
   }, []);
 }
@@ -78,7 +101,8 @@ export function parseLines(delta: readonly DeltaInsert[], at: number): StoredLin
   const lines: StoredLine[] = [];
   const add = (insert: DeltaInsert["insert"], attributes: Attributes, isTerminator: boolean): void => {
     let line = lines.at(-1);
-    if (!line || line.terminator) lines.push((line = { at, length: 0, segments: [], descriptor: PLAIN, registers: {}, deletions: [] }));
+    if (!line || line.terminator)
+      lines.push((line = { at, length: 0, segments: [], descriptor: PLAIN, registers: {}, deletions: [] }));
     const segment = segmentFor(line, attributes);
     for (const name in attributes) {
       const value = attributes[name];
@@ -111,7 +135,8 @@ function segmentFor(line: StoredLine, { [START]: marker }: Attributes): Segment 
   const descriptor = decoded?.isLegacy ? undefined : decoded;
   const id = descriptor ? idOf(descriptor) : isId(marker) ? marker : undefined;
   let segment = line.segments.at(-1);
-  if (!segment || (id !== undefined && id !== segment.id)) line.segments.push((segment = { line, from: line.length, length: 0, pieces: [], id }));
+  if (!segment || (id !== undefined && id !== segment.id))
+    line.segments.push((segment = { line, from: line.length, length: 0, pieces: [], id }));
   segment.descriptor ??= descriptor;
   return segment;
 }

@@ -54,9 +54,17 @@ function decodeLink(value: Value): Link | undefined {
   const [copies, sources, clock, revivals, line, rank] = Array.isArray(value) ? (value as Value[]) : [];
   if (!Number.isSafeInteger(clock)) return undefined;
   const [own, parts]: [DotRun[], LinkPart[]] = [parseRuns(copies).reverse(), []];
-  const link = { value, clock: clock as number, rank: typeof rank === "number" ? rank : undefined, revivals: parseRuns(revivals), line: typeof line === "string" ? line : undefined, parts, count: 0 };
+  const link = {
+    value,
+    clock: clock as number,
+    rank: typeof rank === "number" ? rank : undefined,
+    revivals: parseRuns(revivals),
+    line: typeof line === "string" ? line : undefined,
+    parts,
+    count: 0,
+  };
   for (const original of parseRuns(sources)) {
-    for (let done = 0; done < original.count; ) {
+    for (let done = 0; done < original.count;) {
       const run = own.pop();
       if (!run) return undefined;
       const count = Math.min(run.count, original.count - done);
@@ -76,7 +84,9 @@ export class Links {
 
   /** Ignores repeated and malformed values. */
   constructor(values: readonly Value[]) {
-    this.all = [...new Map(values.map((value) => [linkKey(value), value])).values()].flatMap((value) => decodeLink(value) ?? []);
+    this.all = [...new Map(values.map((value) => [linkKey(value), value])).values()].flatMap(
+      (value) => decodeLink(value) ?? [],
+    );
     const parts = this.all.flatMap((link) => link.parts);
     this.byCopy = new DotMap(parts, (part) => part);
     this.byOriginal = new DotMap(parts, ({ original, count }) => ({ ...original, count }));
@@ -98,7 +108,10 @@ export class Links {
         originals.push({ ...this.originalOf(dot), count: this.byCopy.uniform({ ...dot, count: run.count - done }) });
       }
     }
-    return joinAncestries([{ originals, clock: 1, revivals: [] }, ...[...links].map(({ clock, revivals }) => ({ originals: [], clock: clock + 1, revivals }))]);
+    return joinAncestries([
+      { originals, clock: 1, revivals: [] },
+      ...[...links].map(({ clock, revivals }) => ({ originals: [], clock: clock + 1, revivals })),
+    ]);
   }
 
   /** The offset of a valid cursor whose character is deleted, if a link tells where it or the rest of its line went. */
@@ -106,7 +119,8 @@ export class Links {
     const edge = edgeOfCursor(cursor);
     if (!edge || lineageOf(text, edge.dot)?.isAlive) return undefined;
     let copy = this.newerCopy(text, edge.dot);
-    if (copy?.isAlive) return copy.offset + (edge.isRight ? String.fromCodePoint(text.toString().codePointAt(copy.offset)!).length : 0);
+    if (copy?.isAlive)
+      return copy.offset + (edge.isRight ? String.fromCodePoint(text.toString().codePointAt(copy.offset)!).length : 0);
     // A character that was deleted before its line moved has no copy. The next moved character stands in for it.
     for (let hop = 0; hop < HOPS_MAX && !copy?.isAlive; hop += 1) {
       const next = this.copyAfter(text, copy?.dot ?? edge.dot);
@@ -119,10 +133,13 @@ export class Links {
   /** A live copy of a deleted character, or else the latest one that is newer than the character. */
   private newerCopy(text: DocText, dot: Dot): Located | undefined {
     const clock = this.byCopy.find(dot)[0]?.[0].link.clock ?? 0;
-    const copies = this.byOriginal.find(this.originalOf(dot)).sort(([a], [b]) => b.link.clock - a.link.clock).flatMap(([part, index]) => {
-      const found = lineageOf(text, plus(part, index));
-      return found && (found.isAlive || part.link.clock > clock) ? { ...found, dot: plus(part, index) } : [];
-    });
+    const copies = this.byOriginal
+      .find(this.originalOf(dot))
+      .sort(([a], [b]) => b.link.clock - a.link.clock)
+      .flatMap(([part, index]) => {
+        const found = lineageOf(text, plus(part, index));
+        return found && (found.isAlive || part.link.clock > clock) ? { ...found, dot: plus(part, index) } : [];
+      });
     return copies.find(({ isAlive }) => isAlive) ?? copies[0];
   }
 
@@ -134,11 +151,14 @@ export class Links {
     for (const run of tombstonesAt(text, offset)) {
       const isOwn: boolean = run.replica === dot.replica && run.seq <= dot.seq && dot.seq < run.seq + run.count;
       hasPassed ||= isOwn;
-      for (let done = isOwn ? dot.seq - run.seq + 1 : 0; hasPassed && done < run.count; ) {
+      for (let done = isOwn ? dot.seq - run.seq + 1 : 0; hasPassed && done < run.count;) {
         const next = plus(run, done);
         const copy = this.newerCopy(text, next);
         if (copy) return copy;
-        done += this.byOriginal.uniform({ ...this.originalOf(next), count: this.byCopy.uniform({ ...next, count: run.count - done }) });
+        done += this.byOriginal.uniform({
+          ...this.originalOf(next),
+          count: this.byCopy.uniform({ ...next, count: run.count - done }),
+        });
       }
     }
     return undefined;
@@ -147,23 +167,50 @@ export class Links {
 
 export function joinAncestries(all: readonly Ancestry[]): Ancestry {
   const revivals = new Map(all.flatMap((one) => one.revivals).map((run) => [formatRuns([run]), run]));
-  return { originals: all.flatMap(({ originals }) => originals), clock: all.reduce((most, { clock }) => Math.max(most, clock), 0), revivals: [...revivals.values()] };
+  return {
+    originals: all.flatMap(({ originals }) => originals),
+    clock: all.reduce((most, { clock }) => Math.max(most, clock), 0),
+    revivals: [...revivals.values()],
+  };
 }
 
 /** The links on a part of a text, and then those that its deletion marks keep for deleted copies. */
 export function linksIn(delta: readonly DeltaInsert[]): [own: Value[], kept: Value[]] {
-  const distinct = (values: readonly Value[]): Value[] => [...new Map(values.map((value) => [linkKey(value), value])).values()];
+  const distinct = (values: readonly Value[]): Value[] => [
+    ...new Map(values.map((value) => [linkKey(value), value])).values(),
+  ];
   const own = delta.flatMap(({ attributes }) => (attributes?.[COPY] ? [attributes[COPY]] : []));
-  return [distinct(own), distinct(delta.flatMap(({ attributes }) => deletionsIn(attributes).flatMap(({ links }) => (Array.isArray(links) ? (links as Value[]) : []))))];
+  return [
+    distinct(own),
+    distinct(
+      delta.flatMap(({ attributes }) =>
+        deletionsIn(attributes).flatMap(({ links }) => (Array.isArray(links) ? (links as Value[]) : [])),
+      ),
+    ),
+  ];
 }
 
 /** What a copy of a range inherits from it. */
-export const ancestryIn = (text: DocText, from: number, to: number): Ancestry => new Links(linksIn(text.toDelta(from, to))[0]).ancestryOf(runsIn(text, from, to));
+export const ancestryIn = (text: DocText, from: number, to: number): Ancestry =>
+  new Links(linksIn(text.toDelta(from, to))[0]).ancestryOf(runsIn(text, from, to));
 
 /** Links the characters `own`, which lie in the `ranges`. See {@link Link} for `line` and `rank`. */
-export function writeLink(text: DocText, ranges: readonly (readonly [number, number])[], own: readonly DotRun[], ancestry: Ancestry, line?: string, rank?: number): void {
+export function writeLink(
+  text: DocText,
+  ranges: readonly (readonly [number, number])[],
+  own: readonly DotRun[],
+  ancestry: Ancestry,
+  line?: string,
+  rank?: number,
+): void {
   const [copies, originals] = [formatRuns(own), formatRuns(ancestry.originals)];
   if ((copies.length + originals.length) * ranges.length > LINK_LENGTH_MAX) return;
-  const value = [copies, originals, ancestry.clock, formatRuns(ancestry.revivals), ...[line, rank].filter((field) => field !== undefined)];
+  const value = [
+    copies,
+    originals,
+    ancestry.clock,
+    formatRuns(ancestry.revivals),
+    ...[line, rank].filter((field) => field !== undefined),
+  ];
   for (const [from, to] of ranges) text.mark(from, to, COPY, value);
 }

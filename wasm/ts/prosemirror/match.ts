@@ -29,8 +29,20 @@ export interface Matching {
 }
 
 /** `discarded` lines are written anew instead of being kept. */
-export function match(before: Blocks, after: Blocks, hunks: readonly Change[], discarded: ReadonlySet<Block>): Matching {
-  const matching: Matching = { old: new Map([[after.root, before.root]]), terminators: new Map(), moved: new Map(), merged: new Map(), edited: new Map(), replaced: new Map() };
+export function match(
+  before: Blocks,
+  after: Blocks,
+  hunks: readonly Change[],
+  discarded: ReadonlySet<Block>,
+): Matching {
+  const matching: Matching = {
+    old: new Map([[after.root, before.root]]),
+    terminators: new Map(),
+    moved: new Map(),
+    merged: new Map(),
+    edited: new Map(),
+    replaced: new Map(),
+  };
   const { old, terminators, edited, replaced } = matching;
   const lastToken = ({ pos, node }: Block): number => pos + node.nodeSize - 1;
   const byToken = new Map<number | undefined, Block>();
@@ -58,9 +70,14 @@ export function match(before: Blocks, after: Blocks, hunks: readonly Change[], d
 
   const { sources, users } = contributions(edited);
   for (const line of users.keys()) taken.add(line);
-  const written = new Map([...sources].flatMap(([{ node }, from]) => (from.length === 0 && node.childCount > 0 ? [[node.textContent, node] as const] : [])));
+  const written = new Map(
+    [...sources].flatMap(([{ node }, from]) =>
+      from.length === 0 && node.childCount > 0 ? [[node.textContent, node] as const] : [],
+    ),
+  );
   // An editor may leave an empty paragraph in the place of a block that it moves. The block keeps its identity, and that paragraph is new.
-  const unlessMoved = (line: Block, other: Block | undefined): Block | undefined => (line.node.childCount === 0 && other && written.get(other.node.textContent)?.eq(other.node) ? undefined : other);
+  const unlessMoved = (line: Block, other: Block | undefined): Block | undefined =>
+    line.node.childCount === 0 && other && written.get(other.node.textContent)?.eq(other.node) ? undefined : other;
   for (const [line, from] of sources) {
     const [first, last] = [from[0], from.at(-1)];
     if (first && users.get(first)![0] === line) old.set(line, first);
@@ -69,7 +86,13 @@ export function match(before: Blocks, after: Blocks, hunks: readonly Change[], d
   }
   matchContainers(after, old, opened);
   matching.merged = mergedCells(after, old);
-  matchMoves(before, after, hunks, matching, new Set([...taken, ...sources.keys()].filter((line) => taken.has(line) || sources.get(line)!.length > 0)));
+  matchMoves(
+    before,
+    after,
+    hunks,
+    matching,
+    new Set([...taken, ...sources.keys()].filter((line) => taken.has(line) || sources.get(line)!.length > 0)),
+  );
   return matching;
 }
 
@@ -88,7 +111,9 @@ function contributions(edited: Matching["edited"]): { sources: Map<Block, Block[
 /** A split or join needs its characters to be contiguous in the text. Those stored elsewhere are written anew. */
 function releaseScattered(before: Blocks, edited: Matching["edited"]): void {
   const { sources, users } = contributions(edited);
-  const restructured = [...sources].filter(([, from]) => from.length > 1 || (from[0] && users.get(from[0])!.length > 1));
+  const restructured = [...sources].filter(
+    ([, from]) => from.length > 1 || (from[0] && users.get(from[0])!.length > 1),
+  );
   if (restructured.length === 0) return;
   const stretches = new Map<Block, number>();
   let [stretch, end] = [0, 0];
@@ -100,13 +125,23 @@ function releaseScattered(before: Blocks, edited: Matching["edited"]): void {
   for (const [line, [first]] of restructured) {
     for (const run of edited.get(line)!) {
       const { kept } = run;
-      if (kept && (stretches.get(kept.source.line) !== stretches.get(first!) || kept.at < startOffset(kept.source.line.extent!))) [run.kept, run.copied] = [undefined, kept];
+      if (
+        kept &&
+        (stretches.get(kept.source.line) !== stretches.get(first!) || kept.at < startOffset(kept.source.line.extent!))
+      )
+        [run.kept, run.copied] = [undefined, kept];
     }
   }
 }
 
 /** Pairs each wholly new block with an equal block that was wholly deleted. `keeping` are the lines, old and new, that share characters. */
-function matchMoves(before: Blocks, after: Blocks, hunks: readonly Change[], { old, moved, merged, replaced }: Matching, keeping: ReadonlySet<Block>): void {
+function matchMoves(
+  before: Blocks,
+  after: Blocks,
+  hunks: readonly Change[],
+  { old, moved, merged, replaced }: Matching,
+  keeping: ReadonlySet<Block>,
+): void {
   if ([...replaced.keys()].every((line) => keeping.has(line))) return;
   const busy = new Set<Block>();
   const occupy = (block: Block | undefined): void => {
@@ -115,10 +150,13 @@ function matchMoves(before: Blocks, after: Blocks, hunks: readonly Change[], { o
   for (const block of [...keeping, ...old.keys(), ...old.values()]) occupy(block);
   const keyOf = ({ node }: Block): string => `${node.type.name} ${node.nodeSize} ${node.textContent}`;
   // A cell and its content move only with their row or column, or into a merged cell.
-  const isInRow = ({ parent }: Block): boolean => parent !== undefined && (roleOf(parent.node.type) === "row" || isInRow(parent));
+  const isInRow = ({ parent }: Block): boolean =>
+    parent !== undefined && (roleOf(parent.node.type) === "row" || isInRow(parent));
   const isCandidate = (block: Block): boolean => !busy.has(block) && !isInRow(block);
   const deleted = new Map<string, Block[]>();
-  for (const block of before.all) if (isCandidate(block) && block.source?.stored && !deleted.get(keyOf(block))?.push(block)) deleted.set(keyOf(block), [block]);
+  for (const block of before.all)
+    if (isCandidate(block) && block.source?.stored && !deleted.get(keyOf(block))?.push(block))
+      deleted.set(keyOf(block), [block]);
   const pair = (block: Block, other: Block): void => {
     moved.set(block, other);
     occupy(other);
@@ -126,15 +164,24 @@ function matchMoves(before: Blocks, after: Blocks, hunks: readonly Change[], { o
     block.children.forEach((child, i) => pair(child, other.children[i]!));
   };
   // One empty paragraph without an ID is like any other.
-  const isEmpty = ({ node }: Block): boolean => node.childCount === 0 && node.type === plainType(node.type.schema) && typeof node.attrs["id"] !== "string";
+  const isEmpty = ({ node }: Block): boolean =>
+    node.childCount === 0 && node.type === plainType(node.type.schema) && typeof node.attrs["id"] !== "string";
   for (const [cell, { children: copies }] of merged) {
     for (const other of cell.children) {
-      const copy = other.source?.stored && !busy.has(other) && !isEmpty(other) && copies.find((block) => !busy.has(block) && block.node.eq(other.node));
+      const copy =
+        other.source?.stored &&
+        !busy.has(other) &&
+        !isEmpty(other) &&
+        copies.find((block) => !busy.has(block) && block.node.eq(other.node));
       if (copy) pair(copy, other);
     }
   }
-  const origins = new Map(hunks.flatMap(({ fromB, origin }) => (origin === undefined ? [] : [[fromB, origin] as const])));
-  const byPosition = new Map<number | undefined, Block>(origins.size > 0 ? before.all.map((block) => [block.pos, block]) : []);
+  const origins = new Map(
+    hunks.flatMap(({ fromB, origin }) => (origin === undefined ? [] : [[fromB, origin] as const])),
+  );
+  const byPosition = new Map<number | undefined, Block>(
+    origins.size > 0 ? before.all.map((block) => [block.pos, block]) : [],
+  );
   for (const block of after.all) {
     const origin = byPosition.get(origins.get(block.pos));
     if (origin?.source?.stored) pair(block, origin);

@@ -109,15 +109,22 @@ export class Page {
     const from = lines[first]?.at ?? 0;
     // The text caches its whole delta, which `nodeOf` and a new editor both need.
     const edited = pending && next === first + 1 ? this.readWithin(lines[first], start, end, growth) : undefined;
-    const fresh = parseLines(edited ?? (pending ? text.toDelta(from, lines[next] ? lines[next].at + growth : length) : text.toDelta()), from);
+    const fresh = parseLines(
+      edited ?? (pending ? text.toDelta(from, lines[next] ? lines[next].at + growth : length) : text.toDelta()),
+      from,
+    );
     const shift = (): void => {
       for (let i = next; i < lines.length; i += 1) lines[i]!.at += growth;
     };
-    const [old, all] = [lines.slice(first, next), (): StoredLine[] => lines.slice(0, first).concat(fresh, lines.slice(next))];
+    const [old, all] = [
+      lines.slice(first, next),
+      (): StoredLine[] => lines.slice(0, first).concat(fresh, lines.slice(next)),
+    ];
     const isChecked = !pending || this.mayNeedArranging(lines[first - 1], old, fresh, pending);
     if (isChecked) this.readLinks(all());
     const isIncremental = pending && !this.arrangement;
-    if (isIncremental && fresh.length === 1 && next === first + 1 && this.updateLine(lines[first], fresh[0]!)) return shift();
+    if (isIncremental && fresh.length === 1 && next === first + 1 && this.updateLine(lines[first], fresh[0]!))
+      return shift();
     this.revision += 1;
     const splicer = isIncremental && !this.hasCopies ? this.splicer?.() : undefined;
     shift();
@@ -129,16 +136,40 @@ export class Page {
   }
 
   /** The delta of a long line in which only `start..end` has changed. */
-  private readWithin(line: StoredLine | undefined, start: number, end: number, growth: number): DeltaInsert[] | undefined {
-    if (!line?.terminator || line.length < LONG_LINE || line.segments.length > 1 || end - growth >= line.at + line.length) return undefined;
+  private readWithin(
+    line: StoredLine | undefined,
+    start: number,
+    end: number,
+    growth: number,
+  ): DeltaInsert[] | undefined {
+    if (
+      !line?.terminator ||
+      line.length < LONG_LINE ||
+      line.segments.length > 1 ||
+      end - growth >= line.at + line.length
+    )
+      return undefined;
     const { pieces } = line.segments[0]!;
-    const [head, tail] = [slicePieces(pieces, 0, start - line.at), slicePieces(pieces, end - growth - line.at, Infinity)];
+    const [head, tail] = [
+      slicePieces(pieces, 0, start - line.at),
+      slicePieces(pieces, end - growth - line.at, Infinity),
+    ];
     return [...joinPieces(head, this.text.toDelta(start, end), tail), { insert: "\n", attributes: line.terminator }];
   }
 
   /** Whether the replacement of some lines may have stranded text or marks, or repeated a copy. */
-  private mayNeedArranging(previous: StoredLine | undefined, old: readonly StoredLine[], fresh: readonly StoredLine[], patches: readonly TextPatch[]): boolean {
-    if (old.some(hasMoveMark) || fresh.some(hasMoveMark) || (previous && hasMoveMark(previous) && patches.some(isMarks))) return true;
+  private mayNeedArranging(
+    previous: StoredLine | undefined,
+    old: readonly StoredLine[],
+    fresh: readonly StoredLine[],
+    patches: readonly TextPatch[],
+  ): boolean {
+    if (
+      old.some(hasMoveMark) ||
+      fresh.some(hasMoveMark) ||
+      (previous && hasMoveMark(previous) && patches.some(isMarks))
+    )
+      return true;
     if (this.links && fresh.some((line) => looseLength(line) > 0)) return true;
     if (!fresh.some(({ links }) => links)) return false;
     const known = new Set(linksOf(old).map(linkKey));
@@ -155,7 +186,8 @@ export class Page {
   /** The fast path for typing. Returns `false` if more than a block's inline content may have changed. */
   private updateLine(line: StoredLine | undefined, fresh: StoredLine): boolean {
     const block = this.simple.get(line);
-    if (!line || !block || this.hasCopies || !fresh.terminator || !isSame(structureOf(line), structureOf(fresh))) return false;
+    if (!line || !block || this.hasCopies || !fresh.terminator || !isSame(structureOf(line), structureOf(fresh)))
+      return false;
     const content = fitInline(block.node.type, inlineOf(this.schema, fresh));
     if (!block.node.type.validContent(content)) return false;
     Object.assign(line.segments[0]!, fresh.segments[0], { line });
@@ -172,18 +204,31 @@ export class Page {
 
   private rebuild(): void {
     const { schema, lines } = this;
-    const leaves = resolveLeaves(schema, lines, (offset) => characterId(this.text, this.arrangement?.toStored(offset, "right") ?? offset));
+    const leaves = resolveLeaves(schema, lines, (offset) =>
+      characterId(this.text, this.arrangement?.toStored(offset, "right") ?? offset),
+    );
     this.hasCopies = leaves.losers.size > 0;
     this.registers = mergeRegisters(this.hasCopies ? lines.filter((line) => !leaves.losers.has(line)) : lines);
     [this.hidden, this.winners] = [leaves.hidden, leaves.winners];
     const renderer = new Renderer(schema, leaves, ({ leaf, props }: TreeNode) => {
       const block = leaf!.segments.length === 1 ? this.simple.get(leaf!.end) : undefined;
-      return block && isSame(block.source!.props, props) && !Object.keys(props).some((name) => name[0] === "#") ? block.node : undefined;
+      return block && isSame(block.source!.props, props) && !Object.keys(props).some((name) => name[0] === "#")
+        ? block.node
+        : undefined;
     });
-    const props = { ...applyRegisters(withPrefix("@", this.defaults), this.registers.get(ROOT)), type: schema.topNodeType.name };
+    const props = {
+      ...applyRegisters(withPrefix("@", this.defaults), this.registers.get(ROOT)),
+      type: schema.topNodeType.name,
+    };
     const top = decodeBlock(schema, props) ?? schema.topNodeType.create(this.defaults);
     const interruptions: Interruption[] = [];
-    this.blocks = indexBlocks(renderer.render(top, buildTree(schema, leaves, this.registers, (pair) => interruptions.push(pair))), renderer.origins);
+    this.blocks = indexBlocks(
+      renderer.render(
+        top,
+        buildTree(schema, leaves, this.registers, (pair) => interruptions.push(pair)),
+      ),
+      renderer.origins,
+    );
     this.isTidy = this.hidden.length === 0 && this.blocks.lines.every(({ extent }) => !extent || extent.end);
     this.byId = new Map();
     for (const block of this.blocks.all) if (block.id) this.byId.set(block.id, block);
@@ -192,14 +237,16 @@ export class Page {
     // Opening a page should not pay for a splicer that it may never use.
     let splicer: Splicer | undefined;
     const { deleted } = leaves;
-    this.splicer = lines.length > 0 ? (): Splicer => (splicer ??= new Splicer(this, lines, interruptions, deleted)) : undefined;
+    this.splicer =
+      lines.length > 0 ? (): Splicer => (splicer ??= new Splicer(this, lines, interruptions, deleted)) : undefined;
   }
 
   /** Takes over the node objects of a document with the same shape, so that later comparisons succeed by identity. */
   adopt(node: Node, block = this.blocks.root): void {
     block.node = node;
     const { children } = node;
-    for (const child of block.children) if (child.node !== children[child.index]) this.adopt(children[child.index]!, child);
+    for (const child of block.children)
+      if (child.node !== children[child.index]) this.adopt(children[child.index]!, child);
   }
 
   /** The line that contains a position, or else the next one. */
@@ -236,13 +283,20 @@ export class Page {
   resolve(cursor: string): number {
     const offset = this.text.resolve(cursor);
     if (!this.links) return this.positionAt(offset);
-    return this.positionAt(this.links.follow(this.text, cursor) ?? offset, edgeOfCursor(cursor)?.isRight ? "left" : "right");
+    return this.positionAt(
+      this.links.follow(this.text, cursor) ?? offset,
+      edgeOfCursor(cursor)?.isRight ? "left" : "right",
+    );
   }
 
   /** Whether the character of a cursor is deleted, and no link tells where it went. */
   isLeftBehind(cursor: string): boolean {
     const edge = edgeOfCursor(cursor);
-    return edge !== undefined && !lineageOf(this.text, edge.dot)?.isAlive && this.links?.follow(this.text, cursor) === undefined;
+    return (
+      edge !== undefined &&
+      !lineageOf(this.text, edge.dot)?.isAlive &&
+      this.links?.follow(this.text, cursor) === undefined
+    );
   }
 
   /** The document position of a text offset. */
@@ -269,7 +323,12 @@ export class Page {
 
 /** Everything about a line that can affect other blocks. */
 function structureOf({ descriptor, segments, registers, deletions }: StoredLine): unknown {
-  return [descriptor, registers, deletions, segments.map(({ id, descriptor: marker, length }) => [id, marker, length > 0])];
+  return [
+    descriptor,
+    registers,
+    deletions,
+    segments.map(({ id, descriptor: marker, length }) => [id, marker, length > 0]),
+  ];
 }
 
 /** The document position that is `offset` characters into a line. */

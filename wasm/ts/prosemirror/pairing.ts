@@ -20,7 +20,8 @@ export function pairing(pairs: readonly Pair[]): Pairing {
   const merged: Pair[] = [];
   for (const pair of pairs.filter(({ length }) => length > 0).sort((x, y) => x.a - y.a)) {
     const last = merged.at(-1);
-    if (last && last.a + last.length === pair.a && last.b + last.length === pair.b) merged[merged.length - 1] = { ...last, length: last.length + pair.length };
+    if (last && last.a + last.length === pair.a && last.b + last.length === pair.b)
+      merged[merged.length - 1] = { ...last, length: last.length + pair.length };
     else merged.push(pair);
   }
   return merged;
@@ -30,10 +31,15 @@ export const invert = (pairs: Pairing): Pairing => pairing(pairs.map(({ a, b, le
 
 /** The part of a pairing that lies within `from..to` of the first version. */
 export function within(pairs: Pairing, from: number, to: number): Pair[] {
-  return pairs.slice(bisect(pairs, ({ a, length }) => a + length > from), bisect(pairs, ({ a }) => a >= to)).map(({ a, b, length }) => {
-    const start = Math.max(a, from);
-    return { a: start, b: b + start - a, length: Math.min(a + length, to) - start };
-  });
+  return pairs
+    .slice(
+      bisect(pairs, ({ a, length }) => a + length > from),
+      bisect(pairs, ({ a }) => a >= to),
+    )
+    .map(({ a, b, length }) => {
+      const start = Math.max(a, from);
+      return { a: start, b: b + start - a, length: Math.min(a + length, to) - start };
+    });
 }
 
 /** Where the `length` tokens at `from` are, if all remain and nothing has come between them. */
@@ -43,7 +49,9 @@ export function find(pairs: Pairing, from: number, length = 1): number | undefin
 }
 
 export function compose(first: Pairing, second: Pairing): Pairing {
-  return pairing(first.flatMap(({ a, b, length }) => within(second, b, b + length).map((part) => ({ ...part, a: a + part.a - b }))));
+  return pairing(
+    first.flatMap(({ a, b, length }) => within(second, b, b + length).map((part) => ({ ...part, a: a + part.a - b }))),
+  );
 }
 
 /** The tokens that a map does not replace. */

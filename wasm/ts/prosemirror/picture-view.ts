@@ -35,7 +35,9 @@ export function pictureView(node: Node, attribute: string, document: Document, l
       if (!abort.signal.aborted) loader.failed(error);
     }
   };
-  image.addEventListener("error", () => { image.dataset["attachment"] = "failed"; });
+  image.addEventListener("error", () => {
+    image.dataset["attachment"] = "failed";
+  });
   const unsubscribe = loader.onReconnect(() => {
     if (url === "" && image.dataset["attachment"] === "failed") void show();
   });
@@ -53,7 +55,10 @@ export function pictureView(node: Node, attribute: string, document: Document, l
 
 /** Opened in a tab, a `blob:` URL of SVG or HTML would run scripts on the app's origin. A `data:` URL has no origin. */
 async function urlOf(blob: Blob): Promise<string> {
-  if (blob.type !== "image/svg+xml") return URL.createObjectURL(/^image\/[\w.-]+$/.test(blob.type) ? blob : blob.slice(0, blob.size, "application/octet-stream"));
+  if (blob.type !== "image/svg+xml")
+    return URL.createObjectURL(
+      /^image\/[\w.-]+$/.test(blob.type) ? blob : blob.slice(0, blob.size, "application/octet-stream"),
+    );
   return new Promise((resolve, reject) => {
     const reader = new FileReader();
     reader.onload = () => resolve(reader.result as string);

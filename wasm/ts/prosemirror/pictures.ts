@@ -23,7 +23,9 @@ export interface PictureOptions {
   readonly onRefused?: (error: unknown) => void;
 }
 
-type PictureDoc = Pick<Doc, "attach" | "attachment" | "status"> & { on(event: "status", listener: () => void): Unsubscribe };
+type PictureDoc = Pick<Doc, "attach" | "attachment" | "status"> & {
+  on(event: "status", listener: () => void): Unsubscribe;
+};
 
 /** Where each running insertion will put its pictures. */
 type Pending = ReadonlyMap<object, number>;
@@ -49,19 +51,31 @@ export function pictures(doc: PictureDoc, options: PictureOptions = {}): Plugin 
     state: {
       init(_, { schema }) {
         if (schema.nodes[node]?.spec.attrs?.[attribute] !== undefined) return new Map();
-        throw new DriftwoodError("INVALID_ARGUMENT", `the schema has no node "${node}" with an attribute "${attribute}"; pass { node, attribute } to pictures()`);
+        throw new DriftwoodError(
+          "INVALID_ARGUMENT",
+          `the schema has no node "${node}" with an attribute "${attribute}"; pass { node, attribute } to pictures()`,
+        );
       },
-      apply: (tr, pending) => new Map([...((tr.getMeta(key) as Pending | undefined) ?? pending)].map(([id, pos]) => [id, tr.mapping.map(pos, -1)])),
+      apply: (tr, pending) =>
+        new Map(
+          [...((tr.getMeta(key) as Pending | undefined) ?? pending)].map(([id, pos]) => [id, tr.mapping.map(pos, -1)]),
+        ),
     },
     props: {
       nodeViews: { [node]: (picture, view) => pictureView(picture, attribute, view.dom.ownerDocument, handler) },
-      decorations: (state) => DecorationSet.create(state.doc, [...key.getState(state)!.values()].map((pos) => Decoration.widget(pos, placeholder, { side: -1 }))),
+      decorations: (state) =>
+        DecorationSet.create(
+          state.doc,
+          [...key.getState(state)!.values()].map((pos) => Decoration.widget(pos, placeholder, { side: -1 })),
+        ),
       transformCopied: (slice) => handler.remember(slice),
       transformPasted: (slice) => handler.attachCopied(slice),
       handlePaste(view, event, slice) {
         if (handler.convert(view, slice)) return true;
         // Office programs add a screenshot to copied text.
-        const isRichText = event.clipboardData?.types.includes("text/html") && slice.content.textBetween(0, slice.content.size).trim() !== "";
+        const isRichText =
+          event.clipboardData?.types.includes("text/html") &&
+          slice.content.textBetween(0, slice.content.size).trim() !== "";
         return !isRichText && handler.take(view, event.clipboardData);
       },
       handleDrop(view, event, slice) {
@@ -76,7 +90,8 @@ export function pictures(doc: PictureDoc, options: PictureOptions = {}): Plugin 
 /** Attaches files and inserts them in place of the selection, as for a file picker. Failures are reported as for pasted pictures. */
 export async function insertPictures(view: EditorView, files: ArrayLike<Blob> | null): Promise<void> {
   const handler = key.get(view.state)?.spec["handler"] as Pictures | undefined;
-  if (handler === undefined) throw new DriftwoodError("INVALID_ARGUMENT", "insertPictures needs an editor with the pictures() plugin");
+  if (handler === undefined)
+    throw new DriftwoodError("INVALID_ARGUMENT", "insertPictures needs an editor with the pictures() plugin");
   await handler.insert(view, Array.from(files ?? []));
 }
 
@@ -90,7 +105,12 @@ class Pictures implements PictureLoader {
   /** Copied pictures that are being attached to this document, by source. */
   readonly #arriving = new Map<string, Promise<unknown>>();
 
-  constructor(private readonly doc: PictureDoc, private readonly node: string, private readonly attribute: string, private readonly onRefused: PictureOptions["onRefused"]) {}
+  constructor(
+    private readonly doc: PictureDoc,
+    private readonly node: string,
+    private readonly attribute: string,
+    private readonly onRefused: PictureOptions["onRefused"],
+  ) {}
 
   async load(source: string, signal: AbortSignal): Promise<Blob> {
     await this.#arriving.get(source);
@@ -112,7 +132,12 @@ class Pictures implements PictureLoader {
 
   remember(slice: Slice): Slice {
     // A picture that has not arrived is copied as a reference only.
-    copied = new Map(this.#sourcesIn(slice).map((source) => [source, this.doc.attachment(pictureRef(source)!, { wait: false }).catch(() => undefined)]));
+    copied = new Map(
+      this.#sourcesIn(slice).map((source) => [
+        source,
+        this.doc.attachment(pictureRef(source)!, { wait: false }).catch(() => undefined),
+      ]),
+    );
     return slice;
   }
 
@@ -120,7 +145,11 @@ class Pictures implements PictureLoader {
     for (const source of this.#sourcesIn(slice)) {
       if (this.#needsConversion(source)) continue;
       const attached = copied.get(source)?.then((blob) => blob && this.#attachAs(source, blob));
-      if (attached) this.#arriving.set(source, attached.catch((error: unknown) => this.#refuse(error)).finally(() => this.#arriving.delete(source)));
+      if (attached)
+        this.#arriving.set(
+          source,
+          attached.catch((error: unknown) => this.#refuse(error)).finally(() => this.#arriving.delete(source)),
+        );
     }
     return slice;
   }
@@ -146,10 +175,15 @@ class Pictures implements PictureLoader {
     const sources = [...new Set(this.#sourcesIn(slice))].filter((source) => this.#needsConversion(source));
     if (sources.length === 0) return false;
     const attaching = sources.map(async (source) => {
-      const ref = await copied.get(source)!.then((blob) => blob && this.doc.attach(blob)).catch((error: unknown) => this.#refuse(error));
+      const ref = await copied
+        .get(source)!
+        .then((blob) => blob && this.doc.attach(blob))
+        .catch((error: unknown) => this.#refuse(error));
       return [source, ref ? pictureSource(ref) : source] as const;
     });
-    const converted = Promise.all(attaching).then((pairs) => new Slice(this.#withSources(slice.content, new Map(pairs)), slice.openStart, slice.openEnd));
+    const converted = Promise.all(attaching).then(
+      (pairs) => new Slice(this.#withSources(slice.content, new Map(pairs)), slice.openStart, slice.openEnd),
+    );
     this.#insertWhenReady(view, converted, position).catch((error: unknown) => this.#refuse(error));
     return true;
   }
@@ -174,7 +208,11 @@ class Pictures implements PictureLoader {
 
   async insert(view: EditorView, files: readonly Blob[], position?: number): Promise<void> {
     const attaching = Promise.all(files.map((file) => this.#nodeFor(view, file)));
-    await this.#insertWhenReady(view, attaching.then((nodes) => new Slice(Fragment.from(nodes.flat()), 0, 0)), position);
+    await this.#insertWhenReady(
+      view,
+      attaching.then((nodes) => new Slice(Fragment.from(nodes.flat()), 0, 0)),
+      position,
+    );
   }
 
   async #insertWhenReady(view: EditorView, content: Promise<Slice>, position: number | undefined): Promise<void> {
@@ -189,7 +227,8 @@ class Pictures implements PictureLoader {
     const tr = view.state.tr.setMeta(key, pending);
     if (slice.size > 0) {
       // The selection is replaced only now, so that a refused picture deletes nothing.
-      const isStillSelected = position === undefined && tr.selection.to === at && tr.selection.content().eq(selection.content());
+      const isStillSelected =
+        position === undefined && tr.selection.to === at && tr.selection.content().eq(selection.content());
       if (isStillSelected) tr.replaceSelection(slice);
       else tr.replaceRange(at, at, slice);
     }
@@ -198,10 +237,13 @@ class Pictures implements PictureLoader {
 
   async #nodeFor(view: EditorView, file: Blob): Promise<Node[]> {
     try {
-      if (!isPicture(file)) throw new DriftwoodError("INVALID_ARGUMENT", `a file of type "${file.type}" is not a picture`);
+      if (!isPicture(file))
+        throw new DriftwoodError("INVALID_ARGUMENT", `a file of type "${file.type}" is not a picture`);
       const ref = await this.doc.attach(file);
       const type = view.state.schema.nodes[this.node]!;
-      return [type.createAndFill({ ...(ref.name !== undefined && { alt: ref.name }), [this.attribute]: pictureSource(ref) })!];
+      return [
+        type.createAndFill({ ...(ref.name !== undefined && { alt: ref.name }), [this.attribute]: pictureSource(ref) })!,
+      ];
     } catch (error) {
       this.#refuse(error);
       return [];
@@ -211,7 +253,8 @@ class Pictures implements PictureLoader {
   #sourcesIn(slice: Slice): string[] {
     const sources: string[] = [];
     slice.content.descendants(({ type, attrs }) => {
-      if (type.name === this.node && pictureRef(attrs[this.attribute]) !== undefined) sources.push(attrs[this.attribute] as string);
+      if (type.name === this.node && pictureRef(attrs[this.attribute]) !== undefined)
+        sources.push(attrs[this.attribute] as string);
     });
     return sources;
   }

@@ -54,7 +54,9 @@ function historyOf(text: DocText): History {
   const { changes } = history;
   (text as TextNode).watchPatches((patches) => {
     if (!patches) history.forgotten += changes.splice(0).length + 1;
-    else for (const { at, deleted, inserted } of patches) if (deleted > 0 || inserted.length > 0) changes.push([at, deleted, inserted.length]);
+    else
+      for (const { at, deleted, inserted } of patches)
+        if (deleted > 0 || inserted.length > 0) changes.push([at, deleted, inserted.length]);
     if (changes.length > CHANGES_MAX) history.forgotten += changes.splice(0, changes.length - CHANGES_MAX / 2).length;
   });
   histories.set(text, history);
@@ -69,9 +71,19 @@ function blocksOf({ blocks: { root, all }, arrangement }: Page): ReadBlock[] {
   return [root, ...all].map((block) => {
     const { pos, node, extent } = block;
     let end = pos + 1;
-    const shown = extent?.segments.map((segment) => ({ a: (end += segment.length) - segment.length, b: startOf(segment), length: segment.length }));
+    const shown = extent?.segments.map((segment) => ({
+      a: (end += segment.length) - segment.length,
+      b: startOf(segment),
+      length: segment.length,
+    }));
     const characters = shown && stored ? compose(shown, stored) : shown;
-    return { id: idOf(block), token: tokenOf(block), pos, node, characters: end === pos + 1 + node.content.size ? characters : undefined };
+    return {
+      id: idOf(block),
+      token: tokenOf(block),
+      pos,
+      node,
+      characters: end === pos + 1 + node.content.size ? characters : undefined,
+    };
   });
 }
 
@@ -91,7 +103,12 @@ export function pairWithPage(doc: Node, page: Page): Pairing {
   const blocks = blocksOf(page);
   const offsets = (all: readonly ReadBlock[]): Pairing => pairing(all.flatMap(({ characters }) => characters ?? []));
   const isTraced = reading.time >= forgotten;
-  const traced = isTraced ? compose(compose(offsets(reading.blocks), keptByAll(changes.slice(reading.time - forgotten))), invert(offsets(blocks))) : [];
+  const traced = isTraced
+    ? compose(
+        compose(offsets(reading.blocks), keptByAll(changes.slice(reading.time - forgotten))),
+        invert(offsets(blocks)),
+      )
+    : [];
   const byId = new Map(blocks.map((block) => [block.id, block]));
   const pairs = [...traced];
   for (const { id, token, pos, node, characters } of reading.blocks) {
@@ -102,7 +119,9 @@ export function pairWithPage(doc: Node, page: Page): Pairing {
     // A move copies the characters, so they cannot be traced.
     const isUntraceable = !isTraced || token !== now.token || !characters || !now.characters;
     if (!isUntraceable || !node.inlineContent || !now.node.inlineContent) continue;
-    const words = pairing(pairWords(node, now.node).map(({ a, b, length }) => ({ a: pos + 1 + a, b: now.pos + 1 + b, length })));
+    const words = pairing(
+      pairWords(node, now.node).map(({ a, b, length }) => ({ a: pos + 1 + a, b: now.pos + 1 + b, length })),
+    );
     // Text that has followed the move is traced. The comparison counts only if it agrees.
     const known = within(traced, pos + 1, pos + node.nodeSize);
     if (!known.every(({ a, b, length }) => find(words, a, length) === b)) continue;
@@ -124,11 +143,24 @@ function keptByAll(changes: History["changes"]): Pairing {
 /** Pairs the content of two textblocks wherever a diff from the start and a diff from the end agree. Repeated words make them differ. */
 function pairWords(before: Node, after: Node): Pair[] {
   const [x, y] = [before, after].map((node) => spell(node, 0, END, () => "\ufffc")) as [string, string];
-  const diff = (a: string, b: string): Pair[] => within(keptBy(new StepMap(diffText(a, b).flatMap(({ fromA, toA, fromB, toB }) => [fromA, toA - fromA, toB - fromB]))), 0, a.length);
+  const diff = (a: string, b: string): Pair[] =>
+    within(
+      keptBy(new StepMap(diffText(a, b).flatMap(({ fromA, toA, fromB, toB }) => [fromA, toA - fromA, toB - fromB]))),
+      0,
+      a.length,
+    );
   if (x === y) return diff(x, y);
   const reversed = (text: string): string => Array.from(text).reverse().join("");
-  const backward = pairing(diff(reversed(x), reversed(y)).map(({ a, b, length }) => ({ a: x.length - a - length, b: y.length - b - length, length })));
-  return diff(x, y).flatMap(({ a, b, length }) => within(backward, a, a + length).filter((part) => part.b - part.a === b - a));
+  const backward = pairing(
+    diff(reversed(x), reversed(y)).map(({ a, b, length }) => ({
+      a: x.length - a - length,
+      b: y.length - b - length,
+      length,
+    })),
+  );
+  return diff(x, y).flatMap(({ a, b, length }) =>
+    within(backward, a, a + length).filter((part) => part.b - part.a === b - a),
+  );
 }
 
 /** For a document of unknown origin: pairs the top-level blocks that are unchanged and occur once in each document. */
@@ -141,6 +173,12 @@ function pairUniqueBlocks(before: Node, after: Node): Pairing {
     });
     return unique;
   });
-  const blocks = [...old!].flatMap(([key, block]) => (block && now!.get(key) ? { a: block.pos, b: now!.get(key)!.pos, length: block.length } : []));
-  return pairing([{ a: -1, b: -1, length: 1 }, ...blocks, { a: before.content.size, b: after.content.size, length: 1 }]);
+  const blocks = [...old!].flatMap(([key, block]) =>
+    block && now!.get(key) ? { a: block.pos, b: now!.get(key)!.pos, length: block.length } : [],
+  );
+  return pairing([
+    { a: -1, b: -1, length: 1 },
+    ...blocks,
+    { a: before.content.size, b: after.content.size, length: 1 },
+  ]);
 }

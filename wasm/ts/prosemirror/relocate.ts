@@ -22,7 +22,11 @@ const isLetter = (doc: Node, pos: number): boolean => LETTER.test(textOf(doc, po
 const contentAt = ($pos: ResolvedPos, depth = $pos.depth): Range => [$pos.start(depth), $pos.end(depth)];
 
 function conflict(cause?: unknown): never {
-  throw new DriftwoodError("EDIT_CONFLICT", "the edit was not stored because the content it applied to has changed; read the page again and repeat the edit", cause ? { cause } : undefined);
+  throw new DriftwoodError(
+    "EDIT_CONFLICT",
+    "the edit was not stored because the content it applied to has changed; read the page again and repeat the edit",
+    cause ? { cause } : undefined,
+  );
 }
 
 /**
@@ -34,15 +38,20 @@ export function relocate({ steps, docs, doc: result }: Transform, doc: Node, pai
   if (result.eq(doc)) return [relocated, keptBy(StepMap.empty)];
   steps.forEach((step, i) => {
     const json = step.toJSON() as Positions & { stepType: string };
-    const moved = Step.fromJSON(doc.type.schema, { ...json, ...new Locator(docs[i]!, relocated.doc, pairs).positions(json) });
+    const moved = Step.fromJSON(doc.type.schema, {
+      ...json,
+      ...new Locator(docs[i]!, relocated.doc, pairs).positions(json),
+    });
     try {
       relocated.step(moved);
     } catch (cause) {
       conflict(cause);
     }
     // A block that has become code ignores marks without an error.
-    const isMarked = (node: Node, { from, to, mark }: Step & Positions & { mark?: Node["marks"][number] }): boolean => mark !== undefined && node.rangeHasMark(from!, to!, mark);
-    if (json.stepType === "addMark" && isMarked(docs[i + 1] ?? result, step) && !isMarked(relocated.doc, moved)) conflict();
+    const isMarked = (node: Node, { from, to, mark }: Step & Positions & { mark?: Node["marks"][number] }): boolean =>
+      mark !== undefined && node.rangeHasMark(from!, to!, mark);
+    if (json.stepType === "addMark" && isMarked(docs[i + 1] ?? result, step) && !isMarked(relocated.doc, moved))
+      conflict();
     const [inserted, copies] = [insertedBy(step), insertedBy(moved)];
     const kept = compose(compose(invert(keptBy(step.getMap())), pairs), keptBy(moved.getMap()));
     pairs = pairing([...kept, ...inserted.map(([a, end], n): Pair => ({ a, b: copies[n]![0], length: end - a }))]);
@@ -68,7 +77,14 @@ class Locator {
     this.inverse = invert(pairs);
   }
 
-  positions({ stepType, from = 0, to = 0, gapFrom = 0, gapTo = 0, pos = 0 }: Positions & { stepType: string }): Positions {
+  positions({
+    stepType,
+    from = 0,
+    to = 0,
+    gapFrom = 0,
+    gapTo = 0,
+    pos = 0,
+  }: Positions & { stepType: string }): Positions {
     switch (stepType) {
       case "docAttr":
         return {};
@@ -76,20 +92,28 @@ class Locator {
       case "addNodeMark":
       case "removeNodeMark": {
         const at = find(this.pairs, pos) ?? conflict();
-        this.checkContext([pos, pos + this.before.nodeAt(pos)!.nodeSize], [at, at + (this.after.nodeAt(at) ?? conflict()).nodeSize]);
+        this.checkContext(
+          [pos, pos + this.before.nodeAt(pos)!.nodeSize],
+          [at, at + (this.after.nodeAt(at) ?? conflict()).nodeSize],
+        );
         return { pos: at };
       }
       case "addMark":
       case "removeMark":
       case "replaceAround":
       case "replace": {
-        const [start, end] = from === to ? this.point(from) : stepType === "replace" ? this.replaced(from, to) : this.span(from, to);
+        const [start, end] =
+          from === to ? this.point(from) : stepType === "replace" ? this.replaced(from, to) : this.span(from, to);
         this.checkWordEdge(from, start);
         this.checkWordEdge(to, end);
         this.checkContext([from, to], [start, end]);
         if (stepType.startsWith("replace")) this.checkTable(this.before.resolve(from), this.after.resolve(start));
         if (stepType !== "replaceAround") return { from: start, to: end };
-        if ((from < gapFrom && find(this.pairs, from, gapFrom - from) === undefined) || (gapTo < to && find(this.pairs, gapTo, to - gapTo) === undefined)) conflict();
+        if (
+          (from < gapFrom && find(this.pairs, from, gapFrom - from) === undefined) ||
+          (gapTo < to && find(this.pairs, gapTo, to - gapTo) === undefined)
+        )
+          conflict();
         this.checkMarkup(from, gapFrom, start);
         return { from: start, to: end, gapFrom: start + gapFrom - from, gapTo: end - (to - gapTo) };
       }
@@ -105,7 +129,12 @@ class Locator {
     const end = start + to - from;
     const $from = before.resolve(from);
     const isInline = $from.parent.inlineContent && to <= $from.end();
-    if (isInline ? textOf(before, from, to) !== textOf(after, start, end) : !before.slice(from, to).eq(after.slice(start, end))) conflict();
+    if (
+      isInline
+        ? textOf(before, from, to) !== textOf(after, start, end)
+        : !before.slice(from, to).eq(after.slice(start, end))
+    )
+      conflict();
     return [start, end];
   }
 
@@ -120,8 +149,10 @@ class Locator {
   /** A range to mark or wrap. Its inside may have been edited, but nothing may have moved in or out. */
   private span(from: number, to: number): Range {
     const [start, end] = [find(this.pairs, from) ?? conflict(), (find(this.pairs, to - 1) ?? conflict()) + 1];
-    const isInside = (pairs: readonly Pair[], low: number, high: number): boolean => pairs.every(({ b, length }) => b >= low && b + length <= high);
-    if (!isInside(within(this.pairs, from, to), start, end) || !isInside(within(this.inverse, start, end), from, to)) conflict();
+    const isInside = (pairs: readonly Pair[], low: number, high: number): boolean =>
+      pairs.every(({ b, length }) => b >= low && b + length <= high);
+    if (!isInside(within(this.pairs, from, to), start, end) || !isInside(within(this.inverse, start, end), from, to))
+      conflict();
     return [start, end];
   }
 
@@ -133,14 +164,16 @@ class Locator {
     const [left, right] = [previous === undefined ? undefined : previous + 1, find(pairs, pos)];
     if (parent.inlineContent) {
       const [endsWord, startsWord] = [isLetter(before, pos - 1), isLetter(before, pos)];
-      if (endsWord === startsWord && (left === undefined || right === undefined || (endsWord && left !== right))) conflict();
+      if (endsWord === startsWord && (left === undefined || right === undefined || (endsWord && left !== right)))
+        conflict();
       const at = (startsWord || (parentOffset === 0 && parent.childCount > 0) ? right : left) ?? conflict();
       return [at, at];
     }
     if (left === undefined || right === undefined || left > right) return conflict();
     const [$left, $right] = [after.resolve(left), after.resolve(right)];
     if (!$left.sameParent($right)) conflict();
-    for (let at = left; at < right; at += after.nodeAt(at)!.nodeSize) if (find(this.inverse, at) !== undefined) conflict();
+    for (let at = left; at < right; at += after.nodeAt(at)!.nodeSize)
+      if (find(this.inverse, at) !== undefined) conflict();
     return [right, right];
   }
 
@@ -157,10 +190,18 @@ class Locator {
     const cells = ($pos: ResolvedPos): number[] => {
       const depth = $pos.depth - Number(role === "row");
       const found: number[] = [];
-      $pos.node(depth).forEach((row, offset) => row.forEach((_, inRow) => found.push($pos.start(depth) + offset + 1 + inRow)));
+      $pos
+        .node(depth)
+        .forEach((row, offset) => row.forEach((_, inRow) => found.push($pos.start(depth) + offset + 1 + inRow)));
       return found;
     };
-    if (roleOf($new.parent.type) !== role || cells($old).map((pos) => find(this.pairs, pos)).join() !== cells($new).join()) conflict();
+    if (
+      roleOf($new.parent.type) !== role ||
+      cells($old)
+        .map((pos) => find(this.pairs, pos))
+        .join() !== cells($new).join()
+    )
+      conflict();
   }
 
   /**
@@ -188,20 +229,27 @@ class Locator {
   private checkWords(old: Range, now: Range, target: Range): void {
     const { before, after, pairs, inverse } = this;
     if (find(pairs, old[0], old[1] - old[0]) !== undefined) return;
-    const [{ changed: lost, kept }, { changed: gained }] = [wordsOf(before, pairs, old, target), wordsOf(after, inverse, now, [0, 0])];
+    const [{ changed: lost, kept }, { changed: gained }] = [
+      wordsOf(before, pairs, old, target),
+      wordsOf(after, inverse, now, [0, 0]),
+    ];
     if (lost.length === 0 || gained.length === 0) return;
     const occursOutside = (words: readonly string[], doc: Node, paired: Pairing, range: Range): boolean => {
       const outside = new Set(wordsOf(doc, paired, [0, doc.content.size], range).changed);
       return words.some((word) => outside.has(word));
     };
-    if (lost.length > kept || occursOutside(lost, after, inverse, now) || occursOutside(gained, before, pairs, old)) conflict();
+    if (lost.length > kept || occursOutside(lost, after, inverse, now) || occursOutside(gained, before, pairs, old))
+      conflict();
   }
 }
 
 /** The words of a range, apart from those that overlap `except`. A word has changed if one of its characters is unpaired. */
 function wordsOf(doc: Node, pairs: Pairing, [from, to]: Range, except: Range): { changed: string[]; kept: number } {
-  const words = [...textOf(doc, from, to).matchAll(WORDS)].filter(({ index, 0: word }) => from + index >= except[1] || from + index + word.length <= except[0]);
-  const paired = (at: number, length: number): number => within(pairs, at, at + length).reduce((sum, pair) => sum + pair.length, 0);
+  const words = [...textOf(doc, from, to).matchAll(WORDS)].filter(
+    ({ index, 0: word }) => from + index >= except[1] || from + index + word.length <= except[0],
+  );
+  const paired = (at: number, length: number): number =>
+    within(pairs, at, at + length).reduce((sum, pair) => sum + pair.length, 0);
   const changed = words.flatMap(({ index, 0: word }) => (paired(from + index, word.length) < word.length ? word : []));
   return { changed, kept: words.length - changed.length };
 }
@@ -212,7 +260,10 @@ function rowAndHeader($pos: ResolvedPos): Range[] {
     if (roleOf($pos.node(depth).type) !== "row") continue;
     const top = $pos.doc.resolve($pos.start(depth - 1) + 1);
     const index = Math.min($pos.index(depth), top.parent.childCount);
-    return [contentAt($pos, depth), [top.posAtIndex(index), top.posAtIndex(Math.min(index + 1, top.parent.childCount))]];
+    return [
+      contentAt($pos, depth),
+      [top.posAtIndex(index), top.posAtIndex(Math.min(index + 1, top.parent.childCount))],
+    ];
   }
   return [];
 }

@@ -43,7 +43,9 @@ export function traceRemovedMarks(text: DocText, lines: readonly StoredLine[]): 
       if (known.size <= CHARACTERS_MAX) break;
       known.delete(dot);
     }
-    for (const [dot, marks] of marked) if (live.find(dot).length === 0) known.set(formatDot(dot), { [BLOCK]: marks[BLOCK] ?? null, [START]: marks[START] ?? null });
+    for (const [dot, marks] of marked)
+      if (live.find(dot).length === 0)
+        known.set(formatDot(dot), { [BLOCK]: marks[BLOCK] ?? null, [START]: marks[START] ?? null });
   };
 }
 

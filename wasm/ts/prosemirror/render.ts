@@ -40,7 +40,9 @@ export class Renderer {
   /** Fills the empty node `top` with the page. */
   render(top: Node, children: readonly TreeNode[]): Node {
     const nodes = this.nodes(children);
-    return top.inlineContent ? nodes.reduce((doc, node) => this.join(doc, node), top) : top.copy(this.fit(top.type, nodes));
+    return top.inlineContent
+      ? nodes.reduce((doc, node) => this.join(doc, node), top)
+      : top.copy(this.fit(top.type, nodes));
   }
 
   private track(node: Node, origin: Origin | undefined): Node {
@@ -60,7 +62,8 @@ export class Renderer {
     const add = (source: TreeNode): void => {
       const previous = siblings.at(-1);
       if (!isHeadless(source)) siblings.push(source);
-      else if (previous && !previous.leaf && previous.stored?.type === source.stored!.type) previous.children = previous.children.concat(source.children);
+      else if (previous && !previous.leaf && previous.stored?.type === source.stored!.type)
+        previous.children = previous.children.concat(source.children);
       else for (const { children } of source.children) children.forEach(add);
     };
     sources.forEach(add);
@@ -91,7 +94,10 @@ export class Renderer {
     const plain = this.plain.create(null, fitInline(this.plain, inline));
     if (!node.isLeaf || !extent.end) return this.track(plain, origin);
     // Text in the line of an atom is displayed before it.
-    return [this.track(plain, { extent: { ...extent, end: undefined } }), this.track(node, { source, extent: { segments: [], end: extent.end } })];
+    return [
+      this.track(plain, { extent: { ...extent, end: undefined } }),
+      this.track(node, { source, extent: { segments: [], end: extent.end } }),
+    ];
   }
 
   /** Makes nodes valid content of `type` by filling, wrapping, unwrapping, converting or, as a last resort, joining them. */
@@ -110,7 +116,12 @@ export class Renderer {
       const filler = node && (match.matchType(node.type) ? Fragment.empty : match.fillBefore(Fragment.from(node)));
       if (!filler) return false;
       flush();
-      fitted.push(...filler.content, type.allowsMarks(node.marks) ? node : this.track(node.mark(type.allowedMarks(node.marks)), this.origins.get(node)));
+      fitted.push(
+        ...filler.content,
+        type.allowsMarks(node.marks)
+          ? node
+          : this.track(node.mark(type.allowedMarks(node.marks)), this.origins.get(node)),
+      );
       match = match.matchFragment(filler)!.matchType(node.type)!;
       return true;
     };
@@ -140,8 +151,11 @@ export class Renderer {
   private wrap(child: Node, match: ContentMatch): Node | undefined {
     const source = this.origins.get(child)?.source;
     // An editor would assign a missing ID, and so store leftover text as a block before an older client can carry it over.
-    const attrsOf = (type: NodeType): Node["attrs"] | null => (source?.leaf?.isLeftover && hasId(type) ? { id: `${source.id}-${type.name}` } : null);
-    return match.findWrapping(child.type)?.reduceRight((inner, type) => type.create(attrsOf(type), this.fit(type, [inner])), child);
+    const attrsOf = (type: NodeType): Node["attrs"] | null =>
+      source?.leaf?.isLeftover && hasId(type) ? { id: `${source.id}-${type.name}` } : null;
+    return match
+      .findWrapping(child.type)
+      ?.reduceRight((inner, type) => type.create(attrsOf(type), this.fit(type, [inner])), child);
   }
 
   /** Displays two lines as one. The first terminator becomes a character of the text. */

@@ -31,10 +31,15 @@ export function traceRestored(page: Page, revert: () => boolean): [isDone: boole
     let restored = restoredAtoms(page, runs);
     if (restoreMarks(text, restored)) restored = restoredAtoms(page, runs);
     rememberMarks();
-    const links = new Links([...before.links.all.map(({ value }) => value), ...linksOf([...new Set(restored.map(({ line }) => line))])]);
+    const links = new Links([
+      ...before.links.all.map(({ value }) => value),
+      ...linksOf([...new Set(restored.map(({ line }) => line))]),
+    ]);
     coverRemoved(page, page.storedLines, before);
     // Undoing a join or the deletion of words restores no line.
-    const hasLine = restored.some(({ isTerminator, line }) => isTerminator && (line.length === 1 || restored.length > 1));
+    const hasLine = restored.some(
+      ({ isTerminator, line }) => isTerminator && (line.length === 1 || restored.length > 1),
+    );
     if (!hasLine && !restored.some(({ old }) => before.winners.find(links.originalOf(old)).length > 0)) return;
     for (const atoms of groups(restored, (a, b) => a.line === b.line)) linkLine(text, atoms, links, before);
     for (const atoms of groups(restored, (a, b) => a.at + a.length === b.at)) {
@@ -50,7 +55,9 @@ export function traceRestored(page: Page, revert: () => boolean): [isDone: boole
 
 function groups<T>(items: readonly T[], belongTogether: (a: T, b: T) => boolean): T[][] {
   const found: T[][] = [];
-  items.forEach((item, i) => (i > 0 && belongTogether(items[i - 1]!, item) ? found.at(-1)!.push(item) : found.push([item])));
+  items.forEach((item, i) =>
+    i > 0 && belongTogether(items[i - 1]!, item) ? found.at(-1)!.push(item) : found.push([item]),
+  );
   return found;
 }
 
@@ -68,7 +75,15 @@ function restoredAtoms(page: Page, runs: readonly { old: DotRun; now: DotRun }[]
     for (let done = 0, count = 0; done < atom.count; done += count) {
       count = byDot.uniform({ ...plus(atom, done), count: atom.count - done });
       const [run, index = 0] = byDot.find(plus(atom, done))[0] ?? [];
-      if (run) parts.push({ ...atom, seq: atom.seq + done, at: atom.at + done, count, length: (count * atom.length) / atom.count, old: { ...plus(run.old, index), count } });
+      if (run)
+        parts.push({
+          ...atom,
+          seq: atom.seq + done,
+          at: atom.at + done,
+          count,
+          length: (count * atom.length) / atom.count,
+          old: { ...plus(run.old, index), count },
+        });
     }
     return parts;
   });
@@ -80,7 +95,11 @@ function linkLine(text: DocText, atoms: readonly Restored[], links: Links, befor
   let [clock, isRevived] = [least, false];
   const inherited = new Set<Link>();
   for (const run of originals) {
-    for (let done = 0; done < run.count; done += before.winners.uniform({ ...plus(run, done), count: run.count - done })) {
+    for (
+      let done = 0;
+      done < run.count;
+      done += before.winners.uniform({ ...plus(run, done), count: run.count - done })
+    ) {
       const [[winner] = []] = before.winners.find(plus(run, done));
       if (winner) inherited.add(winner.copy.link);
       isRevived ||= !winner;
@@ -88,16 +107,30 @@ function linkLine(text: DocText, atoms: readonly Restored[], links: Links, befor
   }
   for (const link of inherited) clock = Math.max(clock, link.clock + 1);
   // A replica that has this undo also has those before it.
-  const undos = isRevived ? [{ ...plus(first, 0), count: 1 }] : [...new Set([...revivals, ...[...inherited].flatMap((link) => link.revivals)])];
+  const undos = isRevived
+    ? [{ ...plus(first, 0), count: 1 }]
+    : [...new Set([...revivals, ...[...inherited].flatMap((link) => link.revivals)])];
   const { descriptor, segments, at } = first.line;
-  const isWhole = last.isTerminator && segments.some(({ from, id }) => at + from === first.at && (id === undefined || id === idOf(descriptor)));
-  const [line, rank] = isWhole ? [idOf(descriptor), moveOf(descriptor.path.at(-1)!.props)?.[0] ?? 0] : [last.isTerminator ? "" : undefined];
+  const isWhole =
+    last.isTerminator &&
+    segments.some(({ from, id }) => at + from === first.at && (id === undefined || id === idOf(descriptor)));
+  const [line, rank] = isWhole
+    ? [idOf(descriptor), moveOf(descriptor.path.at(-1)!.props)?.[0] ?? 0]
+    : [last.isTerminator ? "" : undefined];
   // Lines that others have inserted among the tombstones must not be covered, because that could hide their own links.
   const pieces = groups(atoms, (a, b) => a.at + a.length === b.at && lineageOf(text, lastDot(a.old))?.offset !== b.at);
   // The undo has restored the line's old link as one mark, which does cover them.
   const isContiguous = first.at + atoms.reduce((sum, { length }) => sum + length, 0) === last.at + last.length;
-  if (isWhole && isContiguous && pieces.length > 1 && atoms.every(({ attributes }) => attributes[COPY])) text.unmark(first.at, last.at + last.length, COPY);
-  writeLink(text, pieces.map((piece) => [piece[0]!.at, piece.at(-1)!.at + piece.at(-1)!.length]), atoms, { originals, clock, revivals: undos }, line, rank);
+  if (isWhole && isContiguous && pieces.length > 1 && atoms.every(({ attributes }) => attributes[COPY]))
+    text.unmark(first.at, last.at + last.length, COPY);
+  writeLink(
+    text,
+    pieces.map((piece) => [piece[0]!.at, piece.at(-1)!.at + piece.at(-1)!.length]),
+    atoms,
+    { originals, clock, revivals: undos },
+    line,
+    rank,
+  );
 }
 
 /** Marks the places of the copies that the undo has deleted. */
@@ -107,12 +140,24 @@ function coverRemoved({ text, random }: Page, lines: readonly StoredLine[], befo
     const end = lineageOf(text, last);
     return end?.isAlive === false ? { link, last, from: lineageOf(text, copies[0]!)!.offset, to: end.offset } : [];
   });
-  for (const group of groups(removed.sort((a, b) => a.from - b.from), (a, b) => a.to >= b.from)) {
+  for (const group of groups(
+    removed.sort((a, b) => a.from - b.from),
+    (a, b) => a.to >= b.from,
+  )) {
     const { link, from } = group[0]!;
     // Text that was typed at the start of the line precedes its first copy.
     const line = lines.find(({ at, length }) => at < from && from <= at + length);
-    const typed = line?.segments.find((segment) => segment.id === link.line && line.at + segment.from < from && from <= line.at + segment.from + segment.length);
+    const typed = line?.segments.find(
+      (segment) =>
+        segment.id === link.line && line.at + segment.from < from && from <= line.at + segment.from + segment.length,
+    );
     const at = typed ? line!.at + typed.from : from;
-    coverTombstones(text, [at, at], group.at(-1)!.last, group.map((one) => one.link.value), random);
+    coverTombstones(
+      text,
+      [at, at],
+      group.at(-1)!.last,
+      group.map((one) => one.link.value),
+      random,
+    );
   }
 }

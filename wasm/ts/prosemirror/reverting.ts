@@ -12,7 +12,9 @@ let isInEditor = false;
 /** `current` returns the page, brought up to date. */
 function complete(doc: Doc, current: () => Page, revert: () => boolean): boolean {
   let isChanged = false;
-  const stop = (current().text as TextNode).watchPatches(() => { isChanged = true; });
+  const stop = (current().text as TextNode).watchPatches(() => {
+    isChanged = true;
+  });
   try {
     return doc.transact(() => {
       const former = traceLines(current(), () => {

@@ -55,10 +55,15 @@ export function storedRuns(line: Block): StoredRun[] {
 }
 
 /** The runs of a line that keeps all its characters. */
-export const unchangedRuns = (line: Block): Run[] => storedRuns(line).map((source) => ({ node: source.node, text: source.text, kept: { source, at: source.at } }));
+export const unchangedRuns = (line: Block): Run[] =>
+  storedRuns(line).map((source) => ({ node: source.node, text: source.text, kept: { source, at: source.at } }));
 
 /** The runs of a new line, each linked to the stored characters that it keeps. `stored` is in document order. */
-export function matchRuns(line: Pick<Block, "node" | "pos">, hunks: readonly Hunk[], stored: readonly StoredRun[]): Run[] {
+export function matchRuns(
+  line: Pick<Block, "node" | "pos">,
+  hunks: readonly Hunk[],
+  stored: readonly StoredRun[],
+): Run[] {
   const runs: Run[] = [];
   line.node.forEach((node, offset) => {
     const first = runs.length;
@@ -69,16 +74,24 @@ export function matchRuns(line: Pick<Block, "node" | "pos">, hunks: readonly Hun
     };
     const start = line.pos + 1 + offset;
     const end = start + (node.text?.length ?? 1);
-    for (let pos = start; pos < end; ) {
+    for (let pos = start; pos < end;) {
       const next = bisect(hunks, ({ fromB }) => fromB > pos);
       const { toA = 0, toB = 0 } = hunks[next - 1] ?? {};
       const old = pos - toB + toA;
       const source = pos < toB ? undefined : stored[bisect(stored, (run) => run.pos > old) - 1];
       const rest = source ? source.pos + storedLength(source) - old : 0;
-      const length = Math.min(end - pos, rest > 0 ? Math.min(rest, (hunks[next]?.fromB ?? end) - pos) : Math.max(1, toB - pos));
+      const length = Math.min(
+        end - pos,
+        rest > 0 ? Math.min(rest, (hunks[next]?.fromB ?? end) - pos) : Math.max(1, toB - pos),
+      );
       const text = node.text?.slice(pos - start, pos - start + length) ?? "";
       pos += length;
-      if (!source || rest <= 0 || source.node.type !== node.type || source.text.slice(old - source.pos, old - source.pos + length) !== text) {
+      if (
+        !source ||
+        rest <= 0 ||
+        source.node.type !== node.type ||
+        source.text.slice(old - source.pos, old - source.pos + length) !== text
+      ) {
         add(text);
       } else if (text === "") {
         add(text, { source, at: source.at });

@@ -12,7 +12,12 @@ import { LONE_SURROGATE, VALUE_BYTES_MAX, asValue, checkSize } from "./values.js
 const NODE_BYTES_MAX = VALUE_BYTES_MAX - 2_048;
 
 /** Returns the steps that make `doc` storable, and calls `report` for each loss. `hunks` relate `doc` to `before`. */
-export function sanitize(before: Node, doc: Node, hunks: readonly Hunk[], report: (error: DriftwoodError) => void): Transform {
+export function sanitize(
+  before: Node,
+  doc: Node,
+  hunks: readonly Hunk[],
+  report: (error: DriftwoodError) => void,
+): Transform {
   const fixes = new Transform(doc);
   const rejects = (value: unknown, what: string): boolean => {
     const problem = problemWith(value);
@@ -20,7 +25,8 @@ export function sanitize(before: Node, doc: Node, hunks: readonly Hunk[], report
     return problem !== undefined;
   };
   for (const [name, value] of Object.entries(doc.attrs)) {
-    if (value !== before.attrs[name] && rejects(value, `page attribute "${name}"`)) fixes.setDocAttribute(name, before.attrs[name]);
+    if (value !== before.attrs[name] && rejects(value, `page attribute "${name}"`))
+      fixes.setDocAttribute(name, before.attrs[name]);
   }
   const { fromB, toB } = changedRange(before, doc, 0, Object.is);
   const replacements: [from: number, to: number, content: Fragment | Node][] = [];
@@ -34,7 +40,14 @@ export function sanitize(before: Node, doc: Node, hunks: readonly Hunk[], report
     if (node.isText) {
       if (!LONE_SURROGATE.test(node.text!)) return false;
       report(new DriftwoodError("SPLIT_SURROGATE", "half a surrogate pair was replaced with U+FFFD"));
-      replacements.push([pos, end, node.type.schema.text(node.text!.replace(new RegExp(LONE_SURROGATE, "gu"), "\ufffd"), fixes.doc.nodeAt(pos)!.marks)]);
+      replacements.push([
+        pos,
+        end,
+        node.type.schema.text(
+          node.text!.replace(new RegExp(LONE_SURROGATE, "gu"), "\ufffd"),
+          fixes.doc.nodeAt(pos)!.marks,
+        ),
+      ]);
       return false;
     }
     const value: unknown = node.isInline ? [node.attrs, node.content.toJSON()] : node.attrs;
@@ -48,7 +61,8 @@ export function sanitize(before: Node, doc: Node, hunks: readonly Hunk[], report
       return false;
     }
     for (const [name, attribute] of Object.entries(node.attrs)) {
-      if (rejects(attribute, `attribute "${name}" of node "${node.type.name}"`)) fixes.setNodeAttribute(pos, name, old?.attrs[name] ?? node.type.spec.attrs?.[name]?.default ?? null);
+      if (rejects(attribute, `attribute "${name}" of node "${node.type.name}"`))
+        fixes.setNodeAttribute(pos, name, old?.attrs[name] ?? node.type.spec.attrs?.[name]?.default ?? null);
     }
     return true;
   });

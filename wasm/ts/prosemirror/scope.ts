@@ -21,20 +21,33 @@ export interface Scope {
 
 const endOf = ({ pos, node }: Block): number => pos + node.nodeSize;
 
-export const wholePage = (page: Page, doc: Node): Scope => ({ before: page.blocks, after: indexBlocks(doc), from: 0, to: doc.content.size });
+export const wholePage = (page: Page, doc: Node): Scope => ({
+  before: page.blocks,
+  after: indexBlocks(doc),
+  from: 0,
+  to: doc.content.size,
+});
 
 export function scopeOf(page: Page, doc: Node, hunks: readonly Hunk[]): Scope {
   // What a merge has left untidy is repaired by the next structural edit, wherever that is.
   if (!page.isTidy || doc.inlineContent) return wholePage(page, doc);
   const { root, all, lines } = page.blocks;
   const { fromA, toA } = changedRange(page.doc, doc, 0, Object.is);
-  const [from, to] = wholeBlocks(root, Math.min(fromA, hunks[0]?.fromA ?? fromA), Math.max(toA, hunks.at(-1)?.toA ?? toA));
+  const [from, to] = wholeBlocks(
+    root,
+    Math.min(fromA, hunks[0]?.fromA ?? fromA),
+    Math.max(toA, hunks.at(-1)?.toA ?? toA),
+  );
   const [first, last] = [bisect(lines, ({ pos }) => pos >= from) - 1, bisect(lines, ({ pos }) => pos >= to)];
   const [previous, next] = [lines[first], lines[last]];
   if ([previous, next].some((line) => line && !line.extent?.end)) return wholePage(page, doc);
   const [start, end] = [previous?.pos ?? 0, next ? endOf(next) : page.doc.content.size];
   const growth = doc.content.size - page.doc.content.size;
-  const before = { root, all: all.filter((block) => block.pos < end && endOf(block) > start), lines: lines.slice(Math.max(0, first), last + 1) };
+  const before = {
+    root,
+    all: all.filter((block) => block.pos < end && endOf(block) > start),
+    lines: lines.slice(Math.max(0, first), last + 1),
+  };
   return { before, after: indexBlocks(doc, undefined, start, end + growth), from, to: to + growth };
 }
 

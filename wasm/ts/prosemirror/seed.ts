@@ -10,7 +10,11 @@ import { writeBlocks } from "./write.js";
 /** Implements `seedPage`. */
 export function seed(doc: Doc, text: DocText, schema: Schema, content: Node | object): void {
   for (let { outer } = text as unknown as AnyNode; outer; outer = outer.outer) {
-    if (outer.kind !== "map") throw new DriftwoodError("INVALID_ARGUMENT", `cannot seed a page inside a ${outer.kind}; set its content on the device that creates it`);
+    if (outer.kind !== "map")
+      throw new DriftwoodError(
+        "INVALID_ARGUMENT",
+        `cannot seed a page inside a ${outer.kind}; set its content on the device that creates it`,
+      );
   }
   const node = parsePage(schema, content, "seed");
   if (text.length > 0) return;
@@ -22,7 +26,12 @@ export function seed(doc: Doc, text: DocText, schema: Schema, content: Node | ob
     // A seed must be the same on every device, so its IDs come from its content.
     const prefix = digest(keyOf(node.toJSON())).toString(36);
     let count = 0;
-    writeBlocks(page, node, [{ fromA: 0, toA: page.doc.content.size, fromB: 0, toB: node.content.size }], () => prefix + (count++).toString(36).padStart(4, "0"));
+    writeBlocks(
+      page,
+      node,
+      [{ fromA: 0, toA: page.doc.content.size, fromB: 0, toB: node.content.size }],
+      () => prefix + (count++).toString(36).padStart(4, "0"),
+    );
   });
 }
 
@@ -45,6 +54,10 @@ export function parsePage(schema: Schema, content: Node | object, what: string):
     if (node.type !== schema.topNodeType) throw new RangeError(`expected a "${schema.topNodeType.name}" node`);
     return node;
   } catch (cause) {
-    throw new DriftwoodError("INVALID_ARGUMENT", `the ${what} is not a document of this schema: ${(cause as Error).message}`, { cause });
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      `the ${what} is not a document of this schema: ${(cause as Error).message}`,
+      { cause },
+    );
   }
 }

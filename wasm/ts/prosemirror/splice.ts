@@ -43,7 +43,9 @@ export class Splicer {
   ) {
     const indexOf = ({ segments }: Leaf): number => bisect(lines, ({ at }) => at >= segments[0]!.line.at);
     let end = 0;
-    for (const [from, to] of interruptions.map((pair) => pair.map(indexOf).sort((a, b) => a - b)).sort(([a], [b]) => a! - b!)) {
+    for (const [from, to] of interruptions
+      .map((pair) => pair.map(indexOf).sort((a, b) => a - b))
+      .sort(([a], [b]) => a! - b!)) {
       for (let i = Math.max(end, from!); i <= to!; i += 1) this.irregular.add(lines[i]!);
       end = Math.max(end, to! + 1);
     }
@@ -51,8 +53,16 @@ export class Splicer {
       for (const node of line.descriptor.path) for (const key of slotOf(node) ?? []) this.entangled.add(firstKey(key));
       if (!this.irregular.has(line) && isRegular(line, page.simple.get(line))) continue;
       this.irregular.add(line);
-      const ids = [line.descriptor, ...line.segments.flatMap(({ descriptor }) => descriptor ?? [])].flatMap(({ path, after, joined }) => [...path.map(({ id }) => id), after, joined]);
-      for (const id of [...ids, line.derivedId, ...line.segments.map(({ id }) => id), ...line.deletions.map(({ after }) => after)]) this.entangled.add(id);
+      const ids = [line.descriptor, ...line.segments.flatMap(({ descriptor }) => descriptor ?? [])].flatMap(
+        ({ path, after, joined }) => [...path.map(({ id }) => id), after, joined],
+      );
+      for (const id of [
+        ...ids,
+        line.derivedId,
+        ...line.segments.map(({ id }) => id),
+        ...line.deletions.map(({ after }) => after),
+      ])
+        this.entangled.add(id);
     }
     for (const block of page.blocks.lines) {
       if (block.extent?.end && !this.irregular.has(block.extent.end)) continue;
@@ -63,33 +73,54 @@ export class Splicer {
   /** `lines` are all lines after the change. If it returns `false`, the page's blocks are unusable and it must be read in full. */
   splice({ previous, old, fresh, next }: Replacement, lines: readonly StoredLine[]): boolean {
     const { page, entangled } = this;
-    const around = (middle: readonly StoredLine[]): StoredLine[] => [...(previous ? [previous] : []), ...middle, ...(next ? [next] : [])];
+    const around = (middle: readonly StoredLine[]): StoredLine[] => [
+      ...(previous ? [previous] : []),
+      ...middle,
+      ...(next ? [next] : []),
+    ];
     const displayed = this.blocksOf(around(old), !previous, !next);
-    if (!displayed || !fresh.every((line) => this.isPlainlyStored(line)) || !this.keepsDeletions(old, fresh)) return false;
+    if (!displayed || !fresh.every((line) => this.isPlainlyStored(line)) || !this.keepsDeletions(old, fresh))
+      return false;
     const [left, right] = [previous ? pathOf(displayed[0]!) : [], next ? pathOf(displayed.at(-1)!) : []];
     const touched = new Set(displayed.flatMap(pathOf));
     const kept = new Set([...left, ...right]);
     const removed = [...touched].filter((block) => !kept.has(block));
-    const isLocal = (id: string): boolean => id !== ROOT && !entangled.has(id) && (!page.byId.has(id) || touched.has(page.byId.get(id)!));
+    const isLocal = (id: string): boolean =>
+      id !== ROOT && !entangled.has(id) && (!page.byId.has(id) || touched.has(page.byId.get(id)!));
     const overridden = changedRegisters(old, fresh).map((name) => parseRegisterName(name)![0]);
     if (!removed.every(({ id }) => isLocal(id)) || !overridden.every(isLocal)) return false;
 
     const registers = overridden.length > 0 ? mergeRegisters(lines) : page.registers;
-    const leaves = around(fresh).map((line): Leaf => ({ segments: line.segments, end: line, descriptor: line.descriptor }));
+    const leaves = around(fresh).map((line): Leaf => ({
+      segments: line.segments,
+      end: line,
+      descriptor: line.descriptor,
+    }));
     let isInterrupted = false;
-    const tree = buildTree(page.schema, { leaves, hidden: [], deleted: new Map() }, registers, () => (isInterrupted = true));
+    const tree = buildTree(
+      page.schema,
+      { leaves, hidden: [], deleted: new Map() },
+      registers,
+      () => (isInterrupted = true),
+    );
     if (isInterrupted || !keepsTables(touched, tree)) return false;
 
     const renderer = new Renderer(page.schema, { hidden: [], deleted: new Map() }, () => undefined);
     const added: Block[] = [];
     /** Replaces the children of `parent` between the two unchanged lines with `branches`. */
     const graft = (parent: Block, branches: readonly TreeNode[], depth: number): boolean => {
-      const [first, last] = [left, right].map((path) => (depth === 0 || path[depth - 1] === parent ? path[depth] : undefined));
+      const [first, last] = [left, right].map((path) =>
+        depth === 0 || path[depth - 1] === parent ? path[depth] : undefined,
+      );
       const children: Block[] = [];
       for (const branch of branches) {
         const block = [first, last].find((one) => one?.id === branch.id);
         if (block) {
-          if (!isSame(block.source!.stored!.props, branch.props) || (!branch.leaf && !graft(block, branch.children, depth + 1))) return false;
+          if (
+            !isSame(block.source!.stored!.props, branch.props) ||
+            (!branch.leaf && !graft(block, branch.children, depth + 1))
+          )
+            return false;
           children.push(block);
           continue;
         }
@@ -100,15 +131,27 @@ export class Splicer {
         children.push(Object.assign(root.children[0]!, { parent }));
       }
       if ((first && children[0] !== first) || (last && children.at(-1) !== last)) return false;
-      parent.children = parent.children.slice(0, first?.index ?? 0).concat(children, last ? parent.children.slice(last.index + 1) : []);
+      parent.children = parent.children
+        .slice(0, first?.index ?? 0)
+        .concat(children, last ? parent.children.slice(last.index + 1) : []);
       // A sibling that was converted, wrapped or added to suit the schema may need other treatment now.
-      if (!roleOf(parent.node.type) && !parent.children.every(({ source, node }) => source?.stored?.type === node.type && source.stored.parent === parent.id)) return false;
+      if (
+        !roleOf(parent.node.type) &&
+        !parent.children.every(
+          ({ source, node }) => source?.stored?.type === node.type && source.stored.parent === parent.id,
+        )
+      )
+        return false;
       parent.node = parent.node.copy(Fragment.fromArray(parent.children.map(({ node }) => node)));
       return parent.node.type.validContent(parent.node.content);
     };
     if (!graft(page.blocks.root, tree, 0)) return false;
     const addedLines = added.filter(({ children }) => children.length === 0);
-    if (addedLines.length !== fresh.length || !addedLines.every((block, i) => block.extent?.end === fresh[i] && isSimple(block) && isRegular(fresh[i]!, block))) return false;
+    if (
+      addedLines.length !== fresh.length ||
+      !addedLines.every((block, i) => block.extent?.end === fresh[i] && isSimple(block) && isRegular(fresh[i]!, block))
+    )
+      return false;
 
     for (const { id } of removed) page.byId.delete(id);
     for (const block of added) page.byId.set(block.id, block);
@@ -121,10 +164,15 @@ export class Splicer {
 
   /** The blocks of some lines, if all are regular and nothing else is displayed among them. */
   private blocksOf(stored: readonly StoredLine[], isAtStart: boolean, isAtEnd: boolean): Block[] | undefined {
-    const { simple, blocks: { lines } } = this.page;
+    const {
+      simple,
+      blocks: { lines },
+    } = this.page;
     const start = bisect(lines, ({ pos }) => pos >= (simple.get(stored[0])?.pos ?? 0));
     if ((isAtStart && start > 0) || (isAtEnd && start + stored.length < lines.length)) return undefined;
-    return stored.every((line, i) => !this.irregular.has(line) && simple.get(line) === lines[start + i]) ? lines.slice(start, start + stored.length) : undefined;
+    return stored.every((line, i) => !this.irregular.has(line) && simple.get(line) === lines[start + i])
+      ? lines.slice(start, start + stored.length)
+      : undefined;
   }
 
   /** Whether a line is one leaf with its own descriptor. */
@@ -135,14 +183,23 @@ export class Splicer {
   /** Whether the deletion marks that come or go with the lines affect no other line. */
   private keepsDeletions(old: readonly StoredLine[], fresh: readonly StoredLine[]): boolean {
     const idsOf = (lines: readonly StoredLine[]): Record<string, boolean> =>
-      Object.fromEntries(lines.flatMap(({ deletions }) => deletions.flatMap(({ ids, isCarried }) => ids.map((id) => [id, Boolean(isCarried)]))));
+      Object.fromEntries(
+        lines.flatMap(({ deletions }) =>
+          deletions.flatMap(({ ids, isCarried }) => ids.map((id) => [id, Boolean(isCarried)])),
+        ),
+      );
     const [before, after] = [idsOf(old), idsOf(fresh)];
     return changedKeys(before, after).every((id) => !this.entangled.has(firstKey(id)) && !before[id] && !after[id]);
   }
 }
 
 function isSelfContained({ terminator, segments, descriptor }: StoredLine): boolean {
-  return terminator !== undefined && !descriptor.isLegacy && segments.length === 1 && (segments[0]!.id ?? idOf(descriptor)) === idOf(descriptor);
+  return (
+    terminator !== undefined &&
+    !descriptor.isLegacy &&
+    segments.length === 1 &&
+    (segments[0]!.id ?? idOf(descriptor)) === idOf(descriptor)
+  );
 }
 
 function isRegular(line: StoredLine, block: Block | undefined): boolean {
@@ -167,10 +224,19 @@ function changedRegisters(old: readonly StoredLine[], fresh: readonly StoredLine
 
 /** Whether the tables, rows and cells are the same as before, and need no adjustment. A table's layout depends on all its cells. */
 function keepsTables(touched: ReadonlySet<Block>, tree: readonly TreeNode[]): boolean {
-  const partsOf = (nodes: readonly TreeNode[]): TreeNode[] => nodes.flatMap((node) => [...(roleOf(node.stored?.type) ? [node] : []), ...partsOf(node.children)]);
+  const partsOf = (nodes: readonly TreeNode[]): TreeNode[] =>
+    nodes.flatMap((node) => [...(roleOf(node.stored?.type) ? [node] : []), ...partsOf(node.children)]);
   const [old, parts] = [[...touched].filter(({ node }) => roleOf(node.type)), partsOf(tree)];
-  return old.length === parts.length && old.every(({ id, source }, i) => {
-    const { id: other, props, stored } = parts[i]!;
-    return id === other && source!.stored!.parent === stored!.parent && isSame(source!.props, props) && isSame(source!.stored!.props, props);
-  });
+  return (
+    old.length === parts.length &&
+    old.every(({ id, source }, i) => {
+      const { id: other, props, stored } = parts[i]!;
+      return (
+        id === other &&
+        source!.stored!.parent === stored!.parent &&
+        isSame(source!.props, props) &&
+        isSame(source!.stored!.props, props)
+      );
+    })
+  );
 }

@@ -24,10 +24,15 @@ type Replaced = Hunk & { readonly step?: StepMap | undefined };
 /** The ranges in which `after` has other characters or nodes than `before`. They lie within the `replaced` ones. */
 export function changesOf(before: Node, after: Node, replaced: readonly Replaced[]): Hunk[] {
   const mayReorder = replaced.some(({ fromA, toA }) => fromA < toA) && replaced.some(({ fromB, toB }) => fromB < toB);
-  const reordered = mayReorder && reorderings(before, after, { ...replaced[0]!, toA: replaced.at(-1)!.toA, toB: replaced.at(-1)!.toB });
+  const reordered =
+    mayReorder && reorderings(before, after, { ...replaced[0]!, toA: replaced.at(-1)!.toA, toB: replaced.at(-1)!.toB });
   if (reordered) return reordered;
-  const hunks = replaced.flatMap((hunk) => (isLiteral(before, after, hunk) ? hunk : narrowByBlocks(before, after, hunk)));
-  return hunks.length > 1 ? adjacentGroups(before, after, hunks).flatMap((group) => keepRelocated(before, after, group)) : hunks;
+  const hunks = replaced.flatMap((hunk) =>
+    isLiteral(before, after, hunk) ? hunk : narrowByBlocks(before, after, hunk),
+  );
+  return hunks.length > 1
+    ? adjacentGroups(before, after, hunks).flatMap((group) => keepRelocated(before, after, group))
+    : hunks;
 }
 
 /** The ranges that a series of steps replaced. */
@@ -40,9 +45,16 @@ export function replacedBy(maps: readonly StepMap[]): Replaced[] {
       if (from === to && growth === 0) return;
       const [first, next] = [bisect(hunks, ({ toB }) => toB >= from), bisect(hunks, ({ fromB }) => fromB > to)];
       const shiftAfter = (index: number): number => (index < 0 ? 0 : hunks[index]!.toA - hunks[index]!.toB);
-      const [fromB, toB] = first < next ? [Math.min(from, hunks[first]!.fromB), Math.max(to, hunks[next - 1]!.toB)] : [from, to];
+      const [fromB, toB] =
+        first < next ? [Math.min(from, hunks[first]!.fromB), Math.max(to, hunks[next - 1]!.toB)] : [from, to];
       const step = hunks.slice(first, next).every((hunk) => hunk.step === map) ? map : undefined;
-      hunks.splice(first, next - first, { fromA: fromB + shiftAfter(first - 1), toA: toB + shiftAfter(next - 1), fromB, toB: toB + growth, step });
+      hunks.splice(first, next - first, {
+        fromA: fromB + shiftAfter(first - 1),
+        toA: toB + shiftAfter(next - 1),
+        fromB,
+        toB: toB + growth,
+        step,
+      });
       for (let i = first + 1; i < hunks.length && growth !== 0; i += 1) {
         hunks[i]!.fromB += growth;
         hunks[i]!.toB += growth;
@@ -60,7 +72,9 @@ function isLiteral(before: Node, after: Node, { fromA, toA, fromB, toB, step }: 
   if (toA > $old.end()) {
     // Text was typed or pasted over a selection across blocks. Several steps that reach the end of the last block may only relocate its text.
     const $end = before.resolve(toA);
-    const isInline = step ? textOf(after, $new.end(), toB) === "" : toB <= $new.end() && $end.parent.isTextblock && toA < $end.end();
+    const isInline = step
+      ? textOf(after, $new.end(), toB) === ""
+      : toB <= $new.end() && $end.parent.isTextblock && toA < $end.end();
     return isInline && !["", textOf(before, fromA, toA)].includes(textOf(after, fromB, toB));
   }
   if (toB > $new.end()) return false;
@@ -70,17 +84,22 @@ function isLiteral(before: Node, after: Node, { fromA, toA, fromB, toB, step }: 
 }
 
 /** A range with one code unit for each position. A table cell counts as content, so that text is never followed into another cell. */
-const contentOf = (doc: Node, from: number, to: number): string => spell(doc, from, to, (node) => (node.isLeaf || node.isInline || roleOf(node.type) ? "\ufffc" : "\0"));
+const contentOf = (doc: Node, from: number, to: number): string =>
+  spell(doc, from, to, (node) => (node.isLeaf || node.isInline || roleOf(node.type) ? "\ufffc" : "\0"));
 
-const textOf = (doc: Node, from: number, to: number): string => (from < to ? (contentOf(doc, from, to).match(CONTENT)?.join("") ?? "") : "");
+const textOf = (doc: Node, from: number, to: number): string =>
+  from < to ? (contentOf(doc, from, to).match(CONTENT)?.join("") ?? "") : "";
 
 /** Groups the changes that have nothing but block boundaries between them. */
 function adjacentGroups(before: Node, after: Node, hunks: readonly Hunk[]): Hunk[][] {
-  const mayRelocate = hunks.some(({ fromA, toA }) => textOf(before, fromA, toA)) && hunks.some(({ fromB, toB }) => textOf(after, fromB, toB));
+  const mayRelocate =
+    hunks.some(({ fromA, toA }) => textOf(before, fromA, toA)) &&
+    hunks.some(({ fromB, toB }) => textOf(after, fromB, toB));
   const groups: Hunk[][] = [];
   for (const hunk of hunks) {
     const end = groups.at(-1)?.at(-1)!.toA;
-    if (mayRelocate && end !== undefined && hunk.fromA - end <= GAP_MAX && !textOf(before, end, hunk.fromA)) groups.at(-1)!.push(hunk);
+    if (mayRelocate && end !== undefined && hunk.fromA - end <= GAP_MAX && !textOf(before, end, hunk.fromA))
+      groups.at(-1)!.push(hunk);
     else groups.push([hunk]);
   }
   return groups;
@@ -94,7 +113,9 @@ function keepRelocated(before: Node, after: Node, group: readonly Hunk[]): reado
   if (group.length === 1) return group;
   const whole = { ...group[0]!, toA: group.at(-1)!.toA, toB: group.at(-1)!.toB };
   const positions = (doc: Node, from: number, to: number): number[] =>
-    [...contentOf(doc, from, to).matchAll(CONTENT)].flatMap(({ index, 0: text }) => Array.from({ length: text.length }, (_, i) => from + index + i));
+    [...contentOf(doc, from, to).matchAll(CONTENT)].flatMap(({ index, 0: text }) =>
+      Array.from({ length: text.length }, (_, i) => from + index + i),
+    );
   const [removed, added] = [textOf(before, whole.fromA, whole.toA), textOf(after, whole.fromB, whole.toB)];
   if (removed === "" || removed !== added) return group;
   const [old, now] = [positions(before, whole.fromA, whole.toA), positions(after, whole.fromB, whole.toB)];

@@ -19,11 +19,26 @@ export function store(page: Page, doc: Node, maps: readonly StepMap[], onLoss: (
   const replaced = replacedBy(maps);
   const hunks = changesOf(page.doc, doc, replaced);
   const fixes = sanitize(page.doc, doc, hunks, onLoss);
-  const whole = (before: Node, after: Node): Hunk => ({ fromA: 0, toA: before.content.size, fromB: 0, toB: after.content.size });
+  const whole = (before: Node, after: Node): Hunk => ({
+    fromA: 0,
+    toA: before.content.size,
+    fromB: 0,
+    toB: after.content.size,
+  });
   const stages = reorderingStages(page.doc, doc, replaced);
   if (replaced.some((range) => movingStage(page.doc, doc, range))) {
-    for (let stage: Node | undefined = stages.at(-1) ?? page.doc; stages.length < STAGES_MAX && (stage = movingStage(stage, fixes.doc, whole(stage, fixes.doc))); ) stages.push(stage);
+    for (
+      let stage: Node | undefined = stages.at(-1) ?? page.doc;
+      stages.length < STAGES_MAX && (stage = movingStage(stage, fixes.doc, whole(stage, fixes.doc)));
+    )
+      stages.push(stage);
   }
-  if (stages.length === 0) return write(page, fixes.doc, fixes.docChanged ? changesOf(page.doc, fixes.doc, replacedBy([...maps, ...fixes.mapping.maps])) : hunks);
-  for (const stage of [...stages, fixes.doc]) if (!page.doc.eq(stage)) write(page, stage, changesOf(page.doc, stage, [whole(page.doc, stage)]));
+  if (stages.length === 0)
+    return write(
+      page,
+      fixes.doc,
+      fixes.docChanged ? changesOf(page.doc, fixes.doc, replacedBy([...maps, ...fixes.mapping.maps])) : hunks,
+    );
+  for (const stage of [...stages, fixes.doc])
+    if (!page.doc.eq(stage)) write(page, stage, changesOf(page.doc, stage, [whole(page.doc, stage)]));
 }

@@ -54,8 +54,11 @@ const after = (atom: Atom): Place => beside(atom, atom.count - 1, true);
 
 /** The marks of the moves among whose tombstones an atom lies. A whole line that is a copy was put there on purpose. */
 function movesOver({ attributes, copy, replica, seq }: Atom): Deletion[] {
-  const isKept = (keeps: string): boolean => parseRuns(keeps).some((run) => run.replica === replica && run.seq <= seq && seq < run.seq + run.count);
-  return copy?.link.line ? [] : deletionsIn(attributes).filter(({ keeps }) => typeof keeps === "string" && !isKept(keeps));
+  const isKept = (keeps: string): boolean =>
+    parseRuns(keeps).some((run) => run.replica === replica && run.seq <= seq && seq < run.seq + run.count);
+  return copy?.link.line
+    ? []
+    : deletionsIn(attributes).filter(({ keeps }) => typeof keeps === "string" && !isKept(keeps));
 }
 
 export class Stranded {
@@ -80,11 +83,17 @@ export class Stranded {
     const contested = new Set<Atom>(losers.values());
     for (const [{ copy }, winner] of losers) {
       const last = byLink.get(copy!.link)!.at(-1)!;
-      if (!copy!.link.line || losers.has(last) || (winner.copy.link.line && !(last.isTerminator && contested.has(last)))) this.losing.add(copy!.link);
+      if (
+        !copy!.link.line ||
+        losers.has(last) ||
+        (winner.copy.link.line && !(last.isTerminator && contested.has(last)))
+      )
+        this.losing.add(copy!.link);
     }
     for (const [link, copies] of byLink) {
       if (this.losing.has(link)) this.placeSoleCopies(copies);
-      else if (link.line && link.clock > (this.homes.get(link.line)?.[0]!.copy.link.clock ?? 0)) this.homes.set(link.line, copies);
+      else if (link.line && link.clock > (this.homes.get(link.line)?.[0]!.copy.link.clock ?? 0))
+        this.homes.set(link.line, copies);
     }
     const nearLosers = new Set([...this.losing].flatMap((link) => byLink.get(link)!.map(({ line }) => line)));
     let [line, id, last]: [StoredLine?, string?, Atom?] = [];
@@ -94,7 +103,8 @@ export class Stranded {
       if (atom.line !== line) looseEnd = atom.at + looseLength(atom.line);
       const isUnderMark = movesOver(atom).length > 0;
       // Text that follows the deletion mark in the same line is from a later block, which the mover has joined to an earlier one.
-      const continuesBlock: boolean = atom.line === line && (isUnderMark || !wasUnderMark || idOf(line.descriptor) === id);
+      const continuesBlock: boolean =
+        atom.line === line && (isUnderMark || !wasUnderMark || idOf(line.descriptor) === id);
       [line, id, wasUnderMark] = [atom.line, markerIdOf(atom.attributes) ?? (continuesBlock ? id! : ""), isUnderMark];
       // Text that is typed at the start of a line precedes the deletion mark if other lines were inserted there too.
       const isStray = (this.homes.get(id)?.[0]!.line ?? line) !== line && idOf(line.descriptor) !== id;
@@ -103,8 +113,13 @@ export class Stranded {
       const isLoose = atom.at < looseEnd && (id === "" || isStray) && !atom.copy;
       if (isLoose) this.loose.add(atom);
       // Another mark of the same name may hide the move's mark from the end of a word.
-      const isContinued = last !== undefined && !last.isTerminator && last.at + last.length === atom.at && formatDot(plus(last, last.count)) === formatDot(atom);
-      if (isContinued || isUnderMark || isLoose || ((isStray || nearLosers.has(line)) && !atom.copy?.link.line)) this.candidates.add((last = atom));
+      const isContinued =
+        last !== undefined &&
+        !last.isTerminator &&
+        last.at + last.length === atom.at &&
+        formatDot(plus(last, last.count)) === formatDot(atom);
+      if (isContinued || isUnderMark || isLoose || ((isStray || nearLosers.has(line)) && !atom.copy?.link.line))
+        this.candidates.add((last = atom));
     }
     this.placeCandidates();
   }
@@ -123,20 +138,36 @@ export class Stranded {
    */
   newLines(offsets: readonly number[]): Displacement[] {
     const { lines, atoms } = this;
-    const isGone = new Set(atoms.all.filter((atom) => atom.isTerminator && (this.places.has(atom) || (atom.copy && this.losing.has(atom.copy.link)))).map(({ line }) => line));
+    const isGone = new Set(
+      atoms.all
+        .filter(
+          (atom) => atom.isTerminator && (this.places.has(atom) || (atom.copy && this.losing.has(atom.copy.link))),
+        )
+        .map(({ line }) => line),
+    );
     const ends = new Map<string | undefined, [line: StoredLine, place: Place]>();
-    for (const [id, copies] of this.homes) if (copies.at(-1)!.isTerminator) ends.set(id, [copies.at(-1)!.line, after(copies.at(-1)!)]);
+    for (const [id, copies] of this.homes)
+      if (copies.at(-1)!.isTerminator) ends.set(id, [copies.at(-1)!.line, after(copies.at(-1)!)]);
     const found: Displacement[] = [];
     let previous: StoredLine | undefined;
     lines.forEach((line, i) => {
       if (isGone.has(line)) return;
       const { descriptor, segments, terminator } = line;
       const [home, place] = ends.get(descriptor.after) ?? [];
-      const depthIn = ({ descriptor: { path } }: StoredLine, id: string): number => path.findIndex((node) => node.id === id);
-      const container = home && terminator && descriptor.path.slice(0, -1).reverse().find(({ id }) => depthIn(home, id) >= 0);
+      const depthIn = ({ descriptor: { path } }: StoredLine, id: string): number =>
+        path.findIndex((node) => node.id === id);
+      const container =
+        home &&
+        terminator &&
+        descriptor.path
+          .slice(0, -1)
+          .reverse()
+          .find(({ id }) => depthIn(home, id) >= 0);
       const own = container && segments.find(({ id }) => id === idOf(descriptor));
-      const wasMoved = own && moveOf(container.props)?.[1] !== moveOf(home.descriptor.path[depthIn(home, container.id)]!.props)?.[1];
-      if (!wasMoved || this.homes.has(idOf(descriptor)) || (previous && depthIn(previous, container.id) >= 0)) return void (previous = line);
+      const wasMoved =
+        own && moveOf(container.props)?.[1] !== moveOf(home.descriptor.path[depthIn(home, container.id)]!.props)?.[1];
+      if (!wasMoved || this.homes.has(idOf(descriptor)) || (previous && depthIn(previous, container.id) >= 0))
+        return void (previous = line);
       found.push({ from: offsets[i]! + own.from, to: offsets[i]! + line.length, place: place! });
       ends.set(idOf(descriptor), [home, { at: offsets[i]! + line.length, isAfter: true }]);
     });
@@ -154,7 +185,9 @@ export class Stranded {
   }
 
   private placeCandidates(): void {
-    const terminators = new Map(this.atoms.all.flatMap((atom) => (atom.isTerminator ? [[atom.line, atom] as const] : [])));
+    const terminators = new Map(
+      this.atoms.all.flatMap((atom) => (atom.isTerminator ? [[atom.line, atom] as const] : [])),
+    );
     let ids: Set<string> | undefined;
     let last: { atom: Atom; key: string; place: Place | undefined } | undefined;
     for (const atom of this.candidates) {
@@ -164,17 +197,25 @@ export class Stranded {
       const continues = previous?.place !== undefined && previous.place.at === own?.at;
       let place = own;
       if (id === undefined) {
-        if (previous && (previous.key === key || (isBetweenLines && !previous.atom.isTerminator && !atom.isTerminator))) place = previous.place;
+        if (previous && (previous.key === key || (isBetweenLines && !previous.atom.isTerminator && !atom.isTerminator)))
+          place = previous.place;
       } else if (!continues) {
         // Text that starts a line belongs to that line, wherever it was inserted.
         const end = terminators.get(atom.line);
         const home = this.homes.get(id)?.[0];
         // A terminator that is older than its line's move is from a split. It leaves even if the first half has none of the moved text.
         const isSplit = home && (moveOf(atom.line.descriptor.path.at(-1)!.props)?.[0] ?? 0) < home.copy.link.clock;
-        const leaves = end && ((end.copy && this.losing.has(end.copy.link)) || (this.placeInLine(end) && (isSplit || this.ancestorOf(end).key !== key)));
+        const leaves =
+          end &&
+          ((end.copy && this.losing.has(end.copy.link)) ||
+            (this.placeInLine(end) && (isSplit || this.ancestorOf(end).key !== key)));
         if (idOf(atom.line.descriptor) === id && !leaves) place = undefined;
         else if (home) place = home.line === atom.line ? undefined : before(home);
-        else if (idOf(atom.line.descriptor) !== id && (ids ??= new Set(this.lines.map(({ descriptor }) => idOf(descriptor)))).has(id)) place = undefined;
+        else if (
+          idOf(atom.line.descriptor) !== id &&
+          (ids ??= new Set(this.lines.map(({ descriptor }) => idOf(descriptor)))).has(id)
+        )
+          place = undefined;
       }
       if (place) this.places.set(atom, place);
       last = { atom, key, place };
@@ -189,8 +230,11 @@ export class Stranded {
     if (isInside && this.loose.has(atom) && this.homes.has(idOf(host!.line.descriptor))) return place;
     // Text that is typed in a line can descend from the tombstones of a line that left earlier. It leaves only under the mark of that move.
     const id = host!.copy.link.line;
-    const names = ({ ids, links }: Deletion): boolean => ids.includes(id!) || new Links(Array.isArray(links) ? links : []).all.some(({ line }) => line === id);
-    return movesOver(atom).some((deletion) => !this.inOwnLine.has(atom) || host!.line === atom.line || names(deletion)) ? place : undefined;
+    const names = ({ ids, links }: Deletion): boolean =>
+      ids.includes(id!) || new Links(Array.isArray(links) ? links : []).all.some(({ line }) => line === id);
+    return movesOver(atom).some((deletion) => !this.inOwnLine.has(atom) || host!.line === atom.line || names(deletion))
+      ? place
+      : undefined;
   }
 
   private ancestorOf(atom: Atom): Ancestor {
@@ -204,7 +248,7 @@ export class Stranded {
     const [passed, descended] = [[] as Atom[], new Set<Link | undefined>()];
     let found: Ancestor | undefined;
     let hasPassedTombstone = false;
-    for (let [dot, lineage] = [start, lineageOf(this.text, start)!]; !found; ) {
+    for (let [dot, lineage] = [start, lineageOf(this.text, start)!]; !found;) {
       descended.add(links.byCopy.find(dot)[0]?.[0].link);
       const seq = Math.max(links.byCopy.lastBefore(dot), links.byOriginal.lastBefore(dot), kept.lastBefore(dot));
       const edge = seq >= lineage.first ? { dot: { replica: dot.replica, seq }, isRight: true } : lineage.parent;
@@ -221,7 +265,8 @@ export class Stranded {
       } else {
         found = atom ? { key } : this.follow(edge);
         // The deleted start of the next block can be a right child of moved text, because a split leaves the Fugue tree as it is.
-        if (found?.host) found = { ...found, isInside: edge.isRight ? !hasPassedTombstone : Boolean(found.host.copy.link.line) };
+        if (found?.host)
+          found = { ...found, isInside: edge.isRight ? !hasPassedTombstone : Boolean(found.host.copy.link.line) };
       }
       if (found) break;
       hasPassedTombstone ||= !atom;
@@ -241,13 +286,20 @@ export class Stranded {
     const own = links.byCopy.find(dot)[0];
     const isInLoser = own !== undefined && this.losing.has(own[0].link);
     // A character was deleted from a copy that is still displayed.
-    if (own && !isInLoser && byLink.has(own[0].link) && byDot.find(dot).length === 0) return own[0].link.line ? { key } : undefined;
+    if (own && !isInLoser && byLink.has(own[0].link) && byDot.find(dot).length === 0)
+      return own[0].link.line ? { key } : undefined;
     const original = links.originalOf(dot);
-    const parts = (own ? [own] : []).concat(links.byOriginal.find(original)).map(([{ link, index }, offset]) => ({ link, index: index + offset }));
-    const isBetweenLines = parts.slice(0, own ? 1 : undefined).some(({ link, index }) => link.line && index === (isRight ? link.count - 1 : 0));
+    const parts = (own ? [own] : [])
+      .concat(links.byOriginal.find(original))
+      .map(([{ link, index }, offset]) => ({ link, index: index + offset }));
+    const isBetweenLines = parts
+      .slice(0, own ? 1 : undefined)
+      .some(({ link, index }) => link.line && index === (isRight ? link.count - 1 : 0));
     const [winner, index = 0] = winners.find(original)[0] ?? [];
     if (winner) return { key, place: beside(winner, index, isRight), host: winner, isBetweenLines, isInLoser };
-    const nearest = parts.filter(({ link }) => byLink.has(link)).sort((a, b) => byLink.get(a.link)![0]!.at - byLink.get(b.link)![0]!.at)[0];
+    const nearest = parts
+      .filter(({ link }) => byLink.has(link))
+      .sort((a, b) => byLink.get(a.link)![0]!.at - byLink.get(b.link)![0]!.at)[0];
     if (!nearest) return undefined;
     const copies = byLink.get(nearest.link)!;
     const next = bisect(copies, ({ copy }) => copy.index > nearest.index);

@@ -17,12 +17,22 @@ export interface FormerLines {
 }
 
 /** Runs an undo or a redo, and remembers the lines that the page had before it. */
-export function traceLines({ blocks: { lines }, text, arrangement }: Page, revert: () => boolean): FormerLines & { isDone: boolean } {
-  const ranges = lines.flatMap((line) => line.extent?.segments.map((segment) => ({ line, at: startOf(segment), length: segment.length })) ?? []);
+export function traceLines(
+  { blocks: { lines }, text, arrangement }: Page,
+  revert: () => boolean,
+): FormerLines & { isDone: boolean } {
+  const ranges = lines.flatMap(
+    (line) => line.extent?.segments.map((segment) => ({ line, at: startOf(segment), length: segment.length })) ?? [],
+  );
   let patches: TextPatch[] | undefined = [];
   const stop = (text as TextNode).watchPatches((more) => void (patches = more && patches?.concat(more)));
   const lineAt = (offset: number): Block | undefined => {
-    const old = patches?.reduceRight((index, { at, deleted, inserted }) => (index < at ? index : index < at + inserted.length ? -1 : index - inserted.length + deleted), offset) ?? -1;
+    const old =
+      patches?.reduceRight(
+        (index, { at, deleted, inserted }) =>
+          index < at ? index : index < at + inserted.length ? -1 : index - inserted.length + deleted,
+        offset,
+      ) ?? -1;
     const shown = old < 0 ? old : (arrangement?.toShown(old, "right") ?? old);
     return ranges.find(({ at, length }) => at <= shown && shown < at + length)?.line;
   };
@@ -39,7 +49,10 @@ export function traceLines({ blocks: { lines }, text, arrangement }: Page, rever
  */
 function staysOrphan({ byId }: Page, old: Block, line: StoredLine): boolean {
   const hasLostTable = pathOf(old).some(({ id, node }) => roleOf(node.type) === "table" && !byId.has(id));
-  return line.deletions.some(({ ids, parent, isMove }) => !isMove && (hasLostTable || parent === ROOT) && (ids.includes(old.id) || ids.length === DELETED_IDS_MAX));
+  return line.deletions.some(
+    ({ ids, parent, isMove }) =>
+      !isMove && (hasLostTable || parent === ROOT) && (ids.includes(old.id) || ids.length === DELETED_IDS_MAX),
+  );
 }
 
 /**
@@ -55,12 +68,14 @@ export function keepSurvivors(page: Page, { lines: before, lineAt }: FormerLines
       if (next ? next.line !== segment.line : extent.end) return;
       // Text that has no marker and cannot be traced is from the block before the next one.
       const traced = segment.id === undefined && segment.length > 0 ? lineAt(startOf(segment)) : undefined;
-      const old = traced ?? before[indices.get(segment.id!) ?? (next ? (indices.get(next.id!) ?? 0) : before.length) - 1];
+      const old =
+        traced ?? before[indices.get(segment.id!) ?? (next ? (indices.get(next.id!) ?? 0) : before.length) - 1];
       const descriptor = old?.extent?.end?.terminator?.[BLOCK];
       if (!descriptor || (next && !indices.has(next.id!))) return;
       if (source?.leaf?.isLeftover && staysOrphan(page, old, segment.line)) return;
       const present = page.byId.get(old.id);
-      if (!present || tokenOf(present) !== tokenOf(old)) edits.insert(startOf(segment) + segment.length, "\n", { [BLOCK]: descriptor });
+      if (!present || tokenOf(present) !== tokenOf(old))
+        edits.insert(startOf(segment) + segment.length, "\n", { [BLOCK]: descriptor });
     });
   }
   edits.apply();

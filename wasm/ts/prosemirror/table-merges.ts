@@ -11,13 +11,23 @@ interface Area {
   readonly bottom: number;
 }
 
-const contains = (outer: Area, inner: Area): boolean => outer.left <= inner.left && inner.right <= outer.right && outer.top <= inner.top && inner.bottom <= outer.bottom;
+const contains = (outer: Area, inner: Area): boolean =>
+  outer.left <= inner.left && inner.right <= outer.right && outer.top <= inner.top && inner.bottom <= outer.bottom;
 const hasAllChildren = ({ children, node }: Block): boolean => children.length === node.childCount;
 const cellCount = ({ children }: Block): number => children.reduce((count, row) => count + row.children.length, 0);
 
 function gridOf(table: Block): { areas: Area[]; width: number } {
-  const { columns, width } = place<Block>(table.children.filter(({ node }) => roleOf(node.type) === "row"), ({ node }, name) => node.attrs[name]);
-  const areas = [...columns].map(([cell, [left, right]]) => ({ cell, left, right, top: cell.parent!.index, bottom: cell.parent!.index + spanOf(cell.node.attrs["rowspan"]) }));
+  const { columns, width } = place<Block>(
+    table.children.filter(({ node }) => roleOf(node.type) === "row"),
+    ({ node }, name) => node.attrs[name],
+  );
+  const areas = [...columns].map(([cell, [left, right]]) => ({
+    cell,
+    left,
+    right,
+    top: cell.parent!.index,
+    bottom: cell.parent!.index + spanOf(cell.node.attrs["rowspan"]),
+  }));
   return { areas, width };
 }
 
@@ -26,11 +36,19 @@ export function mergedCells(after: Blocks, old: ReadonlyMap<Block, Block>): Map<
   const merged = new Map<Block, Block>();
   for (const table of after.all) {
     const before = roleOf(table.node.type) === "table" ? old.get(table) : undefined;
-    if (before?.children.length !== table.children.length || ![table, ...table.children].every(hasAllChildren) || cellCount(table) >= cellCount(before)) continue;
+    if (
+      before?.children.length !== table.children.length ||
+      ![table, ...table.children].every(hasAllChildren) ||
+      cellCount(table) >= cellCount(before)
+    )
+      continue;
     const [was, is] = [gridOf(before), gridOf(table)];
     if (was.width !== is.width) continue;
     for (const area of is.areas) {
-      const parts = area.right - area.left > 1 || area.bottom - area.top > 1 ? was.areas.filter((part) => contains(area, part)) : [];
+      const parts =
+        area.right - area.left > 1 || area.bottom - area.top > 1
+          ? was.areas.filter((part) => contains(area, part))
+          : [];
       if (parts.length > 1) for (const { cell } of parts) merged.set(cell, area.cell);
     }
   }

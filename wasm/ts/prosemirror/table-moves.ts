@@ -26,13 +26,19 @@ export function reorderings(before: Node, after: Node, range: Hunk): Change[] | 
   if (old.length !== now.length) return undefined;
   const changes: Change[][] = [];
   let { fromA, fromB } = range;
-  const diffUpTo = (toA: number, toB: number): Hunk[] => (fromA <= toA && fromB <= toB && (fromA < toA || fromB < toB) ? narrow(before, after, [{ fromA, toA, fromB, toB }]) : []);
+  const diffUpTo = (toA: number, toB: number): Hunk[] =>
+    fromA <= toA && fromB <= toB && (fromA < toA || fromB < toB)
+      ? narrow(before, after, [{ fromA, toA, fromB, toB }])
+      : [];
   old.forEach((a, i) => {
     const b = now[i]!;
     const { nodeSize } = a.node;
     if (nodeSize !== b.node.nodeSize || a.node === b.node || (changes.length > 0 && a.pos < fromA)) return;
     // A table that extends beyond the range must be the same table on both sides.
-    const [lead, tail] = [[a.pos - fromA, b.pos - fromB], [range.toA - a.pos - nodeSize, range.toB - b.pos - nodeSize]];
+    const [lead, tail] = [
+      [a.pos - fromA, b.pos - fromB],
+      [range.toA - a.pos - nodeSize, range.toB - b.pos - nodeSize],
+    ];
     if ([lead, tail].some(([x, y]) => x !== y && Math.min(x!, y!) < 0)) return;
     const moves = movesBetween(a, b);
     if (!moves) return;
@@ -60,27 +66,47 @@ function childrenOf({ node, pos }: Part): Part[] {
 /** The rows of a table, and the cells that start in each of its columns. */
 function axesOf(table: Part): Part[][][] {
   const rows = childrenOf(table).filter(({ node }) => roleOf(node.type) === "row");
-  const { columns, width } = place<Part>(rows.map((row) => ({ children: childrenOf(row) })), ({ node }, name) => node.attrs[name]);
+  const { columns, width } = place<Part>(
+    rows.map((row) => ({ children: childrenOf(row) })),
+    ({ node }, name) => node.attrs[name],
+  );
   const cells = Array.from({ length: width }, (): Part[] => []);
   for (const [cell, [from]] of columns) cells[from]!.push(cell);
   return [rows.map((row) => [row]), cells];
 }
 
 /** Leaves out a cell's type and attributes, because editors keep headers and column widths in place. */
-const contentKey = (node: Node): unknown => (roleOf(node.type) === "row" ? node.children.map(contentKey) : [node.attrs["colspan"], node.attrs["rowspan"], node.content.toJSON()]);
+const contentKey = (node: Node): unknown =>
+  roleOf(node.type) === "row"
+    ? node.children.map(contentKey)
+    : [node.attrs["colspan"], node.attrs["rowspan"], node.content.toJSON()];
 
 /** The moves that turn one table into another of the same size, if moves of rows alone or of columns alone do. */
 export function movesBetween(a: Part, b: Part): Change[] | undefined {
   const [old, now] = [axesOf(a), axesOf(b)];
   // A caption or another child that is no row would have to be compared too.
-  if (old[0]!.length !== a.node.childCount || now[0]!.length !== b.node.childCount || a.node.childCount !== b.node.childCount) return undefined;
+  if (
+    old[0]!.length !== a.node.childCount ||
+    now[0]!.length !== b.node.childCount ||
+    a.node.childCount !== b.node.childCount
+  )
+    return undefined;
   for (const axis of [0, 1]) {
     const keysOf = (table: Part, groups: Part[][]): string[] =>
-      groups.map((parts) => keyOf(parts.map(({ node, pos }) => [axis === 1 && table.node.resolve(pos - table.pos - 1).index(0), contentKey(node)])));
+      groups.map((parts) =>
+        keyOf(
+          parts.map(({ node, pos }) => [
+            axis === 1 && table.node.resolve(pos - table.pos - 1).index(0),
+            contentKey(node),
+          ]),
+        ),
+      );
     const order = permutation(keysOf(a, old[axis]!), keysOf(b, now[axis]!));
     if (!order) continue;
     const staying = longestAscending(order);
-    const moves = order.flatMap((from, to) => (staying.has(to) ? [] : now[axis]![to]!.map((part, i) => [old[axis]![from]![i]!, part] as const)));
+    const moves = order.flatMap((from, to) =>
+      staying.has(to) ? [] : now[axis]![to]!.map((part, i) => [old[axis]![from]![i]!, part] as const),
+    );
     return moves.length > 0 ? changesFor(moves, b.pos - a.pos) : undefined;
   }
   return undefined;

@@ -18,11 +18,20 @@ type Grid = readonly (readonly string[])[];
 export function reorderingStages(before: Node, after: Node, replaced: readonly Hunk[]): Node[] {
   if (!replaced.some(({ fromB, toB }) => fromB < toB) || !replaced.some((hunk) => removesCell(before, hunk))) return [];
   const [first, last] = [replaced[0]!, replaced.at(-1)!];
-  const [old, now] = [outermost(tablesIn(before, first.fromA, last.toA)), outermost(tablesIn(after, first.fromB, last.toB))];
+  const [old, now] = [
+    outermost(tablesIn(before, first.fromA, last.toA)),
+    outermost(tablesIn(after, first.fromB, last.toB)),
+  ];
   if (old.length !== now.length) return [];
   const edited = old.flatMap((a, i) => {
     const b = now[i]!;
-    if (a.node.eq(b.node) || !isPlain(a.node) || !isPlain(b.node) || (a.node.nodeSize === b.node.nodeSize && movesBetween(a, b))) return [];
+    if (
+      a.node.eq(b.node) ||
+      !isPlain(a.node) ||
+      !isPlain(b.node) ||
+      (a.node.nodeSize === b.node.nodeSize && movesBetween(a, b))
+    )
+      return [];
     const [was, is] = [gridOf(a.node), gridOf(b.node)];
     return { pos: a.pos, rows: newOrder(was, is), columns: newOrder(transpose(was), transpose(is)) };
   });
@@ -56,14 +65,20 @@ function removesCell(doc: Node, { fromA, toA }: Hunk): boolean {
 
 function outermost(tables: readonly Part[]): Part[] {
   const found: Part[] = [];
-  for (const table of tables) if (found.length === 0 || table.pos >= found.at(-1)!.pos + found.at(-1)!.node.nodeSize) found.push(table);
+  for (const table of tables)
+    if (found.length === 0 || table.pos >= found.at(-1)!.pos + found.at(-1)!.node.nodeSize) found.push(table);
   return found;
 }
 
 /** Whether a table is a full grid without merged cells. */
 function isPlain({ children: rows }: Node): boolean {
   const isSingle = ({ attrs }: Node): boolean => spanOf(attrs["colspan"]) === 1 && spanOf(attrs["rowspan"]) === 1;
-  return rows.length > 0 && rows.every((row) => roleOf(row.type) === "row" && row.childCount === rows[0]!.childCount && row.children.every(isSingle));
+  return (
+    rows.length > 0 &&
+    rows.every(
+      (row) => roleOf(row.type) === "row" && row.childCount === rows[0]!.childCount && row.children.every(isSingle),
+    )
+  );
 }
 
 const gridOf = (table: Node): Grid => table.children.map((row) => row.children.map(({ textContent }) => textContent));
@@ -87,13 +102,18 @@ function pairRows(old: Grid, now: Grid): (number | undefined)[] {
   const [inOld, inNew] = [uniqueTexts(old), uniqueTexts(now)];
   const witnesses = (texts: readonly string[]): string[] => texts.filter((text) => inOld.has(text) && inNew.has(text));
   return now.map((texts) => {
-    const sources = witnesses(texts).map((text) => inOld.get(text)!).sort((a, b) => a - b);
+    const sources = witnesses(texts)
+      .map((text) => inOld.get(text)!)
+      .sort((a, b) => a - b);
     // A value that fills more than half of a sorted list is its median.
     const source = sources[sources.length >> 1];
     if (source === undefined) return undefined;
     const [votes, known] = [sources.filter((row) => row === source).length, new Set(old[source])];
     const isMajority = votes * 2 > Math.max(sources.length, witnesses(old[source]!).length);
-    return isMajority && texts.filter((text) => known.has(text)).length * 2 >= Math.min(texts.length, old[source]!.length) ? source : undefined;
+    return isMajority &&
+      texts.filter((text) => known.has(text)).length * 2 >= Math.min(texts.length, old[source]!.length)
+      ? source
+      : undefined;
   });
 }
 

@@ -3,7 +3,18 @@ import type { TextNode } from "../text.js";
 import type { Attributes } from "../types.js";
 import type { Arrangement, Part } from "./arrangement.js";
 import { Edits } from "./edits.js";
-import { BLOCK, COPY, DELETED, DELETED_IDS_MAX, MOVE, ROOT, decodeDescriptor, encodeDescriptor, idOf, isDeletion } from "./format.js";
+import {
+  BLOCK,
+  COPY,
+  DELETED,
+  DELETED_IDS_MAX,
+  MOVE,
+  ROOT,
+  decodeDescriptor,
+  encodeDescriptor,
+  idOf,
+  isDeletion,
+} from "./format.js";
 import type { Page } from "./page.js";
 import { changedKeys } from "./values.js";
 
@@ -37,9 +48,19 @@ function store({ schema, text, random }: Page, { shown, hidden, gaps, clock }: A
     isWholeLine &&= rewrite === "copy";
     if (rewrite === "new") edits.insert(at, insert, attributes);
     else if (rewrite && !isTerminator) edits.insert(at, insert, attributes, { from: part.at, clock });
-    else if (rewrite) edits.insert(at, insert, part.place ? attributes : asMoved(attributes, clock, random), { from: part.at, clock, line: isWholeLine ? idOf(part.line.descriptor) : "" });
+    else if (rewrite)
+      edits.insert(at, insert, part.place ? attributes : asMoved(attributes, clock, random), {
+        from: part.at,
+        clock,
+        line: isWholeLine ? idOf(part.line.descriptor) : "",
+      });
     else {
-      if (attributes !== stored) edits.mark(part.at, part.length, Object.fromEntries(changedKeys(stored, attributes).map((name) => [name, attributes[name] ?? null])));
+      if (attributes !== stored)
+        edits.mark(
+          part.at,
+          part.length,
+          Object.fromEntries(changedKeys(stored, attributes).map((name) => [name, attributes[name] ?? null])),
+        );
       at = part.at + part.length;
     }
     isWholeLine ||= isTerminator;
@@ -66,11 +87,18 @@ function asMoved(attributes: Attributes, clock: number, random: () => number): A
   if (descriptor.isLegacy) return attributes;
   const { id, props } = descriptor.path.at(-1)!;
   const moved = { id, props: { ...props, [MOVE]: [clock, random().toString(36).slice(2, 11), 0] } };
-  return { ...attributes, [BLOCK]: encodeDescriptor({ ...descriptor, path: [...descriptor.path.slice(0, -1), moved] }) };
+  return {
+    ...attributes,
+    [BLOCK]: encodeDescriptor({ ...descriptor, path: [...descriptor.path.slice(0, -1), moved] }),
+  };
 }
 
 /** The last resort for links that contradict each other, as forged ones can. The text is then displayed as it is stored. */
 function unlink({ text }: Page): void {
-  const names = text.toDelta().flatMap(({ attributes = {} }) => Object.keys(attributes).filter((name) => name.startsWith(DELETED) && isDeletion(attributes[name])));
+  const names = text
+    .toDelta()
+    .flatMap(({ attributes = {} }) =>
+      Object.keys(attributes).filter((name) => name.startsWith(DELETED) && isDeletion(attributes[name])),
+    );
   for (const name of new Set([COPY, ...names])) text.unmark(0, text.length, name);
 }

@@ -72,7 +72,10 @@ function mergeNodes(schema: Schema, leaves: readonly Leaf[], registers: Register
   const nodes = new Map<string, StoredNode>();
   // A `parent` register holds the parent's descriptor, which may be the only one left of it. The loop visits what it appends.
   const sources: Pick<Leaf, "descriptor" | "parent">[] = [...leaves];
-  for (const { descriptor: { path, isLegacy = false }, parent: outermost = ROOT } of sources) {
+  for (const {
+    descriptor: { path, isLegacy = false },
+    parent: outermost = ROOT,
+  } of sources) {
     path.forEach(({ id, props: initial }, depth) => {
       if (nodes.has(id) || id === ROOT) return;
       // Writing a register upgrades the line, so a legacy descriptor is the newer of the two.
@@ -92,13 +95,23 @@ function mergeNodes(schema: Schema, leaves: readonly Leaf[], registers: Register
 export type Interruption = readonly [first: Leaf, resumed: Leaf];
 
 /** Returns the page's top-level nodes, and adds the content of deleted cells to `hidden`. */
-export function buildTree(schema: Schema, { leaves, hidden, deleted }: Omit<Leaves, "losers" | "winners">, registers: Registers, onInterruption: (lines: Interruption) => void): TreeNode[] {
+export function buildTree(
+  schema: Schema,
+  { leaves, hidden, deleted }: Omit<Leaves, "losers" | "winners">,
+  registers: Registers,
+  onInterruption: (lines: Interruption) => void,
+): TreeNode[] {
   const nodes = mergeNodes(schema, leaves, registers);
   const builder = new TreeBuilder(onInterruption);
   for (const leaf of leaves) {
     const path: StoredNode[] = [];
     // Concurrent moves can form a cycle, which is cut where it closes.
-    for (let node = nodes.get(idOf(leaf.descriptor)); node && path.length <= DEPTH_MAX && !path.includes(node); node = nodes.get(node.parent)) path.unshift(node);
+    for (
+      let node = nodes.get(idOf(leaf.descriptor));
+      node && path.length <= DEPTH_MAX && !path.includes(node);
+      node = nodes.get(node.parent)
+    )
+      path.unshift(node);
     if (isDeletedCell(path, leaf, deleted)) hidden.push(leaf);
     else builder.add(path, leaf);
   }
@@ -139,7 +152,11 @@ class TreeBuilder {
     if (earlier) this.onInterruption([earlier.first!, leaf]);
     if (earlier?.parent === parent && !earlier.leaf && this.reopen(earlier, path, descriptor)) return earlier;
     if (!current || current.leaf || (roleOf(node.type) && !current.stored.isLegacy)) return undefined;
-    if (current.stored.props["type"] !== node.props["type"] && !(node.type && current.stored.type?.spec.content === node.type.spec.content)) return undefined;
+    if (
+      current.stored.props["type"] !== node.props["type"] &&
+      !(node.type && current.stored.type?.spec.content === node.type.spec.content)
+    )
+      return undefined;
     // The author saw the line continue a container, which has since been split, joined or replaced.
     if (descriptor.path.slice(0, descriptor.shared).some(({ id }) => id === node.id)) return current;
     if (current.id === current.stored.id || earlier || !path[1]!.wasMoved) return undefined;
@@ -163,13 +180,17 @@ class TreeBuilder {
     if (next.first!.descriptor.isLegacy && !role) return false;
     const anchor = next.first!.descriptor.after;
     const isSplitOff = ({ first }: Branch): boolean => !role && first!.segments[0]?.descriptor !== undefined;
-    if (!isSplitOff(container) && (anchor === undefined || (this.byId.has(anchor) && !this.contains(container, anchor)))) {
+    if (
+      !isSplitOff(container) &&
+      (anchor === undefined || (this.byId.has(anchor) && !this.contains(container, anchor)))
+    ) {
       // The other lines were inserted before the container.
       siblings.push(...siblings.splice(index, 1));
     } else if (!role && path.slice(1).some(({ wasMoved }) => wasMoved)) {
       // They were inserted between blocks that were being wrapped.
       if (next.stored.type === container.stored.type) return false;
-      for (const child of siblings.splice(index + 1)) container.children.push((container.current = Object.assign(child, { parent: container })));
+      for (const child of siblings.splice(index + 1))
+        container.children.push((container.current = Object.assign(child, { parent: container })));
     } else if (isSplitOff(next)) {
       // They were split off the container's last line, and text must keep its order.
       return false;

@@ -7,11 +7,17 @@ import type { TreeNode } from "./tree.js";
 
 function unknownAround(source: TreeNode | undefined): NodeRecord[] {
   const parent = source?.parent;
-  return parent?.stored && !parent.stored.type ? [...unknownAround(parent), { id: parent.id, props: parent.stored.props }] : [];
+  return parent?.stored && !parent.stored.type
+    ? [...unknownAround(parent), { id: parent.id, props: parent.stored.props }]
+    : [];
 }
 
 /** For each new block that has any, the unknown containers between it and its displayed parent, outermost first. */
-export function unknownContainers(before: Blocks, after: Blocks, { old, terminators }: Matching): Map<Block, NodeRecord[]> {
+export function unknownContainers(
+  before: Blocks,
+  after: Blocks,
+  { old, terminators }: Matching,
+): Map<Block, NodeRecord[]> {
   const containers = new Map<Block, NodeRecord[]>();
   if (!before.all.some(({ source }) => source?.parent?.stored && !source.parent.stored.type)) return containers;
   const firstLine = (block: Block): Block => (block.children[0] ? firstLine(block.children[0]) : block);

@@ -18,7 +18,8 @@ export function isObject(value: unknown): value is Attributes {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-export const isStrings = (value: unknown): value is string[] => Array.isArray(value) && value.every((item) => typeof item === "string");
+export const isStrings = (value: unknown): value is string[] =>
+  Array.isArray(value) && value.every((item) => typeof item === "string");
 
 /** `JSON.stringify` that also accepts a `bigint`. */
 export function keyOf(value: unknown): string {
@@ -57,11 +58,14 @@ function convert(value: unknown, depth: number, total: { bytes: number }): Value
   if (total.bytes > CONVERTED_BYTES_MAX) throw tooLarge();
   if (depth > DEPTH_MAX) throw new DriftwoodError("LIMIT_DEPTH", `the value is nested deeper than ${DEPTH_MAX} levels`);
   if (value === undefined || value === null) return null;
-  if (typeof value === "string" && LONE_SURROGATE.test(value)) throw new DriftwoodError("SPLIT_SURROGATE", "the value contains half a surrogate pair");
-  if (["string", "number", "boolean", "bigint"].includes(typeof value) || value instanceof Uint8Array) return value as Value;
+  if (typeof value === "string" && LONE_SURROGATE.test(value))
+    throw new DriftwoodError("SPLIT_SURROGATE", "the value contains half a surrogate pair");
+  if (["string", "number", "boolean", "bigint"].includes(typeof value) || value instanceof Uint8Array)
+    return value as Value;
   if (Array.isArray(value)) return Array.from(value, (item) => convert(item, depth + 1, total));
   const prototype: unknown = Object.getPrototypeOf(value);
-  if (prototype && Object.getPrototypeOf(prototype)) throw new DriftwoodError("INVALID_VALUE", "the value is not plain data");
+  if (prototype && Object.getPrototypeOf(prototype))
+    throw new DriftwoodError("INVALID_VALUE", "the value is not plain data");
   for (const name of Object.keys(value)) total.bytes += name.length;
   const entries = Object.entries(value).filter(([, part]) => part !== undefined);
   return Object.fromEntries(entries.map(([name, part]) => [name, convert(part, depth + 1, total)]));
@@ -72,11 +76,13 @@ export function checkSize(value: Value, limit = VALUE_BYTES_MAX): void {
   if (sizeOf(value) > limit) throw tooLarge();
 }
 
-const tooLarge = (): DriftwoodError => new DriftwoodError("LIMIT_VALUE", "the value exceeds the limit of 512 KiB; upload large files and store their URL");
+const tooLarge = (): DriftwoodError =>
+  new DriftwoodError("LIMIT_VALUE", "the value exceeds the limit of 512 KiB; upload large files and store their URL");
 
 /** An upper bound of the encoded size. */
 function sizeOf(value: Value): number {
-  if (typeof value === "string") return 4 + (/[\u0080-\uffff]/.test(value) ? new TextEncoder().encode(value).length : value.length);
+  if (typeof value === "string")
+    return 4 + (/[\u0080-\uffff]/.test(value) ? new TextEncoder().encode(value).length : value.length);
   if (value instanceof Uint8Array) return 4 + value.length;
   if (typeof value !== "object" || value === null) return 11;
   const parts = (Array.isArray(value) ? value : Object.entries(value).flat()) as Value[];

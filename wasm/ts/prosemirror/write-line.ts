@@ -42,24 +42,39 @@ function withFirstCharacterApart(runs: readonly Run[]): readonly Run[] {
   const [head = ""] = first?.text ?? "";
   if (!first || head === first.text) return runs;
   const { text, kept, copied } = first;
-  return [{ ...first, text: head }, { ...first, text: text.slice(head.length), kept: kept && { ...kept, at: kept.at + head.length }, copied: copied && { ...copied, at: copied.at + head.length } }, ...others];
+  return [
+    { ...first, text: head },
+    {
+      ...first,
+      text: text.slice(head.length),
+      kept: kept && { ...kept, at: kept.at + head.length },
+      copied: copied && { ...copied, at: copied.at + head.length },
+    },
+    ...others,
+  ];
 }
 
 /** The marker that a run needs because it resumes its block in another stored line than that of the `previous` kept run. */
 function resumingMarker({ source, at }: NonNullable<Run["kept"]>, previous: Run["kept"]): Value {
   const { id, extent } = source.line;
   if (previous?.source.line !== source.line || extent!.segments.length === 1) return null;
-  const [before, own] = [previous.at, at].map((offset) => extent!.segments.find((segment) => startOf(segment) <= offset && offset < startOf(segment) + segment.length));
+  const [before, own] = [previous.at, at].map((offset) =>
+    extent!.segments.find((segment) => startOf(segment) <= offset && offset < startOf(segment) + segment.length),
+  );
   return own?.id === id && own.line !== before?.line ? (source.attributes[START] ?? id) : null;
 }
 
 /** Returns the offset after the line. The caller deletes the characters that are not kept. */
-export function writeLine(edits: Edits, { node, runs, start, end, marker, structure, copied, inherited }: LineContent): number {
+export function writeLine(
+  edits: Edits,
+  { node, runs, start, end, marker, structure, copied, inherited }: LineContent,
+): number {
   const isVerbatim = node.type.whitespace === "pre" || node.textContent.includes("\n");
   /** The structural marks that a kept character must change. */
   const restructure = (stored: Attributes, own: Attributes): Attributes => {
     const wanted: Record<string, Value> = { ...structure?.registers, ...own };
-    if (structure) for (const name in stored) if ((parseRegisterName(name)?.[0] ?? ROOT) !== ROOT) wanted[name] ??= null;
+    if (structure)
+      for (const name in stored) if ((parseRegisterName(name)?.[0] ?? ROOT) !== ROOT) wanted[name] ??= null;
     return Object.fromEntries(Object.entries(wanted).filter(([name, value]) => !isSame(stored[name] ?? null, value)));
   };
   const fresh = (own: Attributes): Attributes => ({ ...inherited, ...structure?.registers, ...own });
@@ -69,12 +84,22 @@ export function writeLine(edits: Edits, { node, runs, start, end, marker, struct
   withFirstCharacterApart(runs).forEach((run, i) => {
     const { node: inline, text, kept } = run;
     if (!kept) {
-      const own = { ...encodeMarks(inline.marks), ...(i === 0 && marker !== null && { [START]: marker }), ...(isVerbatim && { [VERBATIM]: true }) };
+      const own = {
+        ...encodeMarks(inline.marks),
+        ...(i === 0 && marker !== null && { [START]: marker }),
+        ...(isVerbatim && { [VERBATIM]: true }),
+      };
       return edits.insert(at, text || encodeEmbed(inline), fresh(own), run.copied && { from: run.copied.at });
     }
     const { node: old, attributes } = kept.source;
-    const own = { [START]: i === 0 ? marker : resumingMarker(kept, previous), ...(structure && { [VERBATIM]: isVerbatim || null }) };
-    edits.mark(kept.at, storedLength(run), { ...inlineChanges(old, inline, attributes), ...restructure(attributes, own) });
+    const own = {
+      [START]: i === 0 ? marker : resumingMarker(kept, previous),
+      ...(structure && { [VERBATIM]: isVerbatim || null }),
+    };
+    edits.mark(kept.at, storedLength(run), {
+      ...inlineChanges(old, inline, attributes),
+      ...restructure(attributes, own),
+    });
     at = kept.at + storedLength(run);
     previous = kept;
   });

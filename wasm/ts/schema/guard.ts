@@ -43,7 +43,10 @@ export class Guard {
   /** Whether a local write has happened since the last call of {@link recordVersion}. */
   hasWritten = false;
 
-  constructor(private readonly document: DocumentFace, private readonly session: Session) {
+  constructor(
+    private readonly document: DocumentFace,
+    private readonly session: Session,
+  ) {
     this.#versions = document.set(VERSIONS);
   }
 
@@ -85,7 +88,8 @@ export class Guard {
   recordVersion(): void {
     if (!this.hasWritten) return;
     this.hasWritten = false;
-    if (highestVersion(this.#versions.toJSON()) < this.#version) this.#writePrechecked(() => this.#versions.add(this.#version), false);
+    if (highestVersion(this.#versions.toJSON()) < this.#version)
+      this.#writePrechecked(() => this.#versions.add(this.#version), false);
   }
 
   get #isOutdated(): boolean {
@@ -96,7 +100,13 @@ export class Guard {
   beginWrite(): void {
     if (this.#isOutdated) throw tooNew(this.document.name);
     if (this.#schema === undefined || this.#isPrechecked || !this.session.inTransaction) return;
-    this.#pending ??= { before: this.document.toJSON(), hadWritten: this.hasWritten, rollBack: this.session.savepoint(), hasReversal: false, hasDeletion: false };
+    this.#pending ??= {
+      before: this.document.toJSON(),
+      hadWritten: this.hasWritten,
+      rollBack: this.session.savepoint(),
+      hasReversal: false,
+      hasDeletion: false,
+    };
   }
 
   /** An outdated client may still apply its seeds, and its validator does not describe the content. */
@@ -171,11 +181,16 @@ export class Guard {
     const [after, keepsFields] = [this.document.toJSON(), hasDeletion || !hasReversal];
     if (this.#schema === undefined || after === before) return;
     const issues = findIssues(this.#schema, after);
-    if (issues.length > 0) refuse(addedIssues(this.#schema, { before, after, paths: changedPaths(before, after), keepsFields }, issues));
+    if (issues.length > 0)
+      refuse(addedIssues(this.#schema, { before, after, paths: changedPaths(before, after), keepsFields }, issues));
   }
 
   checkSet(map: AnyNode, key: string, value: unknown): void {
-    this.#check(map, (entries: object) => ({ ...entries, [key]: asStored(value) }), ([step]) => step === key);
+    this.#check(
+      map,
+      (entries: object) => ({ ...entries, [key]: asStored(value) }),
+      ([step]) => step === key,
+    );
   }
 
   checkDelete(map: AnyNode, key: string): void {
@@ -186,16 +201,26 @@ export class Guard {
       return;
     }
     if (!Object.hasOwn(map.toJSON(), key)) return;
-    this.#check(map, ({ [key]: _deleted, ...entries }: Record<string, unknown>) => entries, ([step]) => step === key);
+    this.#check(
+      map,
+      ({ [key]: _deleted, ...entries }: Record<string, unknown>) => entries,
+      ([step]) => step === key,
+    );
   }
 
   checkSplice(list: AnyNode, at: number, deleted: number, values: readonly unknown[]): void {
     const isWritten: IsWritten = ([index]) => Number(index) >= at && Number(index) < at + values.length;
-    this.#check(list, (old: unknown[]) => [...old.slice(0, at), ...values.map((value) => asStored(value)), ...old.slice(at + deleted)], values.length > 0 ? isWritten : undefined);
+    this.#check(
+      list,
+      (old: unknown[]) => [...old.slice(0, at), ...values.map((value) => asStored(value)), ...old.slice(at + deleted)],
+      values.length > 0 ? isWritten : undefined,
+    );
   }
 
   checkPatches(text: AnyNode, patches: readonly TextPatch[]): void {
-    this.#check(text, (old: string) => patches.reduce((now, { at, deleted, inserted }) => now.slice(0, at) + inserted + now.slice(at + deleted), old));
+    this.#check(text, (old: string) =>
+      patches.reduce((now, { at, deleted, inserted }) => now.slice(0, at) + inserted + now.slice(at + deleted), old),
+    );
   }
 
   checkIncrement(counter: AnyNode, amount: number): void {
@@ -205,7 +230,12 @@ export class Guard {
   checkMembership(set: AnyNode, given: unknown, isMember: boolean): void {
     const value = asStored(given);
     const others = (old: unknown[]): unknown[] => old.filter((other) => !isSameValue(other, value));
-    if (isMember) this.#check(set, (old: unknown[]) => [value, ...others(old)], ([index]) => index === 0);
+    if (isMember)
+      this.#check(
+        set,
+        (old: unknown[]) => [value, ...others(old)],
+        ([index]) => index === 0,
+      );
     else this.#check(set, others);
   }
 
@@ -213,7 +243,13 @@ export class Guard {
    * Checks the combined result of several writes to a container, and then makes them as one transaction. Unless that prediction
    * is exact, the transaction's true result is checked too.
    */
-  checkAndWrite<T>(node: AnyNode, result: (asStored: (value: unknown) => unknown) => unknown, isWritten: IsWritten | undefined, write: () => T, isExact = true): T {
+  checkAndWrite<T>(
+    node: AnyNode,
+    result: (asStored: (value: unknown) => unknown) => unknown,
+    isWritten: IsWritten | undefined,
+    write: () => T,
+    isExact = true,
+  ): T {
     this.#check(node, () => result(asStored), isWritten);
     return this.session.transact(() => {
       if (!isExact) this.beginWrite();
@@ -243,9 +279,18 @@ export class Guard {
     const after = predict(before, node, result(node.toJSON() as T));
     if (after === undefined) return;
     const issues = findIssues(this.#schema, after.content);
-    const written = issues.filter(({ path }) => path.length > after.path.length && isWithin(path, after.path) && isWritten?.(path.slice(after.path.length)));
+    const written = issues.filter(
+      ({ path }) =>
+        path.length > after.path.length && isWithin(path, after.path) && isWritten?.(path.slice(after.path.length)),
+    );
     refuse(written);
-    refuse(addedIssues(this.#schema, { before, after: after.content, paths: [after.path], keepsFields: false }, inTransaction ? issues.filter(isThrown) : issues));
+    refuse(
+      addedIssues(
+        this.#schema,
+        { before, after: after.content, paths: [after.path], keepsFields: false },
+        inTransaction ? issues.filter(isThrown) : issues,
+      ),
+    );
   }
 }
 
@@ -253,5 +298,8 @@ const isThrown = ({ kind }: Finding): boolean => kind === "thrown";
 
 function refuse(issues: readonly Finding[]): void {
   if (issues.some(isThrown)) throw new DriftwoodError("INVALID_ARGUMENT", NOT_SYNCHRONOUS);
-  if (issues.length > 0) throw new DriftwoodError("INVALID_EDIT", `the schema refuses this edit: ${describe(issues)}`, { cause: forApp(issues) });
+  if (issues.length > 0)
+    throw new DriftwoodError("INVALID_EDIT", `the schema refuses this edit: ${describe(issues)}`, {
+      cause: forApp(issues),
+    });
 }

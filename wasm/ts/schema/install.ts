@@ -21,7 +21,10 @@ export function installSchemas(): void {
 function prepare(options: SchemaOptions): SchemaSupport {
   const { schema, schemaVersion } = options;
   if (schema !== undefined && typeof schema?.["~standard"]?.validate !== "function") {
-    throw new DriftwoodError("INVALID_ARGUMENT", "schema must be a Standard Schema validator, such as one of Zod or Valibot");
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "schema must be a Standard Schema validator, such as one of Zod or Valibot",
+    );
   }
   if (schemaVersion !== undefined && !(Number.isSafeInteger(schemaVersion) && schemaVersion >= 0)) {
     throw new DriftwoodError("INVALID_ARGUMENT", "schemaVersion must be a non-negative integer");

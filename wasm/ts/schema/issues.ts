@@ -32,7 +32,10 @@ export function describe(issues: readonly SchemaIssue[]): string {
 }
 
 export function tooNew(name: string): DriftwoodError {
-  return new DriftwoodError("SCHEMA_TOO_NEW", `"${name}" is read-only, because a client with a higher schemaVersion has edited it; update the app`);
+  return new DriftwoodError(
+    "SCHEMA_TOO_NEW",
+    `"${name}" is read-only, because a client with a higher schemaVersion has edited it; update the app`,
+  );
 }
 
 /** Makes one error for each new issue of a document, and one for the first document of a higher version. */
@@ -50,6 +53,10 @@ export class Reporter {
       return tooNew(name);
     }
     if (paths.every((path) => known?.has(path))) return undefined;
-    return new DriftwoodError("INVALID_CONTENT", `"${name}" does not match its schema; skip or repair ${describe(issues)}`, { cause: issues });
+    return new DriftwoodError(
+      "INVALID_CONTENT",
+      `"${name}" does not match its schema; skip or repair ${describe(issues)}`,
+      { cause: issues },
+    );
   }
 }

@@ -70,12 +70,16 @@ function emptyRoots(schema: Schema): Content {
   let roots = emptyRootsOf.get(schema);
   if (roots !== undefined) return roots;
   const required = new Set(run(schema, {})?.flatMap((issue) => pathOf(issue).slice(0, 1)));
-  roots = Object.fromEntries([...required].map((name) => {
-    const issuesOf = (value: unknown): StandardIssue[] | undefined => run(schema, { [name]: value })?.filter((issue) => pathOf(issue)[0] === name);
-    const [wrongType] = issuesOf(false) ?? [];
-    const fits = (issue: StandardIssue): boolean => pathOf(issue).length === 1 && (issue.code ?? issue.type) !== (wrongType?.code ?? wrongType?.type);
-    return [name, EMPTY_CONTAINERS.find((value) => issuesOf(value)?.every(fits))];
-  }));
+  roots = Object.fromEntries(
+    [...required].map((name) => {
+      const issuesOf = (value: unknown): StandardIssue[] | undefined =>
+        run(schema, { [name]: value })?.filter((issue) => pathOf(issue)[0] === name);
+      const [wrongType] = issuesOf(false) ?? [];
+      const fits = (issue: StandardIssue): boolean =>
+        pathOf(issue).length === 1 && (issue.code ?? issue.type) !== (wrongType?.code ?? wrongType?.type);
+      return [name, EMPTY_CONTAINERS.find((value) => issuesOf(value)?.every(fits))];
+    }),
+  );
   emptyRootsOf.set(schema, roots);
   return roots;
 }
@@ -88,8 +92,12 @@ export function hidesRules(schema: Schema, root: string | number): boolean {
 
 /** Whether an issue is a union's, and a member of the union lacks only fields. Valibot does not tell the members apart. */
 function isIncomplete(issue: StandardIssue, value: unknown): boolean {
-  const lacksField = (inner: StandardIssue): boolean => isMissing(value, pathOf(inner)) || isIncomplete(inner, valueAt(value, pathOf(inner)));
-  return issue.errors?.some((member) => member.every(lacksField)) ?? (issue.type === "union" && issue.issues?.some(lacksField) === true);
+  const lacksField = (inner: StandardIssue): boolean =>
+    isMissing(value, pathOf(inner)) || isIncomplete(inner, valueAt(value, pathOf(inner)));
+  return (
+    issue.errors?.some((member) => member.every(lacksField)) ??
+    (issue.type === "union" && issue.issues?.some(lacksField) === true)
+  );
 }
 
 /** Rules see an unwritten root container as empty, and the container itself has no issues. */
@@ -99,10 +107,14 @@ export function validate(schema: Schema, content: Content): Finding[] {
   let thrown: Path[] = [];
   if (issues === undefined) {
     if (run(schema, false) === undefined) throw new DriftwoodError("INVALID_ARGUMENT", NOT_SYNCHRONOUS);
-    thrown = Object.keys(content).filter((name) => run(schema, { [name]: content[name] }) === undefined).map((name) => [name]);
+    thrown = Object.keys(content)
+      .filter((name) => run(schema, { [name]: content[name] }) === undefined)
+      .map((name) => [name]);
     const isOther = (root: unknown): boolean => thrown.every(([name]) => name !== root);
     // This run has no empty containers, because a rule may throw on those too.
-    issues = run(schema, Object.fromEntries(Object.entries(content).filter(([name]) => isOther(name))))?.filter((issue) => isOther(pathOf(issue)[0]));
+    issues = run(schema, Object.fromEntries(Object.entries(content).filter(([name]) => isOther(name))))?.filter(
+      (issue) => isOther(pathOf(issue)[0]),
+    );
     if (issues === undefined) thrown.push([]);
   }
   const findings = (issues ?? []).map((issue): Finding => {
@@ -110,5 +122,8 @@ export function validate(schema: Schema, content: Content): Finding[] {
     if (isIncomplete(issue, valueAt(content, path))) return { path, message, kind: "incomplete" };
     return issue.kind === "schema" || TYPE_CODES.has(issue.code) ? { path, message, kind: "type" } : { path, message };
   });
-  return [...thrown.map((path): Finding => ({ path, message: NOT_SYNCHRONOUS, kind: "thrown" })), ...findings.filter(({ path }) => !isMissing(content, path.slice(0, 1)))];
+  return [
+    ...thrown.map((path): Finding => ({ path, message: NOT_SYNCHRONOUS, kind: "thrown" })),
+    ...findings.filter(({ path }) => !isMissing(content, path.slice(0, 1))),
+  ];
 }

@@ -20,7 +20,10 @@ export class Multiplexer {
   /** Unknown until the relay's `Hello` has arrived. */
   #isSupported: boolean | undefined;
 
-  constructor(private readonly socket: WebSocket, private readonly broadcast: (message: GroupMessage) => void) {
+  constructor(
+    private readonly socket: WebSocket,
+    private readonly broadcast: (message: GroupMessage) => void,
+  ) {
     broadcast({ kind: "elected" });
   }
 
@@ -51,7 +54,9 @@ export class Multiplexer {
 
   #vacancy(): Vacancy {
     if (this.#isSupported === undefined) return "connecting";
-    return this.#isSupported && this.#followers.size < SUBLINKS_MAX && this.#lastNumber < NUMBER_MAX ? "open" : "closed";
+    return this.#isSupported && this.#followers.size < SUBLINKS_MAX && this.#lastNumber < NUMBER_MAX
+      ? "open"
+      : "closed";
   }
 
   #offer(): void {

@@ -19,7 +19,8 @@ const RECENT_MS = 30_000;
 /** When recent handovers ended a session of this tab, by group. */
 const handovers = new Map<string, number[]>();
 
-const recentHandovers = (group: string): number[] => (handovers.get(group) ?? []).filter((at) => performance.now() - at < RECENT_MS);
+const recentHandovers = (group: string): number[] =>
+  (handovers.get(group) ?? []).filter((at) => performance.now() - at < RECENT_MS);
 
 /** On an overloaded device every leader seems frozen, and each takeover adds load. The limit therefore doubles after repeated handovers. */
 const unansweredMax = (group: string): number => UNANSWERED_MAX * 2 ** Math.max(0, recentHandovers(group).length - 2);
@@ -34,7 +35,10 @@ interface Ending {
 
 /** Starts a connection attempt that the tabs of `database` share. Returns `undefined` where there are no tabs or no Web Locks. */
 export function openSharedSocket(url: string, database: string): EventTarget | undefined {
-  const canShare = typeof indexedDB === "object" && typeof BroadcastChannel === "function" && globalThis.navigator?.locks !== undefined;
+  const canShare =
+    typeof indexedDB === "object" &&
+    typeof BroadcastChannel === "function" &&
+    globalThis.navigator?.locks !== undefined;
   return canShare ? new SharedSocket(url, `${PREFIX}\n${url}\n${database}`) : undefined;
 }
 
@@ -55,7 +59,10 @@ class SharedSocket extends EventTarget {
   #leader: BroadcastChannel | undefined;
   #leaderBufferedAmount = 0;
 
-  constructor(private readonly url: string, private readonly name: string) {
+  constructor(
+    private readonly url: string,
+    private readonly name: string,
+  ) {
     super();
     this.#group = new BroadcastChannel(name);
     this.#group.onmessage = ({ data }: MessageEvent<GroupMessage>) => this.#onGroupMessage(data);
@@ -163,7 +170,8 @@ class SharedSocket extends EventTarget {
     socket.addEventListener("close", () => this.#end({}));
     socket.addEventListener("message", ({ data }: MessageEvent<unknown>) => {
       for (const message of data instanceof ArrayBuffer ? batcher.unpack(data) : [data]) {
-        if (this.#closing.signal.aborted || (message instanceof ArrayBuffer && this.#multiplexer?.route(message))) return;
+        if (this.#closing.signal.aborted || (message instanceof ArrayBuffer && this.#multiplexer?.route(message)))
+          return;
         this.dispatchEvent(new MessageEvent("message", { data: message }));
       }
     });
@@ -177,7 +185,8 @@ class SharedSocket extends EventTarget {
 
   #end(ending: Ending): void {
     if (this.#closing.signal.aborted) return;
-    if (ending.isHandover && this.#wasOpen) handovers.set(this.name, [...recentHandovers(this.name), performance.now()]);
+    if (ending.isHandover && this.#wasOpen)
+      handovers.set(this.name, [...recentHandovers(this.name), performance.now()]);
     this.#socket?.close();
     this.#release(ending.isHandover ? "handover" : "close");
     this.dispatchEvent(Object.assign(new Event("close"), ending));
@@ -205,4 +214,5 @@ class SharedSocket extends EventTarget {
   }
 }
 
-const aborted = (signal: AbortSignal): Promise<unknown> => new Promise((resolve) => signal.addEventListener("abort", resolve));
+const aborted = (signal: AbortSignal): Promise<unknown> =>
+  new Promise((resolve) => signal.addEventListener("abort", resolve));

@@ -59,7 +59,8 @@ export class Bridge {
     let allExisted = true;
     await this.#transact(async (reader) => {
       const exists = async (key: Key): Promise<boolean> => (await reader.get(encodeKey(key))) !== undefined;
-      if (fence !== undefined && (await exists(fence))) throw new DriftwoodError("FENCED", "another process removed a document");
+      if (fence !== undefined && (await exists(fence)))
+        throw new DriftwoodError("FENCED", "another process removed a document");
       for (const key of expected) allExisted &&= await exists(key);
       return encodeChanges(reader, operations);
     });
@@ -72,7 +73,9 @@ export class Bridge {
 
   /** As `navigator.locks.request` with `ifAvailable`. */
   async request(name: string, _options: unknown, hold: (lock: object | null) => unknown): Promise<void> {
-    const [connection, release] = await this.#enqueue(async () => [this.#connection, await this.#connection!.tryLock(name)] as const);
+    const [connection, release] = await this.#enqueue(
+      async () => [this.#connection, await this.#connection!.tryLock(name)] as const,
+    );
     await hold(release ?? null);
     await this.#enqueue(async () => {
       if (connection === this.#connection) await release?.();
@@ -87,7 +90,9 @@ export class Bridge {
     const result = this.#queue.then(call).catch((cause: unknown) => {
       if (cause instanceof DriftwoodError) throw cause;
       const isFull = ["ENOSPC", "EDQUOT", "STORAGE_FULL"].includes((cause as { code: string } | undefined)?.code ?? "");
-      throw new DriftwoodError(isFull ? "STORAGE_FULL" : failureCode, `the storage adapter failed: ${String(cause)}`, { cause });
+      throw new DriftwoodError(isFull ? "STORAGE_FULL" : failureCode, `the storage adapter failed: ${String(cause)}`, {
+        cause,
+      });
     });
     this.#queue = result.catch(() => undefined);
     return result;
@@ -101,7 +106,8 @@ function keysIn(reader: StorageReader, { lower, upper }: KeyRange): Promise<read
 async function readRows(reader: StorageReader, ranges: readonly KeyRange[], withValues: boolean): Promise<Row[]> {
   const rows: Row[] = [];
   for (const range of ranges) {
-    for (const key of await keysIn(reader, range)) rows.push([decodeKey(key), withValues ? decodeValue(await reader.get(key)) : undefined]);
+    for (const key of await keysIn(reader, range))
+      rows.push([decodeKey(key), withValues ? decodeValue(await reader.get(key)) : undefined]);
   }
   return rows;
 }

@@ -8,10 +8,12 @@ const JSON_TEXT = 1;
 
 /** Encoded keys sort as IndexedDB sorts the arrays. */
 export function encodeKey(key: Key): string {
-  return key.map((part) => {
-    if (typeof part === "number") return `#${String(part).padStart(16, "0")}!`;
-    return typeof part === "string" ? `$${part.replace(/[^&-}]/g, escapeUnit)}!` : "~";
-  }).join("");
+  return key
+    .map((part) => {
+      if (typeof part === "number") return `#${String(part).padStart(16, "0")}!`;
+      return typeof part === "string" ? `$${part.replace(/[^&-}]/g, escapeUnit)}!` : "~";
+    })
+    .join("");
 }
 
 /** `%` sorts before the unescaped characters, and `~` after them. */
@@ -21,7 +23,10 @@ function escapeUnit(unit: string): string {
 
 export function decodeKey(key: string): Key {
   const unescapeUnit = (_: string, hex: string): string => String.fromCharCode(parseInt(hex, 16));
-  return key.split("!").slice(0, -1).map((part) => (part.startsWith("#") ? Number(part.slice(1)) : part.slice(1).replace(/[%~](.{4})/g, unescapeUnit)));
+  return key
+    .split("!")
+    .slice(0, -1)
+    .map((part) => (part.startsWith("#") ? Number(part.slice(1)) : part.slice(1).replace(/[%~](.{4})/g, unescapeUnit)));
 }
 
 export function encodeValue(value: unknown): Uint8Array {

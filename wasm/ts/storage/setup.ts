@@ -11,7 +11,10 @@ const bridges = new Map<string, Bridge>();
 export function storageSetup(storage: OpenOptions["storage"]): Pick<Setup, "memory" | "adapter"> {
   if (storage == null || storage === "indexeddb" || storage === "memory") return { memory: storage === "memory" };
   if (typeof storage.name !== "string" || typeof storage.open !== "function") {
-    throw new DriftwoodError("INVALID_ARGUMENT", 'storage must be "indexeddb", "memory" or an adapter with a name and an open function');
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      'storage must be "indexeddb", "memory" or an adapter with a name and an open function',
+    );
   }
   // JSON has no line feed, which separates the fields of a database name.
   const adapter = JSON.stringify(storage.name);

@@ -7,5 +7,7 @@ export function warmUpStorage({ memory, adapter }: Pick<Setup, "memory" | "adapt
   if (isStarted || memory === true || adapter !== undefined) return;
   isStarted = true;
   // Opening the database reports a missing or blocked IndexedDB.
-  Promise.resolve().then(() => indexedDB.databases()).catch(() => undefined);
+  Promise.resolve()
+    .then(() => indexedDB.databases())
+    .catch(() => undefined);
 }

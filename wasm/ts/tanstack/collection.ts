@@ -43,7 +43,10 @@ export interface Source {
   enclosing?(): { readonly refusal?: unknown } | undefined;
 }
 
-export function collectionOptions<R extends object>(source: Source, toRow: (record: never, id: string) => unknown = (record) => record): CollectionOptions<R> {
+export function collectionOptions<R extends object>(
+  source: Source,
+  toRow: (record: never, id: string) => unknown = (record) => record,
+): CollectionOptions<R> {
   let refresh: ((ids: Iterable<string>) => void) | undefined;
 
   /** A record that cannot be converted must not hide the others. */
@@ -95,8 +98,10 @@ export function collectionOptions<R extends object>(source: Source, toRow: (reco
   const handler: Handler = async ({ transaction }) => {
     const { mutations } = transaction;
     const ledger = (currentLedger = currentLedger.join(transaction));
-    if (mutations.some(({ key }) => typeof key !== "string")) throw new DriftwoodError("INVALID_ARGUMENT", "the id of a row must be a string");
-    const write = (): void | Promise<void> => source.write(ledger.correct(mutations, storedRow), (mutation) => ledger.record(mutation));
+    if (mutations.some(({ key }) => typeof key !== "string"))
+      throw new DriftwoodError("INVALID_ARGUMENT", "the id of a row must be a string");
+    const write = (): void | Promise<void> =>
+      source.write(ledger.correct(mutations, storedRow), (mutation) => ledger.record(mutation));
     let settled: Promise<unknown> | undefined;
     try {
       const written = previous === undefined ? write() : previous.then(write);
@@ -111,5 +116,11 @@ export function collectionOptions<R extends object>(source: Source, toRow: (reco
     }
   };
 
-  return { getKey: (row) => (row as { id: string }).id, sync: { sync, rowUpdateMode: "full" }, onInsert: handler, onUpdate: handler, onDelete: handler };
+  return {
+    getKey: (row) => (row as { id: string }).id,
+    sync: { sync, rowUpdateMode: "full" },
+    onInsert: handler,
+    onUpdate: handler,
+    onDelete: handler,
+  };
 }

@@ -13,25 +13,40 @@ export type FieldKinds = Readonly<Record<string, FieldKind | undefined>>;
 
 export function checkStorable(value: unknown, field: string): void {
   if (Array.isArray(value) || isFields(value)) for (const part of Object.values(value)) checkStorable(part, field);
-  else if (["object", "function", "symbol"].includes(typeof value) && value !== null && !(value instanceof Uint8Array)) {
-    throw new DriftwoodError("INVALID_VALUE", `the field "${field}" cannot be stored; use JSON values, such as a number for a date`);
+  else if (
+    ["object", "function", "symbol"].includes(typeof value) &&
+    value !== null &&
+    !(value instanceof Uint8Array)
+  ) {
+    throw new DriftwoodError(
+      "INVALID_VALUE",
+      `the field "${field}" cannot be stored; use JSON values, such as a number for a date`,
+    );
   }
 }
 
 /** Whether a storable value is the same after a conversion to JSON and back. */
 export function isJson(value: unknown): boolean {
   if (Array.isArray(value) || isFields(value)) return Object.values(value).every(isJson);
-  return typeof value === "number" ? Number.isFinite(value) : typeof value !== "bigint" && !(value instanceof Uint8Array);
+  return typeof value === "number"
+    ? Number.isFinite(value)
+    : typeof value !== "bigint" && !(value instanceof Uint8Array);
 }
 
 /** Refuses to replace a stored value with an edited JSON copy of it, if that copy has lost a part such as bytes. */
 export function checkLossless(map: DocMap, before: Fields, after: Fields): void {
   for (const [key, value] of Object.entries(after)) {
     const old = own(before, key);
-    if (typeof value !== "object" || value === null || isSameValue(old, value) || isJson(own(map.toJSON(), key))) continue;
+    if (typeof value !== "object" || value === null || isSameValue(old, value) || isJson(own(map.toJSON(), key)))
+      continue;
     const current: unknown = map.get(key);
-    if (current instanceof ContainerNode && current.kind === "map" && isFields(value)) checkLossless(map.map(key), isFields(old) ? old : {}, value);
-    else throw new DriftwoodError("INVALID_VALUE", `the field "${key}" holds bytes or another value that is not JSON; edit it through the document`);
+    if (current instanceof ContainerNode && current.kind === "map" && isFields(value))
+      checkLossless(map.map(key), isFields(old) ? old : {}, value);
+    else
+      throw new DriftwoodError(
+        "INVALID_VALUE",
+        `the field "${key}" holds bytes or another value that is not JSON; edit it through the document`,
+      );
   }
 }
 
@@ -39,7 +54,9 @@ const sessionOf = (map: DocMap): Session => (map as unknown as AnyNode).session;
 
 /** `kinds` names the containers to create for fields that the map does not have yet. It throws if the engine would refuse a step. */
 export function planFields(map: DocMap, before: Fields, after: Fields, kinds: FieldKinds = {}): Step[] {
-  return Object.keys({ ...before, ...after }).flatMap((key) => planField(map, key, own(before, key), own(after, key), own(kinds, key)));
+  return Object.keys({ ...before, ...after }).flatMap((key) =>
+    planField(map, key, own(before, key), own(after, key), own(kinds, key)),
+  );
 }
 
 function planField(map: DocMap, key: string, before: unknown, after: unknown, declared: FieldKind | undefined): Step[] {
@@ -50,9 +67,13 @@ function planField(map: DocMap, key: string, before: unknown, after: unknown, de
   const isNew = current === undefined || current === null;
   // The same holds for a text or a count that the row shows although it is not stored, such as a default.
   const wouldCopy = (declared === "text" || declared === "counter") && Boolean(before);
-  const kind: Kind | undefined = current instanceof ContainerNode ? current.kind : isNew && !wouldCopy ? declared : undefined;
+  const kind: Kind | undefined =
+    current instanceof ContainerNode ? current.kind : isNew && !wouldCopy ? declared : undefined;
   if (kind === "list" || kind === "tree") {
-    throw new DriftwoodError("WRONG_KIND", `the field "${key}" is a ${kind}, which a collection cannot update; edit it through the document`);
+    throw new DriftwoodError(
+      "WRONG_KIND",
+      `the field "${key}" is a ${kind}, which a collection cannot update; edit it through the document`,
+    );
   }
   const steps = kind && planContainer(map, key, kind, isNew ? undefined : before, after);
   checkEntry(sessionOf(map), key, steps === undefined ? after : null);
@@ -65,9 +86,12 @@ function planField(map: DocMap, key: string, before: unknown, after: unknown, de
 function planContainer(map: DocMap, key: string, kind: FieldKind, before: unknown, after: unknown): Step[] | undefined {
   if (kind === "text" && typeof after === "string") {
     checkedCharacters(after, "the text");
-    return before === undefined && after === "" ? [] : [() => editText(map.text(key), typeof before === "string" ? before : "", after)];
+    return before === undefined && after === ""
+      ? []
+      : [() => editText(map.text(key), typeof before === "string" ? before : "", after)];
   }
-  if (kind === "counter" && typeof after === "number") return planCounter(map.counter(key), key, after - (typeof before === "number" ? before : 0));
+  if (kind === "counter" && typeof after === "number")
+    return planCounter(map.counter(key), key, after - (typeof before === "number" ? before : 0));
   if (kind === "set" && Array.isArray(after)) {
     for (const element of after) checkEntry(sessionOf(map), "", element);
     return planSet(map.setOf(key), Array.isArray(before) ? before : [], after);

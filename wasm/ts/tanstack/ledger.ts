@@ -41,13 +41,19 @@ export class Ledger {
       if (type === "insert" || (type === "delete" && known === "deleted")) return mutation;
       const original = typeof known === "string" ? storedRow(key) : known;
       if (original !== undefined) return { ...mutation, original };
-      throw new DriftwoodError("ROW_MISSING", `row "${key}" does not exist, because ${known === "absent" ? "its insertion failed" : "it was deleted"}`);
+      throw new DriftwoodError(
+        "ROW_MISSING",
+        `row "${key}" does not exist, because ${known === "absent" ? "its insertion failed" : "it was deleted"}`,
+      );
     });
   }
 
   /** Records that a corrected mutation was written. */
   record({ type, key, original, modified, changes }: Mutation): void {
     const assigned = Object.fromEntries(Object.keys(changes).map((field) => [field, own(modified as Fields, field)]));
-    this.#rows.set(key, type === "delete" ? "deleted" : type === "insert" ? (modified as Fields) : { ...original, ...assigned });
+    this.#rows.set(
+      key,
+      type === "delete" ? "deleted" : type === "insert" ? (modified as Fields) : { ...original, ...assigned },
+    );
   }
 }

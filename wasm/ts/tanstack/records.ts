@@ -29,16 +29,28 @@ class RecordChange {
   readonly after: Fields;
   readonly result: Fields;
 
-  constructor(private readonly mutation: Mutation, stored: unknown, private readonly rowOf: RowOf) {
+  constructor(
+    private readonly mutation: Mutation,
+    stored: unknown,
+    private readonly rowOf: RowOf,
+  ) {
     const { type, modified, changes } = mutation;
     const record = isFields(stored) ? stored : {};
     // An insertion replaces the content that it meets: that of a deleted document, or a partial record.
-    const names = Object.keys(type === "insert" ? { ...record, ...modified } : changes).filter((name) => !NOT_STORED.has(name));
+    const names = Object.keys(type === "insert" ? { ...record, ...modified } : changes).filter(
+      (name) => !NOT_STORED.has(name),
+    );
     const pick = (row: object): Fields => Object.fromEntries(names.map((name) => [name, own(row as Fields, name)]));
-    [this.before, this.after] = [pick(type === "insert" ? record : storedOriginal(mutation, record, rowOf)), pick(modified)];
-    this.result = Object.fromEntries(Object.entries({ ...record, ...this.after }).filter(([, value]) => value !== undefined));
+    [this.before, this.after] = [
+      pick(type === "insert" ? record : storedOriginal(mutation, record, rowOf)),
+      pick(modified),
+    ];
+    this.result = Object.fromEntries(
+      Object.entries({ ...record, ...this.after }).filter(([, value]) => value !== undefined),
+    );
     for (const name of names) checkStorable(this.after[name], name);
-    if (type === "insert" && Object.keys(this.result).length === 0) throw new DriftwoodError("INVALID_VALUE", "a row needs at least one field besides its id");
+    if (type === "insert" && Object.keys(this.result).length === 0)
+      throw new DriftwoodError("INVALID_VALUE", "a row needs at least one field besides its id");
   }
 
   /** An insertion may replace a live record only if that record is partial: it has no row, and the inserted fields would give it one. */
@@ -51,7 +63,10 @@ class RecordChange {
   /** Whether this change answers for a path in the record. An insertion also answers for the fields that it lacks. */
   covers(path: Path, record: unknown): boolean {
     const [field] = path;
-    return this.mutation.type === "insert" || (field !== undefined && Object.hasOwn(this.after, field) && !editsContainer(record, this.after, path));
+    return (
+      this.mutation.type === "insert" ||
+      (field !== undefined && Object.hasOwn(this.after, field) && !editsContainer(record, this.after, path))
+    );
   }
 }
 
@@ -60,8 +75,12 @@ class RecordChange {
  * A field that has changed since the app saw it keeps the value that the app saw, so that the other change stays.
  */
 function storedOriginal({ key, original }: Mutation, record: Fields, rowOf: RowOf): Fields {
-  const converted = Object.entries(original as Fields).filter(([field, seen]) =>
-    ["string", "number"].includes(typeof seen) && typeof own(record, field) === typeof seen && own(record, field) !== seen);
+  const converted = Object.entries(original as Fields).filter(
+    ([field, seen]) =>
+      ["string", "number"].includes(typeof seen) &&
+      typeof own(record, field) === typeof seen &&
+      own(record, field) !== seen,
+  );
   const row = (converted.length > 0 && rowOf(record, key)) || {};
   const unchanged = converted.filter(([field, seen]) => own(row, field) === seen);
   return { ...original, ...Object.fromEntries(unchanged.map(([field]) => [field, record[field]])) };
@@ -70,12 +89,20 @@ function storedOriginal({ key, original }: Mutation, record: Fields, rowOf: RowO
 /** Whether `path` names a container that is edited and not replaced. As in a document, an issue that it already has does not block the edit. */
 function editsContainer(item: unknown, after: unknown, [key, ...rest]: Path): boolean {
   if (!(item instanceof ContainerNode) || item.session.inTransaction) return false;
-  if (key !== undefined) return item.kind === "map" && isFields(after) && editsContainer((item as unknown as DocMap).get(String(key)), own(after, String(key)), rest);
+  if (key !== undefined)
+    return (
+      item.kind === "map" &&
+      isFields(after) &&
+      editsContainer((item as unknown as DocMap).get(String(key)), own(after, String(key)), rest)
+    );
   return Object.prototype.toString.call(item.toJSON()) === Object.prototype.toString.call(after);
 }
 
 export function rowExists(): DriftwoodError {
-  return new DriftwoodError("ROW_EXISTS", "a record that the collection does not show has this id; use another id, or edit that record through its document");
+  return new DriftwoodError(
+    "ROW_EXISTS",
+    "a record that the collection does not show has this id; use another id, or edit that record through its document",
+  );
 }
 
 /** Adds the row's key to an error, because a transaction can have many rows. */
@@ -103,47 +130,74 @@ export function writeRecord({ map, isLive, rowOf, hides }: RowDocument, mutation
   const stored = map.toJSON();
   let change = new RecordChange(mutation, stored, rowOf);
   for (const [field, value] of Object.entries(change.after)) {
-    if (!isJson(value)) throw new DriftwoodError("INVALID_VALUE", `the field "${field}" must be JSON; write bytes, a bigint, NaN or Infinity through the document`);
+    if (!isJson(value))
+      throw new DriftwoodError(
+        "INVALID_VALUE",
+        `the field "${field}" must be JSON; write bytes, a bigint, NaN or Infinity through the document`,
+      );
   }
   if (mutation.type === "insert") {
     change = new RecordChange({ ...mutation, modified: withOriginals(change.after, stored) }, stored, rowOf);
     if (isLive) change.checkVacant(stored);
     if (hides(change.result)) throw rowExists();
   } else checkLossless(map, change.before, change.after);
-  const steps = mutation.type === "insert" ? new RowSeeds(kinds).plan(map, change.before, change.after) : planFields(map, change.before, change.after, kinds);
-  commit(map, steps, () => change.result, (path) => change.covers(path, map));
+  const steps =
+    mutation.type === "insert"
+      ? new RowSeeds(kinds).plan(map, change.before, change.after)
+      : planFields(map, change.before, change.after, kinds);
+  commit(
+    map,
+    steps,
+    () => change.result,
+    (path) => change.covers(path, map),
+  );
 }
 
 /** Replaces each field that is the JSON copy of a stored one, so that a deleted row keeps its bytes when it is inserted again. */
 function withOriginals(row: Fields, stored: Fields): Fields {
-  const asJson = (value: unknown): unknown => JSON.parse(JSON.stringify(value, (_key, part: unknown) => (typeof part === "bigint" ? String(part) : part)));
-  return Object.fromEntries(Object.entries(row).map(([field, value]) => {
-    const original = own(stored, field);
-    return [field, !isJson(original) && isSameValue(asJson(original), value) ? original : value];
-  }));
+  const asJson = (value: unknown): unknown =>
+    JSON.parse(JSON.stringify(value, (_key, part: unknown) => (typeof part === "bigint" ? String(part) : part)));
+  return Object.fromEntries(
+    Object.entries(row).map(([field, value]) => {
+      const original = own(stored, field);
+      return [field, !isJson(original) && isSameValue(asJson(original), value) ? original : value];
+    }),
+  );
 }
 
 /** Writes mutations to a map of records, as one transaction. */
 export function writeRecords(map: DocMap, mutations: readonly Mutation[], kinds: FieldKinds, rowOf: RowOf): void {
   const stored = map.toJSON();
   const [changes, seeds] = [new Map<string, RecordChange | undefined>(), new RowSeeds(kinds)];
-  const steps = mutations.flatMap((mutation) => inRow(mutation.key, (): Step[] => {
-    const { key } = mutation;
-    const change = mutation.type === "delete" ? undefined : new RecordChange(mutation, own(stored, key), rowOf);
-    changes.set(key, change);
-    if (change === undefined) return [() => map.delete(key)];
-    change.checkVacant(own(stored, key));
-    const isPlainValue = map.has(key) && !(map.get(key) instanceof ContainerNode);
-    checkEntry((map as unknown as AnyNode).session, key, isPlainValue ? change.result : null);
-    if (isPlainValue) return [() => map.set(key, change.result as Value)];
-    const { before, after } = change;
-    return mutation.type === "insert" && !isRandomId(key) ? seeds.plan(map.map(key), before, after) : planFields(map.map(key), before, after, kinds);
-  }));
+  const steps = mutations.flatMap((mutation) =>
+    inRow(mutation.key, (): Step[] => {
+      const { key } = mutation;
+      const change = mutation.type === "delete" ? undefined : new RecordChange(mutation, own(stored, key), rowOf);
+      changes.set(key, change);
+      if (change === undefined) return [() => map.delete(key)];
+      change.checkVacant(own(stored, key));
+      const isPlainValue = map.has(key) && !(map.get(key) instanceof ContainerNode);
+      checkEntry((map as unknown as AnyNode).session, key, isPlainValue ? change.result : null);
+      if (isPlainValue) return [() => map.set(key, change.result as Value)];
+      const { before, after } = change;
+      return mutation.type === "insert" && !isRandomId(key)
+        ? seeds.plan(map.map(key), before, after)
+        : planFields(map.map(key), before, after, kinds);
+    }),
+  );
   const result: Result = (asStored) => {
-    const entries = [...Object.entries(stored).filter(([key]) => !changes.has(key)), ...[...changes].map(([key, change]) => [key, asStored(change?.result)])];
+    const entries = [
+      ...Object.entries(stored).filter(([key]) => !changes.has(key)),
+      ...[...changes].map(([key, change]) => [key, asStored(change?.result)]),
+    ];
     return Object.fromEntries(entries.filter(([, record]) => record !== undefined));
   };
-  commit(map, steps, result, ([key, ...path]) => changes.get(key as string)?.covers(path, map.get(key as string)) ?? false);
+  commit(
+    map,
+    steps,
+    result,
+    ([key, ...path]) => changes.get(key as string)?.covers(path, map.get(key as string)) ?? false,
+  );
 }
 
 /** Predicts a map's content. `asStored` converts a written value to the one that the document returns. */
@@ -151,7 +205,9 @@ type Result = (asStored: (value: unknown) => unknown) => Fields;
 
 function commit(map: DocMap, steps: Step[], result: Result, isWritten: (path: Path) => boolean): void {
   const node = map as unknown as AnyNode;
-  const write = (): void => { for (const step of steps) step(); };
+  const write = (): void => {
+    for (const step of steps) step();
+  };
   if (node.session.guard === undefined) node.session.transact(write);
   // A container can end up unlike its field: a set drops repeated elements, and a text or a count keeps changes that the row did not show.
   else node.session.guard.checkAndWrite(node, result, isWritten, write, false);

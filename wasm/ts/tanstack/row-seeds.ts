@@ -35,14 +35,17 @@ export class RowSeeds {
     const ordinary = planFields(record, before, after, kinds);
     const renewed = Object.keys(after).filter((field) => {
       const current: unknown = record.get(field);
-      const isReplaceable = !(current instanceof ContainerNode) || (current.kind === own(kinds, field) && addsUp(current.kind));
+      const isReplaceable =
+        !(current instanceof ContainerNode) || (current.kind === own(kinds, field) && addsUp(current.kind));
       return isReplaceable && !isSameValue(own(before, field), after[field]);
     });
     if (!renewed.some((field) => addsUp(own(kinds, field)))) return ordinary;
-    const only = (row: Fields, isRenewed: boolean): Fields => Object.fromEntries(Object.entries(row).filter(([field]) => renewed.includes(field) === isRenewed));
+    const only = (row: Fields, isRenewed: boolean): Fields =>
+      Object.fromEntries(Object.entries(row).filter(([field]) => renewed.includes(field) === isRenewed));
     const renew = (): void => {
       for (const field of renewed) if (record.has(field)) record.delete(field);
-      if (!this.#seed(record, only(after, true))) for (const step of planFields(record, {}, only(after, true), kinds)) step();
+      if (!this.#seed(record, only(after, true)))
+        for (const step of planFields(record, {}, only(after, true), kinds)) step();
     };
     return [...planFields(record, only(before, false), only(after, false), kinds), renew];
   }
@@ -51,7 +54,10 @@ export class RowSeeds {
   #seed(record: DocMap, fields: Fields): boolean {
     const [{ session }, path] = [record as unknown as AnyNode, keysTo(record as unknown as AnyNode)];
     const row = sorted(fields, this.kinds);
-    const additive = Object.entries(row).filter(([field, value]) => addsUp(own(this.kinds, field)) && ["string", "number"].includes(typeof value) && Boolean(value));
+    const additive = Object.entries(row).filter(
+      ([field, value]) =>
+        addsUp(own(this.kinds, field)) && ["string", "number"].includes(typeof value) && Boolean(value),
+    );
     if (path === undefined || additive.length === 0) return false;
     const fill = (draft: Session): void => {
       const map = path.slice(1).reduce((outer, key) => outer.map(key), draft.root<DocMap>(path[0] as string, "map"));
@@ -87,7 +93,8 @@ function keysTo({ outer, key = "" }: AnyNode): string[] | undefined {
   return keys && [...keys, key];
 }
 
-const sortKey = (value: unknown): string => JSON.stringify(value, (_key, part: unknown) => (typeof part === "bigint" ? `${part}n` : part)) ?? "";
+const sortKey = (value: unknown): string =>
+  JSON.stringify(value, (_key, part: unknown) => (typeof part === "bigint" ? `${part}n` : part)) ?? "";
 
 /** A set's elements, each once and in a fixed order. */
 function distinct(elements: readonly unknown[]): unknown[] {
@@ -97,9 +104,13 @@ function distinct(elements: readonly unknown[]): unknown[] {
 
 /** Equal rows must be written in the same order: their fields, and the keys and elements of their containers. */
 function sorted(fields: Fields, kinds: FieldKinds = {}): Fields {
-  return Object.fromEntries(Object.keys(fields).sort().map((field) => {
-    const [kind, value] = [own(kinds, field), fields[field]];
-    if (kind === "set" && Array.isArray(value)) return [field, distinct(value)];
-    return [field, kind === "map" && isFields(value) ? sorted(value) : value];
-  }));
+  return Object.fromEntries(
+    Object.keys(fields)
+      .sort()
+      .map((field) => {
+        const [kind, value] = [own(kinds, field), fields[field]];
+        if (kind === "set" && Array.isArray(value)) return [field, distinct(value)];
+        return [field, kind === "map" && isFields(value) ? sorted(value) : value];
+      }),
+  );
 }

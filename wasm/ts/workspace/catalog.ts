@@ -86,7 +86,9 @@ export class Catalog {
   setCopy(name: string, copy: LocalCopy | undefined): void {
     const old = this.copies.get(name);
     const hasBoth = old?.summary !== undefined && copy?.summary !== undefined;
-    const hasSameSummary = hasBoth ? JSON.stringify(old.summary) === JSON.stringify(copy.summary) : old?.summary === copy?.summary;
+    const hasSameSummary = hasBoth
+      ? JSON.stringify(old.summary) === JSON.stringify(copy.summary)
+      : old?.summary === copy?.summary;
     if (!hasSameSummary && hasBoth && this.#summaries?.has(name)) this.#replaced.add(name);
     else if (!hasSameSummary) this.#summaries = undefined;
     if (!hasSameSummary || old?.revision !== copy?.revision) this.#touch(name);

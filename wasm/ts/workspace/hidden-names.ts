@@ -8,7 +8,12 @@ import type { RawWorkspace } from "../core.js";
 import type { Catalog } from "./catalog.js";
 
 /** The row `["hidden", prefix]`. It also identifies the summaries that are current. */
-export type HiddenRow = [summaryVersion: string | number | undefined, summarizer: number, names: string[], remote?: string[]];
+export type HiddenRow = [
+  summaryVersion: string | number | undefined,
+  summarizer: number,
+  names: string[],
+  remote?: string[],
+];
 
 export class HiddenNames {
   /** The names that were last written, unless that has failed. */
@@ -25,7 +30,12 @@ export class HiddenNames {
   update(catalog: Catalog): void {
     const { copies, live, stored } = catalog;
     const isHidden = (name: string): boolean => copies.has(name) && !live.has(name);
-    if (this.raw.owner() !== this.#owner || this.#names?.length !== copies.size - stored || !this.#names.every(isHidden)) void this.write(catalog);
+    if (
+      this.raw.owner() !== this.#owner ||
+      this.#names?.length !== copies.size - stored ||
+      !this.#names.every(isHidden)
+    )
+      void this.write(catalog);
   }
 
   /** O(documents). */
@@ -33,6 +43,10 @@ export class HiddenNames {
     const [{ raw }, owner] = [this, this.raw.owner()];
     [this.#names, this.#owner] = [[...copies.keys()].filter((name) => !live.has(name)), owner];
     const row: HiddenRow = [...this.summaries, this.#names, [...live].filter((name) => !copies.has(name))];
-    return raw.write([[[owner === undefined ? "hidden" : `hidden@${owner}`, this.prefix], row]], raw.fence()).catch(() => { this.#names = undefined; });
+    return raw
+      .write([[[owner === undefined ? "hidden" : `hidden@${owner}`, this.prefix], row]], raw.fence())
+      .catch(() => {
+        this.#names = undefined;
+      });
   }
 }

@@ -51,7 +51,9 @@ export class IndexPacks {
     if (!this.#exist) return rows;
     const [owner, decoder] = [this.raw.owner(), new TextDecoder()];
     const stored = await this.#readRows(owner === undefined ? [[MARKERS]] : [[MARKERS], [`${MARKERS}@${owner}`]]);
-    const markers = new Map(stored.map(([[, name], bytes]) => [name, bytes instanceof Uint8Array ? decoder.decode(bytes) : ""]));
+    const markers = new Map(
+      stored.map(([[, name], bytes]) => [name, bytes instanceof Uint8Array ? decoder.decode(bytes) : ""]),
+    );
     for (const batch of batches(packs, PACKS_PER_TASK)) {
       for (const [[, , number], text] of batch) {
         const entries = this.#parse(text);
@@ -81,7 +83,10 @@ export class IndexPacks {
       // After a removal or a change of the owner, a scan follows.
       if (this.signal.aborted || this.#tag !== this.#currentTag()) return;
       const keys = batch.map(([number]) => [PACKS, this.prefix, number]);
-      await this.raw.client().update(keys, (stored) => this.#merge(stored, batch)).catch(() => undefined);
+      await this.raw
+        .client()
+        .update(keys, (stored) => this.#merge(stored, batch))
+        .catch(() => undefined);
     }
     this.#delayMs = Math.max(DELAY_MS, PAUSE_FACTOR * (performance.now() - startMs));
   }
@@ -94,13 +99,18 @@ export class IndexPacks {
   #merge(stored: StoredRow[], changes: readonly [number, Map<string, Row | undefined>][]): StoredRow[] {
     if (stored.some(([[section]]) => section === REMOVALS)) return [];
     return changes.map(([number, changed]) => {
-      const kept = this.#parse(stored.find(([key]) => key[2] === number)?.[1])?.filter(([name]) => !changed.has(name)) ?? [];
-      return [[PACKS, this.prefix, number], JSON.stringify([this.#tag, [...kept, ...[...changed].filter(([, row]) => row !== undefined)]])];
+      const kept =
+        this.#parse(stored.find(([key]) => key[2] === number)?.[1])?.filter(([name]) => !changed.has(name)) ?? [];
+      return [
+        [PACKS, this.prefix, number],
+        JSON.stringify([this.#tag, [...kept, ...[...changed].filter(([, row]) => row !== undefined)]]),
+      ];
     });
   }
 
   #changesOf(number: number): Map<string, Row | undefined> {
-    if (this.dueMs === Infinity && (this.#exist || this.copies.size >= DOCUMENTS_MIN)) this.dueMs = performance.now() + this.#delayMs;
+    if (this.dueMs === Infinity && (this.#exist || this.copies.size >= DOCUMENTS_MIN))
+      this.dueMs = performance.now() + this.#delayMs;
     let changes = this.#changes.get(number);
     if (changes === undefined) this.#changes.set(number, (changes = new Map()));
     return changes;

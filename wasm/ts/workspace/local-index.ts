@@ -33,11 +33,20 @@ const SAMPLES = 8;
 /** The errors that concern one copy, and not the storage. */
 const UNUSABLE_COPY_CODES = new Set(["FORMAT_TOO_NEW", "KEY_MISSING", "DECRYPTION_FAILED"]);
 
-export type Row = [format: number, marker: string, version: number[], bytes: number, summarizer: number, summary?: unknown];
+export type Row = [
+  format: number,
+  marker: string,
+  version: number[],
+  bytes: number,
+  summarizer: number,
+  summary?: unknown,
+];
 
 type StoredRows = Awaited<ReturnType<RawWorkspace["readIndex"]>>;
 
-export type IndexOptions = Pick<WorkspaceOptions<unknown, unknown>, "summarize" | "summaryVersion"> & { readonly schema: SchemaSupport | undefined };
+export type IndexOptions = Pick<WorkspaceOptions<unknown, unknown>, "summarize" | "summaryVersion"> & {
+  readonly schema: SchemaSupport | undefined;
+};
 
 export class LocalIndex {
   /** The documents whose copy may differ from the catalog. */
@@ -75,7 +84,8 @@ export class LocalIndex {
     const [packed, storedNames] = await Promise.all([this.packs.read(), this.raw.storedNames()]);
     await nextTask();
     for (const name of storedNames) {
-      if (isReserved(name) ? this.raw.covers(name) : name.startsWith(this.prefix)) (names.has(name) ? repeated : names).add(name);
+      if (isReserved(name) ? this.raw.covers(name) : name.startsWith(this.prefix))
+        (names.has(name) ? repeated : names).add(name);
     }
     for (const name of packed.keys()) {
       if (names.has(name)) continue;
@@ -86,7 +96,11 @@ export class LocalIndex {
     const all = [...batches([...names].sort(), ROWS_PER_SCAN)];
     const read = (batch: string[] = []): Promise<StoredRows> => {
       const wanted = batch.filter((name) => !packed.has(name));
-      const reading = this.#readIndex(wanted.length * SINGLE_READ_COST > batch.length ? [wanted[0] as string, wanted.at(-1) as string] : wanted.flatMap((name) => [name, name]));
+      const reading = this.#readIndex(
+        wanted.length * SINGLE_READ_COST > batch.length
+          ? [wanted[0] as string, wanted.at(-1) as string]
+          : wanted.flatMap((name) => [name, name]),
+      );
       // The loop may end before it awaits this.
       reading.catch(() => undefined);
       return reading;
@@ -117,7 +131,9 @@ export class LocalIndex {
    * not its results. Summaries of another shape, however, could crash the code that renders them.
    */
   async #sample(rows: Map<string, Row>): Promise<void> {
-    const unknown = [...rows].filter(([, row]) => this.#lacksSummary(row) && row[5] !== undefined && !this.#compatible.has(row[4]));
+    const unknown = [...rows].filter(
+      ([, row]) => this.#lacksSummary(row) && row[5] !== undefined && !this.#compatible.has(row[4]),
+    );
     const samples = unknown.filter((_, index) => index % Math.ceil(unknown.length / SAMPLES) === 0);
     const rebuilt = await this.#rebuild(samples.map(([name]) => name));
     for (const [name, [, , , , summarizer, summary]] of samples) {
@@ -155,7 +171,9 @@ export class LocalIndex {
     const prepared: { row?: Row; writes: StorageWrite[] } = { writes: [] };
     this.#prepared.set(copy[0], prepared);
     // The app's functions must not run inside a call from the module.
-    queueMicrotask(() => { prepared.row = this.#makeRow(copy, prepared.writes); });
+    queueMicrotask(() => {
+      prepared.row = this.#makeRow(copy, prepared.writes);
+    });
   }
 
   /** Call it when stored copies may have been removed. */
@@ -168,7 +186,9 @@ export class LocalIndex {
     this.#restsSinceMs = Infinity;
     for (const batch of batches([...this.dirty], DOCUMENTS_PER_TRANSACTION)) {
       for (const name of batch) this.dirty.delete(name);
-      const closed = batch.filter((name) => !this.#edited.delete(name) && !this.#prepared.has(name) && !this.raw.isOpen(name));
+      const closed = batch.filter(
+        (name) => !this.#edited.delete(name) && !this.#prepared.has(name) && !this.raw.isOpen(name),
+      );
       const rows = this.#validRows(await this.#readIndex(closed.flatMap((name) => [name, name])));
       const [missing, writes] = [[] as string[], [] as StorageWrite[]];
       for (const name of batch) {
@@ -220,7 +240,8 @@ export class LocalIndex {
       const [name, , , version] = copy;
       if (this.signal.aborted) return;
       // The app may have edited the document since the transaction.
-      if ((this.dirty.has(name) && !this.#prepared.get(name)?.isFromBatch) || this.raw.isOpen(name)) this.raw.setStored(name, version, true);
+      if ((this.dirty.has(name) && !this.#prepared.get(name)?.isFromBatch) || this.raw.isOpen(name))
+        this.raw.setStored(name, version, true);
       else {
         const writes: StorageWrite[] = [];
         const row = this.#makeRow(copy, writes);
@@ -295,7 +316,9 @@ export class LocalIndex {
       if (summary !== undefined) row.push(summary);
     } catch (cause) {
       row[4] = 0;
-      this.sink.error(new DriftwoodError("SUMMARY_FAILED", `summarize failed for "${name}": ${String(cause)}`, { cause }));
+      this.sink.error(
+        new DriftwoodError("SUMMARY_FAILED", `summarize failed for "${name}": ${String(cause)}`, { cause }),
+      );
     }
     if (key !== undefined) writes.push([key, JSON.stringify(row)]);
     else this.#transient.add(row);
@@ -328,7 +351,10 @@ export class LocalIndex {
     const [, , version = [0], bytes = 0, summarizer = 0, stored] = row ?? [];
     let summary = stored;
     if (summarizer !== this.summarizer) {
-      summary = summarizer === 0 ? undefined : (this.catalog.copies.get(name)?.summary ?? (this.#compatible.get(summarizer) ? stored : undefined));
+      summary =
+        summarizer === 0
+          ? undefined
+          : (this.catalog.copies.get(name)?.summary ?? (this.#compatible.get(summarizer) ? stored : undefined));
     }
     this.raw.setStored(name, new Uint8Array(version), isNew);
     this.catalog.setCopy(name, row && { revision: hash(version), bytes, summary });
@@ -346,7 +372,8 @@ function parseRow(text: string): Row | undefined {
 
 /** Whether two JSON values have the same types and keys. Arrays may differ in length. */
 function haveSameShape(a: unknown, b: unknown): boolean {
-  if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return a === b || (typeof a === typeof b && typeof a !== "object");
+  if (typeof a !== "object" || typeof b !== "object" || a === null || b === null)
+    return a === b || (typeof a === typeof b && typeof a !== "object");
   if (Array.isArray(a) !== Array.isArray(b)) return false;
   const keys = Object.keys({ ...a, ...b }).filter((key) => !Array.isArray(a) || (key in a && key in b));
   return keys.every((key) => haveSameShape(a[key as keyof object], b[key as keyof object]));

@@ -23,7 +23,9 @@ export class Previews implements EditWatcher {
     if (session.raw.client() !== this.raw.client() || (session.isEncrypted && !isReserved(this.prefix))) return;
     this.#pending.set(document, session);
     // The module commits the edit in a microtask that is already queued.
-    queueMicrotask(() => { if (this.#owns(document)) this.host.committed(document.name); });
+    queueMicrotask(() => {
+      if (this.#owns(document)) this.host.committed(document.name);
+    });
     if (this.#isFrameRequested) return;
     this.#isFrameRequested = true;
     (globalThis.requestAnimationFrame ?? setTimeout)(() => {

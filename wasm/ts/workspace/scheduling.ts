@@ -20,11 +20,17 @@ export function* batches<T>(items: readonly T[], size: number): Generator<T[]> {
 }
 
 /** Runs `job` for each item, `limit` at a time. It rejects with the first error, but only after every job has ended. */
-export async function forEachLimited<T>(items: readonly T[], limit: number, job: (item: T) => Promise<void>): Promise<void> {
+export async function forEachLimited<T>(
+  items: readonly T[],
+  limit: number,
+  job: (item: T) => Promise<void>,
+): Promise<void> {
   const [queue, errors] = [items.values(), [] as unknown[]];
-  await Promise.all(items.slice(0, limit).map(async () => {
-    for (const item of queue) await job(item).catch((error: unknown) => errors.push(error));
-  }));
+  await Promise.all(
+    items.slice(0, limit).map(async () => {
+      for (const item of queue) await job(item).catch((error: unknown) => errors.push(error));
+    }),
+  );
   if (errors.length > 0) throw errors[0];
 }
 
@@ -56,7 +62,12 @@ export class Alarm {
 const GROUP_WAIT_MS = 250;
 
 /** Runs `job` for each item, at most `limit` at a time. Jobs start `group` at a time, so that they share their transactions. `job` must not reject. */
-export function forEachInGroups<T>(items: readonly T[], limit: number, group: number, job: (item: T) => Promise<void>): Promise<void> {
+export function forEachInGroups<T>(
+  items: readonly T[],
+  limit: number,
+  group: number,
+  job: (item: T) => Promise<void>,
+): Promise<void> {
   return new Promise((resolve) => {
     let [started, running] = [0, 0];
     const alarm = new Alarm(start);

@@ -1,7 +1,15 @@
 /** Runs a workspace's background work, and publishes its changes and status. */
 import { attachmentHooks } from "../attachment-hooks.js";
 import type { WorkspaceAttachments } from "../attachments/workspace.js";
-import { type CopyInfo, openWorkspace, type RawOutcome, type RawWorkspace, type Setup, type SyncState, type WorkspaceSink } from "../core.js";
+import {
+  type CopyInfo,
+  openWorkspace,
+  type RawOutcome,
+  type RawWorkspace,
+  type Setup,
+  type SyncState,
+  type WorkspaceSink,
+} from "../core.js";
 import { editWatchers } from "../edit-watchers.js";
 import { Listeners } from "../emitter.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
@@ -32,7 +40,10 @@ const TAKEOVER_MS = 10_000;
 const DECRYPTION_CODES = new Set<string | undefined>(["KEY_MISSING", "DECRYPTION_FAILED"]);
 
 export function unreadableError(): DriftwoodError {
-  return new DriftwoodError("STORAGE_UNAVAILABLE", "the documents on this device cannot be read, because IndexedDB is failing; try again later");
+  return new DriftwoodError(
+    "STORAGE_UNAVAILABLE",
+    "the documents on this device cannot be read, because IndexedDB is failing; try again later",
+  );
 }
 
 interface Waiter {
@@ -43,7 +54,10 @@ interface Waiter {
 export class Synchronizer implements WorkspaceSink {
   readonly catalog = new Catalog();
   readonly events: { [E in keyof WorkspaceEvents]: Listeners<[WorkspaceEvents[E]]> } = {
-    change: new Listeners(), status: new Listeners(), expired: new Listeners(), error: new Listeners(),
+    change: new Listeners(),
+    status: new Listeners(),
+    expired: new Listeners(),
+    error: new Listeners(),
   };
   raw!: RawWorkspace;
   status!: WorkspaceStatus;
@@ -91,7 +105,11 @@ export class Synchronizer implements WorkspaceSink {
   #listingDueMs = Infinity;
   #closing: Promise<void> | undefined;
 
-  constructor(private readonly prefix: string, private readonly setup: Setup, readonly keepsAll: boolean) {}
+  constructor(
+    private readonly prefix: string,
+    private readonly setup: Setup,
+    readonly keepsAll: boolean,
+  ) {}
 
   /** Reads the local state and subscribes to the relay. If storage fails, the workspace starts without it. */
   async start(options: IndexOptions, keepsAttachments: boolean): Promise<void> {
@@ -102,7 +120,8 @@ export class Synchronizer implements WorkspaceSink {
     this.#attachments = attachmentHooks.forWorkspace?.(this.raw, keepsAttachments, this);
     this.catalog.onCopy = (name) => this.#attachments?.copyChanged(name);
     this.#index = new LocalIndex(this.raw, this.prefix, options, this.catalog, this.#lifetime.signal, this);
-    if (this.setup.adapter === undefined) this.#hidden = new HiddenNames(this.raw, this.prefix, [options.summaryVersion, this.#index.summarizer]);
+    if (this.setup.adapter === undefined)
+      this.#hidden = new HiddenNames(this.raw, this.prefix, [options.summaryVersion, this.#index.summarizer]);
     await this.#scan(this.#index).catch((error: unknown) => this.#retryLater(error));
     await nextTask();
     this.checkOpen();
@@ -114,7 +133,9 @@ export class Synchronizer implements WorkspaceSink {
     this.#isRunning = true;
     this.#previews = new Previews(this.raw, this.prefix, this.#index, {
       committed: (name) => this.catalog.listEarly(name),
-      beforeFrame: () => { if (this.currentCatalog.hasChange) this.#publishPaced(); },
+      beforeFrame: () => {
+        if (this.currentCatalog.hasChange) this.#publishPaced();
+      },
     });
     editWatchers.add(this.#previews);
     if (this.#unsent > 0) this.raw.upload();
@@ -147,7 +168,10 @@ export class Synchronizer implements WorkspaceSink {
     if (!this.#isRunning) return this.status;
     const count = this.#attachments?.unsent.length ? this.#outcome().unsent.length : this.raw.unsentCount();
     const unsent = Math.max(this.status.unsent, count);
-    if (unsent > this.status.unsent || (this.status.synced && (this.raw.isStoring() || this.raw.client().liveness() > 1))) {
+    if (
+      unsent > this.status.unsent ||
+      (this.status.synced && (this.raw.isStoring() || this.raw.client().liveness() > 1))
+    ) {
       this.status = Object.freeze({ ...this.status, unsent, synced: false });
       this.#isStatusUnannounced = true;
       this.wake();
@@ -163,7 +187,10 @@ export class Synchronizer implements WorkspaceSink {
       return await edit();
     } finally {
       this.#bulkEdits -= 1;
-      this.#updateDueMs = Math.min(this.#updateDueMs, performance.now() + (this.#waiters.size > 0 ? 0 : UPDATE_INTERVAL_MS));
+      this.#updateDueMs = Math.min(
+        this.#updateDueMs,
+        performance.now() + (this.#waiters.size > 0 ? 0 : UPDATE_INTERVAL_MS),
+      );
       if (this.#isRunning) this.raw.setBulkEdits(this.#bulkEdits);
       this.wake();
     }
@@ -201,7 +228,10 @@ export class Synchronizer implements WorkspaceSink {
 
   entry(name: string, state: string, change: string | undefined): void {
     // After a reload, only the stored listing could tell of this removal.
-    this.#hasRemoval ||= state !== "live" && this.catalog.live.has(name) && (state === "purged" || state === "forbidden" || !this.catalog.copies.has(name));
+    this.#hasRemoval ||=
+      state !== "live" &&
+      this.catalog.live.has(name) &&
+      (state === "purged" || state === "forbidden" || !this.catalog.copies.has(name));
     this.catalog.setEntry(name, state, change);
     if (this.#listingDueMs === Infinity) this.#listingDueMs = performance.now() + IDLE_INTERVAL_MS;
     this.wake();
@@ -242,9 +272,21 @@ export class Synchronizer implements WorkspaceSink {
     queueMicrotask(() => {
       void this.close();
       // A crash deletes no document.
-      if (error.code === "PANIC") return this.#emit({ ...this.status, state: "offline", synced: false, progress: undefined, leader: false });
+      if (error.code === "PANIC")
+        return this.#emit({ ...this.status, state: "offline", synced: false, progress: undefined, leader: false });
       this.catalog.clear();
-      this.#emit({ ...this.status, state: "offline", synced: false, documents: 0, stored: 0, unsent: 0, refused: [], bytes: 0, progress: undefined, leader: false });
+      this.#emit({
+        ...this.status,
+        state: "offline",
+        synced: false,
+        documents: 0,
+        stored: 0,
+        unsent: 0,
+        refused: [],
+        bytes: 0,
+        progress: undefined,
+        leader: false,
+      });
     });
   }
 
@@ -257,9 +299,18 @@ export class Synchronizer implements WorkspaceSink {
     if ((this.#leadsAlone ||= cannotDecrypt)) return this.#leadership.compete(undefined);
     const token = this.raw.token();
     // A release without encryption must not lead for a tab that has a vault, so `configure` is part of the name.
-    const scope = { ...this.setup, configure: this.setup.configure && true, lateLogin: undefined, login: token && parseToken(token).identity, prefix: this.prefix, keepsAll: this.keepsAll };
+    const scope = {
+      ...this.setup,
+      configure: this.setup.configure && true,
+      lateLogin: undefined,
+      login: token && parseToken(token).identity,
+      prefix: this.prefix,
+      keepsAll: this.keepsAll,
+    };
     // Tabs share downloads only if they share storage and can notify each other, which Node processes cannot.
-    this.#leadership.compete(persistent && "indexedDB" in globalThis ? `dw-workspace:${JSON.stringify(scope)}` : undefined);
+    this.#leadership.compete(
+      persistent && "indexedDB" in globalThis ? `dw-workspace:${JSON.stringify(scope)}` : undefined,
+    );
   }
 
   /** Does all storage work in sequence, so that an older read never overwrites a newer one in the catalog. */
@@ -310,7 +361,8 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   async #scan(index: LocalIndex): Promise<void> {
-    if (!this.expectsMemory && await this.raw.attach().catch((error: unknown) => this.error(error))) this.#hasListing = true;
+    if (!this.expectsMemory && (await this.raw.attach().catch((error: unknown) => this.error(error))))
+      this.#hasListing = true;
     // Attaching applies the removals of earlier visits, and this scan covers them.
     this.#needsScan = false;
     const { unsent } = await this.#readOutbox();
@@ -328,7 +380,11 @@ export class Synchronizer implements WorkspaceSink {
     this.#updateDueMs = this.#waiters.size > 0 && this.#unsent === 0 ? 0 : performance.now() + intervalMs;
     if (this.#unsent === 0 || !this.#isRunning) return;
     // No event tells of the acknowledgements that other tabs receive.
-    this.#workAlarm.within(this.raw.status().state === "online" && this.#syncState(false, 0)[0] === "pending" ? UPDATE_INTERVAL_MS : IDLE_INTERVAL_MS);
+    this.#workAlarm.within(
+      this.raw.status().state === "online" && this.#syncState(false, 0)[0] === "pending"
+        ? UPDATE_INTERVAL_MS
+        : IDLE_INTERVAL_MS,
+    );
   }
 
   async #readOutbox(): Promise<RawOutcome> {
@@ -383,9 +439,15 @@ export class Synchronizer implements WorkspaceSink {
     const { live, stored, bytes } = this.catalog;
     const [isLocal, leader] = [raw.state === "local", this.#leadership.isLeader];
     const pending = raw.state === "online" ? raw.pending + (this.keepsAll && !leader ? live.size - stored : 0) : 0;
-    const syncState = this.#syncState((this.#isWorking && !this.#isStoringListing) || this.#needsScan || this.#index?.dirty.size !== 0, pending);
+    const syncState = this.#syncState(
+      (this.#isWorking && !this.#isStoringListing) || this.#needsScan || this.#index?.dirty.size !== 0,
+      pending,
+    );
     const endMs = performance.now();
-    this.#statusDueMs = outcome.unsent.length > FEW_DOCUMENTS ? endMs + Math.min(STATUS_PAUSE_FACTOR * (endMs - startMs), STATUS_PAUSE_MAX_MS) : 0;
+    this.#statusDueMs =
+      outcome.unsent.length > FEW_DOCUMENTS
+        ? endMs + Math.min(STATUS_PAUSE_FACTOR * (endMs - startMs), STATUS_PAUSE_MAX_MS)
+        : 0;
     if (raw.persistent && this.#hasRemoval && this.#hasListing) void this.#writeListing();
     else if (raw.persistent) this.#hidden?.update(this.catalog);
     if (syncState[0] === "synced") this.#leadsAlone = false;
@@ -403,16 +465,33 @@ export class Synchronizer implements WorkspaceSink {
       this.wake();
     } else if ((syncState[0] === "synced" && !this.#isWorking) || failure !== undefined) this.#settle(failure);
     this.#emit({
-      state: raw.state, refusal: raw.refusal, persistent: raw.persistent, synced: isIdle && failure === undefined, loaded: this.#hasListing && this.#hasScanned,
-      documents: live.size, stored, unsent: outcome.unsent.length, bytes, leader, progress: pending > 0 ? { done, total: done + pending } : undefined,
-      refused: outcome.refusals.map(([name, { code, message }]) => ({ name, code, message })).sort((a, b) => (a.name < b.name ? -1 : 1)),
+      state: raw.state,
+      refusal: raw.refusal,
+      persistent: raw.persistent,
+      synced: isIdle && failure === undefined,
+      loaded: this.#hasListing && this.#hasScanned,
+      documents: live.size,
+      stored,
+      unsent: outcome.unsent.length,
+      bytes,
+      leader,
+      progress: pending > 0 ? { done, total: done + pending } : undefined,
+      refused: outcome.refusals
+        .map(([name, { code, message }]) => ({ name, code, message }))
+        .sort((a, b) => (a.name < b.name ? -1 : 1)),
     });
   }
 
   /** Emits a new refusal that concerns encryption, unless a failed download has reported it. */
   #reportEncryptionRefusal(refusal: WorkspaceStatus["refusal"]): void {
-    if (refusal === undefined || refusal.code === this.#lastError?.code || refusal.code === (this.status as WorkspaceStatus | undefined)?.refusal?.code) return;
-    if (DECRYPTION_CODES.has(refusal.code) || refusal.code === "ENCRYPTION_UNSUPPORTED") this.error(new DriftwoodError(refusal.code, refusal.message));
+    if (
+      refusal === undefined ||
+      refusal.code === this.#lastError?.code ||
+      refusal.code === (this.status as WorkspaceStatus | undefined)?.refusal?.code
+    )
+      return;
+    if (DECRYPTION_CODES.has(refusal.code) || refusal.code === "ENCRYPTION_UNSUPPORTED")
+      this.error(new DriftwoodError(refusal.code, refusal.message));
   }
 
   /** The reason why the workspace cannot finish syncing. */
@@ -420,7 +499,8 @@ export class Synchronizer implements WorkspaceSink {
     if (state === "pending") return undefined;
     if (state === "refused") return new DriftwoodError(detail.code, detail.message);
     if (state === "unreadable") return unreadableError();
-    if (state === "downloadsFailed") return this.#lastError ?? new DriftwoodError("DOWNLOAD_FAILED", `${detail} documents could not be downloaded`);
+    if (state === "downloadsFailed")
+      return this.#lastError ?? new DriftwoodError("DOWNLOAD_FAILED", `${detail} documents could not be downloaded`);
     if (state === "uploadFailed") {
       const reason = refusals.find(([name]) => name === detail)?.[1];
       const cause = reason === undefined ? "; open the document for details" : `: ${reason.message} (${reason.code})`;
@@ -474,7 +554,8 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   async #close(): Promise<void> {
-    const hasNewListing = this.#isRunning && this.#hasListing && this.status.state !== "local" && this.#listingDueMs < Infinity;
+    const hasNewListing =
+      this.#isRunning && this.#hasListing && this.status.state !== "local" && this.#listingDueMs < Infinity;
     this.#stop(new DriftwoodError("CLOSED", "the workspace was closed"));
     if (hasNewListing) await this.#storeListing();
     this.raw.close();

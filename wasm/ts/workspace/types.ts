@@ -2,7 +2,10 @@ import type { DriftwoodError } from "../error.js";
 import type { Doc, DocSnapshot, OpenOptions, Status, Unsubscribe } from "../types.js";
 
 /** The options of `workspace()`. `S` is the content of a document, and `T` is its summary. */
-export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<OpenOptions, "relay" | "token" | "namespace" | "storage" | "wasm" | "vault" | "plain"> {
+export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<
+  OpenOptions,
+  "relay" | "token" | "namespace" | "storage" | "wasm" | "vault" | "plain"
+> {
   /** `"all"`, the default, downloads every document. `"opened"` lists all names, but updates only the documents that are on this device. */
   readonly keep?: "all" | "opened";
   /**
@@ -93,14 +96,21 @@ export interface Workspace<S = DocSnapshot, T = never> {
    * Opens a document, which the caller must close. A new document is listed after its first edit.
    * A deleted document opens with its content, and an edit restores it.
    */
-  open<D = S, P = unknown>(name: string, options?: Pick<OpenOptions<NoInfer<P>>, "presence" | "journal" | "view">): Promise<Doc<D, P>>;
+  open<D = S, P = unknown>(
+    name: string,
+    options?: Pick<OpenOptions<NoInfer<P>>, "presence" | "journal" | "view">,
+  ): Promise<Doc<D, P>>;
   /**
    * Calls `edit` once for each document, and resolves when the edits are stored locally. `synced()` waits for their upload.
    * Only a few documents are in memory at a time, and the callback must not close them or keep them.
    *
    * The update is not atomic. A failure affects only its own document, which keeps the writes that preceded the failure.
    */
-  update<D = S>(names: Iterable<string>, edit: (doc: Doc<D>, name: string) => unknown, options?: UpdateOptions): Promise<UpdateResult>;
+  update<D = S>(
+    names: Iterable<string>,
+    edit: (doc: Doc<D>, name: string) => unknown,
+    options?: UpdateOptions,
+  ): Promise<UpdateResult>;
   /**
    * Deletes a document on all devices, and resolves when the deletion is stored locally. Any edit that this device has not
    * seen restores the document. The content is kept for that purpose, unless `discard` is set.

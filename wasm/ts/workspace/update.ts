@@ -21,9 +21,17 @@ export interface UpdateHost {
   report(error: DriftwoodError): void;
 }
 
-export async function update(host: UpdateHost, names: Iterable<string>, edit: (document: Doc, name: string) => unknown, options?: UpdateOptions): Promise<UpdateResult> {
+export async function update(
+  host: UpdateHost,
+  names: Iterable<string>,
+  edit: (document: Doc, name: string) => unknown,
+  options?: UpdateOptions,
+): Promise<UpdateResult> {
   if (typeof names !== "object" || typeof names?.[Symbol.iterator] !== "function") {
-    throw new DriftwoodError("INVALID_ARGUMENT", "workspace.update takes an array or another iterable of document names");
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "workspace.update takes an array or another iterable of document names",
+    );
   }
   checkedFunction(edit, "the edit callback");
   checkOptions("workspace.update", options, ["onProgress", "signal"]);
@@ -35,10 +43,15 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
   let [done, busyMs, hasReported] = [0, 0, false];
   let nextSlice: Promise<void> | undefined;
   const checkSignal = (): void => {
-    if (signal?.aborted) throw new DriftwoodError("ABORTED", "the update was aborted before it reached this document", { cause: signal.reason });
+    if (signal?.aborted)
+      throw new DriftwoodError("ABORTED", "the update was aborted before it reached this document", {
+        cause: signal.reason,
+      });
   };
   let onAbort = (): void => undefined;
-  const aborted = new Promise<void>((resolve) => { onAbort = resolve; });
+  const aborted = new Promise<void>((resolve) => {
+    onAbort = resolve;
+  });
   signal?.addEventListener?.("abort", onAbort);
   const updateOne = async (name: string): Promise<void> => {
     checkSignal();
@@ -48,7 +61,9 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
     try {
       // Many documents open in the same task, so slow callbacks would add up to one long task.
       while (busyMs > SLICE_MS) await nextSlice;
-      nextSlice ??= nextTask().then(() => { [busyMs, nextSlice] = [0, undefined]; });
+      nextSlice ??= nextTask().then(() => {
+        [busyMs, nextSlice] = [0, undefined];
+      });
       checkSignal();
       const startMs = performance.now();
       // A schema checks a transaction as a whole. Without one, it refuses only the invalid write and keeps those before it.
@@ -62,23 +77,38 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
         throw error;
       });
     }
-    if (session.isDestroyed) throw new DriftwoodError("DESTROYED", `"${name}" was removed from this device during its edit`);
+    if (session.isDestroyed)
+      throw new DriftwoodError("DESTROYED", `"${name}" was removed from this device during its edit`);
   };
-  const updateAll = (): Promise<void> => forEachInGroups(all, OPEN_DOCUMENTS_MAX, OPEN_DOCUMENTS_MAX / 2, async (name) => {
-    await updateOne(name).catch((error: unknown) => errors.set(name, error instanceof Error ? error : asDriftwoodError(error)));
-    if (signal?.aborted && errors.has(name)) return;
-    done += 1;
-    try {
-      onProgress?.({ done, total: all.length });
-    } catch (cause) {
-      if (!hasReported) host.report(new DriftwoodError("PROGRESS_FAILED", `onProgress failed, and the update continues: ${String(cause)}`, { cause }));
-      hasReported = true;
-    }
-  });
+  const updateAll = (): Promise<void> =>
+    forEachInGroups(all, OPEN_DOCUMENTS_MAX, OPEN_DOCUMENTS_MAX / 2, async (name) => {
+      await updateOne(name).catch((error: unknown) =>
+        errors.set(name, error instanceof Error ? error : asDriftwoodError(error)),
+      );
+      if (signal?.aborted && errors.has(name)) return;
+      done += 1;
+      try {
+        onProgress?.({ done, total: all.length });
+      } catch (cause) {
+        if (!hasReported)
+          host.report(
+            new DriftwoodError("PROGRESS_FAILED", `onProgress failed, and the update continues: ${String(cause)}`, {
+              cause,
+            }),
+          );
+        hasReported = true;
+      }
+    });
   await (all.length > OPEN_DOCUMENTS_MAX ? host.inBulk(updateAll) : updateAll());
   signal?.removeEventListener?.("abort", onAbort);
   return {
     updated: all.filter((name) => !errors.has(name)),
-    failed: all.filter((name) => errors.has(name)).map((name) => ({ name, error: errors.get(name) as Error, ...(unstored.has(name) && { edited: true as const }) })),
+    failed: all
+      .filter((name) => errors.has(name))
+      .map((name) => ({
+        name,
+        error: errors.get(name) as Error,
+        ...(unstored.has(name) && { edited: true as const }),
+      })),
   };
 }

@@ -25,16 +25,39 @@ const PREFIX_BYTES_MAX = 256;
 const DOWNLOAD_WAIT_MS = 5_000;
 
 /** `isNode` says that a host without IndexedDB is normal, so that keeping the documents in memory is no error. */
-export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?: WorkspaceOptions<S, T> & SchemaOptions, isNode = false): Promise<Workspace<S, T>> {
+export async function workspaceAt<S, T>(
+  locate: Locate,
+  prefix: string,
+  options?: WorkspaceOptions<S, T> & SchemaOptions,
+  isNode = false,
+): Promise<Workspace<S, T>> {
   if (new TextEncoder().encode(checkedCharacters(prefix, "the prefix")).length > PREFIX_BYTES_MAX) {
     throw new DriftwoodError("LIMIT_NAME", `the prefix is longer than ${PREFIX_BYTES_MAX} bytes`);
   }
-  checkOptions("workspace", options, ["relay", "token", "namespace", "storage", "wasm", "keep", "keepAttachments", "summarize", "summaryVersion", "schema", "schemaVersion", "vault", "plain"]);
+  checkOptions("workspace", options, [
+    "relay",
+    "token",
+    "namespace",
+    "storage",
+    "wasm",
+    "keep",
+    "keepAttachments",
+    "summarize",
+    "summaryVersion",
+    "schema",
+    "schemaVersion",
+    "vault",
+    "plain",
+  ]);
   const { keep = "all", keepAttachments = false, summarize, summaryVersion, token, ...connection } = options ?? {};
   checkedName(keep, ["all", "opened"], "keep");
-  if (typeof keepAttachments !== "boolean") throw new DriftwoodError("INVALID_ARGUMENT", "keepAttachments must be true or false");
+  if (typeof keepAttachments !== "boolean")
+    throw new DriftwoodError("INVALID_ARGUMENT", "keepAttachments must be true or false");
   if (keepAttachments && attachmentHooks.forWorkspace === undefined) {
-    throw new DriftwoodError("ATTACHMENTS_NOT_IMPORTED", 'to use keepAttachments, add: import "driftwood-sync/attachments"');
+    throw new DriftwoodError(
+      "ATTACHMENTS_NOT_IMPORTED",
+      'to use keepAttachments, add: import "driftwood-sync/attachments"',
+    );
   }
   if (summarize !== undefined) checkedFunction(summarize, "summarize");
   const configure = prepareEncryption(prefix, connection, "workspace");
@@ -45,13 +68,23 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
 
   const errors: unknown[] = [];
   if (relays.length > 0 && typeof WebSocket === "undefined") {
-    errors.push(new DriftwoodError("NO_WEBSOCKET", "globalThis.WebSocket is missing; use Node 22 or later, or assign the WebSocket of the ws package"));
+    errors.push(
+      new DriftwoodError(
+        "NO_WEBSOCKET",
+        "globalThis.WebSocket is missing; use Node 22 or later, or assign the WebSocket of the ws package",
+      ),
+    );
   }
-  const { failure, ...login } = typeof token === "function" ? await firstLogin(token, namespace, load(locate, connection.wasm)) : fixedLogin(token);
+  const { failure, ...login } =
+    typeof token === "function" ? await firstLogin(token, namespace, load(locate, connection.wasm)) : fixedLogin(token);
   await load(locate, connection.wasm);
   await afterRemovals({ namespace, ...storage });
   const scope = newScope(relays);
-  const synchronizer = new Synchronizer(prefix, { namespace, relays, scope, configure, ...login, ...storage }, keep === "all");
+  const synchronizer = new Synchronizer(
+    prefix,
+    { namespace, relays, scope, configure, ...login, ...storage },
+    keep === "all",
+  );
   synchronizer.expectsMemory = isNode && connection.storage == null && !("indexedDB" in globalThis);
   for (const error of errors) synchronizer.error(error);
   void failure?.then((error) => error && synchronizer.error(error));
@@ -61,19 +94,37 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
     // The current token, or else the token function, selects the workspace's own connection.
     const current = synchronizer.raw.token();
     // Another call may have declared the name plain on this connection, and the workspace then lists it.
-    const plain = connection.vault === undefined && (connection.plain === true || !synchronizer.raw.client().isEncrypted(name));
-    return openAt(locate, name, { ...connection, ...extra, plain, ...(current !== undefined && { token: current }) }, { provider: login.provider, scope, checkAccount: () => synchronizer.checkAccount() });
+    const plain =
+      connection.vault === undefined && (connection.plain === true || !synchronizer.raw.client().isEncrypted(name));
+    return openAt(
+      locate,
+      name,
+      { ...connection, ...extra, plain, ...(current !== undefined && { token: current }) },
+      { provider: login.provider, scope, checkAccount: () => synchronizer.checkAccount() },
+    );
   });
-  internals.set(workspace, { synchronizer, isEncrypted: connection.vault !== undefined, summarize, summary: (name) => synchronizer.currentCatalog.summary(name) });
+  internals.set(workspace, {
+    synchronizer,
+    isEncrypted: connection.vault !== undefined,
+    summarize,
+    summary: (name) => synchronizer.currentCatalog.summary(name),
+  });
   return workspace;
 }
 
-function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: string, options?: OpenOptions) => Promise<Doc>): Workspace<S, T> {
+function facade<S, T>(
+  prefix: string,
+  synchronizer: Synchronizer,
+  open: (name: string, options?: OpenOptions) => Promise<Doc>,
+): Workspace<S, T> {
   const { raw, catalog, events } = synchronizer;
   const check = (name: string): void => {
     synchronizer.checkOpen();
     if (!checkedCharacters(name, "the document name").startsWith(prefix)) {
-      throw new DriftwoodError("INVALID_ARGUMENT", `"${name}" is outside this workspace; pass the full name, which starts with "${prefix}"`);
+      throw new DriftwoodError(
+        "INVALID_ARGUMENT",
+        `"${name}" is outside this workspace; pass the full name, which starts with "${prefix}"`,
+      );
     }
     if (!raw.covers(name)) throw missingVaultError(name);
   };
@@ -86,14 +137,25 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     return hasChanged;
   };
   /** Downloads a document if the use needs that. The core decides, and rejects if the use must not proceed. */
-  const prepare = (name: string, purpose: "open" | "read" | "edit"): Promise<unknown> => guardedAsync(() => raw.run(name, purpose));
-  const prepareInTime = (name: string, purpose: "open" | "read"): Promise<unknown> => new Promise((resolve, reject) => {
-    const timer = setTimeout(() => reject(new DriftwoodError("OFFLINE", `"${name}" must be downloaded first, and the relay does not answer`)), DOWNLOAD_WAIT_MS);
-    const wasDeleted = catalog.deleted.has(name);
-    // A deleted document is listed while its content is stored and its deletion is not yet.
-    const unlist = (): void => { if (wasDeleted && catalog.live.has(name)) synchronizer.publish(); };
-    prepare(name, purpose).then(unlist).then(resolve, reject).finally(() => clearTimeout(timer));
-  });
+  const prepare = (name: string, purpose: "open" | "read" | "edit"): Promise<unknown> =>
+    guardedAsync(() => raw.run(name, purpose));
+  const prepareInTime = (name: string, purpose: "open" | "read"): Promise<unknown> =>
+    new Promise((resolve, reject) => {
+      const timer = setTimeout(
+        () =>
+          reject(new DriftwoodError("OFFLINE", `"${name}" must be downloaded first, and the relay does not answer`)),
+        DOWNLOAD_WAIT_MS,
+      );
+      const wasDeleted = catalog.deleted.has(name);
+      // A deleted document is listed while its content is stored and its deletion is not yet.
+      const unlist = (): void => {
+        if (wasDeleted && catalog.live.has(name)) synchronizer.publish();
+      };
+      prepare(name, purpose)
+        .then(unlist)
+        .then(resolve, reject)
+        .finally(() => clearTimeout(timer));
+    });
   /** Opens a document, and closes it again if `finish` fails or the account has gone meanwhile. After a `wipe` it would otherwise be stored again. */
   const openChecked = async (name: string, options?: OpenOptions, finish?: () => Promise<void>): Promise<Doc> => {
     const document = await open(name, options);
@@ -118,12 +180,15 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     report: (error) => (events.error.size > 0 ? synchronizer.error(error) : console.error(error)),
     async close(document) {
       await document.close();
-      if (!DocumentFace.sessionOf(document as DocumentFace).closed) await guardedAsync(() => raw.run(document.name, "store"));
+      if (!DocumentFace.sessionOf(document as DocumentFace).closed)
+        await guardedAsync(() => raw.run(document.name, "store"));
     },
   };
   return {
     prefix,
-    get status() { return synchronizer.currentStatus; },
+    get status() {
+      return synchronizer.currentStatus;
+    },
     names: () => catalog.names(),
     deletedNames: () => [...catalog.deleted].filter((name) => !catalog.discarded.has(name)).sort(),
     has: (name) => catalog.live.has(name),

@@ -11,14 +11,30 @@ import type { YjsPath } from "./types.js";
 export function findErased(run: Run, session: Session): Id[] {
   const { ledger, source, removed } = run;
   if (removed.size === 0 && (run.added.size === 0 || ledger.copies.size + ledger.erased.size === 0)) return [];
-  const [present, copies] = [new Set(allDots(session).map((dot) => ledger.idAt(dot))), [...ledger.copies.keys()] as Id[]];
-  const links = [...ledger.records.values()].flatMap((record) => record.links.map(({ id, length }): IdRange => [id, id + length]));
-  for (const id of idsOf(new IdSet([...links, ...rangesOf(copies)]).intersection(removed).ranges)) if (!present.has(id)) run.erased.add(id);
+  const [present, copies] = [
+    new Set(allDots(session).map((dot) => ledger.idAt(dot))),
+    [...ledger.copies.keys()] as Id[],
+  ];
+  const links = [...ledger.records.values()].flatMap((record) =>
+    record.links.map(({ id, length }): IdRange => [id, id + length]),
+  );
+  for (const id of idsOf(new IdSet([...links, ...rangesOf(copies)]).intersection(removed).ranges))
+    if (!present.has(id)) run.erased.add(id);
   const followed = new Set(copies.filter((id) => source.known.has(id)).flatMap((id) => ledger.originalsOf(id)));
   // Another client may have copied the same originals. Its copy goes unrecognised if too little is left of the imported one.
-  const faint = new Set([...ledger.records.values()].flatMap((record) => record.copies).filter(({ ids }) => ids.filter((id) => present.has(id)).length < PARTIAL_MIN));
-  const gone = copies.filter((id) => !present.has(id) && !ledger.deleted.has(id) && (!source.known.has(id) || faint.has(ledger.copies.get(id)!.copy)));
-  const earlier = [...idsOf(ledger.erased.ranges).filter((id) => !followed.has(id)), ...gone.flatMap((id) => ledger.originalsOf(id))];
+  const faint = new Set(
+    [...ledger.records.values()]
+      .flatMap((record) => record.copies)
+      .filter(({ ids }) => ids.filter((id) => present.has(id)).length < PARTIAL_MIN),
+  );
+  const gone = copies.filter(
+    (id) =>
+      !present.has(id) && !ledger.deleted.has(id) && (!source.known.has(id) || faint.has(ledger.copies.get(id)!.copy)),
+  );
+  const earlier = [
+    ...idsOf(ledger.erased.ranges).filter((id) => !followed.has(id)),
+    ...gone.flatMap((id) => ledger.originalsOf(id)),
+  ];
   return [...run.erased, ...earlier.filter((id) => source.deleted.has(id))];
 }
 
@@ -32,14 +48,21 @@ export function reportPossibleCopies(run: Run, erased: readonly Id[]): void {
     if (kind === "list") for (const piece of pieces) values.push(rangeOf(piece));
   });
   const mayBeText = open.difference(new IdSet(values)).size > 0;
-  const isNew = (id: Id): boolean => run.added.has(id) && !run.matched.has(id) && !run.ledger.failed.has(id) && !run.ledger.declined.has(id);
+  const isNew = (id: Id): boolean =>
+    run.added.has(id) && !run.matched.has(id) && !run.ledger.failed.has(id) && !run.ledger.declined.has(id);
   const newText = (piece: Piece): string => {
-    if (piece.type === "string") return piece.text.replace(/./gsu, (character, offset: number) => (isNew(piece.id + offset) ? character : ""));
+    if (piece.type === "string")
+      return piece.text.replace(/./gsu, (character, offset: number) => (isNew(piece.id + offset) ? character : ""));
     return piece.type === "embed" && isNew(piece.id) ? "\ufffc" : "";
   };
   const isOpen = (range: IdRange): boolean => open.within(range).length > 0;
   const report = (path: YjsPath, value: unknown): void =>
-    run.report(path, "POSSIBLE_COPY", "this was added, but may be a copy that Yjs made of content that was deleted or moved in Driftwood; check it, and delete or erase it if so", value);
+    run.report(
+      path,
+      "POSSIBLE_COPY",
+      "this was added, but may be a copy that Yjs made of content that was deleted or moved in Driftwood; check it, and delete or erase it if so",
+      value,
+    );
   eachShared(run.source, (shared, path) => {
     const text = mayBeText ? shared.pieces.map(newText).join("") : "";
     if (text) report(path, text);
@@ -49,7 +72,12 @@ export function reportPossibleCopies(run: Run, erased: readonly Id[]): void {
       const isLeaf = piece.type === "shared" && piece.shared.kind === "xml" && piece.shared.pieces.length === 0;
       const earlier = shared.kind === "map" ? (shared.entries.get(String(step))?.earlier ?? []) : [];
       const replacesType = piece.type === "shared" && earlier.length > 0;
-      if (hasErasedElement || (mayBeText && (isLeaf || replacesType)) || (earlier.some(isOpen) && run.hasWritten(piece.id))) report([...path, step], plainValue(piece));
+      if (
+        hasErasedElement ||
+        (mayBeText && (isLeaf || replacesType)) ||
+        (earlier.some(isOpen) && run.hasWritten(piece.id))
+      )
+        report([...path, step], plainValue(piece));
     }
   });
 }
@@ -64,7 +92,8 @@ export function reportMismatches(run: Run): void {
       const path = shared.kind === "text" ? parent : [...parent, step];
       if (run.ledger.mismatched.has(piece.id)) run.verify(path, false);
       // A root has no ID, so its items stand for it.
-      if (paths.has(JSON.stringify(path)) || (parent.length === 1 && paths.has(JSON.stringify(parent)))) run.mismatched.push(rangeOf(piece));
+      if (paths.has(JSON.stringify(path)) || (parent.length === 1 && paths.has(JSON.stringify(parent))))
+        run.mismatched.push(rangeOf(piece));
     }
   });
 }

@@ -8,7 +8,18 @@ import { pruneElement, pruneKey } from "./prune.js";
 import { checkKey, type Run, unsupported } from "./run.js";
 import { Chain, indexSlots, place } from "./sequence.js";
 import { type Entry, partsOf, type Piece, plainValue, rangeOf, type Shared } from "./source.js";
-import { createEmpty, type Dot, elementDot, elementDots, endsBlock, insertContainer, itemAt, rootsOf, type Target, valuesAt } from "./target.js";
+import {
+  createEmpty,
+  type Dot,
+  elementDot,
+  elementDots,
+  endsBlock,
+  insertContainer,
+  itemAt,
+  rootsOf,
+  type Target,
+  valuesAt,
+} from "./target.js";
 import { mergeText } from "./text.js";
 import type { YjsPath } from "./types.js";
 
@@ -48,11 +59,16 @@ export class ContainerMerger {
     for (const [name, shared] of run.source.roots) {
       const [root, path] = [existing.get(name), [name]];
       if (shared.kind === undefined && !this.pages.has(shared)) {
-        if (root?.kind === "text" && root.toDelta().some(({ attributes }) => endsBlock(attributes))) this.#requireUnchanged(shared, path);
+        if (root?.kind === "text" && root.toDelta().some(({ attributes }) => endsBlock(attributes)))
+          this.#requireUnchanged(shared, path);
         else if (root?.kind === "text" || root?.kind === "list") this.#merge(shared, root, path);
         continue;
       }
-      const kind = run.attempt(path, undefined, () => (name.startsWith("driftwood:") ? unsupported("this name is reserved; rename the root") : this.#kindOf(shared, path)));
+      const kind = run.attempt(path, undefined, () =>
+        name.startsWith("driftwood:")
+          ? unsupported("this name is reserved; rename the root")
+          : this.#kindOf(shared, path),
+      );
       if (kind === undefined) continue;
       if (root && root.kind !== kind) {
         this.#requireUnchanged(shared, path);
@@ -68,7 +84,8 @@ export class ContainerMerger {
   /** The kind of container for a shared type, or `undefined` for XML that is no page. */
   #kindOf(shared: Shared, path: YjsPath): TargetKind | undefined {
     checkKey(String(path.at(-1)));
-    if (path.length > DEPTH_MAX) throw new DriftwoodError("LIMIT_DEPTH", `this type is nested deeper than ${DEPTH_MAX} levels`);
+    if (path.length > DEPTH_MAX)
+      throw new DriftwoodError("LIMIT_DEPTH", `this type is nested deeper than ${DEPTH_MAX} levels`);
     if (this.pages.has(shared)) return "text";
     if (shared.kind !== "xml") return shared.kind;
     this.#requireUnchanged(shared, path);
@@ -80,7 +97,10 @@ export class ContainerMerger {
   #requireUnchanged(shared: Shared, path: YjsPath): void {
     const ranges = [...shared.pieces.map(rangeOf), ...[...shared.entries.values()].flatMap(({ earlier }) => earlier)];
     if (ranges.some((range) => this.run.removed.within(range).length > 0)) {
-      throw new DriftwoodError("INVALID_ARGUMENT", `${JSON.stringify(path)} was imported as a page or as another kind; pass the same pages as before`);
+      throw new DriftwoodError(
+        "INVALID_ARGUMENT",
+        `${JSON.stringify(path)} was imported as a page or as another kind; pass the same pages as before`,
+      );
     }
     for (const [, piece] of partsOf(shared)) if (piece.type === "shared") this.#requireUnchanged(piece.shared, path);
   }
@@ -89,25 +109,49 @@ export class ContainerMerger {
   #hasNews(piece: Piece, isInPage = false): boolean {
     if (piece.type !== "shared") return piece.type !== "format" && this.#untried.within(rangeOf(piece)).length > 0;
     const isPage = isInPage || this.pages.has(piece.shared);
-    if ((piece.shared.kind === "xml" && !isPage) || (this.run.ledger.failed.has(piece.id) && this.run.added.has(piece.id))) return false;
-    const isContent = ([step, part]: [string | number, Piece]): boolean => (piece.shared.kind === "map" || typeof step === "number") && !this.run.ledger.deleted.has(part.type === "shared" ? part.id : undefined);
-    return this.#untried.has(piece.id) || [...partsOf(piece.shared)].filter(isContent).some(([, part]) => this.#hasNews(part, isPage));
+    if (
+      (piece.shared.kind === "xml" && !isPage) ||
+      (this.run.ledger.failed.has(piece.id) && this.run.added.has(piece.id))
+    )
+      return false;
+    const isContent = ([step, part]: [string | number, Piece]): boolean =>
+      (piece.shared.kind === "map" || typeof step === "number") &&
+      !this.run.ledger.deleted.has(part.type === "shared" ? part.id : undefined);
+    return (
+      this.#untried.has(piece.id) ||
+      [...partsOf(piece.shared)].filter(isContent).some(([, part]) => this.#hasNews(part, isPage))
+    );
   }
 
   /** Whether an imported state has deleted a piece. Yjs drops the edits inside a deleted type, so they are only reported. */
   #isOutdated(piece: Piece, path: YjsPath): boolean {
     if (!this.run.ledger.deleted.has(piece.id)) return false;
-    if (this.#hasNews(piece)) this.run.report(path, "CONFLICT", "another Yjs client deleted this, so the edits in it were left out", plainValue(piece));
+    if (this.#hasNews(piece))
+      this.run.report(
+        path,
+        "CONFLICT",
+        "another Yjs client deleted this, so the edits in it were left out",
+        plainValue(piece),
+      );
     return true;
   }
 
   #merge(shared: Shared, target: Target, path: YjsPath): void {
     const [page, { run }] = [this.pages.get(shared), this];
     if (target.kind === "text") return page ? page(run, target) : mergeText(run, shared, target, path);
-    if (target.kind === "map") for (const [key, entry] of shared.entries) this.#mergeEntry(entry, target, key, [...path, key]);
+    if (target.kind === "map")
+      for (const [key, entry] of shared.entries) this.#mergeEntry(entry, target, key, [...path, key]);
     else this.#mergeList(shared, target, path);
-    const isMixed = target.kind === "map" ? shared.pieces.some(({ type }) => type !== "deleted") : [...shared.entries.values()].some(({ live }) => live);
-    if (isMixed) run.report(path, "UNSUPPORTED", `this root was used both as a map and as a sequence, and only the ${target.kind} was imported`);
+    const isMixed =
+      target.kind === "map"
+        ? shared.pieces.some(({ type }) => type !== "deleted")
+        : [...shared.entries.values()].some(({ live }) => live);
+    if (isMixed)
+      run.report(
+        path,
+        "UNSUPPORTED",
+        `this root was used both as a map and as a sequence, and only the ${target.kind} was imported`,
+      );
   }
 
   #mergeEntry({ live, earlier }: Entry, map: DocMap, key: string, path: YjsPath): void {
@@ -117,13 +161,16 @@ export class ContainerMerger {
     const item = itemAt(map, key);
     if (item && earlier.some((range) => run.removed.within(range).length > 0)) {
       // Types that two Yjs clients created under one key share a container, until a state shows which of them Yjs kept.
-      if (item.container?.kind === "map" && piece?.type === "shared" && !run.added.has(piece.id)) this.#pruneOthers(piece.shared, item.container, isRemoved);
+      if (item.container?.kind === "map" && piece?.type === "shared" && !run.added.has(piece.id))
+        this.#pruneOthers(piece.shared, item.container, isRemoved);
       else if (!item.container) pruneKey(map, key, isRemoved);
       else if (piece?.type !== "shared" || run.added.has(piece.id)) pruneKey(map, key, run.isImported);
-      if (!live && map.has(key) && earlier.some((range) => run.removed.idsIn(range).some((id) => run.erased.has(id)))) run.reportSkippedDeletion(path);
+      if (!live && map.has(key) && earlier.some((range) => run.removed.idsIn(range).some((id) => run.erased.has(id))))
+        run.reportSkippedDeletion(path);
     }
     if (piece?.type === "shared") run.attempt(path, piece.id, () => this.#mergeChild(piece, map, key, path));
-    else if (piece) run.attempt(path, piece.id, () => this.#mergeValue(piece, map, key, path, item !== undefined && !map.has(key)));
+    else if (piece)
+      run.attempt(path, piece.id, () => this.#mergeValue(piece, map, key, path, item !== undefined && !map.has(key)));
   }
 
   /** Deletes what another type has left in the map that holds `shared`. */
@@ -153,12 +200,22 @@ export class ContainerMerger {
 
   /** `isSuccessor` says that this pass has deleted the key's imported value. */
   #mergeValue(piece: Piece, map: DocMap, key: string, path: YjsPath, isSuccessor: boolean): void {
-    const [{ run }, { ledger, source: { clients } }, { id }] = [this, this.run, piece];
+    const [
+      { run },
+      {
+        ledger,
+        source: { clients },
+      },
+      { id },
+    ] = [this, this.run, piece];
     const hasWonAfterAll = ledger.declined.has(id) && (isSuccessor || this.#displaced.has(id));
     if (!hasWonAfterAll && !run.added.has(id)) return;
     const [item, rivals] = [itemAt(map, key), valuesAt(map, key).map((dot) => ledger.idAt(dot))];
     // Of two concurrent values, Yjs keeps that of the higher client ID.
-    const wins = !ledger.declined.has(id) && !item?.container && rivals.every((rival) => rival !== undefined && clients.clientOf(rival) < clients.clientOf(id));
+    const wins =
+      !ledger.declined.has(id) &&
+      !item?.container &&
+      rivals.every((rival) => rival !== undefined && clients.clientOf(rival) < clients.clientOf(id));
     if (!wins && !hasWonAfterAll) {
       if (!item || !isSameValue(item.value, plainValue(piece))) return run.decline(path, id, plainValue(piece));
       run.wrote(id);
@@ -172,8 +229,12 @@ export class ContainerMerger {
   }
 
   #valueOf(piece: Piece): Value {
-    if (piece.type !== "value") unsupported(piece.type === "unsupported" ? piece.reason : "this is text, but its root was opened as another type");
-    if (piece.value === undefined) throw new DriftwoodError("INVALID_VALUE", "undefined cannot be stored, and was left out");
+    if (piece.type !== "value")
+      unsupported(
+        piece.type === "unsupported" ? piece.reason : "this is text, but its root was opened as another type",
+      );
+    if (piece.value === undefined)
+      throw new DriftwoodError("INVALID_VALUE", "undefined cannot be stored, and was left out");
     return this.run.withAttachments(piece.value) as Value;
   }
 
@@ -187,15 +248,36 @@ export class ContainerMerger {
     const { run } = this;
     let count = 0;
     const elements = shared.pieces.flatMap((piece): Element[] =>
-      (piece.type === "deleted" ? run.removed.idsIn(rangeOf(piece)).map((id) => ({ id, index: count })) : [{ id: piece.id, index: count++, piece }]));
-    const live = new Map<Id | undefined, Element>(elements.filter(({ piece, index }) => piece && !this.#isOutdated(piece, [...path, index])).map((element) => [element.id, element]));
+      piece.type === "deleted"
+        ? run.removed.idsIn(rangeOf(piece)).map((id) => ({ id, index: count }))
+        : [{ id: piece.id, index: count++, piece }],
+    );
+    const live = new Map<Id | undefined, Element>(
+      elements
+        .filter(({ piece, index }) => piece && !this.#isOutdated(piece, [...path, index]))
+        .map((element) => [element.id, element]),
+    );
     const chain = Chain.of<Dot | Element>(elementDots(list), (dot) => run.ledger.idAt(dot as Dot));
     // Appended elements stay at the end, even if their predecessor was moved.
     let tail = elements.length;
     while (run.added.has(elements[tail - 1]?.id)) tail -= 1;
-    const [located, last] = [indexSlots(chain), chain.slots().filter(({ id }) => run.source.known.has(id)).at(-1)];
-    if (last && tail > 0 && located.has(elements[tail - 1]!.id)) elements.splice(tail, 0, { id: last.id!, index: count });
-    place(run, elements, located, () => chain, (element) => (live.has(element.id) && (run.added.has(element.id) || this.#hasNews(element.piece!)) ? element : undefined));
+    const [located, last] = [
+      indexSlots(chain),
+      chain
+        .slots()
+        .filter(({ id }) => run.source.known.has(id))
+        .at(-1),
+    ];
+    if (last && tail > 0 && located.has(elements[tail - 1]!.id))
+      elements.splice(tail, 0, { id: last.id!, index: count });
+    place(
+      run,
+      elements,
+      located,
+      () => chain,
+      (element) =>
+        live.has(element.id) && (run.added.has(element.id) || this.#hasNews(element.piece!)) ? element : undefined,
+    );
 
     let at = 0;
     for (const slot of chain.slots()) {
@@ -204,7 +286,8 @@ export class ContainerMerger {
       else if (run.removed.has(slot.id)) pruneElement(list, at, run.isImported);
       else if (piece?.type === "shared" && located.get(piece.id) === slot) {
         const container = itemAt(list, at)?.container;
-        if (container && container.kind === this.#kindOf(piece.shared, [...path, index])) this.#merge(piece.shared, container as Target, [...path, index]);
+        if (container && container.kind === this.#kindOf(piece.shared, [...path, index]))
+          this.#merge(piece.shared, container as Target, [...path, index]);
       }
       at += list.length - length + Number(!slot.isNew);
     }

@@ -54,7 +54,8 @@ const CANDIDATES_MAX = 64;
 /** A match with fewer equal characters counts only if it covers a whole deletion. */
 export const PARTIAL_MIN = 12;
 
-const spell = (slot: GlyphSlot | undefined): string | undefined => (typeof slot?.value.insert === "object" ? "\ufffc" : slot?.value.insert);
+const spell = (slot: GlyphSlot | undefined): string | undefined =>
+  typeof slot?.value.insert === "object" ? "\ufffc" : slot?.value.insert;
 
 function sampleAt(items: readonly ({ readonly slot?: GlyphSlot } | undefined)[], index: number): string | undefined {
   const parts = Array.from({ length: SAMPLE }, (_, i) => spell(items[index + i]?.slot));
@@ -65,14 +66,21 @@ function sampleAt(items: readonly ({ readonly slot?: GlyphSlot } | undefined)[],
 export function locateOriginals<S>({ ledger, source }: Run, located: Map<Id, S>): void {
   for (const id of ledger.copies.keys()) {
     const slot = located.get(id!);
-    if (slot) for (const original of ledger.originalsOf(id)) if (!source.deleted.has(original) && !located.has(original)) located.set(original, slot);
+    if (slot)
+      for (const original of ledger.originalsOf(id))
+        if (!source.deleted.has(original) && !located.has(original)) located.set(original, slot);
   }
 }
 
-export const mayHaveCopies = ({ added, removed, ledger }: Run): boolean => added.ranges.length > 0 && removed.ranges.length + ledger.copies.size > 0;
+export const mayHaveCopies = ({ added, removed, ledger }: Run): boolean =>
+  added.ranges.length > 0 && removed.ranges.length + ledger.copies.size > 0;
 
 /** Returns the original of each character that has replaced one. `isPresent` says whether the document has an item. */
-export function followCopies(run: Run, lines: readonly Line[], isPresent: (id: Id) => boolean): Map<GlyphSlot, GlyphSlot> {
+export function followCopies(
+  run: Run,
+  lines: readonly Line[],
+  isPresent: (id: Id) => boolean,
+): Map<GlyphSlot, GlyphSlot> {
   return new CopyFinder(run, lines, isPresent).follow();
 }
 
@@ -94,7 +102,14 @@ class CopyFinder {
     for (const { glyphs, successor } of lines) if (successor) this.#successors.set(glyphs, successor);
     for (const line of lines) this.#collectAdditions(line);
     for (const line of lines) this.#collectDeletions(line, (id) => run.removed.has(id));
-    for (const { glyphs, isRewritten } of lines) if (isRewritten) this.#deletions.push(glyphs.slots().filter(({ value }) => !value.isDropped).map((slot) => ({ id: undefined, slot, before: [], after: [] })));
+    for (const { glyphs, isRewritten } of lines)
+      if (isRewritten)
+        this.#deletions.push(
+          glyphs
+            .slots()
+            .filter(({ value }) => !value.isDropped)
+            .map((slot) => ({ id: undefined, slot, before: [], after: [] })),
+        );
     if (run.ledger.copies.size > 0) for (const line of lines) this.#collectDeletions(line, (id) => this.#isTwin(id));
     this.#additions.forEach((_, index) => {
       const sample = sampleAt(this.#additions, index);
@@ -107,7 +122,9 @@ class CopyFinder {
       for (let [index, start] = [0, 0]; index < originals.length; index += 1) {
         const candidates = this.#samples.get(sampleAt(originals, index)) ?? [];
         while (candidates.length > 0 && !this.#additions[candidates[0]!]) candidates.shift();
-        const matches = candidates.slice(0, CANDIDATES_MAX).flatMap((at) => this.#extend(originals, start, index, at - index) ?? []);
+        const matches = candidates
+          .slice(0, CANDIDATES_MAX)
+          .flatMap((at) => this.#extend(originals, start, index, at - index) ?? []);
         const [best] = matches.sort((a, b) => b.to - b.from - (a.to - a.from));
         if (!best) continue;
         this.#repeatEdits(originals, best);
@@ -115,10 +132,16 @@ class CopyFinder {
       }
     }
     const { run } = this;
-    const losesMarks = ({ id, value }: GlyphSlot): boolean => run.removed.has(id) && !run.matched.has(id) && isRestyled(run.ledger, id, value.marks);
+    const losesMarks = ({ id, value }: GlyphSlot): boolean =>
+      run.removed.has(id) && !run.matched.has(id) && isRestyled(run.ledger, id, value.marks);
     if (!this.#additions.some(Boolean)) return this.#origins;
     for (const { glyphs, path } of this.lines) {
-      if (glyphs.slots().some(losesMarks)) run.report(path, "CONFLICT", "Yjs replaced text whose marks were changed in Driftwood; check the marks of the new text");
+      if (glyphs.slots().some(losesMarks))
+        run.report(
+          path,
+          "CONFLICT",
+          "Yjs replaced text whose marks were changed in Driftwood; check the marks of the new text",
+        );
     }
     return this.#origins;
   }
@@ -128,7 +151,10 @@ class CopyFinder {
     const index = originals.findIndex(({ slot }) => slot);
     const slot = originals[index]?.slot;
     const shift = this.#starts.get(this.#successors.get(slot?.chain));
-    const match = shift !== undefined && spell(slot) === spell(this.#additions[index + shift]?.slot) && this.#extend(originals, 0, index, shift);
+    const match =
+      shift !== undefined &&
+      spell(slot) === spell(this.#additions[index + shift]?.slot) &&
+      this.#extend(originals, 0, index, shift);
     if (!match || match.to - match.from < originals.length) return false;
     this.#repeatEdits(originals, match);
     return true;
@@ -136,8 +162,13 @@ class CopyFinder {
 
   /** Whether a character is an earlier import's copy of one that this state may have copied too. */
   #isTwin(id: Id | undefined): boolean {
-    const { ledger, source: { deleted } } = this.run;
-    return ledger.copies.has(id) && !deleted.has(id) && ledger.originalsOf(id).some((original) => deleted.has(original));
+    const {
+      ledger,
+      source: { deleted },
+    } = this.run;
+    return (
+      ledger.copies.has(id) && !deleted.has(id) && ledger.originalsOf(id).some((original) => deleted.has(original))
+    );
   }
 
   #collectAdditions({ glyphs, path }: Line): void {
@@ -155,7 +186,12 @@ class CopyFinder {
     glyphs.slots().forEach((slot, index) => {
       if (slot.isNew || slot.value.isDropped) return;
       if (isOriginal(slot.id)) {
-        const original: Original = { id: slot.id, slot, before: !originals && insertions.length === index ? insertions : [], after: [] };
+        const original: Original = {
+          id: slot.id,
+          slot,
+          before: !originals && insertions.length === index ? insertions : [],
+          after: [],
+        };
         if (!originals) this.#deletions.push((originals = this.#deletedBeside(slot, -1, isOriginal).reverse()));
         for (const part of [original, ...this.#deletedBeside(slot, 1, isOriginal)]) originals.push(part);
         insertions = original.after;
@@ -169,7 +205,9 @@ class CopyFinder {
     const { ledger } = this.run;
     const [place, found] = [ledger.copies.get(own), [] as Original[]];
     for (let distance = step; ; distance += step) {
-      const id = place ? place.copy.ids[place.index + distance] : ledger.idAt({ replica: stored!.replica, seq: stored!.seq + distance });
+      const id = place
+        ? place.copy.ids[place.index + distance]
+        : ledger.idAt({ replica: stored!.replica, seq: stored!.seq + distance });
       if (id === undefined || !isOriginal(id) || this.isPresent(id)) return found;
       found.push({ id, before: [], after: [] });
     }
@@ -182,7 +220,8 @@ class CopyFinder {
       let last = index;
       for (let i = index + step; i !== limit && additions[i + shift]; i += step) {
         const [{ slot }, copy] = [originals[i]!, additions[i + shift]!.slot];
-        if (slot ? spell(slot) !== spell(copy) : !this.#areOneInsertion(additions[i + shift - step]!.slot, copy, step)) break;
+        if (slot ? spell(slot) !== spell(copy) : !this.#areOneInsertion(additions[i + shift - step]!.slot, copy, step))
+          break;
         if (slot || i + step === limit || !additions[i + shift + step]) last = i;
       }
       return last;
@@ -190,8 +229,13 @@ class CopyFinder {
     if (!additions[index + shift]) return undefined;
     const [from, to] = [reach(-1, start - 1), reach(1, originals.length) + 1];
     const { id } = originals[index]!;
-    const isWhole = !(this.#isTwin(id) && this.run.source.known.has(id)) && to - from === originals.length && !(additions[from + shift - 1] && additions[to + shift]);
-    return isWhole || originals.slice(from, to).filter(({ slot }) => slot).length >= PARTIAL_MIN ? { from, to, shift } : undefined;
+    const isWhole =
+      !(this.#isTwin(id) && this.run.source.known.has(id)) &&
+      to - from === originals.length &&
+      !(additions[from + shift - 1] && additions[to + shift]);
+    return isWhole || originals.slice(from, to).filter(({ slot }) => slot).length >= PARTIAL_MIN
+      ? { from, to, shift }
+      : undefined;
   }
 
   /** A copy has ascending clocks. Text that was typed into it later does not continue them. */
@@ -202,12 +246,25 @@ class CopyFinder {
   }
 
   #repeatEdits(all: readonly Original[], { from, to, shift }: Match): void {
-    const [{ run }, originals, additions] = [this, all.slice(from, to), this.#additions.slice(from + shift, to + shift) as Addition[]];
+    const [{ run }, originals, additions] = [
+      this,
+      all.slice(from, to),
+      this.#additions.slice(from + shift, to + shift) as Addition[],
+    ];
     const [{ id: first }, { path }] = [originals[0]!, additions[0]!];
     const isTwin = this.#isTwin(first);
     this.#additions.fill(undefined, from + shift, to + shift);
-    if (first !== undefined) run.copies.push({ originals: originals.map(({ id }) => (isTwin ? run.ledger.originalsOf(id)[0]! : id!)), ids: additions.map(({ slot }) => slot.id!) });
-    if (isTwin && !run.source.known.has(first)) run.report(path, "DUPLICATE", "two Yjs clients each wrote this text anew, so it appears twice, as in Yjs; delete one copy");
+    if (first !== undefined)
+      run.copies.push({
+        originals: originals.map(({ id }) => (isTwin ? run.ledger.originalsOf(id)[0]! : id!)),
+        ids: additions.map(({ slot }) => slot.id!),
+      });
+    if (isTwin && !run.source.known.has(first))
+      run.report(
+        path,
+        "DUPLICATE",
+        "two Yjs clients each wrote this text anew, so it appears twice, as in Yjs; delete one copy",
+      );
     originals.forEach(({ id, slot, before, after }, index) => {
       const { slot: copy, previous } = additions[index]!;
       for (const item of [id, copy.id, ...run.ledger.originalsOf(id)]) run.matched.add(item);
@@ -218,22 +275,35 @@ class CopyFinder {
       }
       this.#repeatMarks(slot, copy.value, path);
       if (isTwin) return;
-      if (JSON.stringify(slot.value.insert) !== JSON.stringify(copy.value.insert)) run.report(path, "CONFLICT", "Yjs wrote this text anew, with an embed that differs from Driftwood's; check the embed");
+      if (JSON.stringify(slot.value.insert) !== JSON.stringify(copy.value.insert))
+        run.report(
+          path,
+          "CONFLICT",
+          "Yjs wrote this text anew, with an embed that differs from Driftwood's; check the embed",
+        );
       slot.value.isDropped = true;
       this.#origins.set(copy, slot);
       for (const moved of [...carry(run, before, previous), ...carry(run, after, copy)]) this.#origins.set(moved, slot);
     });
     if (originals.every(({ slot }) => slot)) return;
     const dropped = additions[0]!.slot.chain.slots().filter(({ isNew, value }) => isNew && value.isDropped);
-    run.report(path, "CONFLICT", "Yjs wrote this text anew, with a part that was deleted in Driftwood; that part stays deleted", dropped.map(spell).join(""));
+    run.report(
+      path,
+      "CONFLICT",
+      "Yjs wrote this text anew, with a part that was deleted in Driftwood; that part stays deleted",
+      dropped.map(spell).join(""),
+    );
   }
 
   #repeatMarks({ id, value: { marks } }: GlyphSlot, copy: AnyGlyph, path: YjsPath): void {
     const { run } = this;
-    if (id === undefined && Object.keys(copy.marks).some((name) => !(name in marks))) run.report(path, "CONFLICT", "Yjs wrote this text anew, with marks that it lacks in Driftwood; check them");
+    if (id === undefined && Object.keys(copy.marks).some((name) => !(name in marks)))
+      run.report(path, "CONFLICT", "Yjs wrote this text anew, with marks that it lacks in Driftwood; check them");
     if (!isRestyled(run.ledger, id, marks)) return;
     const isImported = (mark: unknown): boolean => run.ledger.baselineOf(id).includes(checksum(mark));
-    const kept = new Map(Object.entries(copy.marks).filter((mark) => !isImported(mark) || isSame(marks[mark[0]], mark[1])));
+    const kept = new Map(
+      Object.entries(copy.marks).filter((mark) => !isImported(mark) || isSame(marks[mark[0]], mark[1])),
+    );
     for (const [name, value] of Object.entries(marks).filter((mark) => !isImported(mark))) {
       if (kept.has(name) && !isSame(kept.get(name), value)) run.decline([...path, name], undefined, kept.get(name));
       kept.set(name, value);
@@ -247,6 +317,11 @@ class CopyFinder {
 export function carry({ source }: Run, slots: readonly GlyphSlot[], anchor: Anchor<AnyGlyph>): GlyphSlot[] {
   return slots.map(({ id, value }) => {
     value.isDropped = true;
-    return (anchor = insertAfter(anchor, id ?? source.clients.carried(value.stored!), { insert: value.insert, marks: value.marks }, false));
+    return (anchor = insertAfter(
+      anchor,
+      id ?? source.clients.carried(value.stored!),
+      { insert: value.insert, marks: value.marks },
+      false,
+    ));
   });
 }

@@ -21,13 +21,25 @@ interface Gap {
   readonly looksRight: boolean;
 }
 
-export function convertPosition(session: Session, source: Source, position: object, pageAt: PageLookup): YjsCursor | undefined {
+export function convertPosition(
+  session: Session,
+  source: Source,
+  position: object,
+  pageAt: PageLookup,
+): YjsCursor | undefined {
   const { item, type, tname, assoc = 0 } = Object(position) as Partial<Y.RelativePosition>;
   const anchor = item ?? type;
   if (anchor ? !Number.isInteger(anchor.client) || !Number.isInteger(anchor.clock) : typeof tname !== "string") {
-    throw new DriftwoodError("INVALID_ARGUMENT", "expected a Y.RelativePosition or its JSON; decode bytes with Y.decodeRelativePosition");
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "expected a Y.RelativePosition or its JSON; decode bytes with Y.decodeRelativePosition",
+    );
   }
-  const gap: Gap = { id: anchor ? source.clients.id(anchor.client, anchor.clock) : undefined, isInside: !item, looksRight: assoc >= 0 };
+  const gap: Gap = {
+    id: anchor ? source.clients.id(anchor.client, anchor.clock) : undefined,
+    isInside: !item,
+    looksRight: assoc >= 0,
+  };
   const ledger = new Ledger(session, source.clients);
   for (const [name, root] of source.roots) {
     const route = gap.id === undefined ? name === tname && [] : routeTo(root, gap.id);
@@ -45,7 +57,8 @@ export function convertPosition(session: Session, source: Source, position: obje
 
 function routeTo(shared: Shared, id: Id): Route | undefined {
   for (const [step, piece] of partsOf(shared)) {
-    const rest = piece.id <= id && id < piece.id + piece.length ? [] : piece.type === "shared" && routeTo(piece.shared, id);
+    const rest =
+      piece.id <= id && id < piece.id + piece.length ? [] : piece.type === "shared" && routeTo(piece.shared, id);
     if (rest) return [[step, piece], ...rest];
   }
   return undefined;
@@ -58,17 +71,34 @@ function childOf(ledger: Ledger, parent: Container | undefined, step: string | n
   return index < 0 ? undefined : itemAt(parent, index)?.container;
 }
 
-function cursorIn(ledger: Ledger, shared: Shared, container: Container | undefined, gap: Gap, page: ReturnType<PageLookup>): YjsCursor | undefined {
+function cursorIn(
+  ledger: Ledger,
+  shared: Shared,
+  container: Container | undefined,
+  gap: Gap,
+  page: ReturnType<PageLookup>,
+): YjsCursor | undefined {
   if (container?.kind !== "text" && container?.kind !== "list") return undefined;
   const { looksRight } = gap;
-  const offsets = new Map(container.kind === "text"
-    ? charactersOf(container).map((character) => [ledger.idAt(character), character.offset + (looksRight ? 0 : widthOf(character.insert))])
-    : elementDots(container).map((dot, index) => [ledger.idAt(dot), index + Number(!looksRight)]));
+  const offsets = new Map(
+    container.kind === "text"
+      ? charactersOf(container).map((character) => [
+          ledger.idAt(character),
+          character.offset + (looksRight ? 0 : widthOf(character.insert)),
+        ])
+      : elementDots(container).map((dot, index) => [ledger.idAt(dot), index + Number(!looksRight)]),
+  );
   const [ranges, split] = flatten(shared, gap, page !== false);
-  const candidates = (looksRight ? ranges.slice(split) : ranges.slice(0, split)).flatMap((range) => ledger.written.idsIn(range));
+  const candidates = (looksRight ? ranges.slice(split) : ranges.slice(0, split)).flatMap((range) =>
+    ledger.written.idsIn(range),
+  );
   const nearest = (looksRight ? candidates : candidates.reverse()).find((id) => offsets.has(id));
   const offset = nearest === undefined ? (looksRight ? container.length : 0) : offsets.get(nearest)!;
-  return { container, cursor: container.cursor(offset, looksRight ? "right" : "left"), ...(page && { position: page(container as DocText, offset) }) };
+  return {
+    container,
+    cursor: container.cursor(offset, looksRight ? "right" : "left"),
+    ...(page && { position: page(container as DocText, offset) }),
+  };
 }
 
 /** The IDs in stored order, and the index of the gap among them. A block's ID follows its content, because it names the line break. */

@@ -29,17 +29,28 @@ const replicaOf = (low: number): string => PREFIX + low.toString(16).padStart(8,
 export const isImport = (replica: string): boolean => replica.startsWith(PREFIX);
 
 /** The replica IDs of all imports. They outlast the document's content. */
-export const importsIn = (session: Session): string[] => [...decodeVersion(session.ask((raw) => raw.version())).keys()].filter(isImport);
+export const importsIn = (session: Session): string[] =>
+  [...decodeVersion(session.ask((raw) => raw.version())).keys()].filter(isImport);
 
 export function draft<T>(session: Session, edit: Edit<T>): Draft<T> {
-  const [operations, result] = runApart(session, (copy) => edit(copy, replicaOf(0)), (raw, fill) => raw.previewDraft(TAG, 0, fill));
+  const [operations, result] = runApart(
+    session,
+    (copy) => edit(copy, replicaOf(0)),
+    (raw, fill) => raw.previewDraft(TAG, 0, fill),
+  );
   const apply = (): string => {
     session.guard?.beginWrite();
-    const hash = session.isEncrypted ? keyedHash(session, "import", bytesToHex(sha256(operations))) : sha256(operations);
+    const hash = session.isEncrypted
+      ? keyedHash(session, "import", bytesToHex(sha256(operations)))
+      : sha256(operations);
     let low = new DataView(hash.buffer, hash.byteOffset).getUint32(0);
     // After a restore has undone an import, the same edit needs other dots.
-    for (const used = new Set(importsIn(session)); low === 0 || used.has(replicaOf(low)); ) low = (low + 1) >>> 0;
-    const [changes] = runApart(session, (copy) => edit(copy, replicaOf(low)), (raw, fill) => raw.applyDraft(TAG, low, fill));
+    for (const used = new Set(importsIn(session)); low === 0 || used.has(replicaOf(low));) low = (low + 1) >>> 0;
+    const [changes] = runApart(
+      session,
+      (copy) => edit(copy, replicaOf(low)),
+      (raw, fill) => raw.applyDraft(TAG, low, fill),
+    );
     session.take("local", changes);
     session.settle();
     return replicaOf(low);
@@ -47,17 +58,22 @@ export function draft<T>(session: Session, edit: Edit<T>): Draft<T> {
   return { result, apply };
 }
 
-function runApart<T, R>(session: Session, edit: (copy: Session) => T, call: (raw: RawDocument, fill: () => void) => R): [R, T] {
+function runApart<T, R>(
+  session: Session,
+  edit: (copy: Session) => T,
+  call: (raw: RawDocument, fill: () => void) => R,
+): [R, T] {
   let result!: T;
   const errors: unknown[] = [];
-  const fill = (): void => session.apart((copy) => {
-    try {
-      result = edit(copy);
-    } catch (error) {
-      errors.push(error);
-      throw error;
-    }
-  });
+  const fill = (): void =>
+    session.apart((copy) => {
+      try {
+        result = edit(copy);
+      } catch (error) {
+        errors.push(error);
+        throw error;
+      }
+    });
   try {
     return [session.demand((raw) => call(raw, fill)), result];
   } catch (error) {

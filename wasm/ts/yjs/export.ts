@@ -21,7 +21,8 @@ export async function exportDocument(source: unknown, options: ExportYjsOptions 
   const { pages, inlineAttachments = true, onProblem = refuse, signal } = options ?? {};
   checkedFunction(onProblem, "onProblem");
   const schemaAt = schemaLookup(pages);
-  const support = typeof pages === "function" || Object.keys(pages ?? {}).length > 0 ? await import("./pages.js") : undefined;
+  const support =
+    typeof pages === "function" || Object.keys(pages ?? {}).length > 0 ? await import("./pages.js") : undefined;
   await caughtUp(doc, () => doc.status.loaded, signal);
   const files = new Map<string, string | DriftwoodError>();
   // A pass is synchronous, so that it sees one state. It is repeated once the files that it lacked are here.
@@ -38,12 +39,21 @@ export async function exportDocument(source: unknown, options: ExportYjsOptions 
       exporter.replaceStandIns(ydoc);
       return ydoc;
     }
-    for (const url of exporter.missing) files.set(url, await doc.attachment(pictureRef(url)!, { wait: false, ...(signal && { signal }) }).then(dataUrlOf, asDriftwoodError));
+    for (const url of exporter.missing)
+      files.set(
+        url,
+        await doc
+          .attachment(pictureRef(url)!, { wait: false, ...(signal && { signal }) })
+          .then(dataUrlOf, asDriftwoodError),
+      );
   }
 }
 
 function refuse({ path, message }: YjsProblem): never {
-  throw new DriftwoodError("EXPORT_INCOMPLETE", `${JSON.stringify(path)}: ${message} (pass onProblem to export the rest)`);
+  throw new DriftwoodError(
+    "EXPORT_INCOMPLETE",
+    `${JSON.stringify(path)}: ${message} (pass onProblem to export the rest)`,
+  );
 }
 
 class Exporter {
@@ -74,7 +84,8 @@ class Exporter {
   replaceStandIns({ store }: Y.Doc): void {
     if (this.#standIns.size === 0) return;
     for (const item of [...store.clients.values()].flat()) {
-      if (item instanceof Y.Item && item.content instanceof Y.ContentAny) item.content.arr = item.content.arr.map((value: unknown) => this.#standIns.get(value) ?? value);
+      if (item instanceof Y.Item && item.content instanceof Y.ContentAny)
+        item.content.arr = item.content.arr.map((value: unknown) => this.#standIns.get(value) ?? value);
     }
   }
 
@@ -92,10 +103,14 @@ class Exporter {
   copy(container: Container, path: YjsPath, create: Create): void {
     if (container.kind === "map") {
       const map = create(Y.Map<unknown>);
-      for (const key of container.keys()) this.#copyItem(itemAt(container, key)!, [...path, key], (value) => map.set(key, value));
+      for (const key of container.keys())
+        this.#copyItem(itemAt(container, key)!, [...path, key], (value) => map.set(key, value));
     } else if (container.kind === "list") {
       const array = create(Y.Array<unknown>);
-      for (let index = 0; index < container.length; index += 1) this.#copyItem(itemAt(container, index)!, [...path, index], (value) => this.#append(array, value, [...path, index]));
+      for (let index = 0; index < container.length; index += 1)
+        this.#copyItem(itemAt(container, index)!, [...path, index], (value) =>
+          this.#append(array, value, [...path, index]),
+        );
     } else if (container.kind === "set") {
       const array = create(Y.Array<unknown>);
       for (const value of container.values()) this.#append(array, this.value(value, path), path);
@@ -105,7 +120,8 @@ class Exporter {
   }
 
   #append(array: Y.Array<unknown>, value: unknown, path: YjsPath): void {
-    if (typeof value === "bigint") this.report(path, "UNSUPPORTED", "a Y.Array cannot hold a bigint, so it has become a string");
+    if (typeof value === "bigint")
+      this.report(path, "UNSUPPORTED", "a Y.Array cannot hold a bigint, so it has become a string");
     // Unlike `push`, `insert` remembers its position.
     array.insert(array.length, [typeof value === "bigint" ? String(value) : value]);
   }
@@ -123,20 +139,34 @@ class Exporter {
   #copyText(text: DocText, path: YjsPath, create: Create): void {
     const [schema, delta] = [this.schemaAt(path), text.toDelta()];
     if (schema) return this.support!.exportPage(text, schema, create(Y.XmlFragment), path, this);
-    if (delta.some(({ attributes }) => endsBlock(attributes))) this.report(path, "NO_SCHEMA", "this text is a page; pass its ProseMirror schema in the option pages");
-    create(Y.Text).applyDelta(delta.map(({ insert, attributes }) => ({
-      insert: typeof insert === "string" ? insert : this.json(this.#inlined(insert, path), path),
-      attributes: this.json(attributes ?? {}, path),
-    })));
+    if (delta.some(({ attributes }) => endsBlock(attributes)))
+      this.report(path, "NO_SCHEMA", "this text is a page; pass its ProseMirror schema in the option pages");
+    create(Y.Text).applyDelta(
+      delta.map(({ insert, attributes }) => ({
+        insert: typeof insert === "string" ? insert : this.json(this.#inlined(insert, path), path),
+        attributes: this.json(attributes ?? {}, path),
+      })),
+    );
   }
 
   /** Yjs encodes marks and embeds as JSON. */
   json(value: unknown, path: YjsPath): unknown {
-    return JSON.parse(JSON.stringify(value, (_, part: unknown) => {
-      if (typeof part !== "bigint" && !(part instanceof Uint8Array) && (typeof part !== "number" || Number.isFinite(part))) return part;
-      this.report(path, "UNSUPPORTED", "Yjs stores marks and embeds as JSON, so a value that JSON lacks has become a string");
-      return String(part);
-    }));
+    return JSON.parse(
+      JSON.stringify(value, (_, part: unknown) => {
+        if (
+          typeof part !== "bigint" &&
+          !(part instanceof Uint8Array) &&
+          (typeof part !== "number" || Number.isFinite(part))
+        )
+          return part;
+        this.report(
+          path,
+          "UNSUPPORTED",
+          "Yjs stores marks and embeds as JSON, so a value that JSON lacks has become a string",
+        );
+        return String(part);
+      }),
+    );
   }
 
   #copyNodes(tree: DocTree, parent: string | null, array: Y.Array<unknown>, path: YjsPath): void {

@@ -45,7 +45,8 @@ export function rangesOf(ids: Iterable<Id>): IdRange[] {
   return ranges;
 }
 
-export const idsOf = (ranges: readonly IdRange[]): Id[] => ranges.flatMap(([start, end]) => Array.from({ length: end - start }, (_, i) => start + i));
+export const idsOf = (ranges: readonly IdRange[]): Id[] =>
+  ranges.flatMap(([start, end]) => Array.from({ length: end - start }, (_, i) => start + i));
 
 /** An immutable set, held as sorted ranges. */
 export class IdSet {
@@ -92,10 +93,15 @@ export class IdSet {
   }
 
   difference(other: IdSet): IdSet {
-    return new IdSet(this.ranges.flatMap((range) => {
-      const holes = other.within(range);
-      return [range[0], ...holes.map(([, end]) => end)].map((start, i): IdRange => [start, holes[i]?.[0] ?? range[1]]);
-    }));
+    return new IdSet(
+      this.ranges.flatMap((range) => {
+        const holes = other.within(range);
+        return [range[0], ...holes.map(([, end]) => end)].map((start, i): IdRange => [
+          start,
+          holes[i]?.[0] ?? range[1],
+        ]);
+      }),
+    );
   }
 
   #firstEndingAfter(id: Id): number {

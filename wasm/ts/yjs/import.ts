@@ -31,16 +31,26 @@ interface Outcome {
   readonly changed: boolean;
 }
 
-export async function importDocument(target: unknown, ydoc: Y.Doc, options: ImportYjsOptions | undefined): Promise<YjsImport> {
+export async function importDocument(
+  target: unknown,
+  ydoc: Y.Doc,
+  options: ImportYjsOptions | undefined,
+): Promise<YjsImport> {
   const doc = checkedDocument(target);
   checkOptions("importYjs", options, ["pages", "attachAbove", "mergeUnrelated", "signal"]);
   const { attachAbove = ATTACH_ABOVE, mergeUnrelated = false, signal } = options ?? {};
-  if (typeof attachAbove !== "number" || !(attachAbove >= 0)) throw new DriftwoodError("INVALID_ARGUMENT", "attachAbove must be a number of characters, or Infinity");
+  if (typeof attachAbove !== "number" || !(attachAbove >= 0))
+    throw new DriftwoodError("INVALID_ARGUMENT", "attachAbove must be a number of characters, or Infinity");
   const [session, source] = [DocumentFace.sessionOf(doc), readSource(ydoc)];
   const pages = findPages(source, options?.pages);
   // An app without pages need not install ProseMirror.
   const support = pages.size > 0 ? await import("./pages.js") : undefined;
-  const mergers = new Map([...pages].map(([shared, { schema, path }]) => [shared, (run: Run, text: DocText) => support!.mergePage(run, shared, text, schema, path)]));
+  const mergers = new Map(
+    [...pages].map(([shared, { schema, path }]) => [
+      shared,
+      (run: Run, text: DocText) => support!.mergePage(run, shared, text, schema, path),
+    ]),
+  );
   const found = await findPictures(source, attachAbove);
   // A copy that lacks the relay's import would write all of it again, including what has been deleted since.
   await caughtUp(doc, () => importsIn(session).length > 0, signal);
@@ -52,7 +62,11 @@ export async function importDocument(target: unknown, ydoc: Y.Doc, options: Impo
     const reconciled = mayWrite(session) ? reconcile(session) : { changed: false, problems: [] };
     const edit = prepare(session, source, mergers, pictures, mergeUnrelated);
     const { run, merger, changed } = edit.result;
-    if (changed && !mayWrite(session)) throw new DriftwoodError("FORBIDDEN", "the Yjs document has edits that are not imported yet, but this user may only read; import them with the right to write");
+    if (changed && !mayWrite(session))
+      throw new DriftwoodError(
+        "FORBIDDEN",
+        "the Yjs document has edits that are not imported yet, but this user may only read; import them with the right to write",
+      );
     const missing = neededPictures(session, run, pictures).filter((picture) => !attached.has(picture));
     for (const picture of missing) {
       await untilPoisoned(doc.attachments().attach(picture.blob, picture.key));
@@ -63,44 +77,83 @@ export async function importDocument(target: unknown, ydoc: Y.Doc, options: Impo
     const isFirst = importsIn(session).length === 0;
     const replica = changed ? edit.apply() : undefined;
     // Which empty roots a Y.Doc has depends on the process, so they must not affect the import's replica ID.
-    if (isFirst && mayWrite(session)) for (const [name, kind] of merger.emptyRoots) doc.seed(`yjs:${kind}:${name}`, (seed) => createEmpty(seed[kind](name)));
+    if (isFirst && mayWrite(session))
+      for (const [name, kind] of merger.emptyRoots)
+        doc.seed(`yjs:${kind}:${name}`, (seed) => createEmpty(seed[kind](name)));
     watch(doc, session, replica);
     return {
       changed: changed || reconciled.changed,
       problems: [...reconciled.problems, ...run.problems],
-      cursor: (position) => convertPosition(session, source, position, (shared) => pages.has(shared) && ((text, offset) => support!.positionAt(pages.get(shared)!.schema, text, offset))),
+      cursor: (position) =>
+        convertPosition(
+          session,
+          source,
+          position,
+          (shared) =>
+            pages.has(shared) && ((text, offset) => support!.positionAt(pages.get(shared)!.schema, text, offset)),
+        ),
     };
   }
 }
 
-function findPages({ roots }: Source, option: YjsPages | undefined): Map<Shared, { schema: PageSchema; path: YjsPath }> {
+function findPages(
+  { roots }: Source,
+  option: YjsPages | undefined,
+): Map<Shared, { schema: PageSchema; path: YjsPath }> {
   const [schemaAt, pages] = [schemaLookup(option), new Map<Shared, { schema: PageSchema; path: YjsPath }>()];
   const visit = (shared: Shared, path: YjsPath): void => {
     // The root of a page with inline content holds only texts, like an array of texts.
-    const isAmbiguous = path.length === 1 && shared.kind === "list" && shared.pieces.every((piece) => piece.type === "deleted" || (piece.type === "shared" && piece.shared.kind === "text"));
+    const isAmbiguous =
+      path.length === 1 &&
+      shared.kind === "list" &&
+      shared.pieces.every(
+        (piece) => piece.type === "deleted" || (piece.type === "shared" && piece.shared.kind === "text"),
+      );
     const mayBePage = shared.kind === "xml" || shared.kind === undefined || isAmbiguous;
     const schema = mayBePage || typeof option === "object" ? schemaAt(path) : undefined;
-    if (schema && !mayBePage) throw new DriftwoodError("INVALID_ARGUMENT", `pages names "${path[0]}", which is a ${shared.kind} and not an XML fragment`);
+    if (schema && !mayBePage)
+      throw new DriftwoodError(
+        "INVALID_ARGUMENT",
+        `pages names "${path[0]}", which is a ${shared.kind} and not an XML fragment`,
+      );
     if (schema) pages.set(shared, { schema, path });
-    else if (shared.kind === "map" || shared.kind === "list") for (const [step, piece] of partsOf(shared)) if (piece.type === "shared") visit(piece.shared, [...path, step]);
+    else if (shared.kind === "map" || shared.kind === "list")
+      for (const [step, piece] of partsOf(shared)) if (piece.type === "shared") visit(piece.shared, [...path, step]);
   };
   for (const [name, root] of roots) visit(root, [name]);
   return pages;
 }
 
-function prepare(session: Session, source: Source, pages: PageMergers, pictures: ReadonlyMap<string, Picture>, mergeUnrelated: boolean): Draft<Outcome> {
+function prepare(
+  session: Session,
+  source: Source,
+  pages: PageMergers,
+  pictures: ReadonlyMap<string, Picture>,
+  mergeUnrelated: boolean,
+): Draft<Outcome> {
   const ledger = new Ledger(session, source.clients);
   if (source.known.size > 0 && isClosed(session, ledger)) {
-    throw new DriftwoodError("IMPORT_CLOSED", "the document was discarded, has expired or has lost its import records, so an import would bring back deleted content; import into a new document");
+    throw new DriftwoodError(
+      "IMPORT_CLOSED",
+      "the document was discarded, has expired or has lost its import records, so an import would bring back deleted content; import into a new document",
+    );
   }
   const isRelated = IdSet.union([ledger.handled, ledger.failed, ledger.declined]).intersection(source.known).size > 0;
   if (!isRelated && !mergeUnrelated && ledger.written.size > 0 && source.known.size > 0) {
-    throw new DriftwoodError("IMPORT_UNRELATED", "this Yjs document shares no edit with the imported one; check its name, or pass mergeUnrelated to add all of its content");
+    throw new DriftwoodError(
+      "IMPORT_UNRELATED",
+      "this Yjs document shares no edit with the imported one; check its name, or pass mergeUnrelated to add all of its content",
+    );
   }
   return draft(session, (copy, replica) => {
     const run = new Run(source, ledger, pictures);
     const merger = new ContainerMerger(run, pages);
-    if (source.hasPending) run.report([], "INCOMPLETE", "Yjs holds back updates whose predecessors are missing; apply the full state to the Y.Doc, and import it again");
+    if (source.hasPending)
+      run.report(
+        [],
+        "INCOMPLETE",
+        "Yjs holds back updates whose predecessors are missing; apply the full state to the Y.Doc, and import it again",
+      );
     const erased = findErased(run, copy);
     merger.mergeRoots(copy);
     reportPossibleCopies(run, erased);
@@ -113,6 +166,8 @@ function prepare(session: Session, source: Source, pages: PageMergers, pictures:
 
 /** Includes the pictures that the document already refers to, because an interrupted process may not have uploaded them. */
 function neededPictures(session: Session, run: Run, pictures: ReadonlyMap<string, Picture>): Picture[] {
-  const referenced = new Set(pictures.size > 0 && mayWrite(session) ? session.ask((raw) => raw.references()).map(([sha256]) => sha256) : []);
+  const referenced = new Set(
+    pictures.size > 0 && mayWrite(session) ? session.ask((raw) => raw.references()).map(([sha256]) => sha256) : [],
+  );
   return [...pictures.values()].filter((picture) => run.usedPictures.has(picture) || referenced.has(picture.sha256));
 }

@@ -47,11 +47,18 @@ export const PLAIN: Style = { marks: NO_MARKS, sums: [], added: [], removed: [] 
 const COPY_MIN = 4;
 
 /** `convert` turns a format into a stored mark, or throws. `joins` says whether a code point may share a unit with the previous one. */
-export function unitsOf(run: Run, text: Shared, path: YjsPath, convert: (key: string, value: unknown) => StoredMark, joins?: (id: Id) => boolean): Unit[] {
+export function unitsOf(
+  run: Run,
+  text: Shared,
+  path: YjsPath,
+  convert: (key: string, value: unknown) => StoredMark,
+  joins?: (id: Id) => boolean,
+): Unit[] {
   const units: Unit[] = [];
   const [before, now] = [new Map<number, number>(), new Map<string, { mark: StoredMark; sum: number }>()];
   let style: Style | undefined = PLAIN;
-  const add = (id: Id, content: Unit["content"]): void => void units.push({ id, content, style: (style ??= styleOf([...before.values()], [...now.values()])) });
+  const add = (id: Id, content: Unit["content"]): void =>
+    void units.push({ id, content, style: (style ??= styleOf([...before.values()], [...now.values()])) });
   const setBefore = ([key, sum]: readonly number[]): void => {
     if (sum) before.set(key!, sum);
     else before.delete(key!);
@@ -82,7 +89,8 @@ export function unitsOf(run: Run, text: Shared, path: YjsPath, convert: (key: st
       style = undefined;
     } else add(piece.id, piece);
   }
-  for (const [key, { live }] of text.entries) if (live) run.report([...path, key], "UNSUPPORTED", "a text has no attributes; store this one in a map");
+  for (const [key, { live }] of text.entries)
+    if (live) run.report([...path, key], "UNSUPPORTED", "a text has no attributes; store this one in a map");
   return units;
 }
 
@@ -96,7 +104,12 @@ function styleOf(before: readonly number[], now: readonly { mark: StoredMark; su
 }
 
 /** A move, undo or restore writes characters anew. This finds such copies in `chain` by their text, and adds them to `located`. */
-export function locateCopies<G extends Glyph<unknown>>(run: Run, units: readonly Unit[], chain: Chain<G>, located: Map<Id, Slot<G>>): void {
+export function locateCopies<G extends Glyph<unknown>>(
+  run: Run,
+  units: readonly Unit[],
+  chain: Chain<G>,
+  located: Map<Id, Slot<G>>,
+): void {
   // A copy lies between the same neighbours as its original. Equal text elsewhere is chance.
   const gaps = new Map<Anchor<G>, Unit[]>([[chain, []]]);
   let missing = gaps.get(chain)!;
@@ -108,13 +121,19 @@ export function locateCopies<G extends Glyph<unknown>>(run: Run, units: readonly
   for (const [anchor, originals] of gaps) {
     if (originals.length === 0) continue;
     const foreign: Slot<G>[] = [];
-    for (let slot = anchor.next; slot && !gaps.has(slot); slot = slot.next) if (slot.id === undefined) foreign.push(slot);
+    for (let slot = anchor.next; slot && !gaps.has(slot); slot = slot.next)
+      if (slot.id === undefined) foreign.push(slot);
     pairByText(originals, foreign, located);
   }
 }
 
 /** Whether Driftwood has text of its own in the place of text that both sides have deleted, and enough to be a copy of it. */
-export function skipsDeletion<G>({ erased }: Run, units: readonly Unit[], chain: Chain<G>, located: ReadonlyMap<Id, Slot<G>>): boolean {
+export function skipsDeletion<G>(
+  { erased }: Run,
+  units: readonly Unit[],
+  chain: Chain<G>,
+  located: ReadonlyMap<Id, Slot<G>>,
+): boolean {
   const gaps = new Map<Anchor<G>, number>();
   let anchor: Anchor<G> = chain;
   for (const { id } of erased.size > 0 ? units : []) {
@@ -129,23 +148,37 @@ export function skipsDeletion<G>({ erased }: Run, units: readonly Unit[], chain:
   });
 }
 
-function pairByText<G extends Glyph<unknown>>(missing: readonly Unit[], foreign: readonly Slot<G>[], located: Map<Id, Slot<G>>): void {
+function pairByText<G extends Glyph<unknown>>(
+  missing: readonly Unit[],
+  foreign: readonly Slot<G>[],
+  located: Map<Id, Slot<G>>,
+): void {
   if (foreign.length === 0) return;
   const spell = (part: unknown): string => (typeof part === "string" && part.length === 1 ? part : "\ufffc");
-  const [a, b] = [missing.map(({ content }) => spell(content)).join(""), foreign.map(({ value }) => spell(value.insert)).join("")];
+  const [a, b] = [
+    missing.map(({ content }) => spell(content)).join(""),
+    foreign.map(({ value }) => spell(value.insert)).join(""),
+  ];
   let [i, j] = [0, 0];
   for (const { fromA, toA, toB } of [...diffText(a, b), { fromA: a.length, toA: 0, toB: 0 }]) {
-    if (fromA - i >= COPY_MIN || a === b) for (; i < fromA; i += 1, j += 1) located.set((foreign[j]!.id = missing[i]!.id), foreign[j]!);
+    if (fromA - i >= COPY_MIN || a === b)
+      for (; i < fromA; i += 1, j += 1) located.set((foreign[j]!.id = missing[i]!.id), foreign[j]!);
     [i, j] = [toA, toB];
   }
 }
 
 /** Inserts the new units, and changes the marks of the others. `createObject` converts a unit that is no character. */
 export function mergeUnits<O>(
-  run: Run, units: readonly Unit[], path: YjsPath, located: ReadonlyMap<Id, Slot<Glyph<O>>>, start: () => Anchor<Glyph<O>>, createObject: (piece: Piece, index: number) => O | undefined,
+  run: Run,
+  units: readonly Unit[],
+  path: YjsPath,
+  located: ReadonlyMap<Id, Slot<Glyph<O>>>,
+  start: () => Anchor<Glyph<O>>,
+  createObject: (piece: Piece, index: number) => O | undefined,
 ): void {
   for (const { id, content, style } of units) {
-    const glyph = content !== undefined && style.added.length + style.removed.length > 0 ? located.get(id)?.value : undefined;
+    const glyph =
+      content !== undefined && style.added.length + style.removed.length > 0 ? located.get(id)?.value : undefined;
     if (glyph) glyph.marks = restyled(run, path, glyph.marks, style);
     if (glyph || run.added.has(id)) run.baseline(id, widthOf(content), style.sums);
   }
@@ -153,12 +186,15 @@ export function mergeUnits<O>(
   place(run, units, located, start, ({ id, content, style }, index) => {
     if (content === undefined || !run.added.has(id)) return undefined;
     if (index >= end) {
-      for (end = index; run.added.has(units[end]?.id); ) end += 1;
+      for (end = index; run.added.has(units[end]?.id);) end += 1;
       inherited = changedAround(units[index - 1], units[end], located);
     }
     const insert = typeof content === "string" ? content : createObject(content, index);
     if (insert === undefined) return undefined;
-    return { insert, marks: inherited === NO_MARKS ? style.marks : inherit(style.marks, units[end]!.style.marks, inherited) };
+    return {
+      insert,
+      marks: inherited === NO_MARKS ? style.marks : inherit(style.marks, units[end]!.style.marks, inherited),
+    };
   });
 }
 
@@ -172,15 +208,23 @@ function restyled(run: Run, path: YjsPath, marks: Attributes, { added, removed }
 }
 
 /** The marks that the document has changed alike on both neighbours of an insertion. `null` stands for a removed one. */
-function changedAround(left: Unit | undefined, right: Unit | undefined, located: ReadonlyMap<Id, Slot<Glyph<unknown>>>): Attributes {
+function changedAround(
+  left: Unit | undefined,
+  right: Unit | undefined,
+  located: ReadonlyMap<Id, Slot<Glyph<unknown>>>,
+): Attributes {
   const [a, b] = [left, right].map((unit) => unit?.content && located.get(unit.id)?.value.marks);
   if (!a || !b) return NO_MARKS;
-  const names = changedKeys(left!.style.marks, a).filter((name) => isSame(a[name], b[name]) && isSame(left!.style.marks[name], right!.style.marks[name]));
+  const names = changedKeys(left!.style.marks, a).filter(
+    (name) => isSame(a[name], b[name]) && isSame(left!.style.marks[name], right!.style.marks[name]),
+  );
   return names.length > 0 ? Object.fromEntries(names.map((name) => [name, a[name] ?? null])) : NO_MARKS;
 }
 
 /** Applies `changes` to the marks that an insertion shares with its `neighbour` in Yjs. */
 function inherit(own: Attributes, neighbour: Attributes, changes: Attributes): Attributes {
   const shared = Object.entries(changes).filter(([name]) => isSame(own[name], neighbour[name]));
-  return Object.fromEntries(Object.entries({ ...own, ...Object.fromEntries(shared) }).filter(([, value]) => value !== null));
+  return Object.fromEntries(
+    Object.entries({ ...own, ...Object.fromEntries(shared) }).filter(([, value]) => value !== null),
+  );
 }

@@ -34,10 +34,18 @@ export class Ledger {
 
   constructor(session: Session, clients: Clients) {
     const map = session.root<DocMap>(IMPORTS, "map");
-    for (const key of map.keys()) if (key.endsWith(":0")) this.records.set(key.slice(0, -2), decodeRecord(readParts(map, key.slice(0, -2)), clients));
+    for (const key of map.keys())
+      if (key.endsWith(":0"))
+        this.records.set(key.slice(0, -2), decodeRecord(readParts(map, key.slice(0, -2)), clients));
     const records = [...this.records.values()].sort((a, b) => a.generation - b.generation);
-    const all = (field: "written" | "obsolete" | "removed" | "declined" | "failed" | "erased" | "mismatched"): IdSet => IdSet.union(records.map((record) => record[field]));
-    [this.written, this.obsolete, this.declined, this.failed] = [all("written"), all("obsolete"), all("declined"), all("failed")];
+    const all = (field: "written" | "obsolete" | "removed" | "declined" | "failed" | "erased" | "mismatched"): IdSet =>
+      IdSet.union(records.map((record) => record[field]));
+    [this.written, this.obsolete, this.declined, this.failed] = [
+      all("written"),
+      all("obsolete"),
+      all("declined"),
+      all("failed"),
+    ];
     [this.erased, this.mismatched, this.#ordered] = [all("erased"), all("mismatched"), records];
     this.deleted = IdSet.union([this.obsolete, all("removed")]);
     this.handled = IdSet.union([this.written, this.deleted]);
@@ -70,7 +78,8 @@ export class Ledger {
   baselineOf(item: Id | undefined): readonly number[] {
     if (!this.#baselines) {
       this.#baselines = new Map();
-      for (const { id, length, sums } of this.#ordered.flatMap(({ baselines }) => baselines)) for (let i = 0; i < length; i += 1) this.#baselines.set(id + i, sums);
+      for (const { id, length, sums } of this.#ordered.flatMap(({ baselines }) => baselines))
+        for (let i = 0; i < length; i += 1) this.#baselines.set(id + i, sums);
     }
     return this.#baselines.get(item) ?? [];
   }
@@ -83,12 +92,14 @@ export class Ledger {
 
 export function storeRecord(session: Session, replica: string, record: ImportRecord, clients: Clients): void {
   const [map, bytes] = [session.root<DocMap>(IMPORTS, "map"), encodeRecord(record, clients)];
-  for (let start = 0; start < bytes.length; start += PART_BYTES) map.set(`${replica}:${start / PART_BYTES}`, bytes.slice(start, start + PART_BYTES));
+  for (let start = 0; start < bytes.length; start += PART_BYTES)
+    map.set(`${replica}:${start / PART_BYTES}`, bytes.slice(start, start + PART_BYTES));
 }
 
 function readParts(map: DocMap, replica: string): Uint8Array {
   const parts: Uint8Array[] = [];
-  for (let item; (item = itemAt(map, `${replica}:${parts.length}`)); ) parts.push(item.value instanceof Uint8Array ? item.value : damaged());
+  for (let item; (item = itemAt(map, `${replica}:${parts.length}`));)
+    parts.push(item.value instanceof Uint8Array ? item.value : damaged());
   const bytes = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
   let offset = 0;
   for (const part of parts) {

@@ -5,7 +5,11 @@ import type { Doc } from "../types.js";
 import type { PageSchema, YjsPages, YjsPath } from "./types.js";
 
 export function checkedDocument(doc: unknown): DocumentFace {
-  if (!(doc instanceof DocumentFace)) throw new DriftwoodError("INVALID_ARGUMENT", "the first argument must be a Driftwood document, as open() returns it");
+  if (!(doc instanceof DocumentFace))
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "the first argument must be a Driftwood document, as open() returns it",
+    );
   return doc;
 }
 
@@ -13,7 +17,10 @@ export function checkedDocument(doc: unknown): DocumentFace {
 export function schemaLookup(pages: YjsPages = {}): (path: YjsPath) => PageSchema | undefined {
   const checked = (schema: PageSchema, path: YjsPath): PageSchema => {
     if (typeof schema?.nodeFromJSON === "function") return schema;
-    throw new DriftwoodError("INVALID_ARGUMENT", `pages must give a ProseMirror schema for ${JSON.stringify(path)}; use getSchema(extensions) in Tiptap, or editor.pmSchema in BlockNote`);
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      `pages must give a ProseMirror schema for ${JSON.stringify(path)}; use getSchema(extensions) in Tiptap, or editor.pmSchema in BlockNote`,
+    );
   };
   if (typeof pages === "function") {
     return (path) => {
@@ -22,9 +29,14 @@ export function schemaLookup(pages: YjsPages = {}): (path: YjsPath) => PageSchem
     };
   }
   if (typeof pages !== "object" || pages === null || Symbol.iterator in pages || "nodeFromJSON" in pages) {
-    throw new DriftwoodError("INVALID_ARGUMENT", "pages must be an object of schemas by name, such as { default: schema }, or a function");
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "pages must be an object of schemas by name, such as { default: schema }, or a function",
+    );
   }
-  const schemas = new Map<unknown, PageSchema>(Object.entries(pages).map(([name, schema]) => [name, checked(schema, [name])]));
+  const schemas = new Map<unknown, PageSchema>(
+    Object.entries(pages).map(([name, schema]) => [name, checked(schema, [name])]),
+  );
   return (path) => (path.length === 1 ? schemas.get(path[0]) : undefined);
 }
 

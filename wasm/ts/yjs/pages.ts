@@ -36,8 +36,13 @@ export function mergePage(run: Run, fragment: Shared, text: DocText, schema: Pag
     storePage(run, page, shapePage(run, outline.root, grids, path), path);
   } catch (cause) {
     if (!(cause instanceof DriftwoodError) || cause.code === "PANIC") throw cause;
-    throw new DriftwoodError(cause.code, `the page ${JSON.stringify(path)} could not be stored, so nothing was imported: ${cause.message}`, { cause });
+    throw new DriftwoodError(
+      cause.code,
+      `the page ${JSON.stringify(path)} could not be stored, so nothing was imported: ${cause.message}`,
+      { cause },
+    );
   }
 }
 
-export const positionAt = (schema: PageSchema, text: DocText, offset: number): number => new Page(schema as Schema, text).positionAt(offset);
+export const positionAt = (schema: PageSchema, text: DocText, offset: number): number =>
+  new Page(schema as Schema, text).positionAt(offset);

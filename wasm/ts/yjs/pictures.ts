@@ -23,7 +23,12 @@ export interface Picture {
 }
 
 /** Replaces the strings in plain data. Unchanged parts keep their identity. */
-export function mapStrings(value: unknown, replace: (text: string) => string, depth = 0, done = new Map<object, unknown>()): unknown {
+export function mapStrings(
+  value: unknown,
+  replace: (text: string) => string,
+  depth = 0,
+  done = new Map<object, unknown>(),
+): unknown {
   if (typeof value === "string") return replace(value);
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value) || depth > DEPTH_MAX) return value;
   if (done.has(value)) return done.get(value);
@@ -31,7 +36,8 @@ export function mapStrings(value: unknown, replace: (text: string) => string, de
   done.set(value, value);
   const entries = Object.entries(value);
   const parts = entries.map(([, part]) => mapStrings(part, replace, depth + 1, done));
-  if (parts.some((part, i) => !Object.is(part, entries[i]![1]))) done.set(value, Array.isArray(value) ? parts : Object.fromEntries(entries.map(([key], i) => [key, parts[i]])));
+  if (parts.some((part, i) => !Object.is(part, entries[i]![1])))
+    done.set(value, Array.isArray(value) ? parts : Object.fromEntries(entries.map(([key], i) => [key, parts[i]])));
   return done.get(value);
 }
 
@@ -39,7 +45,8 @@ export function mapStrings(value: unknown, replace: (text: string) => string, de
 export async function findPictures({ roots }: Source, attachAbove: number): Promise<Map<string, Picture>> {
   const urls = new Set<string>();
   const note = (text: string): string => {
-    if (text.length > attachAbove && (text.length > OTHER_FILES_ABOVE ? /^data:/i : /^data:image\//i).test(text)) urls.add(text);
+    if (text.length > attachAbove && (text.length > OTHER_FILES_ABOVE ? /^data:/i : /^data:image\//i).test(text))
+      urls.add(text);
     return text;
   };
   const visit = (shared: Shared): void => {
@@ -63,17 +70,28 @@ export async function findPictures({ roots }: Source, attachAbove: number): Prom
  * Gives each picture a key, for an encrypted document. A picture that the document already refers to keeps its key, so that a
  * repeated import sees the same URL, and can upload a file that an interrupted import has not.
  */
-export async function sealPictures(session: Session, pictures: ReadonlyMap<string, Picture>): Promise<Map<string, Picture>> {
+export async function sealPictures(
+  session: Session,
+  pictures: ReadonlyMap<string, Picture>,
+): Promise<Map<string, Picture>> {
   // The document's vault has installed it.
   const cipher = attachmentHooks.cipher!;
   const references = pictures.size > 0 ? session.demand((raw) => raw.references()) : [];
   const seal = async ({ blob, sha256: plainHash }: Picture): Promise<Picture> => {
     // Devices that run the same import must choose the same key. The hash ties it to one content.
-    const [plain, newKey] = [{ size: blob.size, read: readerOf(blob) }, encode(keyedHash(session, "picture", plainHash))];
+    const [plain, newKey] = [
+      { size: blob.size, read: readerOf(blob) },
+      encode(keyedHash(session, "picture", plainHash)),
+    ];
     const { size } = cipher.seal(plain, newKey);
     const withKey = async (key: string): Promise<Picture> => {
       const sha256 = await hashOf(size, cipher.seal(plain, key).read);
-      return { blob, sha256, key, url: pictureSource({ sha256, size, type: blob.type, key: referenceKey(key, sha256) }) };
+      return {
+        blob,
+        sha256,
+        key,
+        url: pictureSource({ sha256, size, type: blob.type, key: referenceKey(key, sha256) }),
+      };
     };
     for (const [sha256, otherSize, key] of references) {
       // The ciphertext under another file's key is only hashed and compared. It is never stored or sent.

@@ -11,7 +11,8 @@ function prune(container: Container, isDeleted: Test): boolean {
       for (const key of container.keys()) pruneKey(container, key, isDeleted);
       return container.size === 0;
     case "list":
-      for (let index = container.length - 1; index >= 0; index -= 1) if (isDeleted(elementDot(container, index))) pruneElement(container, index, isDeleted);
+      for (let index = container.length - 1; index >= 0; index -= 1)
+        if (isDeleted(elementDot(container, index))) pruneElement(container, index, isDeleted);
       return container.length === 0;
     case "text":
       deleteCharacters(container, charactersOf(container).filter(isDeleted));

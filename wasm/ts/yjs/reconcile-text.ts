@@ -19,20 +19,40 @@ export function reconcileText(run: Repair, text: DocText): void {
   let [isLineEmpty, hasLost] = [true, false];
   characters.forEach((character, index) => {
     const [id, isEnd, winner] = [ledger.idAt(character), endsBlock(character.marks), characters[winners[index] ?? -1]];
-    const isSurplus = (isEnd ? ledger.obsolete : ledger.deleted).has(id) || winner !== undefined || deleted.has(id) || surplus.has(character);
+    const isSurplus =
+      (isEnd ? ledger.obsolete : ledger.deleted).has(id) ||
+      winner !== undefined ||
+      deleted.has(id) ||
+      surplus.has(character);
     const differs = winner && !isSame(winner.marks, character.marks);
     if (winner && (isEnd ? (isLineEmpty ? differs : hasLost) : differs && isRestyled(ledger, id, character.marks))) {
-      run.report(text.path(), "DUPLICATE", "two imports wrote a part of this text at once, and the two copies differ in their marks or blocks; check them");
+      run.report(
+        text.path(),
+        "DUPLICATE",
+        "two imports wrote a part of this text at once, and the two copies differ in their marks or blocks; check them",
+      );
     }
     hasLost = !isEnd && (hasLost || isSurplus);
     if (isSurplus && (!isEnd || isLineEmpty)) surplus.add(character);
     else isLineEmpty = isEnd;
   });
-  deleteCharacters(text, characters.filter((character) => surplus.has(character)));
+  deleteCharacters(
+    text,
+    characters.filter((character) => surplus.has(character)),
+  );
   if (moves.size === 0) return;
 
-  const wanted = [...characters, undefined].flatMap((character, index) => [...(moves.get(index) ?? []), ...(character && !surplus.has(character) ? [character] : [])]);
-  text.applyDelta(wanted.map((character) => (surplus.has(character) ? { insert: character.insert, attributes: character.marks } : { retain: widthOf(character.insert) })));
+  const wanted = [...characters, undefined].flatMap((character, index) => [
+    ...(moves.get(index) ?? []),
+    ...(character && !surplus.has(character) ? [character] : []),
+  ]);
+  text.applyDelta(
+    wanted.map((character) =>
+      surplus.has(character)
+        ? { insert: character.insert, attributes: character.marks }
+        : { retain: widthOf(character.insert) },
+    ),
+  );
   charactersOf(text).forEach((dot, index) => {
     const old = wanted[index]!;
     if (surplus.has(old)) run.link(ledger.idAt(old) ?? run.source.clients.carried(old), dot);
@@ -51,9 +71,14 @@ function deletedInOneCopy(run: Repair, text: DocText, characters: readonly Chara
   }
   const deleted = new Set<Id | undefined>();
   for (const stretch of stretches) {
-    const surviving = new Set(stretch.flatMap((character) => run.rivalsOf(character)).flatMap(([replica, isPresent]) => (isPresent ? replica : [])));
+    const surviving = new Set(
+      stretch
+        .flatMap((character) => run.rivalsOf(character))
+        .flatMap(([replica, isPresent]) => (isPresent ? replica : [])),
+    );
     for (const character of stretch) {
-      if (run.rivalsOf(character).some(([replica, isPresent]) => !isPresent && surviving.has(replica))) deleted.add(run.ledger.idAt(character));
+      if (run.rivalsOf(character).some(([replica, isPresent]) => !isPresent && surviving.has(replica)))
+        deleted.add(run.ledger.idAt(character));
       else run.reportIfDeleted(character, () => text.path());
     }
   }
@@ -61,7 +86,11 @@ function deletedInOneCopy(run: Repair, text: DocText, characters: readonly Chara
 }
 
 /** What was typed inside a losing copy, by the index of the character before which it belongs. */
-function typingToMove({ ledger }: Repair, characters: readonly Character[], winners: readonly (number | undefined)[]): Map<number, Character[]> {
+function typingToMove(
+  { ledger }: Repair,
+  characters: readonly Character[],
+  winners: readonly (number | undefined)[],
+): Map<number, Character[]> {
   const moves = new Map<number, Character[]>();
   let start = 0;
   characters.forEach((character, end) => {
@@ -69,7 +98,8 @@ function typingToMove({ ledger }: Repair, characters: readonly Character[], winn
     const [left, right] = [winners[start - 1], winners[end]];
     const startsLine = start === 0 || endsBlock(characters[start - 1]!.marks);
     const target = startsLine ? right : left === undefined ? undefined : left + 1;
-    if (start < end && target !== undefined) moves.set(target, [...(moves.get(target) ?? []), ...characters.slice(start, end)]);
+    if (start < end && target !== undefined)
+      moves.set(target, [...(moves.get(target) ?? []), ...characters.slice(start, end)]);
     start = end + 1;
   });
   return moves;

@@ -14,7 +14,18 @@ import { reconcileText } from "./reconcile-text.js";
 import { bestCopies, Repair } from "./repair.js";
 import type { Run } from "./run.js";
 import {
-  allDots, charactersOf, createEmpty, type Dot, dotsIn, elementDot, elementDots, insertContainer, itemAt, rootsOf, type Target, valuesAt,
+  allDots,
+  charactersOf,
+  createEmpty,
+  type Dot,
+  dotsIn,
+  elementDot,
+  elementDots,
+  insertContainer,
+  itemAt,
+  rootsOf,
+  type Target,
+  valuesAt,
 } from "./target.js";
 import type { YjsProblem } from "./types.js";
 
@@ -64,7 +75,8 @@ function reconcileMap(run: Repair, map: DocMap): void {
   }
 }
 
-const isEmpty = (container: Container): boolean => (container.kind === "map" ? container.size === 0 : "length" in container && container.length === 0);
+const isEmpty = (container: Container): boolean =>
+  container.kind === "map" ? container.size === 0 : "length" in container && container.length === 0;
 
 function relink(run: Run, old: Dot, now: Dot): void {
   const id = run.ledger.idAt(old);
@@ -80,12 +92,21 @@ function copier(run: Run, source: Target): (target: Target) => void {
       charactersOf(target as DocText).forEach((character, i) => relink(run, characters[i]!, character));
     };
   }
-  const dotAt = (parent: DocMap | DocList, step: string | number): Dot | undefined => (parent.kind === "map" ? valuesAt(parent, step as string)[0] : elementDot(parent, step as number));
+  const dotAt = (parent: DocMap | DocList, step: string | number): Dot | undefined =>
+    parent.kind === "map" ? valuesAt(parent, step as string)[0] : elementDot(parent, step as number);
   const writers = (source.kind === "map" ? source.keys() : [...Array(source.length).keys()]).map((step) => {
-    const [{ container, value = null }, dot] = [itemAt(source, step) as { container?: Target; value?: Value }, dotAt(source, step)];
+    const [{ container, value = null }, dot] = [
+      itemAt(source, step) as { container?: Target; value?: Value },
+      dotAt(source, step),
+    ];
     const fill = container && (isEmpty(container) ? createEmpty : copier(run, container));
     return (target: DocMap | DocList): void => {
-      if (container) fill!(target.kind === "map" ? target[container.kind](step as string) : insertContainer(target, step as number, container.kind));
+      if (container)
+        fill!(
+          target.kind === "map"
+            ? target[container.kind](step as string)
+            : insertContainer(target, step as number, container.kind),
+        );
       else if (target.kind === "map") target.set(step as string, value);
       else target.push(value);
       const now = dotAt(target, step);
@@ -105,12 +126,22 @@ function reconcileList(run: Repair, list: DocList): void {
     if (ledger.obsolete.has(id)) pruneElement(list, index, run.isImported);
     else if (winner === index) visit(run, containers[index]);
     else if (isCovered(ledger, containers[index], containers[winner], dots[winner]!)) list.delete(index);
-    else run.report([...list.path(), index], "DUPLICATE", "two imports wrote this element at once, and this copy has edits that the other lacks; merge the two");
+    else
+      run.report(
+        [...list.path(), index],
+        "DUPLICATE",
+        "two imports wrote this element at once, and this copy has edits that the other lacks; merge the two",
+      );
   }
 }
 
 /** Whether a copy holds nothing but items that the winner has received too. */
-function isCovered(ledger: Ledger, copy: Container | undefined, winner: Container | undefined, { replica }: Dot): boolean {
+function isCovered(
+  ledger: Ledger,
+  copy: Container | undefined,
+  winner: Container | undefined,
+  { replica }: Dot,
+): boolean {
   const held = new Set(dotsIn(winner).map((dot) => dot && ledger.idAt(dot)));
   return dotsIn(copy).every((dot) => {
     const id = dot && ledger.idAt(dot);

@@ -69,7 +69,11 @@ export function encodeRecord(record: ImportRecord, clients: Clients): Uint8Array
     for (const item of items) write(item);
   };
   const string = (text: string): void => list([...new TextEncoder().encode(text)], number);
-  const [client, replica, checksum] = [internOnWrite(number, number), internOnWrite(number, string), internOnWrite(number, number)];
+  const [client, replica, checksum] = [
+    internOnWrite(number, number),
+    internOnWrite(number, string),
+    internOnWrite(number, number),
+  ];
   const clocks = new Map<number, number>();
   const id = (value: Id, length = 0): void => {
     const owner = clients.clientOf(value);
@@ -81,11 +85,22 @@ export function encodeRecord(record: ImportRecord, clients: Clients): Uint8Array
     number(end - start);
     id(start, end - start);
   };
-  const set = ({ ranges }: IdSet): void => list([...ranges].sort(([a], [b]) => clients.clientOf(a) - clients.clientOf(b) || a - b), range);
+  const set = ({ ranges }: IdSet): void =>
+    list(
+      [...ranges].sort(([a], [b]) => clients.clientOf(a) - clients.clientOf(b) || a - b),
+      range,
+    );
 
   for (const field of [FORMAT, record.generation, record.weight]) number(field);
   // Written and obsolete IDs alternate, so their union has few ranges.
-  for (const ids of [IdSet.union([record.written, record.obsolete]), record.obsolete, record.removed, record.declined, record.failed]) set(ids);
+  for (const ids of [
+    IdSet.union([record.written, record.obsolete]),
+    record.obsolete,
+    record.removed,
+    record.declined,
+    record.failed,
+  ])
+    set(ids);
   let seq = 0;
   list(record.links, (link) => {
     replica(link.replica);
@@ -102,7 +117,8 @@ export function encodeRecord(record: ImportRecord, clients: Clients): Uint8Array
     id(item);
   });
   const { baselines, copies, erased, mismatched, retired } = record;
-  if (baselines.length + copies.length + erased.size + mismatched.size + retired.size === 0) return Uint8Array.from(bytes);
+  if (baselines.length + copies.length + erased.size + mismatched.size + retired.size === 0)
+    return Uint8Array.from(bytes);
   list(baselines, (baseline) => {
     range([baseline.id, baseline.id + baseline.length]);
     list(baseline.sums, checksum);
@@ -128,9 +144,14 @@ export function decodeRecord(bytes: Uint8Array, clients: Clients): ImportRecord 
     return damaged();
   };
   const signed = (value = number()): number => (value % 2 === 0 ? value / 2 : -(value + 1) / 2);
-  const list = <T>(read: () => T, length = number()): T[] => (length > bytes.length ? damaged() : Array.from({ length }, () => read()));
+  const list = <T>(read: () => T, length = number()): T[] =>
+    length > bytes.length ? damaged() : Array.from({ length }, () => read());
   const string = (): string => new TextDecoder().decode(Uint8Array.from(list(number)));
-  const [client, replica, checksum] = [internOnRead(number, number), internOnRead(number, string), internOnRead(number, number)];
+  const [client, replica, checksum] = [
+    internOnRead(number, number),
+    internOnRead(number, string),
+    internOnRead(number, number),
+  ];
   const clocks = new Map<number, number>();
   const range = (length = number()): IdRange => {
     const owner = client();
@@ -142,23 +163,63 @@ export function decodeRecord(bytes: Uint8Array, clients: Clients): ImportRecord 
   const id = (): Id => range(0)[0];
   const set = (): IdSet => new IdSet(list(range));
 
-  if (number() !== FORMAT) throw new DriftwoodError("FORMAT_TOO_NEW", "a later version of driftwood-sync has imported into this document; update the package");
-  const [generation, weight, handled, obsolete, removed, declined, failed] = [number(), number(), set(), set(), set(), set(), set()];
+  if (number() !== FORMAT)
+    throw new DriftwoodError(
+      "FORMAT_TOO_NEW",
+      "a later version of driftwood-sync has imported into this document; update the package",
+    );
+  const [generation, weight, handled, obsolete, removed, declined, failed] = [
+    number(),
+    number(),
+    set(),
+    set(),
+    set(),
+    set(),
+    set(),
+  ];
   let [end, linked] = [0, 0];
-  const bounded = ([first, last] = range()): IdRange => ((linked += last - first) > LINKED_MAX ? damaged() : [first, last]);
+  const bounded = ([first, last] = range()): IdRange =>
+    (linked += last - first) > LINKED_MAX ? damaged() : [first, last];
   const links = list((): Link => {
     const [owner, seq, [first, last]] = [replica(), end + signed(), bounded()];
     end = seq + last - first;
     return { replica: owner, seq, id: first, length: last - first };
   });
-  const [checksums, aliases] = [new Map(list(() => [id(), list(checksum)] as const)), new Map(list(() => [string(), id()] as const))];
+  const [checksums, aliases] = [
+    new Map(list(() => [id(), list(checksum)] as const)),
+    new Map(list(() => [string(), id()] as const)),
+  ];
   const hasMore = offset < bytes.length;
   const more = <T>(read: () => T): T[] => (hasMore ? list(read) : []);
-  const baselines = more(([first, last] = bounded()): Baseline => ({ id: first, length: last - first, sums: list(checksum) }));
+  const baselines = more(([first, last] = bounded()): Baseline => ({
+    id: first,
+    length: last - first,
+    sums: list(checksum),
+  }));
   const copies = more((): Copy => ({ originals: idsOf(list(bounded)), ids: idsOf(list(bounded)) }));
-  const [erased, mismatched, retired] = [new IdSet(more(bounded)), new IdSet(more(range)), new Map(more(() => [replica(), set()] as const))];
+  const [erased, mismatched, retired] = [
+    new IdSet(more(bounded)),
+    new IdSet(more(range)),
+    new Map(more(() => [replica(), set()] as const)),
+  ];
   if (offset !== bytes.length || copies.some(({ originals, ids }) => originals.length !== ids.length)) damaged();
-  return { generation, weight, written: handled.difference(obsolete), obsolete, removed, declined, failed, links, checksums, aliases, baselines, copies, erased, mismatched, retired };
+  return {
+    generation,
+    weight,
+    written: handled.difference(obsolete),
+    obsolete,
+    removed,
+    declined,
+    failed,
+    links,
+    checksums,
+    aliases,
+    baselines,
+    copies,
+    erased,
+    mismatched,
+    retired,
+  };
 }
 
 /** Writes a value's index in a table, followed by the value if it is new. */
@@ -182,5 +243,8 @@ function internOnRead<T>(number: () => number, read: () => T): () => T {
 }
 
 export function damaged(): never {
-  throw new DriftwoodError("BAD_BYTES", 'the root "driftwood:yjs" holds a damaged import record; restore only that root from a version before it was overwritten');
+  throw new DriftwoodError(
+    "BAD_BYTES",
+    'the root "driftwood:yjs" holds a damaged import record; restore only that root from a version before it was overwritten',
+  );
 }

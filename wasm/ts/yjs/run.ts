@@ -12,7 +12,15 @@ import type { Dot } from "./target.js";
 import type { YjsPath, YjsProblem } from "./types.js";
 
 /** The errors that concern one value. Any other error ends the import. */
-const REFUSALS = ["INVALID_VALUE", "LIMIT_VALUE", "LIMIT_KEY", "LIMIT_DEPTH", "SPLIT_SURROGATE", "UNSUPPORTED", "NOT_IN_SCHEMA"];
+const REFUSALS = [
+  "INVALID_VALUE",
+  "LIMIT_VALUE",
+  "LIMIT_KEY",
+  "LIMIT_DEPTH",
+  "SPLIT_SURROGATE",
+  "UNSUPPORTED",
+  "NOT_IN_SCHEMA",
+];
 const KEY_BYTES_MAX = 1024;
 
 export class Run {
@@ -50,7 +58,8 @@ export class Run {
   }
 
   /** Whether a dot holds content from Yjs. */
-  readonly isImported = (dot: Dot): boolean => isImport(dot.replica) && !this.source.clients.isCarried(this.ledger.idAt(dot));
+  readonly isImported = (dot: Dot): boolean =>
+    isImport(dot.replica) && !this.source.clients.isCarried(this.ledger.idAt(dot));
 
   get problems(): YjsProblem[] {
     return [...this.#problems.values()];
@@ -80,7 +89,11 @@ export class Run {
 
   /** An undo or restore writes content under new dots, so it looks like a replacement. */
   reportSkippedDeletion(path: YjsPath): void {
-    this.report(path, "CONFLICT", "Yjs deleted content that was replaced or restored in Driftwood, and Driftwood's content stays; check whether to delete it");
+    this.report(
+      path,
+      "CONFLICT",
+      "Yjs deleted content that was replaced or restored in Driftwood, and Driftwood's content stays; check whether to delete it",
+    );
   }
 
   lost(id: Id | undefined): void {
@@ -88,7 +101,8 @@ export class Run {
   }
 
   verify(path: YjsPath, isEqual: boolean): void {
-    if (!isEqual) this.report(path, "MISMATCH", "this does not read back as it was written; compare it with the Yjs document");
+    if (!isEqual)
+      this.report(path, "MISMATCH", "this does not read back as it was written; compare it with the Yjs document");
   }
 
   /** Replaces large `data:` URLs with those of attachments. */
@@ -157,7 +171,16 @@ export class Run {
     // A record that overrides nothing must not depend on which other imports this replica has seen.
     const generation = ledger.records.size === 0 ? 0 : 1 + (this.#overrides ? ledger.records.size : 0);
     const weight = 2 * (source.known.size + source.deleted.size) + Number(this.hasAdapted);
-    return { ...sets, generation, weight, links: this.#links, checksums: this.#checksums, aliases: this.#aliases, baselines: this.#baselines, copies: this.copies };
+    return {
+      ...sets,
+      generation,
+      weight,
+      links: this.#links,
+      checksums: this.#checksums,
+      aliases: this.#aliases,
+      baselines: this.#baselines,
+      copies: this.copies,
+    };
   }
 }
 
@@ -170,7 +193,8 @@ export function storable(value: unknown): Value {
 
 export function checkKey(key: string): void {
   asValue(key);
-  if (new TextEncoder().encode(key).length > KEY_BYTES_MAX) throw new DriftwoodError("LIMIT_KEY", `the name exceeds ${KEY_BYTES_MAX} bytes`);
+  if (new TextEncoder().encode(key).length > KEY_BYTES_MAX)
+    throw new DriftwoodError("LIMIT_KEY", `the name exceeds ${KEY_BYTES_MAX} bytes`);
 }
 
 export function unsupported(reason: string): never {
@@ -188,5 +212,9 @@ export function isRestyled(ledger: Ledger, id: Id | undefined, marks: Attributes
 
 function ordered(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(ordered);
-  return isObject(value) ? Object.keys(value).sort().map((key) => [key, ordered(value[key])]) : (value ?? null);
+  return isObject(value)
+    ? Object.keys(value)
+        .sort()
+        .map((key) => [key, ordered(value[key])])
+    : (value ?? null);
 }

@@ -47,11 +47,21 @@ export function indexSlots<T>(chain: Chain<T>, index = new Map<Id, Slot<T>>()): 
  * Moves the anchor of the new item `id` past concurrent insertions. Those of other Yjs clients come first if their client ID is lower,
  * as in Yjs. Driftwood's come first if `yields`.
  */
-export function skipConcurrent<T>({ source: { known, clients }, ledger }: Run, anchor: Anchor<T>, id: Id, yields: boolean): Anchor<T> {
-  const isUnseen = (slot: Slot<T> | undefined): boolean => slot?.id !== undefined && ![slot.id, ...ledger.originalsOf(slot.id)].some((item) => known.has(item));
+export function skipConcurrent<T>(
+  { source: { known, clients }, ledger }: Run,
+  anchor: Anchor<T>,
+  id: Id,
+  yields: boolean,
+): Anchor<T> {
+  const isUnseen = (slot: Slot<T> | undefined): boolean =>
+    slot?.id !== undefined && ![slot.id, ...ledger.originalsOf(slot.id)].some((item) => known.has(item));
   // A run of unseen items is passed whole or not at all, so that no word is split.
   const passesUnseen = isUnseen(anchor.next) && clients.clientOf(anchor.next!.id!) < clients.clientOf(id);
-  while (anchor.next && (anchor.next.id === undefined || clients.isCarried(anchor.next.id) ? yields : passesUnseen && isUnseen(anchor.next))) anchor = anchor.next;
+  while (
+    anchor.next &&
+    (anchor.next.id === undefined || clients.isCarried(anchor.next.id) ? yields : passesUnseen && isUnseen(anchor.next))
+  )
+    anchor = anchor.next;
   return anchor;
 }
 
@@ -60,7 +70,11 @@ export function skipConcurrent<T>({ source: { known, clients }, ledger }: Run, a
  * If its direct predecessor was replaced in Driftwood, the item follows the replacement.
  */
 export function place<I extends { readonly id: Id }, T>(
-  run: Run, items: readonly I[], located: ReadonlyMap<Id, Slot<T>>, start: () => Anchor<T>, create: (item: I, index: number) => T | undefined,
+  run: Run,
+  items: readonly I[],
+  located: ReadonlyMap<Id, Slot<T>>,
+  start: () => Anchor<T>,
+  create: (item: I, index: number) => T | undefined,
 ): void {
   let anchor: Anchor<T> | undefined;
   let previous: "kept" | "gone" | "new" = "kept";
@@ -69,7 +83,11 @@ export function place<I extends { readonly id: Id }, T>(
     const value = slot ? undefined : create(item, index);
     if (value !== undefined) {
       anchor ??= start();
-      anchor = insertAfter(previous === "new" ? anchor : skipConcurrent(run, anchor, item.id, previous === "gone"), item.id, value);
+      anchor = insertAfter(
+        previous === "new" ? anchor : skipConcurrent(run, anchor, item.id, previous === "gone"),
+        item.id,
+        value,
+      );
     }
     anchor = slot ?? anchor;
     previous = slot ? "kept" : value === undefined ? "gone" : "new";

@@ -55,7 +55,10 @@ const DEPTH_MAX = 200;
 
 export function readSource(ydoc: Y.Doc): Source {
   if (!(ydoc?.share instanceof Map) || !(ydoc.store?.clients instanceof Map)) {
-    throw new DriftwoodError("INVALID_ARGUMENT", "expected a Y.Doc of Yjs 13; load an update into one with Y.applyUpdate");
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      "expected a Y.Doc of Yjs 13; load an update into one with Y.applyUpdate",
+    );
   }
   const clients = new Clients();
   const [known, deleted]: [IdRange[], IdRange[]] = [[], []];
@@ -67,7 +70,13 @@ export function readSource(ydoc: Y.Doc): Source {
     }
   }
   const roots = new Map(sorted(ydoc.share).map(([name, type]) => [name, readShared(type, clients, 0)]));
-  return { clients, roots, known: new IdSet(known), deleted: new IdSet(deleted), hasPending: Boolean(ydoc.store.pendingStructs ?? ydoc.store.pendingDs) };
+  return {
+    clients,
+    roots,
+    known: new IdSet(known),
+    deleted: new IdSet(deleted),
+    hasPending: Boolean(ydoc.store.pendingStructs ?? ydoc.store.pendingDs),
+  };
 }
 
 /** The order of a Yjs map depends on the order in which updates arrived. */
@@ -77,14 +86,21 @@ export const rangeOf = ({ id, length }: Piece): IdRange => [id, id + length];
 
 function readShared(type: YType, clients: Clients, depth: number): Shared {
   const pieces: Piece[] = [];
-  for (let item = type._start; item; item = item.right) for (const piece of readItem(item, clients, depth)) pieces.push(piece);
+  for (let item = type._start; item; item = item.right)
+    for (const piece of readItem(item, clients, depth)) pieces.push(piece);
   const entries = new Map<string, Entry>();
   for (const [key, last] of sorted(type._map)) {
     const earlier: IdRange[] = [];
-    for (let item = last.deleted ? last : last.left; item; item = item.left) earlier.push(rangeOf(readItem(item, clients, depth)[0]!));
+    for (let item = last.deleted ? last : last.left; item; item = item.left)
+      earlier.push(rangeOf(readItem(item, clients, depth)[0]!));
     entries.set(key, { live: last.deleted ? undefined : readItem(last, clients, depth).at(-1), earlier });
   }
-  return { kind: declaredKind(type) ?? inferredKind(pieces, entries), nodeName: (type as Partial<Y.XmlElement>).nodeName, pieces, entries };
+  return {
+    kind: declaredKind(type) ?? inferredKind(pieces, entries),
+    nodeName: (type as Partial<Y.XmlElement>).nodeName,
+    pieces,
+    entries,
+  };
 }
 
 function declaredKind(type: YType): Shared["kind"] {
@@ -98,11 +114,17 @@ function inferredKind(pieces: readonly Piece[], entries: Shared["entries"]): Sha
   const live = pieces.filter(({ type }) => type !== "deleted");
   if (live.length === 0) return entries.size > 0 ? "map" : undefined;
   if (live.some(({ type }) => type === "string" || type === "embed" || type === "format")) return "text";
-  const isXml = live.every(({ type }) => type === "shared") && live.some((piece) => piece.type === "shared" && piece.shared.nodeName !== undefined);
+  const isXml =
+    live.every(({ type }) => type === "shared") &&
+    live.some((piece) => piece.type === "shared" && piece.shared.nodeName !== undefined);
   return isXml ? "xml" : "list";
 }
 
-function readItem({ id: { client, clock }, length, deleted, content }: Y.Item, clients: Clients, depth: number): Piece[] {
+function readItem(
+  { id: { client, clock }, length, deleted, content }: Y.Item,
+  clients: Clients,
+  depth: number,
+): Piece[] {
   const id = clients.id(client, clock);
   const one = (part: Content): Piece[] => [{ id, length, ...part }];
   if (deleted) return one({ type: "deleted" });
@@ -115,10 +137,14 @@ function readItem({ id: { client, clock }, length, deleted, content }: Y.Item, c
     case FORMAT:
       return one({ type: "format", key: (content as Y.ContentFormat).key, value: (content as Y.ContentFormat).value });
     case TYPE:
-      if (depth >= DEPTH_MAX) return one({ type: "unsupported", reason: `this type is nested deeper than ${DEPTH_MAX} levels` });
+      if (depth >= DEPTH_MAX)
+        return one({ type: "unsupported", reason: `this type is nested deeper than ${DEPTH_MAX} levels` });
       return one({ type: "shared", shared: readShared((content as Y.ContentType).type, clients, depth + 1) });
     case SUBDOCUMENT:
-      return one({ type: "unsupported", reason: `the subdocument "${(content as Y.ContentDoc).doc.guid}" was left out; import it as a document of its own` });
+      return one({
+        type: "unsupported",
+        reason: `the subdocument "${(content as Y.ContentDoc).doc.guid}" was left out; import it as a document of its own`,
+      });
     default:
       return content.getContent().map((value: unknown, i): Piece => ({ id: id + i, length: 1, type: "value", value }));
   }
@@ -145,7 +171,8 @@ export function plainValue(piece: Piece): unknown {
   if (piece.type === "string") return piece.text;
   if (piece.type !== "shared") return piece.type === "value" || piece.type === "embed" ? piece.value : undefined;
   const { kind, pieces } = piece.shared;
-  if (kind === "map") return Object.fromEntries([...partsOf(piece.shared)].map(([key, part]) => [key, plainValue(part)]));
+  if (kind === "map")
+    return Object.fromEntries([...partsOf(piece.shared)].map(([key, part]) => [key, plainValue(part)]));
   const parts = pieces.map(plainValue).filter((part) => part !== undefined);
   return kind === "text" && parts.every((part) => typeof part === "string") ? parts.join("") : parts;
 }

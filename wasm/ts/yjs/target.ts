@@ -34,13 +34,16 @@ const nodeOf = (container: Container): AnyNode => container as unknown as AnyNod
 
 export function rootsOf(session: Session): Map<string, Container> {
   const [flat, roots] = [session.ask((raw) => raw.roots()), new Map<string, Container>()];
-  for (let i = 0; i < flat.length; i += 2) if (flat[i] !== IMPORTS) roots.set(flat[i] as string, session.container(flat[i + 1] as Handle));
+  for (let i = 0; i < flat.length; i += 2)
+    if (flat[i] !== IMPORTS) roots.set(flat[i] as string, session.container(flat[i + 1] as Handle));
   return roots;
 }
 
 export function itemAt(container: DocMap | DocList, step: string | number): StoredItem | undefined {
   const { session, handle } = nodeOf(container);
-  const entry = session.ask((raw) => (typeof step === "string" ? raw.mapEntry(handle, step) : raw.listEntry(handle, step)));
+  const entry = session.ask((raw) =>
+    typeof step === "string" ? raw.mapEntry(handle, step) : raw.listEntry(handle, step),
+  );
   return entry && (entry[0] < 0 ? { value: entry[1] as Value } : { container: session.container(entry[1] as Handle) });
 }
 
@@ -55,10 +58,14 @@ export function elementDot(list: DocList, index: number): Dot {
   const bytes = session.ask((raw) => raw.listCursor(handle, index, true));
   let seq = 0;
   for (let i = 9; i === 9 || bytes[i - 1]! > 127; i += 1) seq += (bytes[i]! & 127) * 128 ** (i - 9);
-  return { replica: new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(1, true).toString(16).padStart(16, "0"), seq };
+  return {
+    replica: new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(1, true).toString(16).padStart(16, "0"),
+    seq,
+  };
 }
 
-export const elementDots = (list: DocList): Dot[] => Array.from({ length: list.length }, (_, index) => elementDot(list, index));
+export const elementDots = (list: DocList): Dot[] =>
+  Array.from({ length: list.length }, (_, index) => elementDot(list, index));
 
 /** `joins` says whether a code point may share an entry with the previous one. */
 export function charactersOf(text: DocText, joins?: (dot: Dot) => boolean): Character[] {
@@ -70,26 +77,41 @@ export function charactersOf(text: DocText, joins?: (dot: Dot) => boolean): Char
     const [start, first] = [offset, characters.length];
     for (const insert of typeof part === "string" ? part : [part]) {
       while (used === runs[run + 3]) [run, used] = [run + 5, 0];
-      const character = { replica: runs[run + 1] as string, seq: (runs[run + 2] as number) + used, insert, marks, offset };
+      const character = {
+        replica: runs[run + 1] as string,
+        seq: (runs[run + 2] as number) + used,
+        insert,
+        marks,
+        offset,
+      };
       if (offset === start || used === 0 || !joins?.(character)) characters.push(character);
       used += 1;
       offset += widthOf(insert);
     }
     if (!joins || typeof part !== "string") continue;
-    for (let i = first; i < characters.length; i += 1) characters[i] = { ...characters[i]!, insert: part.slice(characters[i]!.offset - start, (characters[i + 1]?.offset ?? offset) - start) };
+    for (let i = first; i < characters.length; i += 1)
+      characters[i] = {
+        ...characters[i]!,
+        insert: part.slice(characters[i]!.offset - start, (characters[i + 1]?.offset ?? offset) - start),
+      };
   }
   return characters;
 }
 
 /** The dots in a container, at any depth. `undefined` stands for a kind of container that no import writes. */
 export function dotsIn(container: Container | undefined): (Dot | undefined)[] {
-  if (container?.kind === "map") return container.keys().flatMap((key) => [...valuesAt(container, key), ...dotsIn(itemAt(container, key)?.container)]);
-  if (container?.kind === "list") return elementDots(container).flatMap((dot, index) => [dot, ...dotsIn(itemAt(container, index)?.container)]);
+  if (container?.kind === "map")
+    return container
+      .keys()
+      .flatMap((key) => [...valuesAt(container, key), ...dotsIn(itemAt(container, key)?.container)]);
+  if (container?.kind === "list")
+    return elementDots(container).flatMap((dot, index) => [dot, ...dotsIn(itemAt(container, index)?.container)]);
   if (container?.kind === "text") return charactersOf(container);
   return container ? [undefined] : [];
 }
 
-export const allDots = (session: Session): Dot[] => [...rootsOf(session).values()].flatMap(dotsIn).filter((dot) => dot !== undefined);
+export const allDots = (session: Session): Dot[] =>
+  [...rootsOf(session).values()].flatMap(dotsIn).filter((dot) => dot !== undefined);
 
 /** `characters` must be in order. */
 export function deleteCharacters(text: DocText, characters: readonly Character[]): void {
@@ -101,7 +123,8 @@ export function deleteCharacters(text: DocText, characters: readonly Character[]
 }
 
 /** Whether these are the marks of the line break that ends a block of a page. */
-export const endsBlock = ({ block }: Attributes = NO_MARKS): boolean => typeof block === "object" && block !== null && "ids" in block;
+export const endsBlock = ({ block }: Attributes = NO_MARKS): boolean =>
+  typeof block === "object" && block !== null && "ids" in block;
 
 export function insertContainer(list: DocList, index: number, kind: Target["kind"]): Target {
   return kind === "map" ? list.insertMap(index) : kind === "list" ? list.insertList(index) : list.insertText(index);

@@ -25,12 +25,18 @@ function subscribe(doc: DocumentFace, session: Session): Map<string, boolean> {
   doc.map(IMPORTS).subscribe((_, { origin }) => {
     if (session.closed || !mayWrite(session)) return;
     try {
-      for (const replica of own.size > 0 ? [...new Ledger(session, new Clients()).records.values()].flatMap(({ retired }) => [...retired.keys()]) : []) {
+      for (const replica of own.size > 0
+        ? [...new Ledger(session, new Clients()).records.values()].flatMap(({ retired }) => [...retired.keys()])
+        : []) {
         // The merged state does not show whether the user had deleted a character too.
-        if (origin !== "local" && own.get(replica)) warn("another device removed this device's import as a duplicate; check that the edits since that import are in place");
+        if (origin !== "local" && own.get(replica))
+          warn(
+            "another device removed this device's import as a duplicate; check that the edits since that import are in place",
+          );
         own.delete(replica);
       }
-      if (origin !== "local") for (const { path, message } of reconcile(session).problems) warn(`${JSON.stringify(path)}: ${message}`);
+      if (origin !== "local")
+        for (const { path, message } of reconcile(session).problems) warn(`${JSON.stringify(path)}: ${message}`);
     } catch (error) {
       doc.report(asDriftwoodError(error));
     }

@@ -25,7 +25,12 @@ test("an edit that follows an eviction is stored with the whole note", async ({ 
   expect(await (await newTab()).read("note")).toBe("before and after");
 });
 
-test("an evicted file that no relay has is reported, and stays unsent until it is attached again", async ({ tab, device, newSite, relay }) => {
+test("an evicted file that no relay has is reported, and stays unsent until it is attached again", async ({
+  tab,
+  device,
+  newSite,
+  relay,
+}) => {
   await relay.kill();
   await tab.read("note", { relay: relay.url });
   await attach(tab, "photo", "the only copy");

@@ -3,9 +3,12 @@ import type { Tab } from "./harness/tab";
 import { expect, test } from "./harness/test";
 
 /** Makes the page's writes fail as on a full disk. Only Chromium lets a test set the real quota. */
-const fillDisk = (tab: Tab): Promise<void> => tab.run(() => {
-  IDBObjectStore.prototype.put = () => { throw new DOMException("the quota is used up", "QuotaExceededError"); };
-});
+const fillDisk = (tab: Tab): Promise<void> =>
+  tab.run(() => {
+    IDBObjectStore.prototype.put = () => {
+      throw new DOMException("the quota is used up", "QuotaExceededError");
+    };
+  });
 
 async function editOnFullDisk(tab: Tab): Promise<void> {
   await tab.read("note");

@@ -2,7 +2,9 @@
 import { expect, test } from "./harness/test";
 
 test("Back restores a page from the back/forward cache, and a reload does not", async ({ tab }) => {
-  await tab.run(() => { document.title = "first"; });
+  await tab.run(() => {
+    document.title = "first";
+  });
   await tab.followLink();
   expect(await tab.run(() => document.title)).toBe("");
   await tab.back();
@@ -11,12 +13,19 @@ test("Back restores a page from the back/forward cache, and a reload does not", 
   expect([await tab.isRestored(), await tab.run(() => document.title)]).toEqual([false, ""]);
 });
 
-test("a killed tab gets no pagehide and loses its lock, and its sibling keeps running", async ({ device, tab, newTab }) => {
+test("a killed tab gets no pagehide and loses its lock, and its sibling keeps running", async ({
+  device,
+  tab,
+  newTab,
+}) => {
   const sibling = await newTab();
-  await tab.run(() => new Promise((resolve) => {
-    addEventListener("pagehide", () => localStorage.setItem("hidden", "yes"));
-    void navigator.locks.request("held", () => new Promise(() => resolve(null)));
-  }));
+  await tab.run(
+    () =>
+      new Promise((resolve) => {
+        addEventListener("pagehide", () => localStorage.setItem("hidden", "yes"));
+        void navigator.locks.request("held", () => new Promise(() => resolve(null)));
+      }),
+  );
   await device.killTab(tab);
   expect(await sibling.run(() => navigator.locks.request("held", () => localStorage.getItem("hidden")))).toBeNull();
 });

@@ -9,31 +9,41 @@ const LIMIT_CHARACTERS = 1 << 20;
 
 const moments: Record<string, Action<string, unknown>> = {
   "in the task that leaves the page": ({ append }, text) => append(text),
-  "in pagehide, before the package's listener": ({ append }, text) => addEventListener("pagehide", () => append(text), { capture: true }),
+  "in pagehide, before the package's listener": ({ append }, text) =>
+    addEventListener("pagehide", () => append(text), { capture: true }),
   "in pagehide, after the package's listener": ({ append }, text) => addEventListener("pagehide", () => append(text)),
 };
 
 /** The keys and values that the package has in `localStorage`. */
-const copies = (tab: Tab): Promise<[string, string][]> => tab.run(() => Object.entries<string>(localStorage).filter(([key]) => key.startsWith("driftwood")));
+const copies = (tab: Tab): Promise<[string, string][]> =>
+  tab.run(() => Object.entries<string>(localStorage).filter(([key]) => key.startsWith("driftwood")));
 
 /** Leaves `text` where only the copy in `localStorage` has it: a transaction blocks the database until the page is gone. */
 async function reloadWithUnstoredEdit(tab: Tab, options: OpenOptions, text = SECRET): Promise<void> {
   await tab.read("note", options);
   await tab.write("stored, ");
   const before = await copies(tab);
-  await tab.reload(async ({ append }, [database, text]) => {
-    await new Promise<void>((resolve) => {
-      const request = indexedDB.open(database);
-      request.onsuccess = () => {
-        const records = request.result.transaction("records", "readwrite").objectStore("records");
-        const hold = (): void => { records.get(0).onsuccess = () => { resolve(); hold(); }; };
-        hold();
-      };
-    });
-    // Chromium would still commit a transaction that waits behind the blocked one.
-    IDBTransaction.prototype.commit = () => undefined;
-    append(text);
-  }, [options.namespace === undefined ? "driftwood" : `driftwood:${options.namespace}`, text] as const);
+  await tab.reload(
+    async ({ append }, [database, text]) => {
+      await new Promise<void>((resolve) => {
+        const request = indexedDB.open(database);
+        request.onsuccess = () => {
+          const records = request.result.transaction("records", "readwrite").objectStore("records");
+          const hold = (): void => {
+            records.get(0).onsuccess = () => {
+              resolve();
+              hold();
+            };
+          };
+          hold();
+        };
+      });
+      // Chromium would still commit a transaction that waits behind the blocked one.
+      IDBTransaction.prototype.commit = () => undefined;
+      append(text);
+    },
+    [options.namespace === undefined ? "driftwood" : `driftwood:${options.namespace}`, text] as const,
+  );
   if (text === SECRET) expect(await copies(tab), "the edit has a copy").not.toEqual(before);
 }
 
@@ -97,16 +107,26 @@ test("the copies of all namespaces together leave most of localStorage to the ap
   expect((await tab.read("note", { namespace: "a" })) === `stored, ${noise}`, "the first edit has survived").toBe(true);
 });
 
-test("a large download that is not stored yet does not crowd an edit out of the copy", async ({ tab, device, newSite, relay }) => {
+test("a large download that is not stored yet does not crowd an edit out of the copy", async ({
+  tab,
+  device,
+  newSite,
+  relay,
+}) => {
   const options = { relay: relay.url };
   const author = await device.newTab((await newSite()).origin);
   await author.open("note", { ...options, storage: "memory" });
-  await author.run(({ doc }, noise) => doc.text("large").insert(0, noise).saved("relay"), randomBytes(1.5 * LIMIT_CHARACTERS).toString("base64"));
+  await author.run(
+    ({ doc }, noise) => doc.text("large").insert(0, noise).saved("relay"),
+    randomBytes(1.5 * LIMIT_CHARACTERS).toString("base64"),
+  );
 
   await tab.reload(async (app, options) => {
     const note = await (await app.package()).open("note", options);
     // From here on, no write of this page commits.
-    IDBObjectStore.prototype.put = () => { throw new DOMException("the disk is busy", "UnknownError"); };
+    IDBObjectStore.prototype.put = () => {
+      throw new DOMException("the disk is busy", "UnknownError");
+    };
     await note.synced();
     addEventListener("pagehide", () => note.text("body").insert(0, "small"));
   }, options);
@@ -151,19 +171,31 @@ for (const [name, remove] of Object.entries(removals)) {
 }
 
 test("text that is erased just before a reload leaves IndexedDB on the next visit", async ({ tab }) => {
-  const isInDatabase = (): Promise<boolean> => tab.run((_, text) => new Promise<boolean>((resolve) => {
-    const opening = indexedDB.open("driftwood");
-    opening.onsuccess = () => {
-      const values = opening.result.transaction("records").objectStore("records").getAll();
-      values.onsuccess = () => resolve(values.result.some((value) => value instanceof Uint8Array && new TextDecoder().decode(value).includes(text)));
-      opening.result.close();
-    };
-  }), SECRET);
+  const isInDatabase = (): Promise<boolean> =>
+    tab.run(
+      (_, text) =>
+        new Promise<boolean>((resolve) => {
+          const opening = indexedDB.open("driftwood");
+          opening.onsuccess = () => {
+            const values = opening.result.transaction("records").objectStore("records").getAll();
+            values.onsuccess = () =>
+              resolve(
+                values.result.some(
+                  (value) => value instanceof Uint8Array && new TextDecoder().decode(value).includes(text),
+                ),
+              );
+            opening.result.close();
+          };
+        }),
+      SECRET,
+    );
   await tab.read("notes/diary");
   await tab.write(SECRET);
   expect(await isInDatabase()).toBe(true);
   await tab.reload(({ doc }) => doc.erase(doc.text("body")).saved("local"));
   // The document stays closed.
-  await tab.run(async (app) => { await (await app.package()).workspace("notes/"); });
+  await tab.run(async (app) => {
+    await (await app.package()).workspace("notes/");
+  });
   await expect.poll(isInDatabase).toBe(false);
 });

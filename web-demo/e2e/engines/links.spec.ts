@@ -9,7 +9,7 @@ const ROUNDS = 3;
 
 /** Each activity keeps the database busy until the page is hidden. */
 const activities: Record<string, Action<undefined, void>> = {
-  "typing": ({ append, repeat }) => repeat(() => void append("x")),
+  typing: ({ append, repeat }) => repeat(() => void append("x")),
 
   "attaching and reading files": async ({ attachments, doc, repeat }) => {
     await attachments();
@@ -56,16 +56,20 @@ for (const [name, activity] of Object.entries(activities)) {
 }
 
 // Firefox does not cache a page that holds a Web Lock when the navigation starts.
-test("a page with an open document returns from the cache, and saves again", { tag: ["@chromium", "@webkit"] }, async ({ tab }) => {
-  await tab.read("note");
-  await tab.write("a");
-  await tab.followLink();
-  await tab.back();
-  expect(await tab.isRestored()).toBe(true);
-  await tab.write("b");
-  await tab.reload();
-  expect(await tab.read("note")).toBe("ab");
-});
+test(
+  "a page with an open document returns from the cache, and saves again",
+  { tag: ["@chromium", "@webkit"] },
+  async ({ tab }) => {
+    await tab.read("note");
+    await tab.write("a");
+    await tab.followLink();
+    await tab.back();
+    expect(await tab.isRestored()).toBe(true);
+    await tab.write("b");
+    await tab.reload();
+    expect(await tab.read("note")).toBe("ab");
+  },
+);
 
 // A browser that has just started collects the garbage of a cached page at once.
 test("a garbage collection does not evict a cached page", { tag: "@chromium" }, async ({ device, newTab }) => {
@@ -83,7 +87,9 @@ test("a garbage collection does not evict a cached page", { tag: "@chromium" }, 
 test("a restored page does not share its replica ID with the page that followed it", async ({ tab }) => {
   await tab.read("note");
   await tab.write("<first>");
-  await tab.followLink(({ append }) => addEventListener("pagehide", () => append("<hidden>"), { capture: true, once: true }));
+  await tab.followLink(({ append }) =>
+    addEventListener("pagehide", () => append("<hidden>"), { capture: true, once: true }),
+  );
   await tab.read("note");
   await tab.write("<second>");
   await tab.back();
@@ -93,53 +99,67 @@ test("a restored page does not share its replica ID with the page that followed 
   expect((await tab.read("note")).match(/<\w+>/g)?.sort()).toEqual(["<first>", "<hidden>", "<restored>", "<second>"]);
 });
 
-test("attaching a large file continues after a link and Back", { tag: ["@chromium", "@webkit"] }, async ({ tab, newTab }) => {
-  const sibling = await newTab();
-  for (const each of [tab, sibling]) await each.read("note");
-  await tab.followLink(async ({ attachments, doc }, size) => {
-    await attachments();
-    // The link follows the first part's write.
-    const isWriting = new Promise<void>((resolve) => {
-      const put = Reflect.get(IDBObjectStore.prototype, "put");
-      IDBObjectStore.prototype.put = function (this: IDBObjectStore, value, key) {
-        if (String(key as unknown).startsWith("att")) resolve();
-        return put.call(this, value, key);
-      };
+test(
+  "attaching a large file continues after a link and Back",
+  { tag: ["@chromium", "@webkit"] },
+  async ({ tab, newTab }) => {
+    const sibling = await newTab();
+    for (const each of [tab, sibling]) await each.read("note");
+    await tab.followLink(async ({ attachments, doc }, size) => {
+      await attachments();
+      // The link follows the first part's write.
+      const isWriting = new Promise<void>((resolve) => {
+        const put = Reflect.get(IDBObjectStore.prototype, "put");
+        IDBObjectStore.prototype.put = function (this: IDBObjectStore, value, key) {
+          if (String(key as unknown).startsWith("att")) resolve();
+          return put.call(this, value, key);
+        };
+      });
+      const attaching = doc.attach(new Blob([new Uint8Array(size - 3), "end"]));
+      void attaching.then((ref) => doc.map("files").set("large", ref));
+      await isWriting;
+    }, LARGE_BYTES);
+    await sibling.write("not locked out");
+    await tab.back();
+    expect(await tab.isRestored()).toBe(true);
+    await expect.poll(() => tab.run(({ doc }) => doc.map("files").has("large"))).toBe(true);
+    expect(await attachedEnd(tab, "large")).toEqual([LARGE_BYTES, "end"]);
+  },
+);
+
+test(
+  "a cached page saves again although the storage process was killed meanwhile",
+  { tag: "@webkit" },
+  async ({ tab, device }) => {
+    await tab.read("note");
+    await tab.write("a");
+    await tab.followLink(({ append }) => addEventListener("pagehide", () => append("b"), { once: true }));
+    await device.killStorageProcess();
+    await tab.back();
+    expect(await tab.isRestored()).toBe(true);
+    await tab.write("c");
+    await tab.reload();
+    expect(await tab.read("note")).toBe("abc");
+  },
+);
+
+test(
+  "a wipe that a link interrupts locks no tab out, and ends after Back",
+  { tag: ["@chromium", "@webkit"] },
+  async ({ tab, newTab }) => {
+    const sibling = await newTab();
+    await tab.read("note");
+    await tab.write("private");
+    await tab.followLink(async (app) => {
+      void (await app.package()).wipe().then(() => {
+        document.title = "wiped";
+      });
     });
-    const attaching = doc.attach(new Blob([new Uint8Array(size - 3), "end"]));
-    void attaching.then((ref) => doc.map("files").set("large", ref));
-    await isWriting;
-  }, LARGE_BYTES);
-  await sibling.write("not locked out");
-  await tab.back();
-  expect(await tab.isRestored()).toBe(true);
-  await expect.poll(() => tab.run(({ doc }) => doc.map("files").has("large"))).toBe(true);
-  expect(await attachedEnd(tab, "large")).toEqual([LARGE_BYTES, "end"]);
-});
-
-test("a cached page saves again although the storage process was killed meanwhile", { tag: "@webkit" }, async ({ tab, device }) => {
-  await tab.read("note");
-  await tab.write("a");
-  await tab.followLink(({ append }) => addEventListener("pagehide", () => append("b"), { once: true }));
-  await device.killStorageProcess();
-  await tab.back();
-  expect(await tab.isRestored()).toBe(true);
-  await tab.write("c");
-  await tab.reload();
-  expect(await tab.read("note")).toBe("abc");
-});
-
-test("a wipe that a link interrupts locks no tab out, and ends after Back", { tag: ["@chromium", "@webkit"] }, async ({ tab, newTab }) => {
-  const sibling = await newTab();
-  await tab.read("note");
-  await tab.write("private");
-  await tab.followLink(async (app) => {
-    void (await app.package()).wipe().then(() => { document.title = "wiped"; });
-  });
-  await sibling.run(async (app) => (await app.package()).list());
-  await tab.back();
-  expect(await tab.isRestored()).toBe(true);
-  await expect.poll(() => tab.run(() => document.title)).toBe("wiped");
-  expect(await sibling.read("note")).toBe("");
-  await sibling.write("not locked out");
-});
+    await sibling.run(async (app) => (await app.package()).list());
+    await tab.back();
+    expect(await tab.isRestored()).toBe(true);
+    await expect.poll(() => tab.run(() => document.title)).toBe("wiped");
+    expect(await sibling.read("note")).toBe("");
+    await sibling.write("not locked out");
+  },
+);

@@ -82,37 +82,51 @@ for (const [name, fault] of Object.entries(faults)) {
   });
 }
 
-test("offline edits that follow a killed storage process reach the relay after a reload", { tag: "@webkit" }, async ({ tab, device, newSite, relay }) => {
-  const options = { relay: relay.url };
-  await tab.read("note", options);
-  await tab.run(({ append }) => append("online").saved("relay"));
-  await relay.kill();
-  await device.killStorageProcess();
-  await tab.write(", offline");
-  await tab.reload();
-  await relay.restart();
-  // The note stays closed, so only its outbox entry can cause the upload.
-  await tab.open("another", options);
-  const reader = await device.newTab((await newSite()).origin);
-  await reader.open("note", options);
-  await expect.poll(reader.text).toBe("online, offline");
-});
+test(
+  "offline edits that follow a killed storage process reach the relay after a reload",
+  { tag: "@webkit" },
+  async ({ tab, device, newSite, relay }) => {
+    const options = { relay: relay.url };
+    await tab.read("note", options);
+    await tab.run(({ append }) => append("online").saved("relay"));
+    await relay.kill();
+    await device.killStorageProcess();
+    await tab.write(", offline");
+    await tab.reload();
+    await relay.restart();
+    // The note stays closed, so only its outbox entry can cause the upload.
+    await tab.open("another", options);
+    const reader = await device.newTab((await newSite()).origin);
+    await reader.open("note", options);
+    await expect.poll(reader.text).toBe("online, offline");
+  },
+);
 
-test("two tabs keep seeing each other's edits after the storage process was killed", { tag: "@webkit" }, async ({ tab, newTab, device }) => {
-  const sibling = await newTab();
-  for (const each of [tab, sibling]) await each.read("note");
-  await tab.write("a");
-  await expect.poll(sibling.text).toBe("a");
-  await device.killStorageProcess();
-  await sibling.write("b");
-  await expect.poll(tab.text).toBe("ab");
-});
+test(
+  "two tabs keep seeing each other's edits after the storage process was killed",
+  { tag: "@webkit" },
+  async ({ tab, newTab, device }) => {
+    const sibling = await newTab();
+    for (const each of [tab, sibling]) await each.read("note");
+    await tab.write("a");
+    await expect.poll(sibling.text).toBe("a");
+    await device.killStorageProcess();
+    await sibling.write("b");
+    await expect.poll(tab.text).toBe("ab");
+  },
+);
 
-test("after the storage process was killed, a preview gives way to the open document", { tag: "@webkit" }, async ({ tab, device }) => {
-  await store(tab, "note", "text", { view: true });
-  await device.killStorageProcess();
-  const early = await tab.run(async ({ previews }) => (await previews()).preview("note", { view: true, timeoutMs: 600_000 }));
-  // WebKit 2.50 leaves the page's own `indexedDB` dead, and previews use no other. Later versions may reconnect it.
-  expect([undefined, { body: "text" }]).toContainEqual(early?.value);
-  expect(await tab.read("note", { view: true })).toBe("text");
-});
+test(
+  "after the storage process was killed, a preview gives way to the open document",
+  { tag: "@webkit" },
+  async ({ tab, device }) => {
+    await store(tab, "note", "text", { view: true });
+    await device.killStorageProcess();
+    const early = await tab.run(async ({ previews }) =>
+      (await previews()).preview("note", { view: true, timeoutMs: 600_000 }),
+    );
+    // WebKit 2.50 leaves the page's own `indexedDB` dead, and previews use no other. Later versions may reconnect it.
+    expect([undefined, { body: "text" }]).toContainEqual(early?.value);
+    expect(await tab.read("note", { view: true })).toBe("text");
+  },
+);

@@ -23,7 +23,9 @@ for (let seed = FIRST_SEED; seed < FIRST_SEED + STORIES; seed++) {
       await player.finish();
     } catch (cause) {
       const replay = `DRIFTWOOD_SEED=${seed} npm run test:engines --workspace web-demo -- --project ${engine}-stories`;
-      throw new Error(`story ${seed} failed in its last step:\n${played.map((line) => `  ${line}\n`).join("")}replay: ${replay}\n\n${String(cause)}`);
+      throw new Error(
+        `story ${seed} failed in its last step:\n${played.map((line) => `  ${line}\n`).join("")}replay: ${replay}\n\n${String(cause)}`,
+      );
     }
   });
 }

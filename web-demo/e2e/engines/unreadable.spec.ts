@@ -4,18 +4,25 @@ import { expect, test } from "./harness/test";
 import { store } from "./helpers";
 
 /** Aborts every transaction that reads the records of this document, until the page gets the event `readable`. */
-const breakReads = (tab: Tab, name: string): Promise<void> => tab.run((_, name) => {
-  const method = "getAllRecords" in IDBObjectStore.prototype ? "getAllRecords" : "getAll";
-  const read = Reflect.get(IDBObjectStore.prototype, method) as (this: IDBObjectStore, query: unknown) => IDBRequest;
-  Reflect.set(IDBObjectStore.prototype, method, function (this: IDBObjectStore, query?: IDBKeyRange | { query: IDBKeyRange }) {
-    const request = read.call(this, query);
-    const range = query !== undefined && "query" in query ? query.query : query;
-    const [section, document] = Array.isArray(range?.lower) ? (range.lower as unknown[]) : [];
-    if (section === "rec" && document === name) this.transaction.abort();
-    return request;
-  });
-  addEventListener("readable", () => { Reflect.set(IDBObjectStore.prototype, method, read); });
-}, name);
+const breakReads = (tab: Tab, name: string): Promise<void> =>
+  tab.run((_, name) => {
+    const method = "getAllRecords" in IDBObjectStore.prototype ? "getAllRecords" : "getAll";
+    const read = Reflect.get(IDBObjectStore.prototype, method) as (this: IDBObjectStore, query: unknown) => IDBRequest;
+    Reflect.set(
+      IDBObjectStore.prototype,
+      method,
+      function (this: IDBObjectStore, query?: IDBKeyRange | { query: IDBKeyRange }) {
+        const request = read.call(this, query);
+        const range = query !== undefined && "query" in query ? query.query : query;
+        const [section, document] = Array.isArray(range?.lower) ? (range.lower as unknown[]) : [];
+        if (section === "rec" && document === name) this.transaction.abort();
+        return request;
+      },
+    );
+    addEventListener("readable", () => {
+      Reflect.set(IDBObjectStore.prototype, method, read);
+    });
+  }, name);
 
 const repairReads = (tab: Tab): Promise<unknown> => tab.run(() => dispatchEvent(new Event("readable")));
 
@@ -50,7 +57,15 @@ test("a workspace is not loaded without a document that it cannot read", async (
     const content = await notes.read("notes/unreadable").catch(({ code }: { code: string }) => code);
     dispatchEvent(new Event("readable"));
     await complete;
-    return { content, listsWhileLoaded: [...new Set(listsWhileLoaded)], repaired: await notes.read("notes/unreadable") };
+    return {
+      content,
+      listsWhileLoaded: [...new Set(listsWhileLoaded)],
+      repaired: await notes.read("notes/unreadable"),
+    };
   });
-  expect(seen).toEqual({ content: expect.stringMatching(/^STORAGE_/), listsWhileLoaded: ["notes/readable,notes/unreadable"], repaired: { body: "two" } });
+  expect(seen).toEqual({
+    content: expect.stringMatching(/^STORAGE_/),
+    listsWhileLoaded: ["notes/readable,notes/unreadable"],
+    repaired: { body: "two" },
+  });
 });

@@ -28,7 +28,11 @@ test("without a namespace each user has a copy, and no token means the last user
   await other.edit("inbox", team.second, "second");
   expect(await other.call("list")).toEqual(["inbox"]);
   expect(await other.call("list", team.first)).toEqual(["diary", "inbox"]);
-  for (const [name, options, text] of [["inbox", team.guest, "second"], ["diary", team.guest, ""], ["inbox", team.first, "first"]]) {
+  for (const [name, options, text] of [
+    ["inbox", team.guest, "second"],
+    ["diary", team.guest, ""],
+    ["inbox", team.first, "first"],
+  ]) {
     await other.reload();
     await other.open(name, options);
     expect(await other.text()).toBe(text);
@@ -59,7 +63,10 @@ for (const opened of ["first", "guest"]) {
     await team.relay.kill();
     await tab.edit("inbox", team.first, "private");
     await tab.open("inbox", team[opened]);
-    await tab.run((token) => { doc.text("body").insert(7, "!"); doc.setToken(token); }, team.second.token);
+    await tab.run((token) => {
+      doc.text("body").insert(7, "!");
+      doc.setToken(token);
+    }, team.second.token);
     await expect.poll(tab.codes).toEqual(["ACCOUNT_CHANGED"]);
     await team.relay.restart();
     await tab.open("inbox", team.second);
@@ -84,7 +91,9 @@ test("tabs without a token do not mix the copies of two users", async ({ tab, ne
 
 for (const removal of [["destroy", "diary"], ["wipe"]]) {
   test(`a tab that missed the broadcast of ${removal[0]} cannot store its copy again`, async ({ tab, newTab }) => {
-    await tab.run(() => { delete window.BroadcastChannel; });
+    await tab.run(() => {
+      delete window.BroadcastChannel;
+    });
     await tab.open("diary");
     await tab.write("private");
     await (await newTab(tab)).call(...removal);
@@ -96,7 +105,9 @@ for (const removal of [["destroy", "diary"], ["wipe"]]) {
 
 test("destroying one document disturbs neither the others nor its successor", async ({ tab, newTab }) => {
   const [deaf, sibling] = [await newTab(tab), await newTab(tab)];
-  await deaf.run(() => { delete window.BroadcastChannel; });
+  await deaf.run(() => {
+    delete window.BroadcastChannel;
+  });
   await deaf.open("other");
   await sibling.open("diary");
   await sibling.write("old");
@@ -106,13 +117,20 @@ test("destroying one document disturbs neither the others nor its successor", as
   await deaf.write("kept");
   await expect.poll(sibling.codes).toEqual(["DESTROYED"]);
   expect([await tab.codes(), await deaf.codes()]).toEqual([[], []]);
-  for (const [name, text] of [["diary", "new"], ["other", "kept"]]) {
+  for (const [name, text] of [
+    ["diary", "new"],
+    ["other", "kept"],
+  ]) {
     await sibling.open(name);
     expect(await sibling.text()).toBe(text);
   }
 });
 
-test("a reader learns its access, and discardUnsent restores the relay's state in every tab", async ({ tab, newTab, team }) => {
+test("a reader learns its access, and discardUnsent restores the relay's state in every tab", async ({
+  tab,
+  newTab,
+  team,
+}) => {
   const [writer, sibling] = [await newTab(), await newTab(tab)];
   await writer.open("plan", team.first);
   await writer.run(() => {
@@ -130,7 +148,8 @@ test("a reader learns its access, and discardUnsent restores the relay's state i
     window.undo = doc.undoManager();
     window.mirror = doc.text("body").toString();
     doc.text("body").subscribe((_, { patches }) => {
-      for (const { at, deleted, inserted } of patches) window.mirror = mirror.slice(0, at) + inserted + mirror.slice(at + deleted);
+      for (const { at, deleted, inserted } of patches)
+        window.mirror = mirror.slice(0, at) + inserted + mirror.slice(at + deleted);
     });
     doc.list("cards").map(0).set("title", "refused");
     doc.map("meta").counter("likes").add(5);
@@ -148,7 +167,11 @@ test("a reader learns its access, and discardUnsent restores the relay's state i
   });
   await tab.run(() => doc.discardUnsent());
   await expect.poll(sibling.text).toBe("shared");
-  expect(await sibling.run(() => [shown.includes(""), doc.status.loaded, doc.status.unsaved])).toEqual([false, true, 0]);
+  expect(await sibling.run(() => [shown.includes(""), doc.status.loaded, doc.status.unsaved])).toEqual([
+    false,
+    true,
+    0,
+  ]);
   const json = () => doc.toJSON();
   expect(await tab.run(json)).toEqual(await writer.run(json));
   expect(await tab.run(async () => [await outcome, mirror, undo.undo()])).toEqual(["DISCARDED", "shared", false]);

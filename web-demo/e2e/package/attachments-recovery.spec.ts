@@ -20,14 +20,25 @@ async function faultyProxy(port: number, faults: (() => Promise<unknown>)[]) {
     if (running.length === faults.length || bytes < (running.length + 1.1) * (SIZE / 3)) return;
     for (const socket of sockets) socket.destroy();
     isDown = true;
-    running.push(faults[running.length]().finally(() => { isDown = false; }));
+    running.push(
+      faults[running.length]().finally(() => {
+        isDown = false;
+      }),
+    );
   };
   const server = createServer((client) => {
     if (isDown) return void client.destroy();
     const upstream = connect(port, "127.0.0.1");
-    for (const [from, to] of [[client, upstream], [upstream, client]]) {
+    for (const [from, to] of [
+      [client, upstream],
+      [upstream, client],
+    ]) {
       sockets.add(from);
-      from.on("data", count).on("error", () => to.destroy()).setNoDelay().pipe(to);
+      from
+        .on("data", count)
+        .on("error", () => to.destroy())
+        .setNoDelay()
+        .pipe(to);
     }
   }).unref();
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -43,25 +54,40 @@ async function faultyProxy(port: number, faults: (() => Promise<unknown>)[]) {
 
 /** The current (`VmRSS`) or peak (`VmHWM`) resident memory of a process, in MB. */
 async function memoryMb(pid: number, field: string): Promise<number> {
-  return Number(new RegExp(`${field}:\\s+(\\d+)`).exec(await readFile(`/proc/${pid}/status`, "utf8"))![1]) * 1024 / 1e6;
+  return (
+    (Number(new RegExp(`${field}:\\s+(\\d+)`).exec(await readFile(`/proc/${pid}/status`, "utf8"))![1]) * 1024) / 1e6
+  );
 }
 
-test("a large attachment survives cut connections and a killed relay, and arrives through a second relay", async ({ startRelay, tab }, info) => {
+test("a large attachment survives cut connections and a killed relay, and arrives through a second relay", async ({
+  startRelay,
+  tab,
+}, info) => {
   test.skip(process.platform !== "linux", "it reads the relays' memory use from /proc; run it on Linux");
   if (FULL_SCALE) test.setTimeout(900_000);
   const first = await startRelay();
   const second = await startRelay({ peers: [first] });
   const baseline = Math.min(await memoryMb(first.process.pid, "VmRSS"), await memoryMb(second.process.pid, "VmRSS"));
   const growth: number[] = [];
-  const measure = async (pid: number): Promise<unknown> => growth.push(Math.ceil((await memoryMb(pid, "VmHWM")) - baseline));
+  const measure = async (pid: number): Promise<unknown> =>
+    growth.push(Math.ceil((await memoryMb(pid, "VmHWM")) - baseline));
   const [path, folder, content] = [info.outputPath("file"), info.outputPath("data"), randomBytes(SIZE)];
   await writeFile(path, content);
 
   const cutOnly = (): Promise<void> => Promise.resolve();
-  const up = await faultyProxy(first.port, [cutOnly, () => measure(first.process.pid).then(() => first.kill()).then(() => first.restart())]);
-  await runScript({ folder, relay: up.url }, `const doc = await dw.open("note", options), { openAsBlob } = await import("node:fs");
+  const up = await faultyProxy(first.port, [
+    cutOnly,
+    () =>
+      measure(first.process.pid)
+        .then(() => first.kill())
+        .then(() => first.restart()),
+  ]);
+  await runScript(
+    { folder, relay: up.url },
+    `const doc = await dw.open("note", options), { openAsBlob } = await import("node:fs");
     await doc.map("files").set("video", await doc.attach(await openAsBlob(${JSON.stringify(path)}))).saved("replicated");
-    await doc.close();`);
+    await doc.close();`,
+  );
   await measure(first.process.pid);
   await first.kill();
 
@@ -75,7 +101,9 @@ test("a large attachment survives cut connections and a killed relay, and arrive
   });
   await measure(second.process.pid);
   const transferred = [await up.close(), await down.close()];
-  console.log(`${SIZE} bytes; up and down: ${transferred.join(", ")}; growth of the relays in MB: ${growth.join(", ")}`);
+  console.log(
+    `${SIZE} bytes; up and down: ${transferred.join(", ")}; growth of the relays in MB: ${growth.join(", ")}`,
+  );
 
   expect(Buffer.from(received)).toEqual(createHash("sha256").update(content).digest());
   expect(Math.max(...transferred), "a transfer resumes where it was cut").toBeLessThan(SIZE + 3 * MIB);

@@ -7,25 +7,50 @@ const MIB = 1 << 20;
 const CORS = { "access-control-allow-origin": "*" };
 
 async function open(tab: Tab, name: string, options: object): Promise<Tab> {
-  await tab.run(async () => { window.attachments = await import("/attachments.js"); });
+  await tab.run(async () => {
+    window.attachments = await import("/attachments.js");
+  });
   await tab.open(name, options);
   return tab;
 }
 
 /** These three resolve with the error code if the call fails. */
-const attach = (tab: Tab, text: string, times = 1) => tab.run(([text, times]) => doc.attach(new Blob([text.repeat(times)])).catch(({ code }) => code), [text, times]);
-const read = (tab: Tab, ref: object, options = {}) => tab.run((args) => doc.attachment(...args).then((blob) => blob.slice(-20).text(), ({ code }) => code), [ref, options]);
-const saved = (tab: Tab) => tab.run(() => doc.saved("relay").then(() => "saved", ({ code }) => code));
+const attach = (tab: Tab, text: string, times = 1) =>
+  tab.run(([text, times]) => doc.attach(new Blob([text.repeat(times)])).catch(({ code }) => code), [text, times]);
+const read = (tab: Tab, ref: object, options = {}) =>
+  tab.run(
+    (args) =>
+      doc.attachment(...args).then(
+        (blob) => blob.slice(-20).text(),
+        ({ code }) => code,
+      ),
+    [ref, options],
+  );
+const saved = (tab: Tab) =>
+  tab.run(() =>
+    doc.saved("relay").then(
+      () => "saved",
+      ({ code }) => code,
+    ),
+  );
 const offline = (tab: Tab, off: boolean) => tab.run((off) => doc.offline(off), off);
 
-test("a file attached offline uploads after a reload with its document closed, and a waiting reader gets it", async ({ tab, newTab, team }) => {
+test("a file attached offline uploads after a reload with its document closed, and a waiting reader gets it", async ({
+  tab,
+  newTab,
+  team,
+}) => {
   const name = "a/../b ?&é";
   await tab.open(name, team.first);
   expect(await attach(tab, "content")).toBe("ATTACHMENTS_NOT_IMPORTED");
   await open(tab, name, team.first);
   await offline(tab, true);
   const ref = await attach(tab, "content");
-  expect(await tab.status()).toMatchObject({ saved: { local: true, relay: false }, unsaved: 1, upload: { sent: 0, total: 7 } });
+  expect(await tab.status()).toMatchObject({
+    saved: { local: true, relay: false },
+    unsaved: 1,
+    upload: { sent: 0, total: 7 },
+  });
   expect(await read(tab, ref)).toBe("content");
 
   const reader = await open(await newTab(), name, team.second);
@@ -39,7 +64,11 @@ test("a file attached offline uploads after a reload with its document closed, a
 });
 
 for (const reopened of ["copy", "other"]) {
-  test(`a reference that is copied just before a reload gets its file when "${reopened}" is opened`, async ({ tab, newTab, team }) => {
+  test(`a reference that is copied just before a reload gets its file when "${reopened}" is opened`, async ({
+    tab,
+    newTab,
+    team,
+  }) => {
     await open(tab, "original", team.first);
     const ref = await attach(tab, "content");
     expect(await saved(tab)).toBe("saved");
@@ -55,12 +84,17 @@ for (const reopened of ["copy", "other"]) {
     else await expect.poll(() => read(reader, ref, { wait: false })).toBe("content");
     expect(await read(reader, ref, { wait: false })).toBe("content");
     await expect.poll(() => reader.run(() => doc.map("files").get("file"))).toEqual(ref);
-    expect(await tab.run(() => Object.keys(localStorage).filter((key) => key.startsWith("driftwood-copy:")))).toEqual([]);
+    expect(await tab.run(() => Object.keys(localStorage).filter((key) => key.startsWith("driftwood-copy:")))).toEqual(
+      [],
+    );
   });
 }
 
 for (const storage of ["indexeddb", "memory"]) {
-  test(`in ${storage}, a guest's file goes to the user who signs in, and never to the next user`, async ({ tab, team }) => {
+  test(`in ${storage}, a guest's file goes to the user who signs in, and never to the next user`, async ({
+    tab,
+    team,
+  }) => {
     await open(tab, "note", { ...team.guest, storage });
     await offline(tab, true);
     const ref = await attach(tab, "private");
@@ -77,7 +111,10 @@ for (const storage of ["indexeddb", "memory"]) {
     expect(await read(tab, ref)).toBe("private");
   });
 
-  test(`in ${storage}, a refused upload is reported and kept until it is allowed or discarded`, async ({ tab, team }) => {
+  test(`in ${storage}, a refused upload is reported and kept until it is allowed or discarded`, async ({
+    tab,
+    team,
+  }) => {
     await open(tab, "note", { ...team.as("user-1", "*:read"), storage });
     await attach(tab, "first");
     expect(await saved(tab)).toBe("FORBIDDEN");
@@ -102,7 +139,11 @@ for (const storage of ["indexeddb", "memory"]) {
   });
 }
 
-test("a download resumes after a reload, and prefetched files are available offline until they are evicted", async ({ tab, newTab, relay }) => {
+test("a download resumes after a reload, and prefetched files are available offline until they are evicted", async ({
+  tab,
+  newTab,
+  relay,
+}) => {
   const options = { relay: relay.url };
   const author = await open(await newTab(), "note", {});
   const refs = [await attach(author, "x", 3 * MIB), await attach(author, "small"), await attach(author, "")];
@@ -111,11 +152,17 @@ test("a download resumes after a reload, and prefetched files are available offl
 
   await open(tab, "note", options);
   const ranges: string[] = [];
-  tab.page.on("request", (request) => request.method() === "GET" && request.url().includes(refs[0].sha256) && ranges.push(request.headers().range));
-  expect(await tab.run((ref) => {
-    const abort = new AbortController();
-    return doc.attachment(ref, { signal: abort.signal, onProgress: () => abort.abort() }).catch(({ name }) => name);
-  }, refs[0])).toBe("AbortError");
+  tab.page.on(
+    "request",
+    (request) =>
+      request.method() === "GET" && request.url().includes(refs[0].sha256) && ranges.push(request.headers().range),
+  );
+  expect(
+    await tab.run((ref) => {
+      const abort = new AbortController();
+      return doc.attachment(ref, { signal: abort.signal, onProgress: () => abort.abort() }).catch(({ name }) => name);
+    }, refs[0]),
+  ).toBe("AbortError");
   await tab.reload();
   await open(tab, "note", options);
   await tab.run(() => attachments.prefetchAttachments(doc));
@@ -139,7 +186,9 @@ test("content with a wrong hash is refused and not kept, and a purged document s
   const ref = await attach(tab, "right");
   await saved(tab);
   await tab.run(() => attachments.evictAttachments(doc));
-  await tab.page.route(`**/${ref.sha256}?*`, (route) => route.fulfill({ status: 206, headers: CORS, body: "wrong" }), { times: 1 });
+  await tab.page.route(`**/${ref.sha256}?*`, (route) => route.fulfill({ status: 206, headers: CORS, body: "wrong" }), {
+    times: 1,
+  });
   expect(await read(tab, ref)).toBe("HASH_MISMATCH");
   expect(await read(tab, ref)).toBe("right");
 
@@ -164,16 +213,25 @@ test("a file above the relay's limit is refused before it is sent", async ({ tab
   expect(await saved(tab)).toBe("saved");
 });
 
-test("another tab resumes a large upload, and a token for another document reports nothing", async ({ tab, newTab, team }) => {
+test("another tab resumes a large upload, and a token for another document reports nothing", async ({
+  tab,
+  newTab,
+  team,
+}) => {
   const options = team.as("user-1", "note:write");
   await open(tab, "note", options);
-  await tab.run(() => void doc.on("status", ({ upload, state }) => state === "online" && upload?.sent > 0 && doc.offline(true)));
+  await tab.run(
+    () => void doc.on("status", ({ upload, state }) => state === "online" && upload?.sent > 0 && doc.offline(true)),
+  );
   const ref = await attach(tab, "x", 17 * MIB);
   await expect.poll(() => tab.status()).toMatchObject({ state: "offline" });
 
   const sibling = await newTab(tab);
   const offsets: string[] = [];
-  sibling.page.on("request", (request) => request.method() === "PUT" && offsets.push(request.headers()["upload-offset"]));
+  sibling.page.on(
+    "request",
+    (request) => request.method() === "PUT" && offsets.push(request.headers()["upload-offset"]),
+  );
   const refusal = sibling.page.waitForResponse((response) => response.status() === 403);
   await open(sibling, "other", team.as("user-1", "other:write"));
   await refusal;

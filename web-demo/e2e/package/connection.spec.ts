@@ -1,7 +1,11 @@
 import { browserType, inFirefox, launchOptions } from "../support/browser";
 import { expect, respond, Tab, test } from "./fixtures";
 
-test("loading is told from empty, with progress, and a stored copy counts as loaded offline", async ({ tab, newTab, relay }) => {
+test("loading is told from empty, with progress, and a stored copy counts as loaded offline", async ({
+  tab,
+  newTab,
+  relay,
+}) => {
   const writer = await newTab();
   await writer.open("album", { relay: relay.url });
   await writer.run(() => {
@@ -11,7 +15,10 @@ test("loading is told from empty, with progress, and a stored copy counts as loa
   await relay.kill();
   await tab.open("album", { relay: relay.url });
   expect(await tab.status()).toMatchObject({ synced: false, loaded: false, access: "unknown" });
-  await tab.run(() => { window.seen = []; doc.on("status", (status) => seen.push(status)); });
+  await tab.run(() => {
+    window.seen = [];
+    doc.on("status", (status) => seen.push(status));
+  });
   await relay.restart();
   expect(await tab.run(() => doc.synced().then(() => doc.map("photos").size))).toBe(40);
   const downloading = await tab.run(() => seen.filter(({ progress }) => progress));
@@ -26,20 +33,35 @@ test("loading is told from empty, with progress, and a stored copy counts as loa
 test("a document that may not be read is neither synced nor saved", async ({ tab, team }) => {
   await tab.open("secret", team.as("user-1", "public:write"));
   expect(await tab.synced()).toBe("FORBIDDEN");
-  expect(await tab.status()).toMatchObject({ state: "refused", access: "none", loaded: false, saved: { relay: false } });
+  expect(await tab.status()).toMatchObject({
+    state: "refused",
+    access: "none",
+    loaded: false,
+    saved: { relay: false },
+  });
 });
 
 test("an expired token is a refusal, and a new token ends it", async ({ tab, team }) => {
   await tab.open("note", { ...team.guest, token: team.relay.token("user-1", "*:write", "2s") });
-  await expect.poll(tab.status).toMatchObject({ state: "refused", refusal: { code: "UNAUTHENTICATED", message: expect.stringContaining("expired") } });
+  await expect.poll(tab.status).toMatchObject({
+    state: "refused",
+    refusal: { code: "UNAUTHENTICATED", message: expect.stringContaining("expired") },
+  });
   await tab.run((token) => doc.setToken(token), team.first.token);
   await expect.poll(tab.status).toMatchObject({ state: "online", synced: true });
 });
 
-test("a token function is called before expiry and for each connection, and its tokens share a socket", async ({ tab, team }) => {
+test("a token function is called before expiry and for each connection, and its tokens share a socket", async ({
+  tab,
+  team,
+}) => {
   let [calls, sockets] = [0, 0];
-  tab.page.on("websocket", () => { sockets += 1; });
-  await tab.page.exposeFunction("token", () => team.relay.token("user-1", "*:write", ++calls === 1 ? "16s" : `${calls}h`));
+  tab.page.on("websocket", () => {
+    sockets += 1;
+  });
+  await tab.page.exposeFunction("token", () =>
+    team.relay.token("user-1", "*:write", ++calls === 1 ? "16s" : `${calls}h`),
+  );
   await tab.run((relay) => openDoc("a", { relay, token }), team.relay.url);
   await expect.poll(() => calls).toBe(2);
   await tab.run((relay) => openDoc("b", { relay, token }), team.relay.url);
@@ -55,16 +77,28 @@ test("a token function is called before expiry and for each connection, and its 
 test("a failing token function is reported, and the stored copy opens and syncs later", async ({ tab, team }) => {
   await tab.edit("note", team.first, "stored");
   await tab.reload();
-  await tab.run((relay) => openDoc("note", { relay, token: () => window.token ?? Promise.reject(new Error("offline")) }), team.relay.url);
+  await tab.run(
+    (relay) => openDoc("note", { relay, token: () => window.token ?? Promise.reject(new Error("offline")) }),
+    team.relay.url,
+  );
   expect(await tab.text()).toBe("stored");
   await expect.poll(tab.codes).toContain("TOKEN_FAILED");
-  await tab.run((token) => { window.token = token; }, team.first.token);
+  await tab.run((token) => {
+    window.token = token;
+  }, team.first.token);
   await tab.write("!", "relay");
 });
 
 test("a namespace does not take another user's token from its token function", async ({ tab, team }) => {
-  await tab.run(({ relay, token }) => openDoc("note", { relay, namespace: "user-1", token: () => window.token ?? token }), team.first);
-  await tab.run((token) => { window.token = token; doc.offline(true); doc.offline(false); }, team.as("user-2", "*:read").token);
+  await tab.run(
+    ({ relay, token }) => openDoc("note", { relay, namespace: "user-1", token: () => window.token ?? token }),
+    team.first,
+  );
+  await tab.run((token) => {
+    window.token = token;
+    doc.offline(true);
+    doc.offline(false);
+  }, team.as("user-2", "*:read").token);
   await tab.synced();
   expect([await tab.codes(), (await tab.status()).access]).toEqual([["TOKEN_FAILED"], "write"]);
 });
@@ -81,7 +115,10 @@ test("tokens of one user for different documents each keep their rights", async 
 
 test("a refused origin and a blocked ws:// address are reported as such", async ({ tab: local, relay }) => {
   test.skip(inFirefox, "it needs Chromium's host mapping");
-  const browser = await browserType.launch({ ...launchOptions, args: [...launchOptions.args, "--host-resolver-rules=MAP app.test 127.0.0.1"] });
+  const browser = await browserType.launch({
+    ...launchOptions,
+    args: [...launchOptions.args, "--host-resolver-rules=MAP app.test 127.0.0.1"],
+  });
   try {
     const tab = new Tab(await browser.newPage());
     await tab.page.goto(local.page.url().replace("127.0.0.1", "app.test"));
@@ -91,7 +128,9 @@ test("a refused origin and a blocked ws:// address are reported as such", async 
     await relay.kill();
     await expect.poll(tab.status).toMatchObject({ state: "offline" });
 
-    await tab.page.route("https://app.test/**", async (route) => route.fulfill(await respond(new URL(route.request().url()).pathname)));
+    await tab.page.route("https://app.test/**", async (route) =>
+      route.fulfill(await respond(new URL(route.request().url()).pathname)),
+    );
     await tab.page.goto("https://app.test/");
     await tab.open("note", { relay: `ws://app.test:${relay.port}` });
     expect(await tab.synced()).toBe("CONNECTION_BLOCKED");
@@ -105,7 +144,9 @@ test("the writer is warned before the size limit, refused beyond it, and can dis
   const relay = await startRelay({ args: ["--max-document-bytes", "1048576"] });
   await tab.open("album", { relay: relay.url });
   const saved = await tab.run(async () => {
-    const refused = new Promise((resolve) => { doc.on("error", resolve); });
+    const refused = new Promise((resolve) => {
+      doc.on("error", resolve);
+    });
     for (let i = 0; i < 40; i++) {
       const write = doc.map("photos").set(`${i}`, crypto.getRandomValues(new Uint8Array(60_000)));
       if (await Promise.race([write.saved("relay"), refused])) return i;

@@ -4,12 +4,18 @@ import { blockDatabase, crash, expect, freeze, onRelay, type Tab, test } from ".
 
 /** The replica ID locks that tabs hold in `mode`, or are queued for. */
 const idLocks = (tab: Tab, state: "held" | "pending", mode: LockMode): Promise<string[]> =>
-  tab.run(async ([state, mode]) => {
-    const locks = (await navigator.locks.query())[state].filter((lock) => lock.mode === mode && /^dw:[\da-f]+$/.test(lock.name));
-    return locks.map(({ name }) => name);
-  }, [state, mode]);
+  tab.run(
+    async ([state, mode]) => {
+      const locks = (await navigator.locks.query())[state].filter(
+        (lock) => lock.mode === mode && /^dw:[\da-f]+$/.test(lock.name),
+      );
+      return locks.map(({ name }) => name);
+    },
+    [state, mode],
+  );
 
-const type = (tab: Tab, text: string): Promise<void> => tab.run((text) => void doc.text("body").insert(doc.text("body").length, text), text);
+const type = (tab: Tab, text: string): Promise<void> =>
+  tab.run((text) => void doc.text("body").insert(doc.text("body").length, text), text);
 
 /** Two tabs with the text "a", of which the reader has a confirmed guard for the writer. */
 async function guardedPair(newTab: (beside?: Tab) => Promise<Tab>, options = {}): Promise<[Tab, Tab]> {
@@ -20,7 +26,9 @@ async function guardedPair(newTab: (beside?: Tab) => Promise<Tab>, options = {})
   await reader.run(() => {
     const CONFIRM = 7;
     window.spy = new BroadcastChannel("driftwood");
-    window.confirmed = new Promise((resolve) => { spy.addEventListener("message", ({ data }) => data[1] === CONFIRM && resolve()); });
+    window.confirmed = new Promise((resolve) => {
+      spy.addEventListener("message", ({ data }) => data[1] === CONFIRM && resolve());
+    });
   });
   await writer.write("a");
   await reader.run(() => confirmed);
@@ -31,13 +39,18 @@ async function guardedPair(newTab: (beside?: Tab) => Promise<Tab>, options = {})
 /** Blocks a tab's main thread, and returns how to continue. A tab that is paused in the debugger would lose its messages. */
 async function block(tab: Tab): Promise<() => Promise<void>> {
   let onRequest: (route: Route) => void;
-  const requested = new Promise<Route>((resolve) => { onRequest = resolve; });
+  const requested = new Promise<Route>((resolve) => {
+    onRequest = resolve;
+  });
   await tab.page.route("**/block", (route) => onRequest(route));
-  await tab.run(() => void setTimeout(() => {
-    const request = new XMLHttpRequest();
-    request.open("GET", "/block", false);
-    request.send();
-  }));
+  await tab.run(
+    () =>
+      void setTimeout(() => {
+        const request = new XMLHttpRequest();
+        request.open("GET", "/block", false);
+        request.send();
+      }),
+  );
   const route = await requested;
   return () => route.fulfill();
 }
@@ -62,7 +75,9 @@ test("a sibling shows a keystroke while the disk is still busy", async ({ newTab
   await expect.poll(reader.text).toBe("ab");
   expect(await writer.status()).toMatchObject({ saved: { local: false } });
   expect(await writer.codes()).toEqual([]);
-  await blocker.run(() => { window.released = true; });
+  await blocker.run(() => {
+    window.released = true;
+  });
   await writer.run(() => doc.saved("local"));
 });
 
@@ -70,7 +85,9 @@ test("a closed writer's ID returns to the pool", async ({ newTab }) => {
   const [writer, reader] = await guardedPair(newTab);
   const [lease] = await idLocks(reader, "pending", "shared");
   await writer.page.close();
-  await expect.poll(async () => [...await idLocks(reader, "pending", "shared"), ...await idLocks(reader, "held", "shared")]).toEqual([]);
+  await expect
+    .poll(async () => [...(await idLocks(reader, "pending", "shared")), ...(await idLocks(reader, "held", "shared"))])
+    .toEqual([]);
   const successor = await newTab(reader);
   await successor.open("note");
   expect(await idLocks(reader, "held", "exclusive")).toContain(lease);
@@ -101,7 +118,10 @@ test("a crashed writer's ID is not leased while a sibling holds its unstored cha
   expect(await successor.text()).toBe(await reader.text());
 });
 
-test("a tab that cannot store an early change retires the writer's ID before it uploads the change", async ({ newTab, relay }) => {
+test("a tab that cannot store an early change retires the writer's ID before it uploads the change", async ({
+  newTab,
+  relay,
+}) => {
   const [writer, reader] = await guardedPair(newTab, { relay: relay.url });
   const [lease] = await idLocks(reader, "pending", "shared");
   await reader.run(failWrites);

@@ -4,7 +4,9 @@ test("the only document is uploaded when it was closed before the relay answered
   await tab.run(() => {
     const held = [];
     const send = Object.getOwnPropertyDescriptor(WebSocket.prototype, "send").value;
-    WebSocket.prototype.send = function (frame) { held.push([this, frame.slice()]); };
+    WebSocket.prototype.send = function (frame) {
+      held.push([this, frame.slice()]);
+    };
     window.releaseFrames = () => {
       WebSocket.prototype.send = send;
       for (const [socket, frame] of held) socket.send(frame);

@@ -23,7 +23,10 @@ const html = `<!doctype html><script type="module">
 
 export async function respond(path) {
   if (!/^\/[\w.-]+\.(js|wasm)$/.test(path)) return { contentType: "text/html", body: html };
-  return { contentType: path.endsWith(".js") ? "text/javascript" : "application/wasm", body: await readFile(new URL(`.${path}`, dist)) };
+  return {
+    contentType: path.endsWith(".js") ? "text/javascript" : "application/wasm",
+    body: await readFile(new URL(`.${path}`, dist)),
+  };
 }
 
 export class Tab {
@@ -34,11 +37,18 @@ export class Tab {
   run = (fn, argument) => this.page.evaluate(fn, argument);
   open = (name, options) => this.run((args) => openDoc(...args), [name, options]);
   call = (name, ...args) => this.run(([name, args]) => dw[name](...args), [name, args]);
-  write = (text, level = "local") => this.run(([text, level]) => doc.text("body").insert(doc.text("body").length, text).saved(level), [text, level]);
+  write = (text, level = "local") =>
+    this.run(([text, level]) => doc.text("body").insert(doc.text("body").length, text).saved(level), [text, level]);
   text = () => this.run(() => doc.text("body").toString());
   status = () => this.run(() => doc.status);
   codes = () => this.run(() => codes);
-  synced = () => this.run(() => doc.synced().then(() => "synced", ({ code }) => code));
+  synced = () =>
+    this.run(() =>
+      doc.synced().then(
+        () => "synced",
+        ({ code }) => code,
+      ),
+    );
   close = () => this.run(() => doc.close());
   reload = () => this.page.reload();
 
@@ -50,14 +60,21 @@ export class Tab {
   }
 
   /** All keys and values in a database, as one string. */
-  dump = (name = "driftwood") => this.run(async (name) => {
-    const done = (request) => new Promise((resolve) => { request.onsuccess = () => resolve(request.result); });
-    const database = await done(indexedDB.open(name));
-    const store = database.transaction("records", "readwrite").objectStore("records");
-    const [keys, values] = await Promise.all([done(store.getAllKeys()), done(store.getAll())]);
-    database.close();
-    return JSON.stringify([keys, values.map((value) => (value instanceof Uint8Array ? new TextDecoder().decode(value) : value))]);
-  }, name);
+  dump = (name = "driftwood") =>
+    this.run(async (name) => {
+      const done = (request) =>
+        new Promise((resolve) => {
+          request.onsuccess = () => resolve(request.result);
+        });
+      const database = await done(indexedDB.open(name));
+      const store = database.transaction("records", "readwrite").objectStore("records");
+      const [keys, values] = await Promise.all([done(store.getAllKeys()), done(store.getAll())]);
+      database.close();
+      return JSON.stringify([
+        keys,
+        values.map((value) => (value instanceof Uint8Array ? new TextDecoder().decode(value) : value)),
+      ]);
+    }, name);
 }
 
 export async function crash(page: Page): Promise<void> {
@@ -71,7 +88,9 @@ export async function crash(page: Page): Promise<void> {
 export async function freeze(page: Page, pausingCode = "debugger"): Promise<() => Promise<unknown>> {
   const session = await page.context().newCDPSession(page);
   await session.send("Debugger.enable");
-  const paused = new Promise((resolve) => { session.once("Debugger.paused", resolve); });
+  const paused = new Promise((resolve) => {
+    session.once("Debugger.paused", resolve);
+  });
   await session.send("Runtime.evaluate", { expression: `setTimeout(() => { ${pausingCode}; })` });
   await paused;
   return () => session.send("Debugger.resume");
@@ -82,7 +101,12 @@ export function blockDatabase() {
   return new Promise((resolve) => {
     indexedDB.open("driftwood").onsuccess = ({ target }) => {
       const store = target.result.transaction("records", "readwrite").objectStore("records");
-      const spin = () => { store.get(0).onsuccess = () => { resolve(); if (!window.released) spin(); }; };
+      const spin = () => {
+        store.get(0).onsuccess = () => {
+          resolve();
+          if (!window.released) spin();
+        };
+      };
       spin();
     };
   });
@@ -100,9 +124,13 @@ export const test = base.extend({
   /** Opens a tab in a new browser profile, or in the profile of `beside`. */
   newTab: async ({ browser }, use) => {
     const server = createServer((request, response) => {
-      void respond(request.url).then(({ contentType, body }) => response.setHeader("content-type", contentType).end(body));
+      void respond(request.url).then(({ contentType, body }) =>
+        response.setHeader("content-type", contentType).end(body),
+      );
     });
-    await new Promise((resolve) => { server.listen(0, "127.0.0.1", resolve); });
+    await new Promise((resolve) => {
+      server.listen(0, "127.0.0.1", resolve);
+    });
     const [contexts, errors] = [new Set(), []];
     await use(async (beside) => {
       const context = beside?.page.context() ?? (await browser.newContext());

@@ -10,20 +10,29 @@ test("a write that hangs is reported, reaches the relay, and is stored later", a
   await tab.write("c", "relay");
   expect(await tab.codes()).toContain("STORAGE_FAILED");
   expect(await tab.status()).toMatchObject({ saved: { local: false, relay: true } });
-  await frozen.run(() => { window.released = true; });
+  await frozen.run(() => {
+    window.released = true;
+  });
   await tab.run(() => doc.saved());
   expect((await tab.codes()).at(-1)).toBe("STORAGE_RECOVERED");
   await tab.reload();
   await tab.open("note");
   await tab.write("d");
   expect(await tab.text()).toBe("abcd");
-  const authors = await tab.run(() => doc.text("body").blame(2, 4).map(({ replica }) => replica));
+  const authors = await tab.run(() =>
+    doc
+      .text("body")
+      .blame(2, 4)
+      .map(({ replica }) => replica),
+  );
   expect(new Set(authors).size, "an ID that sent unstored changes is retired").toBe(2);
 });
 
 const faults = {
   fails: () => {
-    indexedDB.open = () => { throw new DOMException("lost", "UnknownError"); };
+    indexedDB.open = () => {
+      throw new DOMException("lost", "UnknownError");
+    };
   },
   hangs: () => {
     indexedDB.open = () => ({});
@@ -51,7 +60,10 @@ for (const [fault, inject] of Object.entries(faults)) {
     await tab.write("!");
     await tab.reload();
     await tab.open("note", { journal: true });
-    expect(await tab.run(() => [doc.toJSON(), doc.journal.at("first")])).toEqual([{ body: "stored!", meta: { written: "meanwhile" } }, { body: "stored" }]);
+    expect(await tab.run(() => [doc.toJSON(), doc.journal.at("first")])).toEqual([
+      { body: "stored!", meta: { written: "meanwhile" } },
+      { body: "stored" },
+    ]);
     await relay.restart();
     await tab.open("another", options);
     await expect.poll(() => onRelay(relay, "note")).toBe("stored!");
@@ -61,7 +73,11 @@ for (const [fault, inject] of Object.entries(faults)) {
 test("a document that is closed before IndexedDB answers keeps its edits", async ({ tab }) => {
   await tab.run(faults.fails);
   await tab.open("note");
-  await tab.run(async () => { doc.text("body").insert(0, "early"); await doc.close(); delete indexedDB.open; });
+  await tab.run(async () => {
+    doc.text("body").insert(0, "early");
+    await doc.close();
+    delete indexedDB.open;
+  });
   expect(await tab.call("unsent")).toEqual(["note"]);
   await tab.edit("note", {}, "!");
   await tab.reload();
@@ -75,7 +91,10 @@ test("persist() changes status.evictable", async ({ tab }) => {
   expect((await tab.status()).evictable).toBe(true);
   const devtools = await tab.page.context().newCDPSession(tab.page);
   const { targetInfo } = await devtools.send("Target.getTargetInfo");
-  await devtools.send("Browser.grantPermissions", { permissions: ["durableStorage"], browserContextId: targetInfo.browserContextId });
+  await devtools.send("Browser.grantPermissions", {
+    permissions: ["durableStorage"],
+    browserContextId: targetInfo.browserContextId,
+  });
   expect(await tab.call("persist")).toBe(true);
   expect((await tab.status()).evictable).toBe(false);
 });
@@ -88,10 +107,13 @@ test("list, unsent, destroy and wipe load the module from the given address", as
 });
 
 test("a resumed page that cannot reread a document does not write under its old ID", async ({ tab, newTab }) => {
-  const heldIds = () => tab.run(async () => (await navigator.locks.query()).held.filter(({ name }) => /^dw:[\da-f]+$/.test(name)).length);
+  const heldIds = () =>
+    tab.run(async () => (await navigator.locks.query()).held.filter(({ name }) => /^dw:[\da-f]+$/.test(name)).length);
   await tab.open("note");
   await tab.write("a");
-  await tab.run(() => { dispatchEvent(new PageTransitionEvent("pagehide", { persisted: true })); });
+  await tab.run(() => {
+    dispatchEvent(new PageTransitionEvent("pagehide", { persisted: true }));
+  });
   await expect.poll(heldIds).toBe(0);
   const other = await newTab(tab);
   await other.edit("note", {}, "b");
@@ -118,11 +140,15 @@ test("a resumed page that cannot reread a document does not write under its old 
 
 test("list and destroy work as callbacks, and still refuse misspelt options", async ({ tab }) => {
   for (const name of ["a", "b"]) await tab.edit(name, undefined, "text");
-  expect(await tab.run(async () => {
-    const lists = await Promise.all(["text", 1, null, ["a"], doc, new Event("click")].map((value) => Promise.resolve(value).then(dw.list)));
-    const misspelt = await dw.list({ namspace: "a" }).catch(({ code }) => code);
-    const wiped = await dw.wipe("user-1").catch(({ code }) => code);
-    await dw.destroy("a", "a");
-    return [new Set(lists.map(String)).size, lists[0], misspelt, wiped, await dw.list()];
-  })).toEqual([1, ["a", "b"], "INVALID_ARGUMENT", "INVALID_ARGUMENT", ["b"]]);
+  expect(
+    await tab.run(async () => {
+      const lists = await Promise.all(
+        ["text", 1, null, ["a"], doc, new Event("click")].map((value) => Promise.resolve(value).then(dw.list)),
+      );
+      const misspelt = await dw.list({ namspace: "a" }).catch(({ code }) => code);
+      const wiped = await dw.wipe("user-1").catch(({ code }) => code);
+      await dw.destroy("a", "a");
+      return [new Set(lists.map(String)).size, lists[0], misspelt, wiped, await dw.list()];
+    }),
+  ).toEqual([1, ["a", "b"], "INVALID_ARGUMENT", "INVALID_ARGUMENT", ["b"]]);
 });

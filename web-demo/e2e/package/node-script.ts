@@ -15,7 +15,9 @@ export function startScript(options: object, script: string) {
   const child = spawn(process.execPath, args, { cwd: import.meta.dirname, timeout: 300_000 });
   const values: unknown[] = [];
   let stderr = "";
-  child.stderr.on("data", (chunk: Buffer) => { stderr += chunk.toString(); });
+  child.stderr.on("data", (chunk: Buffer) => {
+    stderr += chunk.toString();
+  });
   const lines = createInterface(child.stdout).on("line", (line) => values.push(JSON.parse(line)));
   const printed = once(child, "close").then(([code, signal]) => {
     if (code !== 0 && signal !== "SIGKILL") throw new Error(`the script ended with ${code ?? signal}:\n${stderr}`);

@@ -13,15 +13,23 @@ function run(relay, script) {
 for (const wait of ["synced()", "saved('relay')"]) {
   test(`a script that waits for ${wait} edits the relay's text, and close delivers it`, async ({ relay }) => {
     for (const text of ["Hello", "Hello world"]) {
-      await run(relay, `const doc = await open("note", { relay }); await doc.${wait}; doc.text("body").update("${text}"); await doc.close();`);
+      await run(
+        relay,
+        `const doc = await open("note", { relay }); await doc.${wait}; doc.text("body").update("${text}"); await doc.close();`,
+      );
     }
     expect(await onRelay(relay, "note")).toBe("Hello world");
   });
 }
 
-for (const [when, wait, ids] of [["after", "await doc.synced()", 1], ["before", "", 2]]) {
+for (const [when, wait, ids] of [
+  ["after", "await doc.synced()", 1],
+  ["before", "", 2],
+]) {
   test(`a process that writes ${when} it has synced reuses its replica IDs`, async ({ relay }) => {
-    const { stdout } = await run(relay, `
+    const { stdout } = await run(
+      relay,
+      `
       for (let i = 0; i < 30; i++) {
         const doc = await open("log", { relay });
         ${wait};
@@ -31,7 +39,8 @@ for (const [when, wait, ids] of [["after", "await doc.synced()", 1], ["before", 
       const doc = await open("log", { relay });
       await doc.synced();
       console.log(new Set(doc.text("body").blame(0, 20).map(({ replica }) => replica)).size);
-      await doc.close();`);
+      await doc.close();`,
+    );
     expect(Number(stdout)).toBe(ids);
     expect(await onRelay(relay, "log")).toBe("x".repeat(20));
   });
@@ -39,8 +48,11 @@ for (const [when, wait, ids] of [["after", "await doc.synced()", 1], ["before", 
 
 test("a script that closes an unsent document offline is warned", async ({ relay }) => {
   await relay.kill();
-  const { stdout, stderr } = await run(relay, `const doc = await open("note", { relay });
-    doc.text("body").insert(0, "x"); await doc.close(); console.log((await unsent()).join());`);
+  const { stdout, stderr } = await run(
+    relay,
+    `const doc = await open("note", { relay });
+    doc.text("body").insert(0, "x"); await doc.close(); console.log((await unsent()).join());`,
+  );
   expect(stdout).toBe("note\n");
   expect(stderr).toContain('"note" was closed with unsent changes');
 });

@@ -8,8 +8,15 @@ const NOTES = FULL_SCALE ? 50 : 20;
 
 const names = (count) => Array.from({ length: count }, (_, i) => `note-${i}`);
 
-for (const [title, trace] of [["a short recording", smallTrace("typing-session.json.gz")], ["automerge-paper", largeTrace("automerge-paper.json.gz")]]) {
-  test(`${title} and ${NOTES} notes, edited offline and closed, reach a second profile after a reload`, async ({ tab, newTab, relay }) => {
+for (const [title, trace] of [
+  ["a short recording", smallTrace("typing-session.json.gz")],
+  ["automerge-paper", largeTrace("automerge-paper.json.gz")],
+]) {
+  test(`${title} and ${NOTES} notes, edited offline and closed, reach a second profile after a reload`, async ({
+    tab,
+    newTab,
+    relay,
+  }) => {
     test.skip(title === "automerge-paper" && !FULL_SCALE, "set DRIFTWOOD_FULL_SCALE=1 to run it");
     test.skip(trace === null, "set DRIFTWOOD_TRACES to the folder with automerge-paper.json.gz");
     const json = gunzipSync(readFileSync(trace)).toString();
@@ -48,28 +55,39 @@ for (const [title, trace] of [["a short recording", smallTrace("typing-session.j
 
 for (const storage of ["indexeddb", "memory"]) {
   test(`open, edit and close delivers every note, with ${storage} storage`, async ({ tab, relay }) => {
-    await tab.run(async ([names, options]) => {
-      for (const name of names) {
-        const doc = await dw.open(name, options);
-        doc.text("body").insert(0, name);
-        await doc.close();
-      }
-    }, [names(60), { relay: relay.url, storage }]);
+    await tab.run(
+      async ([names, options]) => {
+        for (const name of names) {
+          const doc = await dw.open(name, options);
+          doc.text("body").insert(0, name);
+          await doc.close();
+        }
+      },
+      [names(60), { relay: relay.url, storage }],
+    );
     await expect.poll(() => tab.call("unsent")).toEqual([]);
     for (const name of names(60)) expect(await onRelay(relay, name)).toBe(name);
   });
 
-  test(`reopening a document during its background upload loses nothing, with ${storage} storage`, async ({ tab, relay }) => {
+  test(`reopening a document during its background upload loses nothing, with ${storage} storage`, async ({
+    tab,
+    relay,
+  }) => {
     await tab.open("another", { relay: relay.url, storage });
-    await tab.run(async (options) => {
-      for (let i = 0; i < 60; i++) {
-        if (i % 5 === 0) doc.offline(i % 10 === 0);
-        const note = await dw.open("note", options);
-        note.text("body").insert(0, "x");
-        await note.close();
-        await new Promise((resolve) => { setTimeout(resolve, i % 7); });
-      }
-    }, { relay: relay.url, storage });
+    await tab.run(
+      async (options) => {
+        for (let i = 0; i < 60; i++) {
+          if (i % 5 === 0) doc.offline(i % 10 === 0);
+          const note = await dw.open("note", options);
+          note.text("body").insert(0, "x");
+          await note.close();
+          await new Promise((resolve) => {
+            setTimeout(resolve, i % 7);
+          });
+        }
+      },
+      { relay: relay.url, storage },
+    );
     await expect.poll(() => tab.call("unsent")).toEqual([]);
     expect(await onRelay(relay, "note")).toBe("x".repeat(60));
   });
@@ -95,7 +113,9 @@ test("one tab's acknowledgement does not clear another tab's unsent edit", async
   await tab.open("note", options);
   await tab.write("a", "relay");
   const cut = await newTab(tab);
-  await cut.run(() => { delete window.BroadcastChannel; });
+  await cut.run(() => {
+    delete window.BroadcastChannel;
+  });
   await cut.open("note", options);
   await cut.run(() => doc.offline(true));
   await cut.write("b");
@@ -123,17 +143,23 @@ test("many open documents sync over one socket", async ({ tab, relay }) => {
   const count = FULL_SCALE ? 2_000 : 300;
   const sockets = [];
   tab.page.on("websocket", (socket) => sockets.push(socket));
-  await tab.run(async ([names, relay]) => {
-    const docs = await Promise.all(names.map((name) => dw.open(name, { relay })));
-    for (const doc of docs) doc.text("body").insert(0, doc.name);
-    await Promise.all(docs.map((doc) => doc.saved("relay")));
-  }, [names(count), relay.url]);
+  await tab.run(
+    async ([names, relay]) => {
+      const docs = await Promise.all(names.map((name) => dw.open(name, { relay })));
+      for (const doc of docs) doc.text("body").insert(0, doc.name);
+      await Promise.all(docs.map((doc) => doc.saved("relay")));
+    },
+    [names(count), relay.url],
+  );
   expect(sockets).toHaveLength(1);
   expect(await onRelay(relay, `note-${count - 1}`)).toBe(`note-${count - 1}`);
   expect(await tab.call("unsent")).toEqual([]);
 });
 
-test("offline edits that version 0.1.0 stored are listed, and uploaded unless their document may be local", async ({ tab, relay }) => {
+test("offline edits that version 0.1.0 stored are listed, and uploaded unless their document may be local", async ({
+  tab,
+  relay,
+}) => {
   const options = { relay: relay.url };
   for (const name of ["sent", "note"]) {
     await tab.open(name, options);
@@ -146,10 +172,15 @@ test("offline edits that version 0.1.0 stored are listed, and uploaded unless th
   await tab.reload();
   // Delete the records that version 0.1.0 does not write.
   await tab.run(async () => {
-    const database = await new Promise((resolve) => { indexedDB.open("driftwood").onsuccess = ({ target }) => resolve(target.result); });
+    const database = await new Promise((resolve) => {
+      indexedDB.open("driftwood").onsuccess = ({ target }) => resolve(target.result);
+    });
     const transaction = database.transaction("records", "readwrite");
-    for (const section of ["out", "rev", "rel", "cmp", "gc"]) transaction.objectStore("records").delete(IDBKeyRange.bound([section], [section, []]));
-    await new Promise((resolve) => { transaction.oncomplete = resolve; });
+    for (const section of ["out", "rev", "rel", "cmp", "gc"])
+      transaction.objectStore("records").delete(IDBKeyRange.bound([section], [section, []]));
+    await new Promise((resolve) => {
+      transaction.oncomplete = resolve;
+    });
     database.close();
   });
   expect(await tab.call("unsent")).toEqual(["draft", "note"]);

@@ -1,9 +1,18 @@
 import { expect, onRelay, test } from "./fixtures";
 
-const importSchemas = (tab) => tab.run(async () => { await import("/schema.js"); });
+const importSchemas = (tab) =>
+  tab.run(async () => {
+    await import("/schema.js");
+  });
 
-test("an old tab becomes read-only after a deploy, and still uploads its offline edit", async ({ tab: old, newTab, relay }) => {
-  expect(await old.run(() => dw.open("note", { schemaVersion: 1 }).catch(({ code }) => code))).toBe("SCHEMA_NOT_IMPORTED");
+test("an old tab becomes read-only after a deploy, and still uploads its offline edit", async ({
+  tab: old,
+  newTab,
+  relay,
+}) => {
+  expect(await old.run(() => dw.open("note", { schemaVersion: 1 }).catch(({ code }) => code))).toBe(
+    "SCHEMA_NOT_IMPORTED",
+  );
   await importSchemas(old);
   await old.open("note", { relay: relay.url, schemaVersion: 1 });
   await old.write("Trip", "relay");

@@ -144,7 +144,9 @@ test("each tab connects by itself to a relay that does not multiplex", async ({ 
   const tags = new Set<unknown>();
   await tab.page.context().routeWebSocket(relay.url, (socket) => {
     const server = socket.connectToServer();
-    server.onMessage((frame) => socket.send(Buffer.from(frame.toString("latin1").replace("multiplex/1", "multiplex/0"), "latin1")));
+    server.onMessage((frame) =>
+      socket.send(Buffer.from(frame.toString("latin1").replace("multiplex/1", "multiplex/0"), "latin1")),
+    );
     socket.onMessage((frame) => {
       tags.add(frame[0]);
       server.send(frame);

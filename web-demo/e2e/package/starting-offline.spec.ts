@@ -12,7 +12,9 @@ test("with the manual's service worker, a page opens its documents after its ser
       response.writeHead(200, { "content-type": contentType, "cache-control": "no-store" }).end(body);
     });
   });
-  await new Promise((resolve) => { server.listen(0, "127.0.0.1", resolve); });
+  await new Promise((resolve) => {
+    server.listen(0, "127.0.0.1", resolve);
+  });
   const tab = new Tab(page);
   try {
     await page.goto(`http://127.0.0.1:${server.address().port}/`);

@@ -1,7 +1,10 @@
 import { expect, test } from "./fixtures";
 import { append, expectTitles, openWorkspace, synced } from "./workspace-helpers";
 
-test("a reader has nothing unsaved and is never shown as saving while another user types", async ({ newTab, relay }) => {
+test("a reader has nothing unsaved and is never shown as saving while another user types", async ({
+  newTab,
+  relay,
+}) => {
   const [writer, reader] = [await newTab(), await newTab()];
   await writer.open("note", { relay: relay.url });
   await reader.run(async (relay) => {
@@ -43,7 +46,15 @@ test("tabs keep each other's named versions, and forget the same history", async
   for (const [index, label] of ["first", "second", "third"].entries()) {
     await tabs[index % 2].write(label);
     await tabs[index % 2].run((label) => void doc.journal.name(label), label);
-    await expect.poll(() => tabs[(index + 1) % 2].run((label) => doc.journal.names().some((it) => it.label === label) && doc.text("body").toString().includes(label), label)).toBe(true);
+    await expect
+      .poll(() =>
+        tabs[(index + 1) % 2].run(
+          (label) =>
+            doc.journal.names().some((it) => it.label === label) && doc.text("body").toString().includes(label),
+          label,
+        ),
+      )
+      .toBe(true);
   }
   await tab.run(() => doc.journal.forget("second"));
   await expect.poll(() => labels(tabs[1])).toEqual(["second", "third"]);
@@ -52,7 +63,11 @@ test("tabs keep each other's named versions, and forget the same history", async
   expect(await labels(tab)).toEqual(["second", "third"]);
 });
 
-test("a journal has the versions that a workspace downloaded and another tab wrote while it was closed", async ({ tab, newTab, relay }) => {
+test("a journal has the versions that a workspace downloaded and another tab wrote while it was closed", async ({
+  tab,
+  newTab,
+  relay,
+}) => {
   const [remote, sibling] = [await newTab(), await newTab(tab)];
   const versions = {};
   const write = async (writer, text) => {
@@ -77,25 +92,36 @@ test("a journal has the versions that a workspace downloaded and another tab wro
   await sibling.close();
   expect(await tab.dump()).not.toContain("s3cr3t");
   await tab.open("notes/a", { relay: relay.url, journal: true });
-  const bodies = await tab.run((all) => all.map((version) => doc.journal.at(new Uint8Array(version)).body), Object.values(versions));
+  const bodies = await tab.run(
+    (all) => all.map((version) => doc.journal.at(new Uint8Array(version)).body),
+    Object.values(versions),
+  );
   expect(bodies).toEqual(["a", "ab", "abc", "abcd", "abcde"]);
 });
 
 for (const storage of ["indexeddb", "memory"]) {
-  test(`a workspace's status covers an edit in the same task, and announces its upload (${storage})`, async ({ tab, relay }) => {
+  test(`a workspace's status covers an edit in the same task, and announces its upload (${storage})`, async ({
+    tab,
+    relay,
+  }) => {
     await openWorkspace(tab, { relay: relay.url, storage });
     await append(tab, "notes/a", "Trip");
     await synced(tab);
     const result = await tab.run(async () => {
       const note = await ws.open("notes/a");
       await ws.synced();
-      const uploaded = new Promise((resolve) => { ws.on("status", (status) => status.synced && resolve(status)); });
+      const uploaded = new Promise((resolve) => {
+        ws.on("status", (status) => status.synced && resolve(status));
+      });
       const before = ws.status;
       note.text("body").insert(0, "A ");
       const during = ws.status;
       return { before, during, isStable: during === ws.status, after: await uploaded };
     });
-    const [idle, busy] = [{ synced: true, unsent: 0 }, { synced: false, unsent: 1 }];
+    const [idle, busy] = [
+      { synced: true, unsent: 0 },
+      { synced: false, unsent: 1 },
+    ];
     expect(result).toMatchObject({ before: idle, during: busy, isStable: true, after: idle });
   });
 }

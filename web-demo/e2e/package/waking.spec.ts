@@ -29,14 +29,19 @@ async function openNote(tab: Tab, relay: string): Promise<Tab> {
 }
 
 /** Lets time pass, dispatches an event whose listener waits for both `synced()`, and returns the status right after it. */
-const wake = (tab: Tab, sleptMs: number, event: string): Promise<unknown> => tab.run(([ms, name]: [number, string]) => {
-  const now = Date.now;
-  Date.now = () => now() + ms;
-  document.dispatchEvent(new Event(name, { bubbles: true }));
-  return [doc.status.state, doc.status.synced, ws.status.synced];
-}, [sleptMs, event]);
+const wake = (tab: Tab, sleptMs: number, event: string): Promise<unknown> =>
+  tab.run(
+    ([ms, name]: [number, string]) => {
+      const now = Date.now;
+      Date.now = () => now() + ms;
+      document.dispatchEvent(new Event(name, { bubbles: true }));
+      return [doc.status.state, doc.status.synced, ws.status.synced];
+    },
+    [sleptMs, event],
+  );
 
-const expectAnswers = (tab: Tab, expected: string[]): Promise<void> => expect.poll(() => tab.run(() => answers)).toEqual(expected);
+const expectAnswers = (tab: Tab, expected: string[]): Promise<void> =>
+  expect.poll(() => tab.run(() => answers)).toEqual(expected);
 
 for (const [name, sleptMs, event, status] of [
   ["a long sleep", 60_000, "wake", ["connecting", false, false]],
@@ -58,7 +63,10 @@ for (const [name, sleptMs, event, status] of [
   });
 }
 
-test("a throttled tab stays synced on its connection, and a tab that has slept keeps a working one", async ({ tab, relay }) => {
+test("a throttled tab stays synced on its connection, and a tab that has slept keeps a working one", async ({
+  tab,
+  relay,
+}) => {
   const line = new Line(relay.port);
   await openNote(tab, await line.listen());
   expect(await wake(tab, 13_000, "visibilitychange")).toEqual(["online", true, true]);

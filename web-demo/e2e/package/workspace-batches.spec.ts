@@ -5,21 +5,26 @@ import { append, call, expectTitles, openWorkspace, status, synced, titles } fro
 const NAMES = Array.from({ length: 100 }, (_, index) => `notes/${index}`);
 const titled = (title, names = NAMES) => Object.fromEntries(names.map((name) => [name, title]));
 
-const appendToAll = (tab, names, text) => tab.run(async ([names, text]) => {
-  const { failed } = await ws.update(names, (note) => note.text("body").insert(note.text("body").length, text));
-  if (failed.length > 0) throw failed[0].error;
-  await ws.synced();
-}, [names, text]);
+const appendToAll = (tab, names, text) =>
+  tab.run(
+    async ([names, text]) => {
+      const { failed } = await ws.update(names, (note) => note.text("body").insert(note.text("body").length, text));
+      if (failed.length > 0) throw failed[0].error;
+      await ws.synced();
+    },
+    [names, text],
+  );
 
 /** Collects in `opened` the documents that the tab opens. Only opening one reads its origin. */
-const watchOpens = (tab) => tab.run(() => {
-  window.opened = new Set();
-  const { value: get } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "get");
-  IDBObjectStore.prototype.get = function (key) {
-    if (key[0] === "rel") opened.add(key[1]);
-    return get.call(this, key);
-  };
-});
+const watchOpens = (tab) =>
+  tab.run(() => {
+    window.opened = new Set();
+    const { value: get } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "get");
+    IDBObjectStore.prototype.get = function (key) {
+      if (key[0] === "rel") opened.add(key[1]);
+      return get.call(this, key);
+    };
+  });
 const opened = (tab) => tab.run(() => [...window.opened].sort((a, b) => a.localeCompare(b)));
 
 /** Two devices that both store these notes. */
@@ -33,7 +38,10 @@ async function twoDevices(newTab, relay, names) {
   return [writer, reader];
 }
 
-test("a device stores remote edits without opening the documents, and has them after a reload", async ({ newTab, relay }) => {
+test("a device stores remote edits without opening the documents, and has them after a reload", async ({
+  newTab,
+  relay,
+}) => {
   const [writer, reader] = await twoDevices(newTab, relay, NAMES);
   await writer.run(() => {
     window.transactions = 0;
@@ -58,7 +66,10 @@ test("a device stores remote edits without opening the documents, and has them a
   expect(await reader.codes()).toEqual([]);
 });
 
-test("a device that was away catches up in batches, and opens only the documents that it has edited", async ({ newTab, relay }) => {
+test("a device that was away catches up in batches, and opens only the documents that it has edited", async ({
+  newTab,
+  relay,
+}) => {
   const [writer, reader] = await twoDevices(newTab, relay, NAMES);
   await call(reader, "offline", true);
   await reader.run(() => ws.update(["notes/1"], (note) => note.text("body").insert(0, "Mine: ")));
@@ -122,7 +133,9 @@ for (const edits of [0, 10]) {
 
 test("a large document is opened, so that only its new changes travel", async ({ newTab, relay }) => {
   const [writer, reader] = await twoDevices(newTab, relay, ["notes/large", "notes/small"]);
-  await writer.run(() => ws.update(["notes/large"], (note) => note.map("data").set("noise", crypto.getRandomValues(new Uint8Array(8_000)))));
+  await writer.run(() =>
+    ws.update(["notes/large"], (note) => note.map("data").set("noise", crypto.getRandomValues(new Uint8Array(8_000)))),
+  );
   await appendToAll(writer, ["notes/large", "notes/small"], "er");
   await expectTitles(reader, titled("Older", ["notes/large", "notes/small"]));
   expect(await opened(reader)).toEqual(["notes/large"]);
@@ -131,14 +144,17 @@ test("a large document is opened, so that only its new changes travel", async ({
 test("synced() ends inside a bulk edit, and after one the outbox is empty", async ({ tab, relay }) => {
   await openWorkspace(tab, { relay: relay.url });
   await synced(tab);
-  const result = await tab.run(async ([names, relay]) => {
-    const { failed } = await ws.update(names, async (note, name) => {
-      note.text("body").insert(0, "Done");
-      if (name === names.at(-1)) await ws.synced();
-    });
-    await ws.synced();
-    return [failed, await dw.unsent({ relay })];
-  }, [NAMES, relay.url]);
+  const result = await tab.run(
+    async ([names, relay]) => {
+      const { failed } = await ws.update(names, async (note, name) => {
+        note.text("body").insert(0, "Done");
+        if (name === names.at(-1)) await ws.synced();
+      });
+      await ws.synced();
+      return [failed, await dw.unsent({ relay })];
+    },
+    [NAMES, relay.url],
+  );
   expect(result).toEqual([[], []]);
   expect(await tab.dump()).not.toContain('["out",');
 });

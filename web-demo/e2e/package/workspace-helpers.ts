@@ -2,19 +2,20 @@
 import { expect } from "./fixtures";
 
 /** Opens the workspace `notes/`, with each note's first line as its summary. */
-export const openWorkspace = (tab, options = {}) => tab.run(async (options) => {
-  window.summarized = 0;
-  window.changes = { created: [], changed: [], deleted: [], restored: [] };
-  const summarize = ({ body = "" }) => {
-    summarized += 1;
-    return body.split("\n", 1)[0];
-  };
-  window.ws = await dw.workspace("notes/", { summarize, ...options });
-  ws.on("error", ({ code }) => codes.push(code));
-  ws.on("change", (change) => {
-    for (const [kind, names] of Object.entries(change)) changes[kind].push(...names);
-  });
-}, options);
+export const openWorkspace = (tab, options = {}) =>
+  tab.run(async (options) => {
+    window.summarized = 0;
+    window.changes = { created: [], changed: [], deleted: [], restored: [] };
+    const summarize = ({ body = "" }) => {
+      summarized += 1;
+      return body.split("\n", 1)[0];
+    };
+    window.ws = await dw.workspace("notes/", { summarize, ...options });
+    ws.on("error", ({ code }) => codes.push(code));
+    ws.on("change", (change) => {
+      for (const [kind, names] of Object.entries(change)) changes[kind].push(...names);
+    });
+  }, options);
 
 /** Calls a method of the workspace, and returns its result or the code of its error. */
 export const call = (tab, method, ...args) =>
@@ -25,8 +26,12 @@ export const status = (tab) => tab.run(() => ws.status);
 export const titles = (tab) => tab.run(() => Object.fromEntries(ws.summaries()));
 export const expectTitles = (tab, expected) => expect.poll(() => titles(tab)).toEqual(expected);
 
-export const append = (tab, name, text) => tab.run(async ([name, text]) => {
-  const note = await ws.open(name);
-  note.text("body").insert(note.text("body").length, text);
-  await note.close();
-}, [name, text]);
+export const append = (tab, name, text) =>
+  tab.run(
+    async ([name, text]) => {
+      const note = await ws.open(name);
+      note.text("body").insert(note.text("body").length, text);
+      await note.close();
+    },
+    [name, text],
+  );

@@ -16,9 +16,13 @@ async function run(relay, folder, script) {
 }
 
 test("a workspace in fileStorage syncs, and works offline in the next process", async ({ relay }) => {
-  await run(relay, "first", `for (const title of ["a", "b", "😀", "ｚ"]) {
+  await run(
+    relay,
+    "first",
+    `for (const title of ["a", "b", "😀", "ｚ"]) {
     const note = await ws.open("notes/" + title); note.text("body").insert(0, title); await note.close();
-  } await ws.synced()`);
+  } await ws.synced()`,
+  );
   expect(await run(relay, "second", "await ws.synced()")).toBe("a,b,😀,ｚ");
   await relay.kill();
   expect(await run(relay, "second", `await ws.delete("notes/a")`)).toBe("b,😀,ｚ");

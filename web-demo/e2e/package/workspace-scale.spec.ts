@@ -12,19 +12,25 @@ const NOTES = FULL_SCALE ? 10_000 : 1_000;
 const NOTE_BYTES = 2_048;
 
 const nameOf = (i) => `notes/${i}`;
-const bodyOf = (i) => `Note ${i}\n${createHash("shake256", { outputLength: NOTE_BYTES }).update(String(i)).digest("base64")}`.slice(0, NOTE_BYTES);
+const bodyOf = (i) =>
+  `Note ${i}\n${createHash("shake256", { outputLength: NOTE_BYTES }).update(String(i)).digest("base64")}`.slice(
+    0,
+    NOTE_BYTES,
+  );
 const spread = (count) => Array.from({ length: count }, (_, i) => i * (NOTES / count));
 
 async function prependOnRelay(relay, numbers, textOf) {
   const queue = numbers.values();
-  await Promise.all(Array.from({ length: 100 }, async () => {
-    for (const i of queue) {
-      const note = await open(nameOf(i), { relay: relay.url, storage: "memory" });
-      await note.synced();
-      await note.text("body").insert(0, textOf(i)).saved("relay");
-      await note.close();
-    }
-  }));
+  await Promise.all(
+    Array.from({ length: 100 }, async () => {
+      for (const i of queue) {
+        const note = await open(nameOf(i), { relay: relay.url, storage: "memory" });
+        await note.synced();
+        await note.text("body").insert(0, textOf(i)).saved("relay");
+        await note.close();
+      }
+    }),
+  );
 }
 
 /** Records the WebAssembly memory, the WebSocket traffic and the long tasks of a page. */
@@ -39,7 +45,9 @@ function instrument() {
   window.WebSocket = class extends window.WebSocket {
     constructor(url) {
       super(url);
-      this.addEventListener("message", ({ data }) => { window.traffic += data.byteLength; });
+      this.addEventListener("message", ({ data }) => {
+        window.traffic += data.byteLength;
+      });
     }
 
     send(data) {
@@ -47,7 +55,9 @@ function instrument() {
       super.send(data);
     }
   };
-  new PerformanceObserver((list) => longTasks.push(...list.getEntries().map(({ duration }) => duration))).observe({ type: "longtask" });
+  new PerformanceObserver((list) => longTasks.push(...list.getEntries().map(({ duration }) => duration))).observe({
+    type: "longtask",
+  });
 }
 
 async function memoryOf(tab) {
@@ -66,7 +76,9 @@ async function measure(label, tab, work) {
   await work();
   const [ms, tasks, after] = [performance.now() - start, await tab.run(() => longTasks), await memoryOf(tab)];
   const growth = { heap: after.heap - before.heap, wasm: after.wasm - before.wasm };
-  console.log(`${label}, ${NOTES} notes: ${Math.round(ms)} ms, tasks over 50 ms ${JSON.stringify(tasks)}, bytes added ${JSON.stringify(growth)}`);
+  console.log(
+    `${label}, ${NOTES} notes: ${Math.round(ms)} ms, tasks over 50 ms ${JSON.stringify(tasks)}, bytes added ${JSON.stringify(growth)}`,
+  );
   return growth;
 }
 
@@ -90,12 +102,18 @@ test("a new device keeps a large workspace offline and catches up cheaply", asyn
   // WebAssembly memory never shrinks, so it still has room for the download window.
   expect(downloaded.wasm).toBeLessThan(budget + 2_048 * NOTE_BYTES);
   expect(await tab.call("list")).toHaveLength(NOTES);
-  const bodies = await tab.run((names) => Promise.all(names.map(async (name) => {
-    const note = await ws.open(name);
-    const body = note.status.loaded && note.text("body").toString();
-    await note.close();
-    return body;
-  })), spread(100).map(nameOf));
+  const bodies = await tab.run(
+    (names) =>
+      Promise.all(
+        names.map(async (name) => {
+          const note = await ws.open(name);
+          const body = note.status.loaded && note.text("body").toString();
+          await note.close();
+          return body;
+        }),
+      ),
+    spread(100).map(nameOf),
+  );
   expect(bodies).toEqual(spread(100).map(bodyOf));
 
   await call(tab, "offline", true);
@@ -106,10 +124,14 @@ test("a new device keeps a large workspace offline and catches up cheaply", asyn
       await relay.kill();
       await relay.restart();
     }
-    await tab.run(() => { window.traffic = 0; });
+    await tab.run(() => {
+      window.traffic = 0;
+    });
     await call(tab, "offline", false);
     await synced(tab);
-    expect(await tab.run((title) => [...ws.summaries().values()].filter((each) => each === title).length, round)).toBe(10);
+    expect(await tab.run((title) => [...ws.summaries().values()].filter((each) => each === title).length, round)).toBe(
+      10,
+    );
     const bytes = await tab.run(() => window.traffic);
     console.log(`${round} after 10 changes: ${bytes} bytes`);
     expect(bytes).toBeLessThan(20_000);

@@ -3,21 +3,34 @@ import { json } from "node:stream/consumers";
 import { expect, test } from "./fixtures";
 import { append, expectTitles, openWorkspace, status, synced } from "./workspace-helpers";
 
-test("every tab of a guest follows grants and revocations, without taking over the downloads", async ({ newTab, startRelay }) => {
+test("every tab of a guest follows grants and revocations, without taking over the downloads", async ({
+  newTab,
+  startRelay,
+}) => {
   const shared = new Set();
   const endpoint = createServer((request, response) => {
-    void json(request).then(({ document }) => response.end(JSON.stringify({
-      right: shared.has(document) ? "read" : "none",
-      documents: Array.from(shared, (name) => ({ name, right: "read" })),
-    })));
+    void json(request).then(({ document }) =>
+      response.end(
+        JSON.stringify({
+          right: shared.has(document) ? "read" : "none",
+          documents: Array.from(shared, (name) => ({ name, right: "read" })),
+        }),
+      ),
+    );
   });
-  await new Promise((resolve) => { endpoint.listen(0, "127.0.0.1", resolve).unref(); });
-  const relay = await startRelay({ guarded: true, args: ["--authorize-url", `http://127.0.0.1:${endpoint.address().port}/`] });
-  const recheck = (document) => fetch(`http://127.0.0.1:${relay.port}/api/revocations`, {
-    method: "POST",
-    headers: { authorization: `Bearer ${relay.token("backend", "*:admin")}` },
-    body: JSON.stringify({ action: "recheck", user: "guest", document }),
+  await new Promise((resolve) => {
+    endpoint.listen(0, "127.0.0.1", resolve).unref();
   });
+  const relay = await startRelay({
+    guarded: true,
+    args: ["--authorize-url", `http://127.0.0.1:${endpoint.address().port}/`],
+  });
+  const recheck = (document) =>
+    fetch(`http://127.0.0.1:${relay.port}/api/revocations`, {
+      method: "POST",
+      headers: { authorization: `Bearer ${relay.token("backend", "*:admin")}` },
+      body: JSON.stringify({ action: "recheck", user: "guest", document }),
+    });
 
   const [owner, leader] = [await newTab(), await newTab()];
   const follower = await newTab(leader);

@@ -7,7 +7,9 @@ function holdContentWrites(): void {
   IDBTransaction.prototype.commit = () => {};
   const put = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "put").value;
   IDBObjectStore.prototype.put = function (value, key) {
-    const spin = () => { this.get(0).onsuccess = () => window.released || spin(); };
+    const spin = () => {
+      this.get(0).onsuccess = () => window.released || spin();
+    };
     if (key[0] === "rec") spin();
     return put.call(this, value, key);
   };
@@ -30,7 +32,11 @@ function downloadFirst(socket: WebSocketRoute, name: string, text: string): void
   });
 }
 
-test("a summary follows a change that is stored after a background upload has closed the document", async ({ tab, newTab, relay }) => {
+test("a summary follows a change that is stored after a background upload has closed the document", async ({
+  tab,
+  newTab,
+  relay,
+}) => {
   const [options, remote] = [{ relay: relay.url }, await newTab()];
   await tab.open("notes/a", options);
   await tab.write("Trip", "relay");
@@ -53,7 +59,9 @@ test("a summary follows a change that is stored after a background upload has cl
   await remote.open("other", options);
   await remote.write("x", "relay");
   await expect.poll(uploader.text).toBe("x");
-  await uploader.run(() => { window.released = true; });
+  await uploader.run(() => {
+    window.released = true;
+  });
   await expectTitles(tab, { "notes/a": "My Trip!" });
 });
 
@@ -79,7 +87,9 @@ test("each local edit is announced with its summary before the next frame", asyn
   const shown = await tab.run(async () => {
     const [note, frames] = [await ws.open("notes/a"), []];
     let title;
-    ws.on("change", () => { title = ws.summaries().get("notes/a"); });
+    ws.on("change", () => {
+      title = ws.summaries().get("notes/a");
+    });
     for (const letter of "abc") {
       note.text("body").insert(note.text("body").length, letter);
       await new Promise(requestAnimationFrame);

@@ -5,28 +5,33 @@ const NAMES = Array.from({ length: 320 }, (_, index) => `notes/${index}`);
 const titled = (title) => Object.fromEntries(NAMES.map((name) => [name, title]));
 
 /** Appends a text to notes with `update()`, and returns the error code of each failed name. */
-const update = (tab, names, text) => tab.run(async ([names, text]) => {
-  const { failed } = await ws.update(names, (note) => note.text("body").insert(note.text("body").length, text));
-  return Object.fromEntries(failed.map(({ name, error }) => [name, error.code]));
-}, [names, text]);
+const update = (tab, names, text) =>
+  tab.run(
+    async ([names, text]) => {
+      const { failed } = await ws.update(names, (note) => note.text("body").insert(note.text("body").length, text));
+      return Object.fromEntries(failed.map(({ name, error }) => [name, error.code]));
+    },
+    [names, text],
+  );
 
 /** Counts the reads of each document's records in `reads`, the transactions that have such a read in `transactions`, and the `sentFrames`. */
-const countWork = (tab) => tab.run(() => {
-  Object.assign(window, { reads: [], transactions: new Set(), sentFrames: 0 });
-  const { value: send } = Object.getOwnPropertyDescriptor(WebSocket.prototype, "send");
-  WebSocket.prototype.send = function (frame) {
-    sentFrames += 1;
-    send.call(this, frame);
-  };
-  const { value: getAllRecords } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "getAllRecords");
-  IDBObjectStore.prototype.getAllRecords = function ({ query }) {
-    if (query.lower[0] === "rec") {
-      reads.push(query.lower[1]);
-      transactions.add(this.transaction);
-    }
-    return getAllRecords.call(this, { query });
-  };
-});
+const countWork = (tab) =>
+  tab.run(() => {
+    Object.assign(window, { reads: [], transactions: new Set(), sentFrames: 0 });
+    const { value: send } = Object.getOwnPropertyDescriptor(WebSocket.prototype, "send");
+    WebSocket.prototype.send = function (frame) {
+      sentFrames += 1;
+      send.call(this, frame);
+    };
+    const { value: getAllRecords } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "getAllRecords");
+    IDBObjectStore.prototype.getAllRecords = function ({ query }) {
+      if (query.lower[0] === "rec") {
+        reads.push(query.lower[1]);
+        transactions.add(this.transaction);
+      }
+      return getAllRecords.call(this, { query });
+    };
+  });
 
 test("a bulk edit reaches another device, with few transactions and frames", async ({ newTab, relay }) => {
   const [first, second] = [await newTab(), await newTab()];
@@ -42,7 +47,11 @@ test("a bulk edit reaches another device, with few transactions and frames", asy
   await synced(first);
   await expectTitles(second, titled("Old and new"));
   for (const tab of [first, second]) {
-    const [readCount, transactionCount, frameCount] = await tab.run(() => [reads.length, transactions.size, sentFrames]);
+    const [readCount, transactionCount, frameCount] = await tab.run(() => [
+      reads.length,
+      transactions.size,
+      sentFrames,
+    ]);
     // Without batches, each document takes at least three frames.
     expect(frameCount).toBeLessThan(2 * NAMES.length);
     // A document that closes while the outbox is being read is loaded once more.

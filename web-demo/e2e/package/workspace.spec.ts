@@ -133,7 +133,9 @@ test("a tab takes over from a leader that makes no progress", async ({ newTab, r
 test("a full disk is reported and does not count as stored", async ({ newTab, relay }) => {
   const [writer, tab] = await twoDevices(newTab, { relay: relay.url });
   await tab.run(() => {
-    IDBObjectStore.prototype.put = () => { throw new DOMException("full", "QuotaExceededError"); };
+    IDBObjectStore.prototype.put = () => {
+      throw new DOMException("full", "QuotaExceededError");
+    };
   });
   await append(writer, "notes/b", "New");
   await expect.poll(tab.codes).toContain("STORAGE_FULL");

@@ -3,8 +3,10 @@ import { expect } from "@playwright/test";
 import type { Locator, Page } from "@playwright/test";
 import type { NotesPage } from "./notes-page";
 
-export const button = (within: Page | Locator, name: string): Locator => within.getByRole("button", { name, exact: true });
-export const region = (within: Page | Locator, name: string): Locator => within.getByRole("region", { name, exact: true });
+export const button = (within: Page | Locator, name: string): Locator =>
+  within.getByRole("button", { name, exact: true });
+export const region = (within: Page | Locator, name: string): Locator =>
+  within.getByRole("region", { name, exact: true });
 
 /** Joins the marked parts of a diff, which splits typed text whenever the clock reaches a new minute. */
 export const changedText = async (parts: Locator): Promise<string> => (await parts.allTextContents()).join("");
@@ -17,7 +19,11 @@ export async function create(notes: NotesPage, kind: "page" | "board", title: st
 
 /** The visible titles of the tree, each with one dash per level of nesting. */
 export function outline({ list }: NotesPage): Promise<string[]> {
-  return list.getByRole("listitem").evaluateAll((rows) => rows.map((row) => "-".repeat(Number(row.ariaLevel) - 1) + row.querySelector(".name")!.textContent));
+  return list
+    .getByRole("listitem")
+    .evaluateAll((rows) =>
+      rows.map((row) => "-".repeat(Number(row.ariaLevel) - 1) + row.querySelector(".name")!.textContent),
+    );
 }
 
 export async function addCard({ page }: NotesPage, column: string, text: string): Promise<void> {

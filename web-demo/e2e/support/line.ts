@@ -9,7 +9,9 @@ export class Line {
   readonly #server = createServer((client) => {
     const uplink = connect(this.port, "127.0.0.1");
     this.#uplinks.set(client, uplink);
-    client.once("data", (bytes) => { this.sockets += Number(/upgrade: websocket/i.test(bytes.toString())); });
+    client.once("data", (bytes) => {
+      this.sockets += Number(/upgrade: websocket/i.test(bytes.toString()));
+    });
     client.on("error", () => undefined).on("data", (bytes) => uplink.destroyed || uplink.write(bytes));
     uplink.on("error", () => undefined).on("data", (bytes) => client.write(bytes));
   });

@@ -6,7 +6,11 @@ import type { NotesPage } from "./notes-page";
 export const VIEWPORTS = { wide: { width: 1280, height: 800 }, narrow: { width: 390, height: 800 } };
 
 /** Calls `visit` while `laptop` shows each view. Both profiles start with the same empty notebook, on a relay that keeps history. */
-export async function visitEveryView(laptop: NotesPage, phone: NotesPage, visit: (view: string) => Promise<void>): Promise<void> {
+export async function visitEveryView(
+  laptop: NotesPage,
+  phone: NotesPage,
+  visit: (view: string) => Promise<void>,
+): Promise<void> {
   const { page } = laptop;
   const show = async (view: string): Promise<void> => {
     await visit(view);
@@ -68,7 +72,9 @@ export async function visitEveryView(laptop: NotesPage, phone: NotesPage, visit:
   await page.keyboard.press("Escape");
   await laptop.goOffline(false);
   await button(page, "History").click();
-  await expect.poll(() => changedText(region(page, "Preview").locator(".driftwood-inserted"))).toContain("No signal here.");
+  await expect
+    .poll(() => changedText(region(page, "Preview").locator(".driftwood-inserted")))
+    .toContain("No signal here.");
   await show("history");
   await page.keyboard.press("Escape");
 

@@ -33,11 +33,25 @@ export function BoardView({ doc }: { doc: Doc }): ReactNode {
     <div className="board">
       <div className="columns" {...drag.handlers}>
         {columns.map((column, index) => (
-          <section key={column.key} className="column" aria-label={column.text || "Unnamed column"} data-column={column.id}>
+          <section
+            key={column.key}
+            className="column"
+            aria-label={column.text || "Unnamed column"}
+            data-column={column.id}
+          >
             <ColumnHeader doc={doc} column={column} isFirst={index === 0} />
-            <ul tabIndex={-1} data-drop={drag.target?.column === column.id && drag.target.before === undefined ? "after" : undefined}>
+            <ul
+              tabIndex={-1}
+              data-drop={drag.target?.column === column.id && drag.target.before === undefined ? "after" : undefined}
+            >
               {column.cards.map((card) => (
-                <Card key={card.key} doc={doc} card={card} isDropTarget={drag.target?.before === card.key} onStep={step} />
+                <Card
+                  key={card.key}
+                  doc={doc}
+                  card={card}
+                  isDropTarget={drag.target?.before === card.key}
+                  onStep={step}
+                />
               ))}
             </ul>
             <AddField label="Add a card" onAdd={(text) => addCard(doc, column.id, text)} />
@@ -48,7 +62,9 @@ export function BoardView({ doc }: { doc: Doc }): ReactNode {
         <AddField label="Add a column" onAdd={(text) => addColumn(doc, text)} />
         <p id="board-help">Drag a card, or focus its handle and press the arrow keys.</p>
       </footer>
-      <p className="unseen" aria-live="polite">{announcement}</p>
+      <p className="unseen" aria-live="polite">
+        {announcement}
+      </p>
     </div>
   );
 }

@@ -31,7 +31,11 @@ const keys = new WeakMap<DocMap, string>();
 
 /** Cards whose column was deleted concurrently show in the first column. */
 export function columnsOf(doc: Doc): Column[] {
-  const columns = itemsOf(doc.list("columns")).map((item): Column => ({ ...item, id: asString(item.fields.toJSON()["id"]), cards: [] }));
+  const columns = itemsOf(doc.list("columns")).map((item): Column => ({
+    ...item,
+    id: asString(item.fields.toJSON()["id"]),
+    cards: [],
+  }));
   for (const card of itemsOf(doc.list("cards"))) {
     (columns.find(({ id }) => id === card.fields.toJSON()["column"]) ?? columns[0])?.cards.push(card);
   }

@@ -59,7 +59,13 @@ export function Card({ doc, card, isDropTarget, onStep }: Props): ReactNode {
       {showsMoves && (
         <div className="moves">
           {DIRECTIONS.map(({ name, right, down }) => (
-            <button key={name} type="button" className="button" aria-label={`Move ${name}`} onClick={() => onStep(card, right, down)}>
+            <button
+              key={name}
+              type="button"
+              className="button"
+              aria-label={`Move ${name}`}
+              onClick={() => onStep(card, right, down)}
+            >
               <Icon name={name === "left" ? "back" : name} />
             </button>
           ))}

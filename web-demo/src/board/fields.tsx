@@ -7,7 +7,16 @@ import type { Item } from "./board";
 /** Edits the text of a card or a column in place. */
 export function ItemText({ doc, item, label }: { doc: Doc; item: Item; label: string }): ReactNode {
   const field = useDraft<HTMLTextAreaElement>(doc, item.fields, "text");
-  return <textarea ref={field} className="words" dir="auto" rows={1} aria-label={label} onKeyDown={onEnter((area) => area.blur())} />;
+  return (
+    <textarea
+      ref={field}
+      className="words"
+      dir="auto"
+      rows={1}
+      aria-label={label}
+      onKeyDown={onEnter((area) => area.blur())}
+    />
+  );
 }
 
 /** Submits its text on Enter and when it loses the focus. */
@@ -16,7 +25,16 @@ export function AddField({ label, onAdd }: { label: string; onAdd: (text: string
     if (input.value.trim() !== "") onAdd(input.value.trim());
     input.value = "";
   };
-  return <input className="field add" dir="auto" aria-label={label} placeholder={`+ ${label}`} onBlur={({ target }) => add(target)} onKeyDown={onEnter(add)} />;
+  return (
+    <input
+      className="field add"
+      dir="auto"
+      aria-label={label}
+      placeholder={`+ ${label}`}
+      onBlur={({ target }) => add(target)}
+      onKeyDown={onEnter(add)}
+    />
+  );
 }
 
 function onEnter<Field>(action: (field: Field) => void): (event: KeyboardEvent<Field>) => void {

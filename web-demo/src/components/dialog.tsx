@@ -17,7 +17,12 @@ export function Dialog({ title, className = "", onClose, children }: Props): Rea
     <dialog ref={dialog} className={`dialog ${className}`} aria-label={title} onClose={onClose}>
       <h2>{title}</h2>
       {children}
-      <button type="button" className="button bare square close" aria-label="Close" onClick={() => dialog.current?.close()}>
+      <button
+        type="button"
+        className="button bare square close"
+        aria-label="Close"
+        onClick={() => dialog.current?.close()}
+      >
         <Icon name="close" />
       </button>
     </dialog>

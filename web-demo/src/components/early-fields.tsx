@@ -8,16 +8,30 @@ export function EarlyHead({ content }: { content: Content }): ReactNode {
   const { title, tags } = previewOf(content);
   return (
     <>
-      <h1 id="note-name" className="unseen">{title || "Untitled"}</h1>
-      <textarea className="title" dir="auto" rows={1} aria-label="Title" placeholder="Untitled" value={title} disabled />
+      <h1 id="note-name" className="unseen">
+        {title || "Untitled"}
+      </h1>
+      <textarea
+        className="title"
+        dir="auto"
+        rows={1}
+        aria-label="Title"
+        placeholder="Untitled"
+        value={title}
+        disabled
+      />
       <ul className="tags" aria-label="Tags">
         {tags.map((tag) => (
           <li key={tag} className="tag">
             <bdi>{tag}</bdi>
-            <button type="button" aria-label={`Remove tag ${tag}`} disabled><Icon name="close" /></button>
+            <button type="button" aria-label={`Remove tag ${tag}`} disabled>
+              <Icon name="close" />
+            </button>
           </li>
         ))}
-        <li><input className="tag-new" aria-label="Add a tag" placeholder="Add a tag" disabled /></li>
+        <li>
+          <input className="tag-new" aria-label="Add a tag" placeholder="Add a tag" disabled />
+        </li>
       </ul>
     </>
   );
@@ -31,14 +45,27 @@ export function EarlySide({ content }: { content: Content }): ReactNode {
       <section aria-label="To do">
         <div className="section-head">
           <h2 className="heading">To do</h2>
-          {todos.length > 0 && <span className="count">{todos.filter(({ done }) => done === true).length} of {todos.length} done</span>}
+          {todos.length > 0 && (
+            <span className="count">
+              {todos.filter(({ done }) => done === true).length} of {todos.length} done
+            </span>
+          )}
         </div>
         <ul>
           {todos.map(({ text, done }, index) => (
             <li key={index} className="todo" data-done={done === true}>
               <input type="checkbox" aria-label={asString(text)} checked={done === true} disabled />
-              <textarea className="words" dir="auto" rows={1} aria-label={`Edit ${asString(text)}`} value={asString(text)} disabled />
-              <button type="button" className="button bare square" aria-label={`Delete ${asString(text)}`} disabled><Icon name="close" /></button>
+              <textarea
+                className="words"
+                dir="auto"
+                rows={1}
+                aria-label={`Edit ${asString(text)}`}
+                value={asString(text)}
+                disabled
+              />
+              <button type="button" className="button bare square" aria-label={`Delete ${asString(text)}`} disabled>
+                <Icon name="close" />
+              </button>
             </li>
           ))}
         </ul>

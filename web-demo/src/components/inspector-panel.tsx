@@ -6,7 +6,15 @@ import type { Notebook } from "../notebook";
 import { Icon } from "./icon";
 
 /** Shows the package's inspector for a note. */
-export function InspectorPanel({ notebook, id, onClose }: { notebook: Notebook; id: string; onClose: () => void }): ReactNode {
+export function InspectorPanel({
+  notebook,
+  id,
+  onClose,
+}: {
+  notebook: Notebook;
+  id: string;
+  onClose: () => void;
+}): ReactNode {
   const container = useRef<HTMLDivElement>(null);
   useEffect(() => {
     const parent = container.current!;

@@ -28,17 +28,37 @@ export function NoteToolbar({ notebook, notes, id, doc, inspecting, onInspect }:
     <div className="note-toolbar">
       <p className="location">
         {KIND_NAMES[kindOf(id)]}
-        {parent && <> in <a href={hashOf(parent.id)} dir="auto">{parent.title || "Untitled"}</a></>}
+        {parent && (
+          <>
+            {" "}
+            in{" "}
+            <a href={hashOf(parent.id)} dir="auto">
+              {parent.title || "Untitled"}
+            </a>
+          </>
+        )}
       </p>
       <button type="button" className="button bare tool" disabled={notebook === null} onClick={() => setDialog("move")}>
         <Icon name="move" />
         Move
       </button>
-      <button type="button" className="button bare tool" disabled={notebook === null} onClick={() => setDialog("history")}>
+      <button
+        type="button"
+        className="button bare tool"
+        disabled={notebook === null}
+        onClick={() => setDialog("history")}
+      >
         <Icon name="history" />
         History
       </button>
-      <button type="button" className="button bare tool" id="inspect" aria-pressed={inspecting} disabled={notebook === null} onClick={onInspect}>
+      <button
+        type="button"
+        className="button bare tool"
+        id="inspect"
+        aria-pressed={inspecting}
+        disabled={notebook === null}
+        onClick={onInspect}
+      >
         <Icon name="pulse" />
         Inspect
       </button>

@@ -25,7 +25,11 @@ export class AbsenceTracker {
     private readonly report: (missed: readonly Activity[]) => void,
   ) {
     document.addEventListener("visibilitychange", this.#onEvent);
-    this.#stops = [doc.on("change", this.#onEvent), doc.on("status", this.#onEvent), () => document.removeEventListener("visibilitychange", this.#onEvent)];
+    this.#stops = [
+      doc.on("change", this.#onEvent),
+      doc.on("status", this.#onEvent),
+      () => document.removeEventListener("visibilitychange", this.#onEvent),
+    ];
     this.#check();
   }
 

@@ -34,8 +34,13 @@ export function activitySince(doc: Doc, since: Uint8Array, self: Identity): Acti
 
   const { containers, complete } = doc.changesSince(since);
   const activities = [...people.values()].map(({ author, replicas }) => {
-    const changes = containers.map((container) => ({ ...container, differences: container.differences.filter(({ replica }) => replicas.includes(replica)) }));
-    const time = changes.flatMap(({ differences }) => differences).reduce((latest, difference) => Math.max(latest, difference.time), 0);
+    const changes = containers.map((container) => ({
+      ...container,
+      differences: container.differences.filter(({ replica }) => replicas.includes(replica)),
+    }));
+    const time = changes
+      .flatMap(({ differences }) => differences)
+      .reduce((latest, difference) => Math.max(latest, difference.time), 0);
     const phrases = [...new Set(describe(changes, doc.toJSON()))];
     // A document remembers deletions only for a while.
     if (!complete && phrases.length === 0) phrases.push("Deleted or replaced content");
@@ -70,7 +75,8 @@ function* describeText(changes: readonly Difference[]): Generator<string> {
     if (text.includes(EMBED)) yield "Added a picture";
   }
   yield* describeRemovals(changes, "character");
-  if (passages.every(({ text }) => text.trim() === "") && changes.some(({ type }) => type !== "remove")) yield "Changed the formatting";
+  if (passages.every(({ text }) => text.trim() === "") && changes.some(({ type }) => type !== "remove"))
+    yield "Changed the formatting";
 }
 
 function* describeList(changes: Changes, content: Content, root: string, noun: string): Generator<string> {
@@ -80,13 +86,17 @@ function* describeList(changes: Changes, content: Content, root: string, noun: s
   for (const change of inRoot(changes, root)) if (change.type === "insert") added.add(change.at);
   for (const index of added) yield `Added ${item(index)}`;
 
-  for (const { path: [name, index], differences } of changes) {
+  for (const {
+    path: [name, index],
+    differences,
+  } of changes) {
     if (name !== root || typeof index !== "number" || index < 0 || added.has(index)) continue;
     for (const change of differences) {
       if (change.type !== "set") continue;
       if (change.key === "text") yield `Edited ${item(index)}`;
       if (change.key === "done") yield `${change.value === true ? "Completed" : "Reopened"} ${item(index)}`;
-      if (change.key === "column") yield `Moved ${item(index)} to ${quote(asRows(content["columns"]).find(({ id }) => id === change.value)?.["text"])}`;
+      if (change.key === "column")
+        yield `Moved ${item(index)} to ${quote(asRows(content["columns"]).find(({ id }) => id === change.value)?.["text"])}`;
     }
   }
   yield* describeRemovals(inRoot(changes, root), noun);

@@ -27,24 +27,40 @@ export function HistoryDialog({ doc, kind, onClose }: { doc: Doc; kind: NoteKind
     event.preventDefault();
     setFailure("");
     setName("");
-    timeline.name(name.trim() || "Saved version", selected === entries[0] ? undefined : selected).then(setKey, (error: Error) => {
-      setName(name);
-      setFailure(`The version was not named: ${error.message}.`);
-    });
+    timeline
+      .name(name.trim() || "Saved version", selected === entries[0] ? undefined : selected)
+      .then(setKey, (error: Error) => {
+        setName(name);
+        setFailure(`The version was not named: ${error.message}.`);
+      });
   };
   const restore = (event: Submit): void => {
     event.preventDefault();
     setRestoring(true);
-    timeline.restore(selected!).then(() => footer.current?.closest("dialog")?.close(), (error: Error) => {
-      setRestoring(false);
-      setFailure(`The version was not restored: ${error.message}.`);
-    });
+    timeline.restore(selected!).then(
+      () => footer.current?.closest("dialog")?.close(),
+      (error: Error) => {
+        setRestoring(false);
+        setFailure(`The version was not restored: ${error.message}.`);
+      },
+    );
   };
-  const placeholder = !timeline.entries ? "Loading the history…" : fallback ? "No versions yet. One is saved whenever editing pauses for 30 seconds." : "No versions yet.";
+  const placeholder = !timeline.entries
+    ? "Loading the history…"
+    : fallback
+      ? "No versions yet. One is saved whenever editing pauses for 30 seconds."
+      : "No versions yet.";
   return (
     <Dialog title="Version history" className="history" onClose={onClose}>
       <form className="save-version" onSubmit={save}>
-        <input className="field" aria-label="Version name" placeholder={fallback ? "Name the current version" : "Name this version"} maxLength={80} value={name} onChange={(event) => setName(event.target.value)} />
+        <input
+          className="field"
+          aria-label="Version name"
+          placeholder={fallback ? "Name the current version" : "Name this version"}
+          maxLength={80}
+          value={name}
+          onChange={(event) => setName(event.target.value)}
+        />
         <button className="button">Save</button>
       </form>
       <ul className="versions" aria-label="Versions">
@@ -57,17 +73,29 @@ export function HistoryDialog({ doc, kind, onClose }: { doc: Doc; kind: NoteKind
         ))}
         {timeline.showOlder && (
           <li>
-            <button type="button" className="older" onClick={timeline.showOlder}>Show older versions</button>
+            <button type="button" className="older" onClick={timeline.showOlder}>
+              Show older versions
+            </button>
           </li>
         )}
       </ul>
       <section className="preview" aria-label="Preview" tabIndex={0}>
         {!selected && <p className="legend">{placeholder}</p>}
-        {selected?.source === "relay" && <VersionPreview doc={doc} kind={kind} id={selected.key} previousId={selected.previousId} />}
+        {selected?.source === "relay" && (
+          <VersionPreview doc={doc} kind={kind} id={selected.key} previousId={selected.previousId} />
+        )}
         {selected?.source === "journal" && <JournalPreview doc={doc} version={selected.version} />}
       </section>
       <form ref={footer} className="restore" onSubmit={restore}>
-        {failure ? <p role="alert">{failure}</p> : <p>{fallback ? `${fallback} These are the versions on this device.` : "A restore reaches everyone, and the current version stays in the history."}</p>}
+        {failure ? (
+          <p role="alert">{failure}</p>
+        ) : (
+          <p>
+            {fallback
+              ? `${fallback} These are the versions on this device.`
+              : "A restore reaches everyone, and the current version stays in the history."}
+          </p>
+        )}
         <button className="button primary" disabled={!selected || isRestoring}>
           Restore this version
         </button>
@@ -84,7 +112,9 @@ function Summary({ entry, isLatest }: { entry: Entry; isLatest: boolean }): Reac
       <Time ms={entry.time} />
       {isShared && entry.users.length > 0 && (
         <span className="users">
-          {entry.users.map((user) => <User key={user} user={user} />)}
+          {entry.users.map((user) => (
+            <User key={user} user={user} />
+          ))}
           {!entry.verified && <span>partly unverified</span>}
         </span>
       )}

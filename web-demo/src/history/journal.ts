@@ -16,12 +16,16 @@ const channels = new WeakMap<Doc, BroadcastChannel>();
 
 /** The saved versions, newest first. */
 export function versionsOf(doc: Doc): Version[] {
-  return doc.journal.names().map((named) => ({ ...named, name: named.label.replace(/^\d+ /, "") })).reverse();
+  return doc.journal
+    .names()
+    .map((named) => ({ ...named, name: named.label.replace(/^\d+ /, "") }))
+    .reverse();
 }
 
 /** Saves the current version. Without a name, it does so only if the note has changed since the last one. */
 export function saveVersion(doc: Doc, name = ""): void {
-  if (name === "" && (!holdsAnything(doc) || doc.journal.names().at(-1)?.version.join() === doc.version().join())) return;
+  if (name === "" && (!holdsAnything(doc) || doc.journal.names().at(-1)?.version.join() === doc.version().join()))
+    return;
   // Labels must be unique, and names need not be.
   const label = `${Date.now()} ${name}`;
   doc.journal.name(label);

@@ -4,5 +4,9 @@ import type { ReactNode } from "react";
 export function Time({ ms }: { ms: number }): ReactNode {
   const date = new Date(ms);
   const isToday = date.toDateString() === new Date().toDateString();
-  return <time dateTime={date.toJSON()}>{date.toLocaleString(undefined, { timeStyle: "short", dateStyle: isToday ? undefined : "medium" })}</time>;
+  return (
+    <time dateTime={date.toJSON()}>
+      {date.toLocaleString(undefined, { timeStyle: "short", dateStyle: isToday ? undefined : "medium" })}
+    </time>
+  );
 }

@@ -12,7 +12,12 @@ const PAGE_SIZE = 50;
 const SHOWN_MAX = 2_999;
 
 export type Entry = { readonly key: string; readonly name: string; readonly time: number } & (
-  | { readonly source: "relay"; readonly users: readonly string[]; readonly verified: boolean; readonly previousId: string | undefined }
+  | {
+      readonly source: "relay";
+      readonly users: readonly string[];
+      readonly verified: boolean;
+      readonly previousId: string | undefined;
+    }
   | { readonly source: "journal"; readonly version: Uint8Array }
 );
 
@@ -40,13 +45,21 @@ export function useTimeline(doc: Doc): Timeline {
   // The last version shown is compared with the one before it.
   const { data: versions, error, reload } = useVersions(doc, { limit: shown + 1 });
   const isOffline = useStatus(doc).state === "offline";
-  const fallback = isOffline ? FALLBACKS["OFFLINE"] : error && (FALLBACKS[error.code] ?? `The shared history failed to load: ${error.message}.`);
+  const fallback = isOffline
+    ? FALLBACKS["OFFLINE"]
+    : error && (FALLBACKS[error.code] ?? `The shared history failed to load: ${error.message}.`);
 
   const entries = fallback
     ? journal.map(({ label, name, time, version }): Entry => ({ source: "journal", key: label, name, time, version }))
-    : versions?.slice(0, shown).map(({ id, label = "", time, users, verified }, index): Entry => (
-      { source: "relay", key: id, name: label, time, users, verified, previousId: versions[index + 1]?.id }
-    ));
+    : versions?.slice(0, shown).map(({ id, label = "", time, users, verified }, index): Entry => ({
+        source: "relay",
+        key: id,
+        name: label,
+        time,
+        users,
+        verified,
+        previousId: versions[index + 1]?.id,
+      }));
   const hasOlder = !fallback && versions !== undefined && versions.length > shown && shown < SHOWN_MAX;
   return {
     entries,
@@ -76,7 +89,9 @@ export function useTimeline(doc: Doc): Timeline {
       saveVersion(doc, "Before restore");
       // Listing ends the current version, so that the state before the restore stays in the history.
       if (entry.source === "relay") await history(doc).list({ limit: 1 });
-      await keepingAuthors(doc, () => (entry.source === "relay" ? history(doc).restore(entry.key) : doc.revert(entry.version)));
+      await keepingAuthors(doc, () =>
+        entry.source === "relay" ? history(doc).restore(entry.key) : doc.revert(entry.version),
+      );
     },
   };
 }

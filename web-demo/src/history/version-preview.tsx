@@ -20,7 +20,17 @@ import { markWords } from "./word-diff";
 
 const NO_CHANGES: readonly VersionChange[] = [];
 
-export function VersionPreview({ doc, kind, id, previousId }: { doc: Doc; kind: NoteKind; id: string; previousId: string | undefined }): ReactNode {
+export function VersionPreview({
+  doc,
+  kind,
+  id,
+  previousId,
+}: {
+  doc: Doc;
+  kind: NoteKind;
+  id: string;
+  previousId: string | undefined;
+}): ReactNode {
   const [showsChanges, setShowsChanges] = useState(true);
   const after = useVersion(doc, id);
   const before = useVersion(doc, showsChanges ? previousId : undefined);
@@ -44,9 +54,17 @@ export function VersionPreview({ doc, kind, id, previousId }: { doc: Doc; kind: 
           <input type="checkbox" checked={showsChanges} onChange={(event) => setShowsChanges(event.target.checked)} />
           Show changes
         </label>
-        <span className="users">{[...users].sort().map((user) => <User key={user} user={user} />)}</span>
+        <span className="users">
+          {[...users].sort().map((user) => (
+            <User key={user} user={user} />
+          ))}
+        </span>
       </div>
-      {error && <p className="comparison" role="alert">This version failed to load: {error.message}.</p>}
+      {error && (
+        <p className="comparison" role="alert">
+          This version failed to load: {error.message}.
+        </p>
+      )}
       {!error && !past && <p className="comparison">Loading…</p>}
       {past && (
         <div className="past">
@@ -73,15 +91,25 @@ function PastText({ doc, kind, after, before, changes }: TextProps): ReactNode {
   const parent = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => {
     const text = after.text(kind === "page" ? "page" : "body");
-    const view = kind === "page"
-      ? new PageView(parent.current, {
-        state: EditorState.create({ doc: nodeOf(schema, text), plugins: [showPageDiff({ changes, before: before?.text("page"), after: text }), pictures(doc)] }),
-      })
-      : new CodeView({
-        parent: parent.current!,
-        doc: text.toString(),
-        extensions: [showTextDiff({ changes, after: text }), markdown(), CodeView.lineWrapping, lineDirections(), CodeView.contentAttributes.of({ "aria-label": "Text of this version" })],
-      });
+    const view =
+      kind === "page"
+        ? new PageView(parent.current, {
+            state: EditorState.create({
+              doc: nodeOf(schema, text),
+              plugins: [showPageDiff({ changes, before: before?.text("page"), after: text }), pictures(doc)],
+            }),
+          })
+        : new CodeView({
+            parent: parent.current!,
+            doc: text.toString(),
+            extensions: [
+              showTextDiff({ changes, after: text }),
+              markdown(),
+              CodeView.lineWrapping,
+              lineDirections(),
+              CodeView.contentAttributes.of({ "aria-label": "Text of this version" }),
+            ],
+          });
     return () => view.destroy();
   }, [doc, kind, after, before, changes]);
   return <div className="past-text" ref={parent} />;

@@ -17,28 +17,41 @@ export function DeviceView({ network, device }: Props): ReactNode {
   const missing = network.missing(device);
   const tickets = doc.counter("tickets");
   const [chosen, ...others] = doc.map("plan").conflicts("day");
-  const conflicts = others.filter(({ value }) => value !== chosen?.value).map(({ replica, value }) => `${network.ownerOf(replica)} chose ${value}`);
+  const conflicts = others
+    .filter(({ value }) => value !== chosen?.value)
+    .map(({ replica, value }) => `${network.ownerOf(replica)} chose ${value}`);
   return (
     <section className="device" data-device={name} aria-label={name}>
       <header>
         <Icon name={ICONS[name]} />
         <h2>{name}</h2>
-        <span className={missing > 0 ? "state behind" : "state"}>{missing > 0 ? `${missing} behind` : "Up to date"}</span>
+        <span className={missing > 0 ? "state behind" : "state"}>
+          {missing > 0 ? `${missing} behind` : "Up to date"}
+        </span>
       </header>
       <PackingList network={network} device={device} />
       <div className="row" role="group" aria-label="Tickets">
         Tickets
         <div className="segments">
-          <button type="button" aria-label="Remove a ticket" onClick={() => tickets.add(-1)}>−</button>
+          <button type="button" aria-label="Remove a ticket" onClick={() => tickets.add(-1)}>
+            −
+          </button>
           <b>{tickets.value}</b>
-          <button type="button" aria-label="Add a ticket" onClick={() => tickets.add(1)}>+</button>
+          <button type="button" aria-label="Add a ticket" onClick={() => tickets.add(1)}>
+            +
+          </button>
         </div>
       </div>
       <div className="row" role="group" aria-label="Leave on">
         Leave on
         <div className="segments">
           {DAYS.map((day) => (
-            <button key={day} type="button" aria-pressed={day === chosen?.value} onClick={() => doc.map("plan").set("day", day)}>
+            <button
+              key={day}
+              type="button"
+              aria-pressed={day === chosen?.value}
+              onClick={() => doc.map("plan").set("day", day)}
+            >
               {day}
             </button>
           ))}

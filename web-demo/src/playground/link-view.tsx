@@ -12,7 +12,12 @@ export function LinkView({ network, link }: { network: Network; link: Link }): R
         {[...link.inFlight].map(
           ({ id, from, delta, latencyMs }) =>
             delta && (
-              <span key={id} className={from === left ? "packet" : "packet reverse"} data-device={from.name} style={{ animationDuration: `${latencyMs}ms` }}>
+              <span
+                key={id}
+                className={from === left ? "packet" : "packet reverse"}
+                data-device={from.name}
+                style={{ animationDuration: `${latencyMs}ms` }}
+              >
                 {delta.length} B
               </span>
             ),
@@ -20,7 +25,12 @@ export function LinkView({ network, link }: { network: Network; link: Link }): R
       </div>
       <div className="segments">
         {MODES.map((mode) => (
-          <button key={mode} type="button" aria-pressed={mode === link.mode} onClick={() => network.setMode(link, mode)}>
+          <button
+            key={mode}
+            type="button"
+            aria-pressed={mode === link.mode}
+            onClick={() => network.setMode(link, mode)}
+          >
             {mode}
           </button>
         ))}

@@ -17,6 +17,10 @@ Network.open().then(
     ),
   (error: unknown) => {
     const { title, advice } = openingTrouble(error);
-    root.render(<p className="message" role="alert">{title}. {advice}</p>);
+    root.render(
+      <p className="message" role="alert">
+        {title}. {advice}
+      </p>,
+    );
   },
 );

@@ -57,7 +57,10 @@ export class Network {
 
   static async open(): Promise<Network> {
     // A random name keeps the playgrounds of two tabs apart.
-    const device = async (name: DeviceName): Promise<Device> => ({ name, doc: await open<Trip>(`${name}-${Math.random()}`, { storage: "memory" }) });
+    const device = async (name: DeviceName): Promise<Device> => ({
+      name,
+      doc: await open<Trip>(`${name}-${Math.random()}`, { storage: "memory" }),
+    });
     return new Network(await Promise.all([device("Laptop"), device("Phone"), device("Tablet")]));
   }
 

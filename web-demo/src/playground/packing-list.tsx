@@ -13,7 +13,11 @@ export function PackingList({ network, device: { doc } }: { network: Network; de
     const text = doc.text("packing");
     const authorColours = (): DecorationSet =>
       Decoration.set(
-        text.blame().map(({ start, end, replica }) => Decoration.mark({ attributes: { "data-device": network.ownerOf(replica) ?? "" } }).range(start, end)),
+        text
+          .blame()
+          .map(({ start, end, replica }) =>
+            Decoration.mark({ attributes: { "data-device": network.ownerOf(replica) ?? "" } }).range(start, end),
+          ),
       );
     const view = new EditorView({
       parent: parent.current!,

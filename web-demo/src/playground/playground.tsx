@@ -39,11 +39,17 @@ export function Playground({ network }: { network: Network }): ReactNode {
         </section>
         <section>
           <h2>Only the difference travels</h2>
-          <p>Neighbours compare vectors and send what is missing. The phone passes on what it learns. This is called gossip.</p>
+          <p>
+            Neighbours compare vectors and send what is missing. The phone passes on what it learns. This is called
+            gossip.
+          </p>
         </section>
         <section>
           <h2>Every type has a merge rule</h2>
-          <p>Text keeps all insertions, and counters add up. A single value shows the latest write and keeps the others as a conflict.</p>
+          <p>
+            Text keeps all insertions, and counters add up. A single value shows the latest write and keeps the others
+            as a conflict.
+          </p>
         </section>
       </div>
     </main>

@@ -38,20 +38,48 @@ function stageOf(network: Network, hasDiverged: boolean): Stage {
   const setLinks = (mode: LinkMode) => (): void => network.links.forEach((link) => network.setMode(link, mode));
   if (network.links.some(({ mode }) => mode === "Cut")) {
     return network.converged
-      ? { step: 1, text: "A device without a link keeps working. Type on any of them, or let the tour do it.", action: "Edit on every device", run: () => editEverywhere(network) }
-      : { step: 2, text: "The copies differ now, and their version vectors show what each one is missing.", action: "Reconnect slowly", run: setLinks("Slow") };
+      ? {
+          step: 1,
+          text: "A device without a link keeps working. Type on any of them, or let the tour do it.",
+          action: "Edit on every device",
+          run: () => editEverywhere(network),
+        }
+      : {
+          step: 2,
+          text: "The copies differ now, and their version vectors show what each one is missing.",
+          action: "Reconnect slowly",
+          run: setLinks("Slow"),
+        };
   }
   if (!hasDiverged) {
-    return { step: 0, text: "Type on one device, and the others follow. Then take the network away.", action: "Cut both links", run: setLinks("Cut") };
+    return {
+      step: 0,
+      text: "Type on one device, and the others follow. Then take the network away.",
+      action: "Cut both links",
+      run: setLinks("Cut"),
+    };
   }
   return network.converged
-    ? { step: 3, text: "The vectors are equal, so the copies are identical. No edit was lost.", action: "Cut the links again", run: setLinks("Cut") }
-    : { step: 2, text: "The missing changes are on their way. Watch the vectors catch up.", action: "Speed up the links", run: setLinks("Fast") };
+    ? {
+        step: 3,
+        text: "The vectors are equal, so the copies are identical. No edit was lost.",
+        action: "Cut the links again",
+        run: setLinks("Cut"),
+      }
+    : {
+        step: 2,
+        text: "The missing changes are on their way. Watch the vectors catch up.",
+        action: "Speed up the links",
+        run: setLinks("Fast"),
+      };
 }
 
 function editEverywhere({ devices: [laptop, phone, tablet] }: Network): void {
   laptop.doc.text("packing").insert(0, "warm boots\n");
-  for (const [{ doc }, item] of [[phone, "compass"], [tablet, "rain jacket"]] as const) {
+  for (const [{ doc }, item] of [
+    [phone, "compass"],
+    [tablet, "rain jacket"],
+  ] as const) {
     doc.text("packing").insert(doc.text("packing").length, `\n${item}`);
     doc.counter("tickets").add(1);
   }

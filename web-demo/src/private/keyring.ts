@@ -19,16 +19,23 @@ const SCOPE = /^private-[0-9a-f]{16}\.e2ee\/$/;
 
 /** Oldest first. Any writer can change the map, so every entry is checked. */
 export function lockedNotebooks(vaults: unknown): LockedNotebook[] {
-  return Object.entries(asFields(vaults)).flatMap(([scope, entry]) => {
-    const { wrappedKeys, created } = asFields(entry);
-    return SCOPE.test(scope) && typeof wrappedKeys === "string" && typeof created === "number" ? [{ scope, wrappedKeys, created }] : [];
-  }).sort((a, b) => a.created - b.created);
+  return Object.entries(asFields(vaults))
+    .flatMap(([scope, entry]) => {
+      const { wrappedKeys, created } = asFields(entry);
+      return SCOPE.test(scope) && typeof wrappedKeys === "string" && typeof created === "number"
+        ? [{ scope, wrappedKeys, created }]
+        : [];
+    })
+    .sort((a, b) => a.created - b.created);
 }
 
 /** Resolves only when the wrapped key is stored, because no note can be read again without it. */
 export async function createVault(keyring: Doc, passphrase: string): Promise<Vault> {
   const vault = new Vault(`${randomName("private")}.e2ee/`, [generateKey()]);
-  await keyring.map("vaults").set(vault.scope, { wrappedKeys: await vault.wrap(passphrase), created: Date.now() }).saved();
+  await keyring
+    .map("vaults")
+    .set(vault.scope, { wrappedKeys: await vault.wrap(passphrase), created: Date.now() })
+    .saved();
   return vault;
 }
 

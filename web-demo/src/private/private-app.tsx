@@ -14,7 +14,15 @@ import { RelayPanel } from "./relay-panel";
 import { UnlockForm } from "./unlock-form";
 import "./private.css";
 
-export function PrivateApp({ keyring, identity, settings }: { keyring: Doc; identity: IdentityStore; settings: Settings }): ReactNode {
+export function PrivateApp({
+  keyring,
+  identity,
+  settings,
+}: {
+  keyring: Doc;
+  identity: IdentityStore;
+  settings: Settings;
+}): ReactNode {
   const [notebook, setNotebook] = useState<Notebook>();
   const [showsRelay, setShowsRelay] = useState(() => matchMedia("(min-width: 1201px)").matches);
   const openWith = async (vault: Vault): Promise<void> => {
@@ -31,7 +39,12 @@ export function PrivateApp({ keyring, identity, settings }: { keyring: Doc; iden
   const links = (
     <>
       {relay && (
-        <button type="button" className="button bare side-link" aria-pressed={showsRelay} onClick={() => setShowsRelay(!showsRelay)}>
+        <button
+          type="button"
+          className="button bare side-link"
+          aria-pressed={showsRelay}
+          onClick={() => setShowsRelay(!showsRelay)}
+        >
           <Icon name="relay" />
           What the relay sees
         </button>
@@ -42,8 +55,19 @@ export function PrivateApp({ keyring, identity, settings }: { keyring: Doc; iden
       </button>
     </>
   );
-  const panel = relay && showsRelay && <RelayPanel notebook={notebook} relay={relay} onClose={() => setShowsRelay(false)} />;
-  return <App notebook={notebook} startup={{ notes: [], opening: Promise.resolve(notebook), trouble: null }} identity={identity} settings={settings} links={links} panel={panel} />;
+  const panel = relay && showsRelay && (
+    <RelayPanel notebook={notebook} relay={relay} onClose={() => setShowsRelay(false)} />
+  );
+  return (
+    <App
+      notebook={notebook}
+      startup={{ notes: [], opening: Promise.resolve(notebook), trouble: null }}
+      identity={identity}
+      settings={settings}
+      links={links}
+      panel={panel}
+    />
+  );
 }
 
 /** The key exists only in this page's memory, so a reload removes it. */
@@ -56,5 +80,9 @@ async function lock({ status }: Notebook): Promise<void> {
       });
     });
   }
-  if (status.get().level !== "trouble" || confirm("This device could not store your latest changes, so locking may lose them. Lock anyway?")) location.reload();
+  if (
+    status.get().level !== "trouble" ||
+    confirm("This device could not store your latest changes, so locking may lose them. Lock anyway?")
+  )
+    location.reload();
 }

@@ -14,7 +14,16 @@ export interface RelayCopy {
 }
 
 const PROTOCOL_VERSION = 7;
-const TAG = { hello: 0x01, error: 0x07, ping: 0x0b, pong: 0x0c, subscribe: 0x19, listing: 0x1b, fetch: 0x1c, documents: 0x1d };
+const TAG = {
+  hello: 0x01,
+  error: 0x07,
+  ping: 0x0b,
+  pong: 0x0c,
+  subscribe: 0x19,
+  listing: 0x1b,
+  fetch: 0x1c,
+  documents: 0x1d,
+};
 const [CLIENT_ROLE, REQUEST, LISTING_CURRENT, SUMMARY_EXISTS, BUNDLE] = [0, 1, 1, 4, 0x22];
 const U64_BYTES = 8;
 
@@ -24,13 +33,26 @@ export class RelayObserver extends Store<RelayCopy> {
   /** The document of each unanswered `Fetch`, in order. */
   readonly #fetching: string[] = [];
 
-  constructor(relay: string, private readonly prefix: string, token: string | undefined) {
+  constructor(
+    relay: string,
+    private readonly prefix: string,
+    token: string | undefined,
+  ) {
     super({});
     const url = new URL(relay.replace(/^http/, "ws"));
     if (url.pathname === "/") url.pathname = "/sync";
     const socket = (this.#socket = new WebSocket(url));
     socket.binaryType = "arraybuffer";
-    socket.onopen = () => this.#send(TAG.hello, PROTOCOL_VERSION, PROTOCOL_VERSION, CLIENT_ROLE, ...randomU64(), ...(token ? [1, ...string(token)] : [0]), ...string("driftwood-demo"));
+    socket.onopen = () =>
+      this.#send(
+        TAG.hello,
+        PROTOCOL_VERSION,
+        PROTOCOL_VERSION,
+        CLIENT_ROLE,
+        ...randomU64(),
+        ...(token ? [1, ...string(token)] : [0]),
+        ...string("driftwood-demo"),
+      );
     socket.onclose = () => this.set({ hasFailed: true });
     socket.onmessage = ({ data }: MessageEvent<ArrayBuffer>) => {
       try {
@@ -54,11 +76,16 @@ export class RelayObserver extends Store<RelayCopy> {
 
   #receive(message: Reader): void {
     switch (message.byte()) {
-      case TAG.hello: return this.#send(TAG.subscribe, REQUEST, ...string(this.prefix), ...randomU64(), 0);
-      case TAG.ping: return this.#send(TAG.pong, ...varint(message.varint()));
-      case TAG.listing: return this.#readListing(message);
-      case TAG.documents: return this.#readDocuments(message);
-      case TAG.error: return this.close();
+      case TAG.hello:
+        return this.#send(TAG.subscribe, REQUEST, ...string(this.prefix), ...randomU64(), 0);
+      case TAG.ping:
+        return this.#send(TAG.pong, ...varint(message.varint()));
+      case TAG.listing:
+        return this.#readListing(message);
+      case TAG.documents:
+        return this.#readDocuments(message);
+      case TAG.error:
+        return this.close();
     }
   }
 
@@ -99,7 +126,8 @@ function unbundle(delta: Uint8Array): Uint8Array[] {
 }
 
 const randomU64 = (): Uint8Array => crypto.getRandomValues(new Uint8Array(U64_BYTES));
-const varint = (value: number): number[] => (value < 128 ? [value] : [128 + (value % 128), ...varint(Math.floor(value / 128))]);
+const varint = (value: number): number[] =>
+  value < 128 ? [value] : [128 + (value % 128), ...varint(Math.floor(value / 128))];
 
 function string(text: string): number[] {
   const bytes = new TextEncoder().encode(text);

@@ -11,7 +11,15 @@ const RECORDS_SHOWN = 5;
 const BYTES_SHOWN = 160;
 
 /** The relay's own listing of a private notebook, and its stored records of the open note. */
-export function RelayPanel({ notebook, relay, onClose }: { notebook: Notebook; relay: string; onClose: () => void }): ReactNode {
+export function RelayPanel({
+  notebook,
+  relay,
+  onClose,
+}: {
+  notebook: Notebook;
+  relay: string;
+  onClose: () => void;
+}): ReactNode {
   const { prefix } = notebook.workspace;
   const isOnline = useStatus(notebook.doc).state === "online";
   const name = useNoteInHash() ?? notebook.doc.name;
@@ -31,13 +39,28 @@ export function RelayPanel({ notebook, relay, onClose }: { notebook: Notebook; r
           <Icon name="close" />
         </button>
       </header>
-      <p>Read live from the relay, without a key. The relay also sees who connects, when they type, and the sizes of pictures.</p>
-      {observer ? <StoredData observer={observer} prefix={prefix} selected={name} /> : <p role="status">This view needs a connection.</p>}
+      <p>
+        Read live from the relay, without a key. The relay also sees who connects, when they type, and the sizes of
+        pictures.
+      </p>
+      {observer ? (
+        <StoredData observer={observer} prefix={prefix} selected={name} />
+      ) : (
+        <p role="status">This view needs a connection.</p>
+      )}
     </aside>
   );
 }
 
-function StoredData({ observer, prefix, selected }: { observer: RelayObserver; prefix: string; selected: string }): ReactNode {
+function StoredData({
+  observer,
+  prefix,
+  selected,
+}: {
+  observer: RelayObserver;
+  prefix: string;
+  selected: string;
+}): ReactNode {
   const { sizes, records, hasFailed } = useStore(observer);
   if (hasFailed) return <p role="alert">The relay did not list this notebook. Open this view again to retry.</p>;
   if (sizes === undefined) return <p>Asking the relay…</p>;
@@ -54,14 +77,22 @@ function StoredData({ observer, prefix, selected }: { observer: RelayObserver; p
         ))}
       </ul>
       {records && <h3 className="heading">Latest sealed records</h3>}
-      {records?.length === 0 && <p>The relay does not send this document in one message, because it is large or busy.</p>}
+      {records?.length === 0 && (
+        <p>The relay does not send this document in one message, because it is large or busy.</p>
+      )}
       <ul className="records" aria-label="Sealed records">
-        {records?.slice(-RECORDS_SHOWN).reverse().map((record, age) => (
-          <li key={records.length - age}>
-            Record {records.length - age}, {record.length.toLocaleString()} bytes
-            <code>{hexOf(record.subarray(0, BYTES_SHOWN))}{record.length > BYTES_SHOWN && "…"}</code>
-          </li>
-        ))}
+        {records
+          ?.slice(-RECORDS_SHOWN)
+          .reverse()
+          .map((record, age) => (
+            <li key={records.length - age}>
+              Record {records.length - age}, {record.length.toLocaleString()} bytes
+              <code>
+                {hexOf(record.subarray(0, BYTES_SHOWN))}
+                {record.length > BYTES_SHOWN && "…"}
+              </code>
+            </li>
+          ))}
       </ul>
     </>
   );

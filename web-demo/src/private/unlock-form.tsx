@@ -19,8 +19,16 @@ const PASSPHRASE_LENGTH_MIN = 8;
 const LAST_SCOPE = "last-private-notebook";
 
 /** Asks for the passphrase of a private notebook, or creates one. */
-export function UnlockForm({ keyring, onVault }: { keyring: Doc; onVault: (vault: Vault) => Promise<void> }): ReactNode {
-  const notebooks = lockedNotebooks(useStore({ get: () => keyring.toJSON()["vaults"], subscribe: (listener) => keyring.on("change", listener) }));
+export function UnlockForm({
+  keyring,
+  onVault,
+}: {
+  keyring: Doc;
+  onVault: (vault: Vault) => Promise<void>;
+}): ReactNode {
+  const notebooks = lockedNotebooks(
+    useStore({ get: () => keyring.toJSON()["vaults"], subscribe: (listener) => keyring.on("change", listener) }),
+  );
   const { state, synced } = useStatus(keyring);
   const [wantsNew, setWantsNew] = useState(false);
   const [isBusy, setBusy] = useState(false);
@@ -48,10 +56,16 @@ export function UnlockForm({ keyring, onVault }: { keyring: Doc; onVault: (vault
   return (
     <main className="message unlock">
       <h1>{creates ? "Create a private notebook" : "Unlock your private notebook"}</h1>
-      <p>Its notes and pictures are encrypted before they leave this browser. The relay cannot read them, and cannot reset a forgotten passphrase.</p>
+      <p>
+        Its notes and pictures are encrypted before they leave this browser. The relay cannot read them, and cannot
+        reset a forgotten passphrase.
+      </p>
       <ConnectionHelp keyring={keyring} />
       {notebooks.length === 0 && state !== "local" && !synced && (
-        <p role="status">This device has not heard from the relay. If you already have a private notebook, it appears here once you are connected. A new one does not replace it.</p>
+        <p role="status">
+          This device has not heard from the relay. If you already have a private notebook, it appears here once you are
+          connected. A new one does not replace it.
+        </p>
       )}
       <form
         onSubmit={(event) => {
@@ -63,13 +77,25 @@ export function UnlockForm({ keyring, onVault }: { keyring: Doc; onVault: (vault
           <label>
             Notebook ({notebooks.length} were created)
             <select className="field" name="scope" defaultValue={asString(recall(LAST_SCOPE))}>
-              {notebooks.map(({ scope, created }) => <option key={scope} value={scope}>Created {new Date(created).toLocaleString()}</option>)}
+              {notebooks.map(({ scope, created }) => (
+                <option key={scope} value={scope}>
+                  Created {new Date(created).toLocaleString()}
+                </option>
+              ))}
             </select>
           </label>
         )}
         <label>
           Passphrase
-          <input className="field" type="password" name="passphrase" required autoFocus minLength={creates ? PASSPHRASE_LENGTH_MIN : 1} autoComplete={creates ? "new-password" : "current-password"} />
+          <input
+            className="field"
+            type="password"
+            name="passphrase"
+            required
+            autoFocus
+            minLength={creates ? PASSPHRASE_LENGTH_MIN : 1}
+            autoComplete={creates ? "new-password" : "current-password"}
+          />
         </label>
         {creates && (
           <label>
@@ -79,14 +105,23 @@ export function UnlockForm({ keyring, onVault }: { keyring: Doc; onVault: (vault
         )}
         {problem && <p role="alert">{problem}</p>}
         <div className="actions">
-          <button type="submit" className="button primary" disabled={isBusy}>{isBusy ? "Deriving the key…" : creates ? "Create" : "Unlock"}</button>
+          <button type="submit" className="button primary" disabled={isBusy}>
+            {isBusy ? "Deriving the key…" : creates ? "Create" : "Unlock"}
+          </button>
           {notebooks.length > 0 && !isBusy && (
-            <button type="button" className="button" onClick={() => setWantsNew(!creates)}>{creates ? "Unlock an existing one" : "Create another"}</button>
+            <button type="button" className="button" onClick={() => setWantsNew(!creates)}>
+              {creates ? "Unlock an existing one" : "Create another"}
+            </button>
           )}
-          <a className="button bare" href={notebookAddress("shared")}>Shared notebook</a>
+          <a className="button bare" href={notebookAddress("shared")}>
+            Shared notebook
+          </a>
         </div>
       </form>
-      <p>The copy in this browser is not encrypted, even while the notebook is locked. Changes that no relay has yet are sent after you unlock it.</p>
+      <p>
+        The copy in this browser is not encrypted, even while the notebook is locked. Changes that no relay has yet are
+        sent after you unlock it.
+      </p>
     </main>
   );
 }
@@ -104,6 +139,17 @@ function ConnectionHelp({ keyring }: { keyring: Doc }): ReactNode {
     rememberToken(token);
     keyring.setToken(token);
   };
-  if (isOffline) return <div><OfflineSwitch off onChange={switchTo} /></div>;
-  return refusal && <TroubleBanner trouble={relayTrouble(refusal)}>{wantsToken(refusal) && <LoginForm onToken={logIn} />}</TroubleBanner>;
+  if (isOffline)
+    return (
+      <div>
+        <OfflineSwitch off onChange={switchTo} />
+      </div>
+    );
+  return (
+    refusal && (
+      <TroubleBanner trouble={relayTrouble(refusal)}>
+        {wantsToken(refusal) && <LoginForm onToken={logIn} />}
+      </TroubleBanner>
+    )
+  );
 }

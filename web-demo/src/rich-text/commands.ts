@@ -19,9 +19,21 @@ export const FORMATS: readonly (Toggle & { readonly label: string; readonly icon
   { label: "Bold", icon: "bold", ...markToggle(marks.strong) },
   { label: "Italic", icon: "italic", ...markToggle(marks.em) },
   { label: "Code", icon: "code", ...markToggle(marks.code) },
-  { label: "Heading", icon: "heading", ...blockToggle(nodes.heading, setBlockType(nodes.heading, { level: 2 }), setBlockType(nodes.paragraph)) },
-  { label: "Bulleted list", icon: "bullets", ...blockToggle(nodes.bullet_list, wrapInList(nodes.bullet_list), liftListItem(nodes.list_item)) },
-  { label: "Numbered list", icon: "numbers", ...blockToggle(nodes.ordered_list, wrapInList(nodes.ordered_list), liftListItem(nodes.list_item)) },
+  {
+    label: "Heading",
+    icon: "heading",
+    ...blockToggle(nodes.heading, setBlockType(nodes.heading, { level: 2 }), setBlockType(nodes.paragraph)),
+  },
+  {
+    label: "Bulleted list",
+    icon: "bullets",
+    ...blockToggle(nodes.bullet_list, wrapInList(nodes.bullet_list), liftListItem(nodes.list_item)),
+  },
+  {
+    label: "Numbered list",
+    icon: "numbers",
+    ...blockToggle(nodes.ordered_list, wrapInList(nodes.ordered_list), liftListItem(nodes.list_item)),
+  },
   { label: "Quote", icon: "quote", ...blockToggle(nodes.blockquote, wrapIn(nodes.blockquote), lift) },
 ];
 
@@ -57,7 +69,10 @@ export function linkAt({ selection: { $from } }: EditorState): unknown {
 /** Links the selection, or else changes the link at the cursor, or else inserts the address. An empty address unlinks. */
 export function setLink(href: string): Command {
   return (state, dispatch) => {
-    const { tr, selection: { $from, empty } } = state;
+    const {
+      tr,
+      selection: { $from, empty },
+    } = state;
     let { from, to } = state.selection;
     if (empty && linkAt(state) !== undefined) [from, to] = [from - $from.textOffset, to + $from.nodeAfter!.nodeSize];
     else if (empty) to = tr.insertText(href).selection.to;

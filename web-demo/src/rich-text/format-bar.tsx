@@ -41,26 +41,69 @@ export function FormatBar({ view, state }: { view: EditorView; state: EditorStat
           view.focus();
         }}
       />
-      {isSafeLink(href) && <a href={href} target="_blank" rel="noopener noreferrer">Open {href}</a>}
-      {isLinking && <LinkDialog initial={isSafeLink(href) ? href : ""} onApply={(address) => run(setLink(address))} onClose={closeDialog} />}
+      {isSafeLink(href) && (
+        <a href={href} target="_blank" rel="noopener noreferrer">
+          Open {href}
+        </a>
+      )}
+      {isLinking && (
+        <LinkDialog
+          initial={isSafeLink(href) ? href : ""}
+          onApply={(address) => run(setLink(address))}
+          onClose={closeDialog}
+        />
+      )}
     </div>
   );
 }
 
-function Tool({ label, icon, pressed, onClick }: { label: string; icon: IconName; pressed?: boolean; onClick: () => void }): ReactNode {
+function Tool({
+  label,
+  icon,
+  pressed,
+  onClick,
+}: {
+  label: string;
+  icon: IconName;
+  pressed?: boolean;
+  onClick: () => void;
+}): ReactNode {
   return (
-    <button type="button" className="button bare square" aria-label={label} title={label} aria-pressed={pressed} onMouseDown={(event) => event.preventDefault()} onClick={onClick}>
+    <button
+      type="button"
+      className="button bare square"
+      aria-label={label}
+      title={label}
+      aria-pressed={pressed}
+      onMouseDown={(event) => event.preventDefault()}
+      onClick={onClick}
+    >
       <Icon name={icon} />
     </button>
   );
 }
 
-function LinkDialog({ initial, onApply, onClose }: { initial: string; onApply: (href: string) => void; onClose: () => void }): ReactNode {
+function LinkDialog({
+  initial,
+  onApply,
+  onClose,
+}: {
+  initial: string;
+  onApply: (href: string) => void;
+  onClose: () => void;
+}): ReactNode {
   const [href, setHref] = useState(initial);
   return (
     <Dialog title="Link" onClose={onClose}>
       <form method="dialog" className="dialog-form" onSubmit={() => onApply(href)}>
-        <input className="field" inputMode="url" aria-label="Address" placeholder="https://" value={href} onChange={({ target }) => setHref(target.value.trim())} />
+        <input
+          className="field"
+          inputMode="url"
+          aria-label="Address"
+          placeholder="https://"
+          value={href}
+          onChange={({ target }) => setHref(target.value.trim())}
+        />
         <p>Start with https://, http:// or mailto:. An empty address removes the link.</p>
         <button className="button primary" disabled={href !== "" && !isSafeLink(href)}>
           Apply

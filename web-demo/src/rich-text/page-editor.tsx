@@ -45,8 +45,17 @@ export function PageEditor({ doc, preview, self }: Props): ReactNode {
   useLayoutEffect(() => {
     if (doc === null) return;
     const [view, text] = [created.current!, doc.text("page")];
-    const plugins = [...driftwood(doc, text), pictures(doc), ...editingPlugins(), new Plugin({ view: () => ({ update }) })];
-    view.setProps({ state: EditorState.create({ doc: nodeOf(schema, text), plugins }), editable: () => true, nodeViews: {} });
+    const plugins = [
+      ...driftwood(doc, text),
+      pictures(doc),
+      ...editingPlugins(),
+      new Plugin({ view: () => ({ update }) }),
+    ];
+    view.setProps({
+      state: EditorState.create({ doc: nodeOf(schema, text), plugins }),
+      editable: () => true,
+      nodeViews: {},
+    });
     update(view);
     return () => doc.presence.set(null);
   }, [doc]);

@@ -15,7 +15,8 @@ export function isSafeLink(href: unknown): href is string {
 
 const link: MarkSpec = {
   ...basic.spec.marks.get("link"),
-  toDOM: ({ attrs: { href } }) => (isSafeLink(href) ? ["a", { href, title: href, target: "_blank", rel: "noopener noreferrer" }, 0] : ["span", 0]),
+  toDOM: ({ attrs: { href } }) =>
+    isSafeLink(href) ? ["a", { href, title: href, target: "_blank", rel: "noopener noreferrer" }, 0] : ["span", 0],
 };
 
 const image: NodeSpec = {
@@ -23,7 +24,16 @@ const image: NodeSpec = {
   group: "inline",
   draggable: true,
   attrs: { src: { validate: requireAttachment }, alt: { default: "", validate: "string" } },
-  parseDOM: [{ tag: "img[src]", getAttrs: (img) => pictureRef(img.getAttribute("src")) !== undefined && { src: img.getAttribute("src"), alt: img.getAttribute("alt") ?? "" } }],
+  parseDOM: [
+    {
+      tag: "img[src]",
+      getAttrs: (img) =>
+        pictureRef(img.getAttribute("src")) !== undefined && {
+          src: img.getAttribute("src"),
+          alt: img.getAttribute("alt") ?? "",
+        },
+    },
+  ],
   toDOM: ({ attrs }) => ["img", { ...attrs, style: reservedSpace(attrs["src"]) }],
 };
 
@@ -38,9 +48,21 @@ function requireAttachment(src: unknown): void {
   if (pictureRef(src) === undefined) throw new RangeError("a picture must be an attachment");
 }
 
-type NodeName = "paragraph" | "heading" | "blockquote" | "code_block" | "image" | "bullet_list" | "ordered_list" | "list_item";
+type NodeName =
+  | "paragraph"
+  | "heading"
+  | "blockquote"
+  | "code_block"
+  | "image"
+  | "bullet_list"
+  | "ordered_list"
+  | "list_item";
 
 export const schema = new Schema<NodeName, "strong" | "em" | "code" | "link">({
-  nodes: addListNodes(basic.spec.nodes, "paragraph block*", "block").update("image", image).update("heading", heading).remove("hard_break").remove("horizontal_rule"),
+  nodes: addListNodes(basic.spec.nodes, "paragraph block*", "block")
+    .update("image", image)
+    .update("heading", heading)
+    .remove("hard_break")
+    .remove("horizontal_rule"),
   marks: basic.spec.marks.update("link", link),
 });

@@ -5,7 +5,15 @@ import type { Notebook } from "../notebook";
 import { canMove } from "./page-tree";
 
 /** Moves a note without dragging. */
-export function MoveDialog({ notebook, id, onClose }: { notebook: Notebook; id: string; onClose: () => void }): ReactNode {
+export function MoveDialog({
+  notebook,
+  id,
+  onClose,
+}: {
+  notebook: Notebook;
+  id: string;
+  onClose: () => void;
+}): ReactNode {
   const targets = notebook.notes().filter((note) => canMove(id, note));
   const [target, setTarget] = useState(targets[0]?.id);
   return (
@@ -14,7 +22,12 @@ export function MoveDialog({ notebook, id, onClose }: { notebook: Notebook; id: 
         <p>There is no other page to move it to.</p>
       ) : (
         <form method="dialog" className="dialog-form">
-          <select className="field" aria-label="Target page" value={target} onChange={(event) => setTarget(event.target.value)}>
+          <select
+            className="field"
+            aria-label="Target page"
+            value={target}
+            onChange={(event) => setTarget(event.target.value)}
+          >
             {targets.map((note) => (
               <option key={note.id} value={note.id}>
                 {"\u2003".repeat(note.ancestors.length) + (note.title || "Untitled")}

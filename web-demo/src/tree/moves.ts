@@ -12,7 +12,9 @@ export interface Move {
 /** The edges of a row mean before and after it, and the middle means inside it. */
 export function moveForPointer(rows: readonly NoteSummary[], id: string, over: Element, y: number): Move | null {
   const element = over.closest<HTMLElement>("[data-item]");
-  const index = element ? rows.findIndex((row) => row.id === element.dataset["item"]) : rows.findLastIndex((row) => row.ancestors.length === 0);
+  const index = element
+    ? rows.findIndex((row) => row.id === element.dataset["item"])
+    : rows.findLastIndex((row) => row.ancestors.length === 0);
   const [target, next] = [rows[index], rows[index + 1]];
   if (!target || !canMove(id, target)) return null;
   // The space below the last row is the end of the top level.

@@ -74,10 +74,14 @@ export function rowsOf({ notes, pages }: Readonly<Record<string, unknown>>): Tre
   const visit = (nodes: TreeSnapshot, ancestors: readonly string[]): TreeRow[] =>
     nodes.flatMap(({ data, children }) => {
       const id = asString(data["note"]);
-      return remaining.delete(id) ? [{ id, ancestors }, ...visit(children, [...ancestors, id])] : visit(children, ancestors);
+      return remaining.delete(id)
+        ? [{ id, ancestors }, ...visit(children, [...ancestors, id])]
+        : visit(children, ancestors);
     });
   const placed = visit((Array.isArray(pages) ? pages : []) as TreeSnapshot, []);
-  const unplaced = [...remaining].sort(([a, aEntry], [b, bEntry]) => createdAt(bEntry) - createdAt(aEntry) || (a < b ? -1 : 1));
+  const unplaced = [...remaining].sort(
+    ([a, aEntry], [b, bEntry]) => createdAt(bEntry) - createdAt(aEntry) || (a < b ? -1 : 1),
+  );
   return [...placed, ...unplaced.map(([id]) => ({ id, ancestors: [] }))];
 }
 

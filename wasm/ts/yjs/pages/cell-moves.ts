@@ -26,7 +26,11 @@ export function groupBy<T, K>(items: readonly T[], keyOf: (item: T) => K): Map<K
 
 /** Maps each stored row or column to the one that has its text in Yjs. */
 function pairByText(grid: Grid, axis: Axis, across: Axis): { pairs: Map<number, number>; guesses: Set<number> } {
-  const [stored, yjs, elements] = [grid.stored.filter(({ text }) => text), grid.yjs.filter(({ text }) => text), grid[axis]];
+  const [stored, yjs, elements] = [
+    grid.stored.filter(({ text }) => text),
+    grid.yjs.filter(({ text }) => text),
+    grid[axis],
+  ];
   const [before, after] = [groupBy(stored, ({ text }) => text), groupBy(yjs, ({ text }) => text)];
   const aligned = groupBy(yjs, (cell) => `${cell[across][0]} ${cell.text}`);
   const [votes, unique, sizes] = [new Votes(), new Votes(), new Map<number, number>()];
@@ -44,7 +48,8 @@ function pairByText(grid: Grid, axis: Axis, across: Axis): { pairs: Map<number, 
       if (isUnique) unique.add(from, to, 1);
     }
   }
-  const isCertain = (from: number, to: number): boolean => elements.get(from) === to || votes.of(from, to) === sizes.get(from);
+  const isCertain = (from: number, to: number): boolean =>
+    elements.get(from) === to || votes.of(from, to) === sizes.get(from);
   const pairs = votes.winners((from, to) => isCertain(from, to) || unique.of(from, to) > 0);
   const guesses = new Set([...pairs].filter(([from, to]) => !isCertain(from, to)).map(([from]) => from));
   // An unrecognised row or column whose elements hold another's text takes the place that became free.
@@ -64,7 +69,11 @@ function pairByText(grid: Grid, axis: Axis, across: Axis): { pairs: Map<number, 
 }
 
 const byPosition = <Cell extends Area>(cells: readonly Cell[]): Map<string, Cell> =>
-  new Map(cells.flatMap((cell) => cell.rows.flatMap((row) => cell.columns.map((column) => [`${row} ${column}`, cell] as const))));
+  new Map(
+    cells.flatMap((cell) =>
+      cell.rows.flatMap((row) => cell.columns.map((column) => [`${row} ${column}`, cell] as const)),
+    ),
+  );
 
 export function movedCells({ source }: Run, grid: Grid): CellMove[] {
   const texts = { rows: pairByText(grid, "rows", "columns"), columns: pairByText(grid, "columns", "rows") };
@@ -72,12 +81,17 @@ export function movedCells({ source }: Run, grid: Grid): CellMove[] {
   const [stored, yjs, axes] = [byPosition(grid.stored), byPosition(grid.yjs), ["rows", "columns"] as const];
   return grid.stored.flatMap((cell): CellMove | [] => {
     const from = cell.slot;
-    const hasMoved = (axis: Axis): boolean => cell[axis].some((index) => texts[axis].pairs.get(index) !== grid[axis].get(index));
+    const hasMoved = (axis: Axis): boolean =>
+      cell[axis].some((index) => texts[axis].pairs.get(index) !== grid[axis].get(index));
     const isMoved = axes.some(hasMoved);
     const isGuess = axes.some((axis) => texts[axis].guesses.has(cell[axis][0]!));
-    const position = axes.map((axis) => cell[axis].map((index) => texts[axis].pairs.get(index)).find((index) => index !== undefined));
+    const position = axes.map((axis) =>
+      cell[axis].map((index) => texts[axis].pairs.get(index)).find((index) => index !== undefined),
+    );
     if (!source.known.has(from.id)) {
-      const target = stored.get(axes.map((axis, i) => (hasMoved(axis) ? storedIndexes[axis].get(position[i] ?? -1) : cell[axis][0])).join(" "));
+      const target = stored.get(
+        axes.map((axis, i) => (hasMoved(axis) ? storedIndexes[axis].get(position[i] ?? -1) : cell[axis][0])).join(" "),
+      );
       return target === cell ? [] : { from, to: target?.slot.value, isGuess };
     }
     const target = yjs.get(position.join(" "));

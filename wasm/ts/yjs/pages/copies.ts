@@ -13,7 +13,8 @@ import { type Branch, descendants, newBranch, type Outline, type PageGlyph, wasM
 
 type BlockSlot = Slot<Branch>;
 
-const glyphsIn = (block: BlockSlot): GlyphSlot[] => [block, ...descendants(block.value)].flatMap(({ value }) => value.glyphs.slots());
+const glyphsIn = (block: BlockSlot): GlyphSlot[] =>
+  [block, ...descendants(block.value)].flatMap(({ value }) => value.glyphs.slots());
 
 export function followBlocks(run: Run, outline: Outline, moves: Moves, path: YjsPath): void {
   if (mayHaveCopies(run)) new BlockFollower(run, outline, path).follow(moves);
@@ -41,34 +42,58 @@ class BlockFollower {
 
   follow(moves: Moves): void {
     const { run, outline, path } = this;
-    const successors = new Map(this.#blocks.flatMap(({ value }) => {
-      const copies = value.successor ? descendants(value.successor) : [];
-      const originals = value.successor ? descendants(value).filter(({ id }) => id !== undefined) : [];
-      return originals.map((original, i) => [original.value, copies[i]?.value.glyphs] as const);
+    const successors = new Map(
+      this.#blocks.flatMap(({ value }) => {
+        const copies = value.successor ? descendants(value.successor) : [];
+        const originals = value.successor ? descendants(value).filter(({ id }) => id !== undefined) : [];
+        return originals.map((original, i) => [original.value, copies[i]?.value.glyphs] as const);
+      }),
+    );
+    const lines = [...this.#blocks, { id: undefined, value: outline.root }].map(({ id, value }) => ({
+      glyphs: value.glyphs,
+      path: value.path ?? path,
+      successor: moves.targets.get(value)?.glyphs ?? successors.get(value),
+      isRewritten: run.removed.has(id) && value.glyphs.slots().every((glyph) => glyph.id === undefined),
     }));
-    const lines = [...this.#blocks, { id: undefined, value: outline.root }].map(({ id, value }) => (
-      { glyphs: value.glyphs, path: value.path ?? path, successor: moves.targets.get(value)?.glyphs ?? successors.get(value),
-        isRewritten: run.removed.has(id) && value.glyphs.slots().every((glyph) => glyph.id === undefined) }));
     const origins = followCopies(run, lines, (id) => outline.glyphs.has(id) || outline.blocks.has(id));
     moves.finish();
     if (this.#new.length + origins.size === 0) return;
     for (const block of this.#new) this.#pairLine(block, origins);
     for (const block of this.#blocks) {
       if (run.removed.has(block.id)) {
-        if (!this.#split.has(block)) this.#repeatMarkup(block, this.#copies.get(block) ?? this.#copyOfLeaf(block), block);
+        if (!this.#split.has(block))
+          this.#repeatMarkup(block, this.#copies.get(block) ?? this.#copyOfLeaf(block), block);
         if (this.#copies.has(block) && wasMoved(block.value)) this.#report(block, "a move");
         this.#moveOwnChildren(block);
-      } else if (block.id === undefined && !this.#split.has(block) && glyphsIn(block).some(({ id }) => run.removed.has(id))) this.#report(block, "a split or wrap");
+      } else if (
+        block.id === undefined &&
+        !this.#split.has(block) &&
+        glyphsIn(block).some(({ id }) => run.removed.has(id))
+      )
+        this.#report(block, "a split or wrap");
     }
-    const lost = new Set(idsOf(run.removed.ranges).filter((id) => !outline.blocks.has(id)).flatMap((id) => run.ledger.baselineOf(id)));
+    const lost = new Set(
+      idsOf(run.removed.ranges)
+        .filter((id) => !outline.blocks.has(id))
+        .flatMap((id) => run.ledger.baselineOf(id)),
+    );
     for (const { value } of this.#new) {
-      if (value.blocks.next && lost.has(markupSums(value.markup)[0]!)) run.report(value.path ?? path, "CONFLICT", `this "${value.markup.type.name}" may be a copy of one that was removed in Driftwood; check it`);
+      if (value.blocks.next && lost.has(markupSums(value.markup)[0]!))
+        run.report(
+          value.path ?? path,
+          "CONFLICT",
+          `this "${value.markup.type.name}" may be a copy of one that was removed in Driftwood; check it`,
+        );
     }
   }
 
   #report(block: BlockSlot, what: string): void {
     const [{ markup, block: stored }, path] = [block.value, this.#copies.get(block)?.value.path ?? this.path];
-    this.run.report(path, "CONFLICT", `Yjs replaced the "${markup.type.name}" at position ${stored?.pos}, and ${what} from Driftwood could not be repeated; check the new block`);
+    this.run.report(
+      path,
+      "CONFLICT",
+      `Yjs replaced the "${markup.type.name}" at position ${stored?.pos}, and ${what} from Driftwood could not be repeated; check the new block`,
+    );
   }
 
   /** Finds the blocks whose text a new block holds. If they are the parts of one that Driftwood has split, it splits the new one too. */
@@ -84,7 +109,15 @@ class BlockFollower {
     }
     const [element, other] = parts.filter(({ id }) => id !== undefined);
     const isSplit = starts.size > 0 && !other && parts.every((part, i) => i === 0 || parts[i - 1]!.next === part);
-    if (!element || !isSplit || !this.#fits(copy, parts.map(() => copy))) return;
+    if (
+      !element ||
+      !isSplit ||
+      !this.#fits(
+        copy,
+        parts.map(() => copy),
+      )
+    )
+      return;
     const glyphs = copy.value.glyphs.slots();
     let anchor: Anchor<PageGlyph> = copy.value.glyphs;
     anchor.next = undefined;
@@ -119,7 +152,10 @@ class BlockFollower {
   /** Whether the schema allows `replacements` in the place of a block. */
   #fits(block: BlockSlot, replacements: readonly BlockSlot[]): boolean {
     const { markup } = this.#owners.get(block.chain)?.value ?? this.outline.root;
-    const siblings = block.chain.slots().filter(({ id }) => !this.run.removed.has(id)).flatMap((slot) => (slot === block ? replacements : slot));
+    const siblings = block.chain
+      .slots()
+      .filter(({ id }) => !this.run.removed.has(id))
+      .flatMap((slot) => (slot === block ? replacements : slot));
     return markup.type.contentMatch.matchFragment(Fragment.from(siblings.map(({ value }) => value.markup))) !== null;
   }
 
@@ -128,16 +164,24 @@ class BlockFollower {
     const { run } = this;
     if (!markup.isLeaf || isBaseline(run, id, markup)) return undefined;
     const [copy, other] = this.#new.filter(({ value }) => isBaseline(run, id, value.markup));
-    return !copy || other || this.#blocks.some((slot) => slot.id !== id && run.removed.has(slot.id) && isBaseline(run, slot.id, copy.value.markup)) ? undefined : copy;
+    return !copy ||
+      other ||
+      this.#blocks.some(
+        (slot) => slot.id !== id && run.removed.has(slot.id) && isBaseline(run, slot.id, copy.value.markup),
+      )
+      ? undefined
+      : copy;
   }
 
   /** `element` is the imported block, of which `block` may be a part. */
   #repeatMarkup(block: BlockSlot, copy: BlockSlot | undefined, element: BlockSlot): void {
     const [{ run }, { markup }] = [this, block.value];
     if (isBaseline(run, element.id, markup) || copy?.value.markup.sameMarkup(markup)) return;
-    if (!copy || copy.value.markup.type.spec.content !== markup.type.spec.content || !this.#fits(copy, [block])) return this.#report(block, "a new type or attribute");
+    if (!copy || copy.value.markup.type.spec.content !== markup.type.spec.content || !this.#fits(copy, [block]))
+      return this.#report(block, "a new type or attribute");
     const late = copy.value.markup;
-    if (!isBaseline(run, element.id, late)) run.decline(copy.value.path ?? this.path, undefined, { type: late.type.name, attrs: { ...late.attrs } });
+    if (!isBaseline(run, element.id, late))
+      run.decline(copy.value.path ?? this.path, undefined, { type: late.type.name, attrs: { ...late.attrs } });
     copy.value.markup = markup;
     run.hasAdapted = true;
   }
@@ -146,10 +190,13 @@ class BlockFollower {
   #moveOwnChildren(parent: BlockSlot): void {
     const target = this.#copies.get(parent)?.value;
     if (!target) return;
-    const canMove = !roleOf(target.markup.type) && target.markup.type.spec.content === parent.value.markup.type.spec.content;
+    const canMove =
+      !roleOf(target.markup.type) && target.markup.type.spec.content === parent.value.markup.type.spec.content;
     let [previous, anchor]: [Anchor<Branch>, Anchor<Branch> | undefined] = [parent.value.blocks, target.blocks];
     for (const child of parent.value.blocks.slots()) {
-      const isOwn = [child, ...descendants(child.value), ...glyphsIn(child)].every(({ id, isNew }) => id === undefined && !isNew);
+      const isOwn = [child, ...descendants(child.value), ...glyphsIn(child)].every(
+        ({ id, isNew }) => id === undefined && !isNew,
+      );
       if (isOwn && canMove && anchor?.chain === target.blocks) {
         anchor = carryBlock(this.run, child, anchor);
         previous.next = child.next;

@@ -30,7 +30,8 @@ export function markOf(run: Run, schema: Schema, path: YjsPath, key: string, val
   const [type, attrs] = [key.replace(HASH_SUFFIX, ""), isObject(value) ? (storable(value) as object) : {}];
   const mark = checked(`the mark "${type}"`, () => schema.markFromJSON({ type, attrs }));
   for (const [name, part] of Object.entries(attrs)) {
-    if (part !== null && !(name in mark.attrs)) run.report(path, "NOT_IN_SCHEMA", `the schema's mark "${type}" has no attribute "${name}"`);
+    if (part !== null && !(name in mark.attrs))
+      run.report(path, "NOT_IN_SCHEMA", `the schema's mark "${type}" has no attribute "${name}"`);
   }
   return Object.entries(encodeMarks([mark]))[0]!;
 }
@@ -41,24 +42,37 @@ function attributeOf(run: Run, type: Node["type"], name: string, piece: Piece, p
     if (piece.type !== "value") unsupported("an attribute must be a plain value");
     if (piece.value === undefined) return undefined;
     if (type.spec.attrs?.[name]) return storable(run.withAttachments(piece.value));
-    return piece.value === null ? undefined : notInSchema(`the schema's node "${type.name}" has no attribute "${name}"`);
+    return piece.value === null
+      ? undefined
+      : notInSchema(`the schema's node "${type.name}" has no attribute "${name}"`);
   });
 }
 
 /** A node without content for an element. */
 export function markupOf(run: Run, schema: Schema, { nodeName, entries }: Shared, path: YjsPath): Node {
-  const type = schema.nodes[nodeName ?? ""] ?? notInSchema(nodeName === undefined ? "this is not an element, but the schema expects one" : `the schema has no node "${nodeName}"`);
-  const values = [...entries].flatMap(([name, { live }]) => (live ? [{ name, id: live.id, value: attributeOf(run, type, name, live, path) }] : []));
+  const type =
+    schema.nodes[nodeName ?? ""] ??
+    notInSchema(
+      nodeName === undefined
+        ? "this is not an element, but the schema expects one"
+        : `the schema has no node "${nodeName}"`,
+    );
+  const values = [...entries].flatMap(([name, { live }]) =>
+    live ? [{ name, id: live.id, value: attributeOf(run, type, name, live, path) }] : [],
+  );
   const attrs = storable(Object.fromEntries(values.map(({ name, value }) => [name, value])));
   const node = checked(`the node "${type.name}"`, () => schema.nodeFromJSON({ type: type.name, attrs }));
-  for (const { name, id, value } of values) if (value !== undefined && run.added.has(id)) rememberAttribute(run, node, name, id, value);
+  for (const { name, id, value } of values)
+    if (value !== undefined && run.added.has(id)) rememberAttribute(run, node, name, id, value);
   return node;
 }
 
 /** The baseline of a block: the checksum of its type and attributes, or none for a plain paragraph. */
-export const markupSums = (node: Node): number[] => (node.hasMarkup(plainType(node.type.schema)) ? [] : [checksum([node.type.name, { ...node.attrs }])]);
+export const markupSums = (node: Node): number[] =>
+  node.hasMarkup(plainType(node.type.schema)) ? [] : [checksum([node.type.name, { ...node.attrs }])];
 
-export const isBaseline = ({ ledger }: Run, id: number | undefined, node: Node): boolean => ledger.baselineOf(id)[0] === markupSums(node)[0];
+export const isBaseline = ({ ledger }: Run, id: number | undefined, node: Node): boolean =>
+  ledger.baselineOf(id)[0] === markupSums(node)[0];
 
 /** Most attributes have their default value, which needs no checksum. */
 function rememberAttribute(run: Run, { type }: Node, name: string, id: number, value: unknown): void {
@@ -80,11 +94,18 @@ export function mergeAttributes(run: Run, { nodeName, entries }: Shared, node: N
     const isUnset = !live || (live.type === "value" && live.value === undefined);
     const value: unknown = isUnset ? spec?.default : attributeOf(run, type, name, live, path);
     if (!spec || (isUnset ? replaced.length === 0 : value === undefined)) continue;
-    const bases = (replaced.length > 0 ? replaced : [-1]).map((id) => ledger.checksums.get(id)?.[0] ?? checksum(spec.default));
+    const bases = (replaced.length > 0 ? replaced : [-1]).map(
+      (id) => ledger.checksums.get(id)?.[0] ?? checksum(spec.default),
+    );
     const isSettled = ledger.declined.has(live?.id) && replaced.length === 0;
     if (!isSettled && bases.includes(checksum(node.attrs[name]))) {
       const attrs = { ...node.attrs, [name]: value };
-      if (!run.attempt([...path, name], live?.id, () => checked("this value", () => type.schema.nodeFromJSON({ type: type.name, attrs })))) continue;
+      if (
+        !run.attempt([...path, name], live?.id, () =>
+          checked("this value", () => type.schema.nodeFromJSON({ type: type.name, attrs })),
+        )
+      )
+        continue;
       node = type.create(attrs, node.content, node.marks);
     } else if (!isSame(node.attrs[name], value) && (isSettled || !bases.includes(checksum(value)))) {
       run.decline([...path, name], live?.id, live ? plainValue(live) : null);

@@ -18,11 +18,19 @@ interface Output {
   report(path: YjsPath, code: string, message: string): void;
 }
 
-export function exportPage(text: DocText, schema: PageSchema, fragment: Y.XmlFragment, path: YjsPath, output: Output): void {
+export function exportPage(
+  text: DocText,
+  schema: PageSchema,
+  fragment: Y.XmlFragment,
+  path: YjsPath,
+  output: Output,
+): void {
   if (text.length === 0) return;
   const { doc } = new Page(schema as Schema, text);
-  for (const name of unknownNames(text, schema as Schema)) output.report(path, "NOT_IN_SCHEMA", `the page has the ${name}, which the schema lacks`);
-  if (!doc.hasMarkup(doc.type)) output.report(path, "UNSUPPORTED", "y-prosemirror does not store the attributes of a page");
+  for (const name of unknownNames(text, schema as Schema))
+    output.report(path, "NOT_IN_SCHEMA", `the page has the ${name}, which the schema lacks`);
+  if (!doc.hasMarkup(doc.type))
+    output.report(path, "UNSUPPORTED", "y-prosemirror does not store the attributes of a page");
   fragment.insert(0, childrenOf(doc, path, output));
 }
 
@@ -32,12 +40,19 @@ function childrenOf(parent: Node, path: YjsPath, output: Output): (Y.XmlElement 
     if (node.isText && groups.at(-1)?.[0]!.isText) groups.at(-1)!.push(node);
     else groups.push([node]);
   }
-  return groups.map((group, index) => (group[0]!.isText ? textOf(group, path, output) : elementOf(group[0]!, [...path, index], output)));
+  return groups.map((group, index) =>
+    group[0]!.isText ? textOf(group, path, output) : elementOf(group[0]!, [...path, index], output),
+  );
 }
 
 function textOf(nodes: readonly Node[], path: YjsPath, output: Output): Y.XmlText {
   const text = new Y.XmlText();
-  text.applyDelta(nodes.map((node) => ({ insert: node.text, attributes: Object.fromEntries(node.marks.map((mark) => [formatKey(mark), output.json(mark.attrs, path)])) })));
+  text.applyDelta(
+    nodes.map((node) => ({
+      insert: node.text,
+      attributes: Object.fromEntries(node.marks.map((mark) => [formatKey(mark), output.json(mark.attrs, path)])),
+    })),
+  );
   return text;
 }
 
@@ -53,7 +68,12 @@ function elementOf(node: Node, path: YjsPath, output: Output): Y.XmlElement {
     const isUnset = value === undefined || (value === null && node.type.spec.attrs?.[name]?.default === null);
     if (!isUnset) element.setAttribute(name, output.value(value, [...path, name]) as string);
   }
-  for (const { type } of node.marks) output.report(path, "UNSUPPORTED", `y-prosemirror stores marks only on text, so this "${node.type.name}" loses its "${type.name}"`);
+  for (const { type } of node.marks)
+    output.report(
+      path,
+      "UNSUPPORTED",
+      `y-prosemirror stores marks only on text, so this "${node.type.name}" loses its "${type.name}"`,
+    );
   element.insert(0, childrenOf(node, path, output));
   return element;
 }
@@ -64,12 +84,15 @@ function unknownNames(text: DocText, schema: Schema): Set<string> {
   const checkNode = (name: unknown, attrs: unknown): void => {
     const type = typeof name === "string" ? schema.nodes[name] : plainType(schema);
     if (!type) unknown.add(`node "${String(name)}"`);
-    else for (const [key, value] of Object.entries(attrs ?? {})) if (value !== null && !type.spec.attrs?.[key]) unknown.add(`attribute "${key}" of "${type.name}"`);
+    else
+      for (const [key, value] of Object.entries(attrs ?? {}))
+        if (value !== null && !type.spec.attrs?.[key]) unknown.add(`attribute "${key}" of "${type.name}"`);
   };
   for (const { insert, attributes = {} } of text.toDelta()) {
     if (typeof insert !== "string") checkNode(insert["type"] ?? "", insert["attrs"]);
     for (const { props } of decodeDescriptor(attributes[BLOCK]).path) checkNode(props["type"], underPrefix("@", props));
-    for (const name in attributes) if (!isStructural(name) && !schema.marks[name.split(":")[0]!]) unknown.add(`mark "${name.split(":")[0]}"`);
+    for (const name in attributes)
+      if (!isStructural(name) && !schema.marks[name.split(":")[0]!]) unknown.add(`mark "${name.split(":")[0]}"`);
   }
   return unknown;
 }

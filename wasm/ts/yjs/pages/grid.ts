@@ -36,7 +36,8 @@ export interface Grid extends Readonly<Record<Axis, ReadonlyMap<number, number>>
 }
 
 export const indexes = (from: number, count: number): number[] => Array.from({ length: count }, (_, i) => from + i);
-export const inverse = <K, V>(map: ReadonlyMap<K, V>): Map<V, K> => new Map([...map].map(([key, value]) => [value, key]));
+export const inverse = <K, V>(map: ReadonlyMap<K, V>): Map<V, K> =>
+  new Map([...map].map(([key, value]) => [value, key]));
 
 type Element = { readonly id: Id; readonly shared: Shared };
 const elementsIn = ({ pieces }: Shared): Element[] => pieces.filter((piece) => piece.type === "shared");
@@ -65,12 +66,25 @@ export class Votes {
   }
 }
 
-function areasOf<Cell>(rows: readonly { children: readonly Cell[] }[], span: (cell: Cell, name: string) => unknown): Map<Cell, Record<Axis, number[]>> {
+function areasOf<Cell>(
+  rows: readonly { children: readonly Cell[] }[],
+  span: (cell: Cell, name: string) => unknown,
+): Map<Cell, Record<Axis, number[]>> {
   const { columns } = place(rows, span);
-  return new Map(rows.flatMap(({ children }, row) => children.map((cell) => {
-    const [from, to] = columns.get(cell)!;
-    return [cell, { rows: indexes(row, Math.min(spanOf(span(cell, "rowspan")), rows.length - row)), columns: indexes(from, to - from) }] as const;
-  })));
+  return new Map(
+    rows.flatMap(({ children }, row) =>
+      children.map((cell) => {
+        const [from, to] = columns.get(cell)!;
+        return [
+          cell,
+          {
+            rows: indexes(row, Math.min(spanOf(span(cell, "rowspan")), rows.length - row)),
+            columns: indexes(from, to - from),
+          },
+        ] as const;
+      }),
+    ),
+  );
 }
 
 /** `table` is a stored table into which `element` has been merged. */
@@ -82,32 +96,58 @@ export function readGrid(run: Run, outline: Outline, table: Branch, element: Sha
     const live = shared.entries.get(name)?.live;
     return live && plainValue(live);
   });
-  const yjs = [...yjsAreas].map(([{ id, shared }, area]): YjsCell => ({ ...area, id, branch: branches.get(id), text: textOf(shared) }));
+  const yjs = [...yjsAreas].map(([{ id, shared }, area]): YjsCell => ({
+    ...area,
+    id,
+    branch: branches.get(id),
+    text: textOf(shared),
+  }));
   const twins = new Map(yjs.map((cell) => [cell.branch, cell]));
   const storedAreas = areasOf<Block>(table.block!.children, ({ node }, name) => node.attrs[name]);
-  const stored = slots.filter(({ value }) => value.block).map((slot): StoredCell => ({
-    ...storedAreas.get(slot.value.block!)!,
-    slot,
-    twin: twins.get(slot.value.successor ?? slot.value),
-    text: spelled(linesIn(slot.value).flatMap((line) => lettersBefore(run, outline, line))),
-  }));
+  const stored = slots
+    .filter(({ value }) => value.block)
+    .map((slot): StoredCell => ({
+      ...storedAreas.get(slot.value.block!)!,
+      slot,
+      twin: twins.get(slot.value.successor ?? slot.value),
+      text: spelled(linesIn(slot.value).flatMap((line) => lettersBefore(run, outline, line))),
+    }));
   const rowIndexes = new Map<Id | undefined, number>(yjsRows.map(({ id }, index) => [id, index]));
-  const rows = new Map(table.blocks.slots().flatMap(({ id, value: { block } }) => (block && rowIndexes.has(id) ? [[block.index, rowIndexes.get(id)!] as const] : [])));
+  const rows = new Map(
+    table.blocks
+      .slots()
+      .flatMap(({ id, value: { block } }) =>
+        block && rowIndexes.has(id) ? [[block.index, rowIndexes.get(id)!] as const] : [],
+      ),
+  );
   const sharedRows = inverse(rows);
-  const [ours, theirs] = [stored.filter((cell) => rows.has(cell.rows[0]!)), yjs.filter((cell) => sharedRows.has(cell.rows[0]!))];
-  const isResized = ({ markup, block }: Branch): boolean => ["colspan", "rowspan"].some((name) => markup.attrs[name] !== block!.node.attrs[name]);
-  const isReshaped = theirs.some(({ id }) => run.added.has(id)) || ours.some(({ slot }) => run.removed.has(slot.id) || isResized(slot.value));
+  const [ours, theirs] = [
+    stored.filter((cell) => rows.has(cell.rows[0]!)),
+    yjs.filter((cell) => sharedRows.has(cell.rows[0]!)),
+  ];
+  const isResized = ({ markup, block }: Branch): boolean =>
+    ["colspan", "rowspan"].some((name) => markup.attrs[name] !== block!.node.attrs[name]);
+  const isReshaped =
+    theirs.some(({ id }) => run.added.has(id)) ||
+    ours.some(({ slot }) => run.removed.has(slot.id) || isResized(slot.value));
   const columns = pairColumns(ours);
   // A column in which no cell of a shared row starts has no votes. It follows its left neighbour.
   const starts = (cells: readonly Area[], column: number): boolean => cells.some((cell) => cell.columns[0] === column);
   for (const from of indexes(0, widthOf(stored))) {
     const to = from === 0 ? 0 : (columns.get(from - 1) ?? Infinity) + 1;
-    if (!columns.has(from) && to < widthOf(yjs) && !inverse(columns).has(to) && !(starts(ours, from) && starts(theirs, to))) columns.set(from, to);
+    if (
+      !columns.has(from) &&
+      to < widthOf(yjs) &&
+      !inverse(columns).has(to) &&
+      !(starts(ours, from) && starts(theirs, to))
+    )
+      columns.set(from, to);
   }
   return { stored, yjs, rows, columns, isReshaped };
 }
 
-export const widthOf = (cells: readonly Area[]): number => cells.reduce((width, { columns }) => Math.max(width, columns.at(-1)! + 1), 0);
+export const widthOf = (cells: readonly Area[]): number =>
+  cells.reduce((width, { columns }) => Math.max(width, columns.at(-1)! + 1), 0);
 
 /** y-prosemirror confuses equal neighbours, such as empty cells, so a cell with distinct, unchanged text outvotes all of those. */
 function pairColumns(cells: readonly StoredCell[]): Map<number, number> {

@@ -39,8 +39,10 @@ export class PageMerger {
 
   #mergeContent(element: Shared, branch: Branch, path: YjsPath): void {
     branch.path = path;
-    if (branch.block && roleOf(branch.markup.type) === "table" && this.#hasEdits(element)) this.tables.set(branch, element);
-    if (branch.markup.inlineContent) this.#mergeInline((branch.units = this.#unitsOf(element, path)), branch, path, () => branch);
+    if (branch.block && roleOf(branch.markup.type) === "table" && this.#hasEdits(element))
+      this.tables.set(branch, element);
+    if (branch.markup.inlineContent)
+      this.#mergeInline((branch.units = this.#unitsOf(element, path)), branch, path, () => branch);
     else this.#mergeBlocks(element, { anchor: branch.blocks }, path, false);
   }
 
@@ -54,15 +56,25 @@ export class PageMerger {
       if (typeof index === "string") break;
       const [path, slot] = [[...parentPath, index], outline.blocks.get(piece.id)];
       if (piece.type === "deleted") {
-        for (const id of run.removed.idsIn(rangeOf(piece))) if (!originals.has(id)) this.#advance(insertion, outline.blocks.get(id));
+        for (const id of run.removed.idsIn(rangeOf(piece)))
+          if (!originals.has(id)) this.#advance(insertion, outline.blocks.get(id));
       } else if (piece.type !== "shared") run.report(path, "UNSUPPORTED", "this is not an XML element");
       else if (slot) {
         const before = slot.value.markup;
         slot.value.markup = mergeAttributes(run, piece.shared, before, path);
-        if (slot.value.markup !== before && isBaseline(run, piece.id, before)) run.baseline(piece.id, 1, markupSums(slot.value.markup));
+        if (slot.value.markup !== before && isBaseline(run, piece.id, before))
+          run.baseline(piece.id, 1, markupSums(slot.value.markup));
         this.#mergeContent(piece.shared, slot.value, path);
         this.#advance(insertion, slot);
-      } else if (run.added.has(piece.id)) this.#addBlock(piece.id, piece.shared, insertion, path, isOrphaned, outline.blocks.get(replaced.get(piece.id) ?? -1));
+      } else if (run.added.has(piece.id))
+        this.#addBlock(
+          piece.id,
+          piece.shared,
+          insertion,
+          path,
+          isOrphaned,
+          outline.blocks.get(replaced.get(piece.id) ?? -1),
+        );
       else this.#mergeLostBlock(piece.id, piece.shared, insertion, path);
     }
   }
@@ -80,10 +92,18 @@ export class PageMerger {
     return branch;
   }
 
-  #addBlock(id: Id, element: Shared, insertion: Insertion, path: YjsPath, isOrphaned: boolean, replaced: Slot<Branch> | undefined): void {
+  #addBlock(
+    id: Id,
+    element: Shared,
+    insertion: Insertion,
+    path: YjsPath,
+    isOrphaned: boolean,
+    replaced: Slot<Branch> | undefined,
+  ): void {
     const { run } = this;
     const markup = run.attempt(path, id, () => {
-      if (this.#schema.nodes[element.nodeName ?? ""]?.isInline) notInSchema(`the schema's node "${element.nodeName}" is inline, but this one is a block`);
+      if (this.#schema.nodes[element.nodeName ?? ""]?.isInline)
+        notInSchema(`the schema's node "${element.nodeName}" is inline, but this one is a block`);
       return markupOf(run, this.#schema, element, path);
     });
     if (!markup) return;
@@ -96,7 +116,8 @@ export class PageMerger {
     }
     // Only the content of a new cell outlives its deleted row or table.
     if (isOrphaned && ["row", "cell"].includes(roleOf(markup.type)!)) this.#mergeBlocks(element, insertion, path, true);
-    else if (!isOrphaned || !markup.inlineContent || element.pieces.length > 0) this.#mergeContent(element, this.#insert(insertion, id, id, newBranch(markup)), path);
+    else if (!isOrphaned || !markup.inlineContent || element.pieces.length > 0)
+      this.#mergeContent(element, this.#insert(insertion, id, id, newBranch(markup)), path);
   }
 
   /** The block was deleted, joined or unwrapped. New text goes beside its surviving neighbours, or else into a plain paragraph. */
@@ -105,15 +126,26 @@ export class PageMerger {
     this.run.hasAdapted ||= this.#hasEdits(element);
     const type = this.#schema.nodes[element.nodeName ?? ""];
     // The blocks of a cell that Driftwood has merged are in another cell, and new ones join them.
-    const survivor = roleOf(type) === "cell" && element.pieces.map((piece) => this.outline.blocks.get(piece.id)).find(Boolean);
+    const survivor =
+      roleOf(type) === "cell" && element.pieces.map((piece) => this.outline.blocks.get(piece.id)).find(Boolean);
     if (survivor && roleOf(owners.get(survivor.chain)?.value.markup.type) === "cell") {
       this.#advance(insertion, survivor);
-      return this.#mergeBlocks(element, { anchor: survivor.chain.slots().find(({ next }) => next === survivor) ?? survivor.chain }, path, true);
+      return this.#mergeBlocks(
+        element,
+        { anchor: survivor.chain.slots().find(({ next }) => next === survivor) ?? survivor.chain },
+        path,
+        true,
+      );
     }
     if (!type?.inlineContent) return this.#mergeBlocks(element, insertion, path, true);
     const units = this.#unitsOf(element, path);
     this.#mergeInline(units, undefined, path, () => {
-      if (this.run.ledger.deleted.has(id)) this.run.report(path, "CONFLICT", "another Yjs client deleted or replaced this block, so the text that was typed in it is a paragraph of its own");
+      if (this.run.ledger.deleted.has(id))
+        this.run.report(
+          path,
+          "CONFLICT",
+          "another Yjs client deleted or replaced this block, so the text that was typed in it is a paragraph of its own",
+        );
       return this.#insert(insertion, id, undefined, newBranch(plainType(this.#schema).create()));
     });
     const last = units.filter((unit) => glyphs.has(unit.id)).at(-1);
@@ -123,8 +155,10 @@ export class PageMerger {
   #unitsOf(element: Shared, path: YjsPath): Unit[] {
     const { run } = this;
     return element.pieces.flatMap((piece): Unit[] => {
-      if (piece.type === "deleted") return run.removed.idsIn(rangeOf(piece)).map((id) => ({ id, content: undefined, style: PLAIN }));
-      if (piece.type !== "shared" || piece.shared.kind !== "text") return [{ id: piece.id, content: piece, style: PLAIN }];
+      if (piece.type === "deleted")
+        return run.removed.idsIn(rangeOf(piece)).map((id) => ({ id, content: undefined, style: PLAIN }));
+      if (piece.type !== "shared" || piece.shared.kind !== "text")
+        return [{ id: piece.id, content: piece, style: PLAIN }];
       run.wrote(piece.id);
       return unitsOf(run, piece.shared, path, (key, value) => markOf(run, this.#schema, path, key, value));
     });
@@ -138,7 +172,8 @@ export class PageMerger {
     } else if (branch && skipsDeletion(run, units, branch.glyphs, glyphs)) run.reportSkippedDeletion(path);
     units.forEach(({ id, content }, index) => {
       const glyph = typeof content === "object" && content.type === "shared" ? glyphs.get(id)?.value : undefined;
-      if (typeof glyph?.insert === "object") glyph.insert = this.#mergeInlineNode(content as Piece & { shared: Shared }, glyph.insert, [...path, index]);
+      if (typeof glyph?.insert === "object")
+        glyph.insert = this.#mergeInlineNode(content as Piece & { shared: Shared }, glyph.insert, [...path, index]);
     });
     const start = (): Anchor<PageGlyph> => {
       const first = branch ? undefined : glyphs.get(units.find(({ id }) => glyphs.has(id))?.id ?? -1);
@@ -161,7 +196,10 @@ export class PageMerger {
   #mergeInlineNode({ id, shared }: { id: Id; shared: Shared }, current: Node, path: YjsPath): Node {
     const { run } = this;
     const node = mergeAttributes(run, shared, current, path);
-    const content = !node.isLeaf && this.#hasEdits(shared) && run.attempt(path, undefined, () => this.#wholeNode(shared, path).content);
+    const content =
+      !node.isLeaf &&
+      this.#hasEdits(shared) &&
+      run.attempt(path, undefined, () => this.#wholeNode(shared, path).content);
     if (!content || content.eq(node.content)) return node;
     if (run.ledger.checksums.get(id)?.[0] !== checksum(node.content.toJSON())) {
       run.decline(path, undefined, content.toJSON());
@@ -173,7 +211,11 @@ export class PageMerger {
 
   #hasEdits({ pieces }: Shared): boolean {
     const { added, removed } = this.run;
-    return pieces.some((piece) => [added, removed].some((set) => set.within(rangeOf(piece)).length > 0) || (piece.type === "shared" && this.#hasEdits(piece.shared)));
+    return pieces.some(
+      (piece) =>
+        [added, removed].some((set) => set.within(rangeOf(piece)).length > 0) ||
+        (piece.type === "shared" && this.#hasEdits(piece.shared)),
+    );
   }
 
   #wholeNode(element: Shared, path: YjsPath): Node {
@@ -181,7 +223,9 @@ export class PageMerger {
     const units = this.#unitsOf(element, path).filter(({ content }) => content !== undefined);
     const children = units.map(({ content, style }) => {
       if (typeof content === "string") return this.#schema.text(content, decodeMarks(this.#schema, style.marks));
-      return content?.type === "shared" ? this.#wholeNode(content.shared, path) : notInSchema("this node holds an embed");
+      return content?.type === "shared"
+        ? this.#wholeNode(content.shared, path)
+        : notInSchema("this node holds an embed");
     });
     const node = checked(`the content of "${type.name}"`, () => type.createChecked(attrs, children));
     storable(node.toJSON());

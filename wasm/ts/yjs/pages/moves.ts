@@ -34,7 +34,8 @@ export class Moves {
     grids: ReadonlyMap<Branch, Grid>,
     path: YjsPath,
   ) {
-    for (const [table, grid] of grids) for (const move of movedCells(run, grid)) this.#moveCell(move, table.path ?? path);
+    for (const [table, grid] of grids)
+      for (const move of movedCells(run, grid)) this.#moveCell(move, table.path ?? path);
     if (outline.root.block && run.added.size > 0 && run.removed.size > 0) this.#moveLines(path);
   }
 
@@ -43,7 +44,11 @@ export class Moves {
   }
 
   #report(path: YjsPath): void {
-    this.run.report(path, "CONFLICT", "Yjs moved or merged content that was also changed in Driftwood; check that each change is in the right cell or block");
+    this.run.report(
+      path,
+      "CONFLICT",
+      "Yjs moved or merged content that was also changed in Driftwood; check that each change is in the right cell or block",
+    );
   }
 
   #isOwn({ id }: Slot<unknown>): boolean {
@@ -55,7 +60,10 @@ export class Moves {
     const { run, outline } = this;
     return lettersBefore(run, outline, line).some(({ id }) => {
       const glyph = outline.glyphs.get(id);
-      return !run.matched.has(id) && (glyph?.chain !== line.glyphs || isRestyled(run.ledger, id, glyph.value.storedMarks ?? glyph.value.marks));
+      return (
+        !run.matched.has(id) &&
+        (glyph?.chain !== line.glyphs || isRestyled(run.ledger, id, glyph.value.storedMarks ?? glyph.value.marks))
+      );
     });
   }
 
@@ -66,13 +74,21 @@ export class Moves {
   #moveCell({ from, to, isGuess }: CellMove, path: YjsPath): void {
     const { run, outline } = this;
     const blocks = [from, ...descendants(from.value)].filter(({ value }) => value.block);
-    const ownGlyphs = (slot: Slot<Branch>): boolean[] => linesIn(slot.value).flatMap(({ glyphs }) => glyphs.slots().map((glyph) => this.#isOwn(glyph)));
+    const ownGlyphs = (slot: Slot<Branch>): boolean[] =>
+      linesIn(slot.value).flatMap(({ glyphs }) => glyphs.slots().map((glyph) => this.#isOwn(glyph)));
     // Text that a move or an undo in Driftwood has given new dots cannot be told from typing.
-    const isRewritten = ({ id, value }: Slot<Branch>): boolean => (wasMoved(value) || run.erased.has(id ?? -1)) && value.glyphs.slots().some((glyph) => glyph.id === undefined);
+    const isRewritten = ({ id, value }: Slot<Branch>): boolean =>
+      (wasMoved(value) || run.erased.has(id ?? -1)) && value.glyphs.slots().some((glyph) => glyph.id === undefined);
     if (!to || blocks.some(isRewritten)) return this.#report(path);
     if (this.#losesMarkup(from, to) || (isGuess && ownGlyphs(from).includes(true))) this.#report(path);
     if (to === from.value) return;
-    const added = from.value.blocks.slots().slice(1).filter((slot) => [slot, ...descendants(slot.value)].every((part) => this.#isOwn(part)) && !ownGlyphs(slot).includes(false));
+    const added = from.value.blocks
+      .slots()
+      .slice(1)
+      .filter(
+        (slot) =>
+          [slot, ...descendants(slot.value)].every((part) => this.#isOwn(part)) && !ownGlyphs(slot).includes(false),
+      );
     const carried = new Set(added.flatMap((slot) => [slot, ...descendants(slot.value)]));
     const lines = to.path ? linesIn(to).filter(({ units }) => units) : linesIn(to).slice(0, 1);
     const free = new Set(lines);
@@ -99,7 +115,11 @@ export class Moves {
     // Blocks with the same predecessor are inserted last to first.
     this.#pending.unshift(() => {
       const siblings = cell.blocks.slots();
-      carryBlock(this.run, slot, siblings.find(({ value }) => linesIn(value).some((line) => line === after)) ?? siblings.at(-1) ?? cell.blocks);
+      carryBlock(
+        this.run,
+        slot,
+        siblings.find(({ value }) => linesIn(value).some((line) => line === after)) ?? siblings.at(-1) ?? cell.blocks,
+      );
       (slot.chain.slots().find(({ next }) => next === slot) ?? slot.chain).next = slot.next;
     });
   }
@@ -107,20 +127,32 @@ export class Moves {
   /** Finds the lines that Yjs has rewritten with one another's text. */
   #moveLines(path: YjsPath): void {
     const changed = descendants(this.outline.root)
-      .filter(({ value }) => value.markup.inlineContent && (value.units?.some(({ id, content }) => content === undefined || this.run.added.has(id)) ?? true))
-      .map((slot) => ({ slot, before: spelled(lettersBefore(this.run, this.outline, slot.value)), after: spelled(lettersAfter(slot.value)) }))
+      .filter(
+        ({ value }) =>
+          value.markup.inlineContent &&
+          (value.units?.some(({ id, content }) => content === undefined || this.run.added.has(id)) ?? true),
+      )
+      .map((slot) => ({
+        slot,
+        before: spelled(lettersBefore(this.run, this.outline, slot.value)),
+        after: spelled(lettersAfter(slot.value)),
+      }))
       .filter(({ before, after }) => before !== after);
     const [sources, targets] = [groupBy(changed, ({ before }) => before), groupBy(changed, ({ after }) => after)];
-    const texts = new Set([...sources.keys()].filter((text) => text && sources.get(text)!.length === 1 && targets.get(text)?.length === 1));
+    const texts = new Set(
+      [...sources.keys()].filter((text) => text && sources.get(text)!.length === 1 && targets.get(text)?.length === 1),
+    );
     // A move only permutes texts. In a renumbered list, lines also take their neighbours' texts, but the first or last text has no partner.
     const pending = [...changed];
     for (const { before, after } of pending) {
       if (before === "" || after === "" || (texts.has(before) && texts.has(after))) continue;
-      for (const text of [before, after]) if (texts.delete(text)) pending.push(...sources.get(text)!, ...targets.get(text)!);
+      for (const text of [before, after])
+        if (texts.delete(text)) pending.push(...sources.get(text)!, ...targets.get(text)!);
     }
     for (const { slot, before, after } of changed) {
       const target = targets.get(before)?.[0]!.slot.value;
-      if (after && texts.has(before) && !this.#handled.has(slot.value)) this.#moveLine(slot, target, target?.path ?? path);
+      if (after && texts.has(before) && !this.#handled.has(slot.value))
+        this.#moveLine(slot, target, target?.path ?? path);
     }
   }
 
@@ -129,7 +161,10 @@ export class Moves {
     this.#handled.add(line);
     if (!to) return this.#report(path);
     const [before, after] = [lettersBefore(run, this.outline, line), lettersAfter(to)];
-    const [isSame, counts] = [isSameText(before, after), new Map<unknown, number>(before.map(({ id }, i) => [id, i + 1]))];
+    const [isSame, counts] = [
+      isSameText(before, after),
+      new Map<unknown, number>(before.map(({ id }, i) => [id, i + 1])),
+    ];
     // The typing, by the number of letters before it in the target.
     const typing = new Map<number, GlyphSlot[]>();
     let count = isSame ? 0 : after.length;
@@ -143,7 +178,14 @@ export class Moves {
     this.targets.set(line, to);
     this.#pending.push(() => {
       const glyphs = new Map(to.glyphs.slots().map((glyph) => [glyph.id, glyph]));
-      for (const [length, typed] of typing) carry(run, typed, after.slice(0, length).reduce<Anchor<GlyphSlot["value"]>>((last, { id }) => glyphs.get(id) ?? last, to.glyphs));
+      for (const [length, typed] of typing)
+        carry(
+          run,
+          typed,
+          after
+            .slice(0, length)
+            .reduce<Anchor<GlyphSlot["value"]>>((last, { id }) => glyphs.get(id) ?? last, to.glyphs),
+        );
       run.hasAdapted ||= typing.size > 0;
       if ((typing.size > 0 && !isSame) || this.#hasOtherEdits(line) || this.#losesMarkup(from, to)) this.#report(path);
     });

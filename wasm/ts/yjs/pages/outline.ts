@@ -40,18 +40,28 @@ export interface Outline {
   readonly owners: ReadonlyMap<object, Slot<Branch>>;
 }
 
-export const newBranch = (markup: Node, path?: YjsPath): Branch => ({ markup, blocks: new Chain(), glyphs: new Chain(), ...(path && { path }) });
+export const newBranch = (markup: Node, path?: YjsPath): Branch => ({
+  markup,
+  blocks: new Chain(),
+  glyphs: new Chain(),
+  ...(path && { path }),
+});
 
-export const descendants = ({ blocks }: Branch): Slot<Branch>[] => blocks.slots().flatMap((slot) => [slot, ...descendants(slot.value)]);
+export const descendants = ({ blocks }: Branch): Slot<Branch>[] =>
+  blocks.slots().flatMap((slot) => [slot, ...descendants(slot.value)]);
 
 export const wasMoved = ({ block }: Branch): boolean => block !== undefined && tokenOf(block) !== undefined;
 
 /** An imported block's ID spells the ID of its Yjs element, so the ledger need not list it. */
-export const blockIdOf = ({ source }: Run, id: Id): string => `${source.clients.clientOf(id).toString(36)}-${clockOf(id).toString(36)}`;
+export const blockIdOf = ({ source }: Run, id: Id): string =>
+  `${source.clients.clientOf(id).toString(36)}-${clockOf(id).toString(36)}`;
 
 export function elementOf({ source, ledger }: Run, block: string): Id | undefined {
   const [, client, clock] = /^([\da-z]{1,11})-([\da-z]{1,6})$/.exec(block) ?? [];
-  return ledger.aliases.get(block) ?? (client === undefined ? undefined : source.clients.id(parseInt(client, 36), parseInt(clock!, 36)));
+  return (
+    ledger.aliases.get(block) ??
+    (client === undefined ? undefined : source.clients.id(parseInt(client, 36), parseInt(clock!, 36)))
+  );
 }
 
 /** The characters of a page by their offset. */
@@ -75,7 +85,11 @@ export function glyphsOf(line: Block, characters: readonly Character[]): StoredG
 }
 
 export function readOutline(run: Run, page: Page): Outline {
-  const [blocks, glyphs, owners] = [new Map<Id, Slot<Branch>>(), new Map<Id, Slot<PageGlyph>>(), new Map<object, Slot<Branch>>()];
+  const [blocks, glyphs, owners] = [
+    new Map<Id, Slot<Branch>>(),
+    new Map<Id, Slot<PageGlyph>>(),
+    new Map<object, Slot<Branch>>(),
+  ];
   const characters = charactersByOffset(page);
   const read = (block: Block): Branch => {
     const branch: Branch = {

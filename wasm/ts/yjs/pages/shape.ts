@@ -20,7 +20,12 @@ export function shapePage(run: Run, root: Branch, grids: ReadonlyMap<Branch, Gri
       host.children.push(misfit);
       if (fit(run, host, path).length === 0) continue;
     }
-    if (misfit.children.length === 0) run.report(misfit.path ?? path, "NOT_IN_SCHEMA", `the schema has no place for this "${misfit.markup.type.name}", so it was left out`);
+    if (misfit.children.length === 0)
+      run.report(
+        misfit.path ?? path,
+        "NOT_IN_SCHEMA",
+        `the schema has no place for this "${misfit.markup.type.name}", so it was left out`,
+      );
     page.children.push(...misfit.children);
     misfits.unshift(...fit(run, page, path));
   }
@@ -28,7 +33,13 @@ export function shapePage(run: Run, root: Branch, grids: ReadonlyMap<Branch, Gri
 }
 
 /** Returns a branch without its deleted content, and whether it has lost any. A deleted block stays if it holds Driftwood's edits. */
-function prune(run: Run, branch: Branch, id: Id | undefined, grids: ReadonlyMap<Branch, Grid>, pagePath: YjsPath): [shape: Shape, hasLost: boolean] {
+function prune(
+  run: Run,
+  branch: Branch,
+  id: Id | undefined,
+  grids: ReadonlyMap<Branch, Grid>,
+  pagePath: YjsPath,
+): [shape: Shape, hasLost: boolean] {
   const { markup, block, path } = branch;
   const all = branch.glyphs.slots();
   const [glyphs, children] = [all.filter((slot) => !run.removed.has(slot.id) && !slot.value.isDropped), [] as Shape[]];
@@ -44,10 +55,17 @@ function prune(run: Run, branch: Branch, id: Id | undefined, grids: ReadonlyMap<
     previous = slot.value;
   }
   if (run.removed.has(id) && wasMoved(branch) && glyphs.length > 0) {
-    run.report(pagePath, "CONFLICT", `the "${markup.type.name}" at position ${block!.pos} was deleted in Yjs, but stays because it was moved in Driftwood`);
-  } else if (run.removed.has(id) && glyphs.length > 0 && !hasLost && run.erased.size > 0) run.reportSkippedDeletion(pagePath);
+    run.report(
+      pagePath,
+      "CONFLICT",
+      `the "${markup.type.name}" at position ${block!.pos} was deleted in Yjs, but stays because it was moved in Driftwood`,
+    );
+  } else if (run.removed.has(id) && glyphs.length > 0 && !hasLost && run.erased.size > 0)
+    run.reportSkippedDeletion(pagePath);
   // A split or a wrap in Driftwood puts imported content into a block that Yjs does not know.
-  const isRemoved = run.removed.has(id) || (hasLost && (id === undefined ? roleOf(markup.type) !== "cell" : run.source.deleted.has(id)));
+  const isRemoved =
+    run.removed.has(id) ||
+    (hasLost && (id === undefined ? roleOf(markup.type) !== "cell" : run.source.deleted.has(id)));
   const shape: Shape = { markup, children, glyphs, id, block, path, isRemoved };
   if (roleOf(markup.type) === "table") alignColumns(run, shape, grids.get(branch), path ?? pagePath);
   return [shape, hasLost];
@@ -59,7 +77,8 @@ function isHollow({ markup: { type }, children }: Shape): boolean {
   return !type.inlineContent && children.length === 0 && !type.contentMatch.validEnd;
 }
 
-const holdsLiveElement = ({ children }: Shape): boolean => children.some((child) => child.path !== undefined || holdsLiveElement(child));
+const holdsLiveElement = ({ children }: Shape): boolean =>
+  children.some((child) => child.path !== undefined || holdsLiveElement(child));
 
 /** Makes the content of a shape valid, and returns the blocks that have no place in it. Its parent takes them next. */
 function fit(run: Run, shape: Shape, pagePath: YjsPath): Shape[] {
@@ -68,8 +87,15 @@ function fit(run: Run, shape: Shape, pagePath: YjsPath): Shape[] {
   if (type.inlineContent) {
     shape.glyphs = shape.glyphs.filter(({ isNew, value: { insert } }, i, all) => {
       const own = typeof insert === "string" ? type.schema.nodes["text"]! : insert.type;
-      const next = match.matchType(own) ?? (own.isText && match !== type.contentMatch && typeof all[i - 1]?.value.insert === "string" ? match : null);
-      if (!next && isNew) run.report(shape.path ?? pagePath, "NOT_IN_SCHEMA", `a "${type.name}" cannot hold a "${own.name}", so that was left out`);
+      const next =
+        match.matchType(own) ??
+        (own.isText && match !== type.contentMatch && typeof all[i - 1]?.value.insert === "string" ? match : null);
+      if (!next && isNew)
+        run.report(
+          shape.path ?? pagePath,
+          "NOT_IN_SCHEMA",
+          `a "${type.name}" cannot hold a "${own.name}", so that was left out`,
+        );
       match = next ?? match;
       return next !== null || !isNew;
     });
@@ -78,7 +104,12 @@ function fit(run: Run, shape: Shape, pagePath: YjsPath): Shape[] {
   const [pending, children, misfits]: [Shape[], Shape[], Shape[]] = [shape.children.reverse(), [], []];
   for (let child = pending.pop(); child; child = pending.pop()) {
     const [last, fits] = [children.at(-1), match.matchType(child.markup.type) !== null];
-    if (!fits && !shape.block && shape.path) run.report(child.path ?? pagePath, "NOT_IN_SCHEMA", `the schema allows no "${child.markup.type.name}" here, so it was moved or wrapped`);
+    if (!fits && !shape.block && shape.path)
+      run.report(
+        child.path ?? pagePath,
+        "NOT_IN_SCHEMA",
+        `the schema allows no "${child.markup.type.name}" here, so it was moved or wrapped`,
+      );
     if (!fits && last?.markup.type === child.markup.type && child.children.length > 0) {
       last.children.push(...child.children);
       pending.push(...fit(run, last, pagePath).reverse());
@@ -101,6 +132,8 @@ function fit(run: Run, shape: Shape, pagePath: YjsPath): Shape[] {
 function fitting(match: ContentMatch, shape: Shape): Shape[] | undefined {
   const before = match.fillBefore(Fragment.from(shape.markup));
   if (before) return [...before.content.map(filler), shape];
-  const wrapped = match.findWrapping(shape.markup.type)?.reduceRight<Shape>((inner, type) => ({ markup: type.create(), children: [inner], glyphs: [] }), shape);
+  const wrapped = match
+    .findWrapping(shape.markup.type)
+    ?.reduceRight<Shape>((inner, type) => ({ markup: type.create(), children: [inner], glyphs: [] }), shape);
   return wrapped && [wrapped];
 }

@@ -23,7 +23,9 @@ export function storePage(run: Run, page: Page, shape: Shape, path: YjsPath): vo
   if (builder.hunks.length === 0 && doc.eq(page.doc)) return;
 
   // An import must be deterministic, so the Yjs state takes the place of randomness.
-  const salt = digest(run.added.ranges.map(([start, end]) => blockIdOf(run, start) + (end - start)).join() + run.removed.size);
+  const salt = digest(
+    run.added.ranges.map(([start, end]) => blockIdOf(run, start) + (end - start)).join() + run.removed.size,
+  );
   let count = 0;
   page.random = () => salt / 2 ** 32;
   write(page, doc, builder.hunks, (block) => {
@@ -35,7 +37,11 @@ export function storePage(run: Run, page: Page, shape: Shape, path: YjsPath): vo
   const difference = firstDifference(doc, page.doc, path);
   run.verify(difference ?? path, !difference);
   const characters = charactersByOffset(page);
-  linkGlyphs(run, builder.glyphs, page.blocks.lines.flatMap((line) => glyphsOf(line, characters)));
+  linkGlyphs(
+    run,
+    builder.glyphs,
+    page.blocks.lines.flatMap((line) => glyphsOf(line, characters)),
+  );
   linkBlocks(run, shape, page.blocks.root, characters);
 }
 
@@ -57,14 +63,17 @@ class Builder {
   /** Passes `length` positions, which were at `old` in the page. Content that has changed its order is written anew. */
   keep(old: number | undefined, length = 1): void {
     if (old !== undefined && old >= this.#keptA) {
-      if (old > this.#keptA || this.#pos > this.#keptB) this.hunks.push({ fromA: this.#keptA, toA: old, fromB: this.#keptB, toB: this.#pos });
+      if (old > this.#keptA || this.#pos > this.#keptB)
+        this.hunks.push({ fromA: this.#keptA, toA: old, fromB: this.#keptB, toB: this.#pos });
       [this.#keptA, this.#keptB] = [old + length, this.#pos + length];
     }
     this.#pos += length;
   }
 
   build(shape: Shape): Node {
-    const content = shape.markup.inlineContent ? this.#inline(shape) : shape.children.map((child) => this.#block(child));
+    const content = shape.markup.inlineContent
+      ? this.#inline(shape)
+      : shape.children.map((child) => this.#block(child));
     const node = shape.markup.copy(Fragment.fromArray(content));
     // The writer skips the nodes that it knows by identity.
     return shape.block?.node.eq(node) ? shape.block.node : node;
@@ -86,13 +95,17 @@ class Builder {
       this.glyphs.push(slot);
       this.keep(pos, widthOf(insert));
       if (typeof insert !== "string") this.#pos += insert.nodeSize - 1;
-      if (typeof insert === "string" && typeof last?.insert === "string" && isSame(last.marks, marks)) last.insert += insert;
+      if (typeof insert === "string" && typeof last?.insert === "string" && isSame(last.marks, marks))
+        last.insert += insert;
       else parts.push({ insert, marks });
     }
     return parts.map(({ insert, marks }) => {
       const allowed = type.allowedMarks(decodeMarks(type.schema, marks));
-      const lost = Object.keys(marks).map((name) => name.split(":")[0]).filter((name) => !allowed.some((mark) => mark.type.name === name));
-      for (const name of lost) this.run.report(path, "NOT_IN_SCHEMA", `the schema excludes the mark "${name}" here, so it was left out`);
+      const lost = Object.keys(marks)
+        .map((name) => name.split(":")[0])
+        .filter((name) => !allowed.some((mark) => mark.type.name === name));
+      for (const name of lost)
+        this.run.report(path, "NOT_IN_SCHEMA", `the schema excludes the mark "${name}" here, so it was left out`);
       return typeof insert === "string" ? type.schema.text(insert, allowed) : insert.mark(allowed);
     });
   }
@@ -113,11 +126,17 @@ function linkGlyphs(run: Run, wanted: readonly Slot<PageGlyph>[], read: readonly
   wanted.forEach(({ id, isNew, value }, i) => {
     if (isNew) run.wrote(id!, widthOf(value.insert));
     const dot = wanted.length === read.length ? read[i]!.stored : undefined;
-    if (id !== undefined && dot && (dot.replica !== value.stored?.replica || dot.seq !== value.stored.seq)) run.link(id, dot);
+    if (id !== undefined && dot && (dot.replica !== value.stored?.replica || dot.seq !== value.stored.seq))
+      run.link(id, dot);
   });
 }
 
-function linkBlocks(run: Run, { id, markup, children, block: old }: Shape, block: Block | undefined, characters: readonly Character[]): void {
+function linkBlocks(
+  run: Run,
+  { id, markup, children, block: old }: Shape,
+  block: Block | undefined,
+  characters: readonly Character[],
+): void {
   if (block?.node.type !== markup.type) return;
   if (id !== undefined && block.id !== "" && elementOf(run, block.id) !== id) run.alias(block.id, id);
   const end = block.extent?.end;

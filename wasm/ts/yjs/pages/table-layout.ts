@@ -23,24 +23,44 @@ const stays = (cell: Shape): boolean => !cell.isRemoved || hasContent(cell);
 export function alignColumns(run: Run, table: Shape, grid: Grid | undefined, path: YjsPath): void {
   const rows = table.children.filter(({ markup }) => roleOf(markup.type) === "row");
   if (grid && rows.some((row) => !row.children.every(isCell) && hasMergedAway(row, grid))) {
-    run.report(path, "CONFLICT", "Yjs added content to a cell that was merged with another in Driftwood, so that content now follows the table");
+    run.report(
+      path,
+      "CONFLICT",
+      "Yjs added content to a cell that was merged with another in Driftwood, so that content now follows the table",
+    );
   }
-  const isAsStored = !grid?.isReshaped && rows.length === table.block?.children.length && rows.every(({ block, isRemoved }) => block && !isRemoved);
+  const isAsStored =
+    !grid?.isReshaped &&
+    rows.length === table.block?.children.length &&
+    rows.every(({ block, isRemoved }) => block && !isRemoved);
   if (grid && !isAsStored && !isAsInYjs(rows, grid)) new Layout(run, rows, grid, path).apply();
   else for (const row of rows) row.children = row.children.filter(stays);
 }
 
 /** Whether the stored table lacks a cell of a row, although it has that cell's column. */
 function hasMergedAway({ path }: Shape, grid: Grid): boolean {
-  return grid.yjs.some(({ branch, rows, columns }) => !branch && rows[0] === path?.at(-1) && inverse(grid.columns).has(columns[0]!));
+  return grid.yjs.some(
+    ({ branch, rows, columns }) => !branch && rows[0] === path?.at(-1) && inverse(grid.columns).has(columns[0]!),
+  );
 }
 
 function isAsInYjs(rows: readonly Shape[], { yjs }: Grid): boolean {
-  const { columns } = place<Shape>(rows.map((row) => ({ children: cellsOf(row).filter(stays) })), ({ markup }, name) => markup.attrs[name]);
-  return columns.size === yjs.length && [...columns].every(([{ id, markup }, [from, to]], i) => {
-    const cell = yjs[i]!;
-    return id === cell.id && from === cell.columns[0] && to - from === cell.columns.length && spanOf(markup.attrs["rowspan"]) === cell.rows.length;
-  });
+  const { columns } = place<Shape>(
+    rows.map((row) => ({ children: cellsOf(row).filter(stays) })),
+    ({ markup }, name) => markup.attrs[name],
+  );
+  return (
+    columns.size === yjs.length &&
+    [...columns].every(([{ id, markup }, [from, to]], i) => {
+      const cell = yjs[i]!;
+      return (
+        id === cell.id &&
+        from === cell.columns[0] &&
+        to - from === cell.columns.length &&
+        spanOf(markup.attrs["rowspan"]) === cell.rows.length
+      );
+    })
+  );
 }
 
 function resized(cell: Shape, colspan: number, rowspan: number): Shape {
@@ -73,22 +93,33 @@ class Layout {
     const { rows } = this;
     const claims = rows.map((row) => cellsOf(row).map((cell) => this.#claim(cell)));
     const columns = this.#columns(claims.flat());
-    const starts = claims.map((row) => row.map((claim) => columns.findIndex((column) => claim.columns.includes(column))));
+    const starts = claims.map((row) =>
+      row.map((claim) => columns.findIndex((column) => claim.columns.includes(column))),
+    );
     const owners = rows.map((): (Shape | undefined)[] => []);
     const placed = rows.map((): Shape[] => []);
-    const isFree = (y: number, x: number): boolean => !owners[y]![x] && !claims[y]!.some(({ cell }, i) => starts[y]![i] === x && !cell.isRemoved);
+    const isFree = (y: number, x: number): boolean =>
+      !owners[y]![x] && !claims[y]!.some(({ cell }, i) => starts[y]![i] === x && !cell.isRemoved);
     // A cell that Yjs has deleted only fills a gap.
     for (const isRemoved of [false, true]) {
-      claims.forEach((row, y) => row.forEach((claim, i) => {
-        const x = starts[y]![i]!;
-        if (x < 0 || Boolean(claim.cell.isRemoved) !== isRemoved) return;
-        if (owners[y]![x]) return this.#join(owners[y]![x], claim.cell);
-        let [width, height] = [1, 1];
-        while (claim.columns.includes(columns[x + width]!) && isFree(y, x + width)) width += 1;
-        while (rows[y + height] && claim.covers(rows[y + height]!) && indexes(x, width).every((column) => isFree(y + height, column))) height += 1;
-        placed[y]![x] = resized(claim.cell, width, height);
-        for (const covered of owners.slice(y, y + height)) for (const column of indexes(x, width)) covered[column] = placed[y]![x];
-      }));
+      claims.forEach((row, y) =>
+        row.forEach((claim, i) => {
+          const x = starts[y]![i]!;
+          if (x < 0 || Boolean(claim.cell.isRemoved) !== isRemoved) return;
+          if (owners[y]![x]) return this.#join(owners[y]![x], claim.cell);
+          let [width, height] = [1, 1];
+          while (claim.columns.includes(columns[x + width]!) && isFree(y, x + width)) width += 1;
+          while (
+            rows[y + height] &&
+            claim.covers(rows[y + height]!) &&
+            indexes(x, width).every((column) => isFree(y + height, column))
+          )
+            height += 1;
+          placed[y]![x] = resized(claim.cell, width, height);
+          for (const covered of owners.slice(y, y + height))
+            for (const column of indexes(x, width)) covered[column] = placed[y]![x];
+        }),
+      );
     }
     rows.forEach((row, y) => {
       const type = cellsOf(row).at(-1)?.markup.type ?? row.markup.type.contentMatch.defaultType!;
@@ -98,7 +129,11 @@ class Layout {
   }
 
   #report(): void {
-    this.run.report(this.path, "CONFLICT", "Yjs added or replaced cells of a table that was also changed elsewhere; check that each cell is in its column");
+    this.run.report(
+      this.path,
+      "CONFLICT",
+      "Yjs added or replaced cells of a table that was also changed elsewhere; check that each cell is in its column",
+    );
   }
 
   #join(owner: Shape, cell: Shape): void {
@@ -109,14 +144,23 @@ class Layout {
 
   #claim(cell: Shape): Claim {
     const [stored, yjs] = [this.#stored.get(cell.block), this.#yjs.get(cell.id)];
-    const [ours, theirs]: [readonly Column[], Column[]] = [stored?.columns ?? [], yjs?.columns.map((index) => this.#yjsColumns[index]!) ?? []];
+    const [ours, theirs]: [readonly Column[], Column[]] = [
+      stored?.columns ?? [],
+      yjs?.columns.map((index) => this.#yjsColumns[index]!) ?? [],
+    ];
     const isResized = (name: string): boolean => cell.markup.attrs[name] !== cell.block?.node.attrs[name];
     let columns = [...ours, ...theirs];
     if (stored && !this.grid.isReshaped) columns = [...ours];
     // y-prosemirror has used the element for another cell.
     else if (yjs && !theirs.some((column) => ours.includes(column))) columns = theirs;
-    else if (yjs && (isResized("colspan") || ours.length === theirs.length)) columns = [...theirs, ...ours.filter((column) => !this.#yjsColumns.includes(column))];
-    return { cell, columns, covers: ({ block, path }) => Boolean(stored?.rows.includes(block?.index ?? -1) || yjs?.rows.includes(Number(path?.at(-1)))) };
+    else if (yjs && (isResized("colspan") || ours.length === theirs.length))
+      columns = [...theirs, ...ours.filter((column) => !this.#yjsColumns.includes(column))];
+    return {
+      cell,
+      columns,
+      covers: ({ block, path }) =>
+        Boolean(stored?.rows.includes(block?.index ?? -1) || yjs?.rows.includes(Number(path?.at(-1)))),
+    };
   }
 
   /** The columns of both sides in order. One that a side has deleted stays only for content that has no other. */
@@ -131,13 +175,22 @@ class Layout {
     });
     const sharedRows = inverse(grid.rows);
     const deleted = new Set<Column | undefined>([
-      ...grid.stored.filter(({ slot, columns }) => run.source.known.has(slot.id) && !grid.columns.has(columns[0]!) && grid.isReshaped).map(({ columns }) => columns[0]),
-      ...grid.yjs.filter(({ branch, rows }) => !branch && sharedRows.has(rows[0]!)).map(({ columns }) => `yjs ${columns[0]}`),
+      ...grid.stored
+        .filter(
+          ({ slot, columns }) => run.source.known.has(slot.id) && !grid.columns.has(columns[0]!) && grid.isReshaped,
+        )
+        .map(({ columns }) => columns[0]),
+      ...grid.yjs
+        .filter(({ branch, rows }) => !branch && sharedRows.has(rows[0]!))
+        .map(({ columns }) => `yjs ${columns[0]}`),
     ]);
     const isUnpaired = (row: Shape[]): boolean =>
-      row.some(({ id, block }) => !block && typeof this.#yjsColumns[this.#yjs.get(id)?.columns[0] ?? -1] === "string") && row.some(({ block, isRemoved }) => isRemoved && deleted.has(this.#stored.get(block)?.columns[0]));
+      row.some(
+        ({ id, block }) => !block && typeof this.#yjsColumns[this.#yjs.get(id)?.columns[0] ?? -1] === "string",
+      ) && row.some(({ block, isRemoved }) => isRemoved && deleted.has(this.#stored.get(block)?.columns[0]));
     if (this.rows.map(cellsOf).some(isUnpaired)) this.#report();
-    for (const { cell, columns } of claims) if (hasContent(cell) && columns.every((column) => deleted.has(column))) deleted.delete(columns[0]);
+    for (const { cell, columns } of claims)
+      if (hasContent(cell) && columns.every((column) => deleted.has(column))) deleted.delete(columns[0]);
     return all.filter((column) => !deleted.has(column));
   }
 }

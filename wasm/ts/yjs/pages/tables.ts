@@ -13,7 +13,11 @@ export function replacedCells({ added, removed }: Run, row: Shared): Map<Id, Id>
     else if (added.has(piece.id)) fresh.push(piece.id);
     else stretches.push([[], []]);
   }
-  return new Map(stretches.flatMap(([fresh, old]) => (fresh.length === old.length ? fresh.map((id, i) => [id, old[i]!] as const) : [])));
+  return new Map(
+    stretches.flatMap(([fresh, old]) =>
+      fresh.length === old.length ? fresh.map((id, i) => [id, old[i]!] as const) : [],
+    ),
+  );
 }
 
 /** Gives a new cell the column of the one that it replaces, and what is left of that one's content. */
@@ -21,6 +25,10 @@ export function joinCells(run: Run, old: Shape, cell: Shape): Shape {
   if (!hasContent(old)) return { ...cell, block: old.block };
   run.hasAdapted = true;
   if (!hasContent(cell)) return { ...cell, block: old.block, children: old.children };
-  run.report(cell.path!, "CONFLICT", "Yjs replaced this cell, so what was added to it in Driftwood is now at its end; check the cell");
+  run.report(
+    cell.path!,
+    "CONFLICT",
+    "Yjs replaced this cell, so what was added to it in Driftwood is now at its end; check the cell",
+  );
   return { ...cell, block: old.block, children: [...cell.children, ...old.children] };
 }

@@ -19,6 +19,11 @@ export interface Shape {
 }
 
 /** The shape of a node without text that only the schema requires. */
-export const filler = (markup: Node): Shape => ({ markup, children: markup.inlineContent ? [] : markup.children.map(filler), glyphs: [] });
+export const filler = (markup: Node): Shape => ({
+  markup,
+  children: markup.inlineContent ? [] : markup.children.map(filler),
+  glyphs: [],
+});
 
-export const hasContent = ({ markup, glyphs, children }: Shape): boolean => markup.isLeaf || glyphs.length > 0 || children.some(hasContent);
+export const hasContent = ({ markup, glyphs, children }: Shape): boolean =>
+  markup.isLeaf || glyphs.length > 0 || children.some(hasContent);

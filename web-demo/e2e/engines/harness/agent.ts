@@ -35,7 +35,10 @@ export type Message = { id: number; value?: unknown; error?: string } | { report
 /** This function is sent to the page as text, so it cannot refer to the rest of the module. */
 function agent(controlUrl: string): void {
   const tab = new URLSearchParams(location.search).get("tab");
-  const load = <T>(path: string) => (): Promise<T> => import(path) as Promise<T>;
+  const load =
+    <T>(path: string) =>
+    (): Promise<T> =>
+      import(path) as Promise<T>;
   /** Identifies the time from a `pageshow` to the next `pagehide`. */
   let visit = 0;
   let socket: WebSocket | undefined;
@@ -44,7 +47,11 @@ function agent(controlUrl: string): void {
     if (socket?.readyState === WebSocket.OPEN) socket.send(JSON.stringify(message));
   };
   const describe = (error: unknown): string => {
-    const { code, name, message = String(error) } = Object(error) as { code?: unknown; name?: string; message?: string };
+    const {
+      code,
+      name,
+      message = String(error),
+    } = Object(error) as { code?: unknown; name?: string; message?: string };
     return `${typeof code === "string" ? code : name}: ${message}`;
   };
 
@@ -107,7 +114,9 @@ function agent(controlUrl: string): void {
   addEventListener("unhandledrejection", ({ reason }) => send({ uncaught: describe(reason) }));
 }
 
-export const agentScript = (controlPort: number): string => `<script>(${agent.toString()})("ws://127.0.0.1:${controlPort}/")</script>`;
+export const agentScript = (controlPort: number): string =>
+  `<script>(${agent.toString()})("ws://127.0.0.1:${controlPort}/")</script>`;
 
 /** A page that has only the agent. */
-export const emptyPage = (controlPort: number): string => `<!doctype html><meta charset="utf-8"><link rel="icon" href="data:,">${agentScript(controlPort)}<body>`;
+export const emptyPage = (controlPort: number): string =>
+  `<!doctype html><meta charset="utf-8"><link rel="icon" href="data:,">${agentScript(controlPort)}<body>`;

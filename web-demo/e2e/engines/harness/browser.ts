@@ -32,7 +32,10 @@ export class Browser {
     else response.writeHead(403).end();
   });
 
-  private constructor(readonly engine: EngineName, private readonly isPrivate: boolean) {}
+  private constructor(
+    readonly engine: EngineName,
+    private readonly isPrivate: boolean,
+  ) {}
 
   static async launch(engine: EngineName, { isPrivate = false } = {}): Promise<Browser> {
     const browser = new Browser(engine, isPrivate);
@@ -94,7 +97,9 @@ export class Browser {
     const pids = this.#processes.members("WebKitNetworkProcess");
     if (pids.length === 0) throw new Error(`${this.engine} has no WebKitNetworkProcess`);
     await Promise.all(pids.map((pid) => this.#processes.killMember(pid)));
-    await until("all tabs have reconnected", () => tabs.every(({ connection }) => connection && !before.includes(connection)));
+    await until("all tabs have reconnected", () =>
+      tabs.every(({ connection }) => connection && !before.includes(connection)),
+    );
   }
 
   /** Kills all of the browser's processes, and starts it again with the same profile and no tabs. */
@@ -117,7 +122,12 @@ export class Browser {
     const opener = this.#register();
     // The opener is on another site than the tests' pages, so that it shares no process with them.
     const url = `http://localhost:${this.port}/?tab=${opener.id}`;
-    this.#programs = await ENGINES[this.engine].start({ profile: this.#profile, url, proxyPort: this.port, isPrivate: this.isPrivate });
+    this.#programs = await ENGINES[this.engine].start({
+      profile: this.#profile,
+      url,
+      proxyPort: this.port,
+      isPrivate: this.isPrivate,
+    });
     await this.#connected(opener);
   }
 
@@ -148,11 +158,16 @@ export class Browser {
     const threads = (): Map<string, number> => this.#processes.threads(ENGINES[this.engine].workerThread);
     return until(`one process shows the worker of tab ${tab.id}`, async () => {
       const before = threads();
-      await tab.run((app) => new Promise((resolve) => {
-        const worker = Object.assign(new Worker("data:text/javascript,onmessage = () => {}; postMessage(0)"), { onmessage: () => resolve(null) });
-        // The reference keeps the thread alive.
-        Object.assign(app, { worker });
-      }));
+      await tab.run(
+        (app) =>
+          new Promise((resolve) => {
+            const worker = Object.assign(new Worker("data:text/javascript,onmessage = () => {}; postMessage(0)"), {
+              onmessage: () => resolve(null),
+            });
+            // The reference keeps the thread alive.
+            Object.assign(app, { worker });
+          }),
+      );
       const gained = [...threads()].filter(([thread]) => !before.has(thread));
       return gained.length === 1 && gained[0]![1];
     });

@@ -24,10 +24,16 @@ export interface Engine {
   start(launch: Launch): Promise<[ProcessGroup, ...ProcessGroup[]]>;
 }
 
-const onPath = (name: string): string[] => (process.env["PATH"] ?? "").split(delimiter).map((folder) => join(folder, name));
+const onPath = (name: string): string[] =>
+  (process.env["PATH"] ?? "").split(delimiter).map((folder) => join(folder, name));
 
 /** A program that the environment variable names, or else the first candidate that exists. */
-function program(name: string, variable: string, debianPackage: string, candidates: () => string[]): { path(): string; missing(): string | undefined } {
+function program(
+  name: string,
+  variable: string,
+  debianPackage: string,
+  candidates: () => string[],
+): { path(): string; missing(): string | undefined } {
   const find = (): string | undefined => process.env[variable] || candidates().find(existsSync);
   const remedy = `${name} not found; install it (Debian: apt-get install ${debianPackage}) or set ${variable}`;
   return {
@@ -40,35 +46,49 @@ function program(name: string, variable: string, debianPackage: string, candidat
   };
 }
 
-const chromium = program("Chromium", "CHROMIUM_PATH", "chromium-headless-shell", () => ["chromium-headless-shell", "chromium"].flatMap(onPath));
+const chromium = program("Chromium", "CHROMIUM_PATH", "chromium-headless-shell", () =>
+  ["chromium-headless-shell", "chromium"].flatMap(onPath),
+);
 const firefox = program("Firefox", "FIREFOX_PATH", "firefox-esr", () => ["firefox-esr", "firefox"].flatMap(onPath));
 const xvfb = program("Xvfb", "XVFB_PATH", "xvfb", () => onPath("Xvfb"));
 const miniBrowser = program("WebKitGTK's MiniBrowser", "WEBKIT_PATH", "webkit2gtk-driver", () =>
-  ["/usr/libexec", ...readdirSync("/usr/lib").map((name) => join("/usr/lib", name))].map((folder) => join(folder, "webkit2gtk-4.1/MiniBrowser")));
+  ["/usr/libexec", ...readdirSync("/usr/lib").map((name) => join("/usr/lib", name))].map((folder) =>
+    join(folder, "webkit2gtk-4.1/MiniBrowser"),
+  ),
+);
 
 /** Keeps the browser out of the user's folders and desktop session. */
-const environment = (profile: string): NodeJS.ProcessEnv => ({ PATH: process.env["PATH"], HOME: profile, TMPDIR: profile, DBUS_SESSION_BUS_ADDRESS: "disabled:" });
+const environment = (profile: string): NodeJS.ProcessEnv => ({
+  PATH: process.env["PATH"],
+  HOME: profile,
+  TMPDIR: profile,
+  DBUS_SESSION_BUS_ADDRESS: "disabled:",
+});
 
 function startChromium({ profile, url, proxyPort, isPrivate }: Launch): ProcessGroup {
-  return new ProcessGroup(chromium.path(), [
-    "--headless",
-    `--user-data-dir=${profile}`,
-    `--proxy-server=127.0.0.1:${proxyPort}`,
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1",
-    // The headless shell needs this switch for its back/forward cache.
-    "--enable-bfcache",
-    "--disable-popup-blocking",
-    "--disable-background-timer-throttling",
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-gpu",
-    "--disable-quic",
-    "--disable-sync",
-    "--no-first-run",
-    ...(process.getuid?.() === 0 ? ["--no-sandbox"] : []),
-    ...(isPrivate ? ["--incognito"] : []),
-    url,
-  ], environment(profile));
+  return new ProcessGroup(
+    chromium.path(),
+    [
+      "--headless",
+      `--user-data-dir=${profile}`,
+      `--proxy-server=127.0.0.1:${proxyPort}`,
+      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1",
+      // The headless shell needs this switch for its back/forward cache.
+      "--enable-bfcache",
+      "--disable-popup-blocking",
+      "--disable-background-timer-throttling",
+      "--disable-background-networking",
+      "--disable-component-update",
+      "--disable-gpu",
+      "--disable-quic",
+      "--disable-sync",
+      "--no-first-run",
+      ...(process.getuid?.() === 0 ? ["--no-sandbox"] : []),
+      ...(isPrivate ? ["--incognito"] : []),
+      url,
+    ],
+    environment(profile),
+  );
 }
 
 function startFirefox({ profile, url, proxyPort, isPrivate }: Launch): ProcessGroup {
@@ -125,33 +145,53 @@ function startFirefox({ profile, url, proxyPort, isPrivate }: Launch): ProcessGr
 
 /** WebKitGTK has no headless mode, so it gets an X server. */
 async function startWebKit({ profile, url, proxyPort, isPrivate }: Launch): Promise<[ProcessGroup, ProcessGroup]> {
-  const server = new ProcessGroup(xvfb.path(), ["-displayfd", "1", "-nolisten", "tcp", "-screen", "0", "1280x800x24"], environment(profile));
+  const server = new ProcessGroup(
+    xvfb.path(),
+    ["-displayfd", "1", "-nolisten", "tcp", "-screen", "0", "1280x800x24"],
+    environment(profile),
+  );
   const display = await until("Xvfb names its display", () => {
     server.checkRunning();
     return /^(\d+)\n/m.exec(server.log)?.[1];
   });
-  const browser = new ProcessGroup(miniBrowser.path(), [
-    `--proxy=http://127.0.0.1:${proxyPort}`,
-    "--ignore-host=127.0.0.1",
-    "--ignore-host=localhost",
-    "--enable-page-cache=true",
-    "--javascript-can-open-windows-automatically=true",
-    "--features=-HiddenPageDOMTimerThrottling,-LinkDNSPrefetch",
-    ...(isPrivate ? ["--private"] : []),
-    url,
-  ], {
-    ...environment(profile),
-    DISPLAY: `:${display}`,
-    // The X server has no GPU, and the session has no desktop services.
-    WEBKIT_DISABLE_COMPOSITING_MODE: "1",
-    GSETTINGS_BACKEND: "memory",
-    NO_AT_BRIDGE: "1",
-  });
+  const browser = new ProcessGroup(
+    miniBrowser.path(),
+    [
+      `--proxy=http://127.0.0.1:${proxyPort}`,
+      "--ignore-host=127.0.0.1",
+      "--ignore-host=localhost",
+      "--enable-page-cache=true",
+      "--javascript-can-open-windows-automatically=true",
+      "--features=-HiddenPageDOMTimerThrottling,-LinkDNSPrefetch",
+      ...(isPrivate ? ["--private"] : []),
+      url,
+    ],
+    {
+      ...environment(profile),
+      DISPLAY: `:${display}`,
+      // The X server has no GPU, and the session has no desktop services.
+      WEBKIT_DISABLE_COMPOSITING_MODE: "1",
+      GSETTINGS_BACKEND: "memory",
+      NO_AT_BRIDGE: "1",
+    },
+  );
   return [browser, server];
 }
 
 export const ENGINES: Record<EngineName, Engine> = {
-  chromium: { missing: () => chromium.missing(), workerThread: "DedicatedWorker", start: async (launch) => [startChromium(launch)] },
-  firefox: { missing: () => firefox.missing(), workerThread: "DOM Worker", start: async (launch) => [startFirefox(launch)] },
-  webkit: { missing: () => miniBrowser.missing() ?? xvfb.missing(), workerThread: "WebCore: Worker", start: startWebKit },
+  chromium: {
+    missing: () => chromium.missing(),
+    workerThread: "DedicatedWorker",
+    start: async (launch) => [startChromium(launch)],
+  },
+  firefox: {
+    missing: () => firefox.missing(),
+    workerThread: "DOM Worker",
+    start: async (launch) => [startFirefox(launch)],
+  },
+  webkit: {
+    missing: () => miniBrowser.missing() ?? xvfb.missing(),
+    workerThread: "WebCore: Worker",
+    start: startWebKit,
+  },
 };

@@ -18,7 +18,9 @@ export class ProcessGroup {
 
   constructor(program: string, args: readonly string[], env: NodeJS.ProcessEnv) {
     this.#leader = spawn(program, args, { env, detached: true, stdio: ["ignore", "pipe", "pipe"] });
-    const record = (text: unknown): void => { this.log = `${this.log}${String(text)}`.slice(-LOG_CHARACTERS); };
+    const record = (text: unknown): void => {
+      this.log = `${this.log}${String(text)}`.slice(-LOG_CHARACTERS);
+    };
     for (const stream of [this.#leader.stdout, this.#leader.stderr]) stream.on("data", record);
     this.#leader.on("error", record);
     if (this.#leader.pid === undefined) throw new Error(`cannot start ${program}`);
@@ -35,7 +37,9 @@ export class ProcessGroup {
 
   /** The IDs of the live processes whose command line contains `text`. */
   members(text = ""): number[] {
-    return entries("/proc").map(Number).filter((pid) => pid > 0 && groupOf(pid) === this.id && read(`/proc/${pid}/cmdline`).includes(text));
+    return entries("/proc")
+      .map(Number)
+      .filter((pid) => pid > 0 && groupOf(pid) === this.id && read(`/proc/${pid}/cmdline`).includes(text));
   }
 
   /** The threads that have this name, each with the ID of its process. */

@@ -8,7 +8,12 @@ import { agentScript, emptyPage } from "./agent";
 
 const PACKAGE = new URL("../../../../wasm/dist/", import.meta.url);
 const DEMO = new URL("../../../dist/", import.meta.url);
-const TYPES: Record<string, string> = { ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml", ".wasm": "application/wasm" };
+const TYPES: Record<string, string> = {
+  ".css": "text/css",
+  ".js": "text/javascript",
+  ".svg": "image/svg+xml",
+  ".wasm": "application/wasm",
+};
 
 /** A response to this path makes the browser delete the site's storage, as an eviction does. */
 export const CLEAR_PATH = "/clear-site-data";
@@ -25,7 +30,9 @@ export interface Site {
 
 export async function serveSite(controlPort: number): Promise<Site> {
   const server = createServer(({ url = "/" }, response) => {
-    respond(new URL(url, "http://127.0.0.1").pathname, response, controlPort).catch((error: unknown) => response.writeHead(404).end(String(error)));
+    respond(new URL(url, "http://127.0.0.1").pathname, response, controlPort).catch((error: unknown) =>
+      response.writeHead(404).end(String(error)),
+    );
   });
   const port = await listen(server);
   const close = (): void => server.close().closeAllConnections();
@@ -46,12 +53,25 @@ export async function listen(server: Server): Promise<number> {
 async function respond(path: string, response: ServerResponse, controlPort: number): Promise<void> {
   const extension = extname(path);
   if (extension !== "") {
-    const file = path.startsWith("/package/") ? new URL(`.${path.slice("/package".length)}`, PACKAGE) : new URL(`.${path}`, DEMO);
+    const file = path.startsWith("/package/")
+      ? new URL(`.${path.slice("/package".length)}`, PACKAGE)
+      : new URL(`.${path}`, DEMO);
     const body = await readFile(file);
-    response.writeHead(200, { "content-type": TYPES[extension] ?? "application/octet-stream", "cache-control": "max-age=86400, immutable" }).end(body);
+    response
+      .writeHead(200, {
+        "content-type": TYPES[extension] ?? "application/octet-stream",
+        "cache-control": "max-age=86400, immutable",
+      })
+      .end(body);
     return;
   }
   if (path === CLEAR_PATH) response.setHeader("clear-site-data", '"storage"');
-  const page = path === DEMO_PATH ? (await readFile(new URL("index.html", DEMO), "utf8")).replace("</head>", () => `${agentScript(controlPort)}</head>`) : emptyPage(controlPort);
+  const page =
+    path === DEMO_PATH
+      ? (await readFile(new URL("index.html", DEMO), "utf8")).replace(
+          "</head>",
+          () => `${agentScript(controlPort)}</head>`,
+        )
+      : emptyPage(controlPort);
   response.writeHead(200, { "content-type": "text/html" }).end(page);
 }

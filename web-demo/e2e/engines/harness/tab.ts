@@ -69,15 +69,21 @@ export class Tab {
 
   /** Opens a document as `App.doc`. */
   open(name: string, options: OpenOptions = {}): Promise<void> {
-    return this.run(async (app, [name, options]) => {
-      app.doc = await (await app.package()).open(name, options);
-      for (const event of ["error", "storage", "warning"] as const) app.doc.on(event, ({ code, message }) => app.events.push(`${code}: ${message}`));
-    }, [name, options] as const);
+    return this.run(
+      async (app, [name, options]) => {
+        app.doc = await (await app.package()).open(name, options);
+        for (const event of ["error", "storage", "warning"] as const)
+          app.doc.on(event, ({ code, message }) => app.events.push(`${code}: ${message}`));
+      },
+      [name, options] as const,
+    );
   }
 
   /** Waits until the document is read from IndexedDB. On a busy machine, `open` can resolve before that. */
   async stored(): Promise<void> {
-    await until(`tab ${this.id} has read its document from IndexedDB`, () => this.run(({ doc }) => doc.status.persistent));
+    await until(`tab ${this.id} has read its document from IndexedDB`, () =>
+      this.run(({ doc }) => doc.status.persistent),
+    );
   }
 
   /** Opens a document, and returns its stored text. */

@@ -27,11 +27,14 @@ export const test = base.extend<Fixtures, WorkerFixtures>({
   engine: ["webkit", { scope: "worker", option: true }],
   isPrivate: [false, { option: true }],
 
-  sharedBrowser: [async ({ engine }, use) => {
-    let browser: Browser | undefined;
-    await use(async () => (browser ??= await Browser.launch(engine)));
-    await browser?.close();
-  }, { scope: "worker" }],
+  sharedBrowser: [
+    async ({ engine }, use) => {
+      let browser: Browser | undefined;
+      await use(async () => (browser ??= await Browser.launch(engine)));
+      await browser?.close();
+    },
+    { scope: "worker" },
+  ],
 
   device: async ({ engine, isPrivate, sharedBrowser }, use) => {
     const missing = process.platform === "linux" ? ENGINES[engine].missing() : "these tests need Linux";

@@ -4,7 +4,10 @@ import { setTimeout as delay } from "node:timers/promises";
 export const STUCK_MS: number = Number(process.env["DRIFTWOOD_STUCK_SECONDS"] ?? 90) * 1_000;
 
 /** Waits until `probe` returns a truthy value, and returns that. `what` describes the condition. */
-export async function until<T>(what: string, probe: () => T | false | undefined | Promise<T | false | undefined>): Promise<T> {
+export async function until<T>(
+  what: string,
+  probe: () => T | false | undefined | Promise<T | false | undefined>,
+): Promise<T> {
   const deadline = Date.now() + STUCK_MS;
   for (let pauseMs = 2; ; pauseMs = Math.min(2 * pauseMs, 40)) {
     const value = await probe();

@@ -18,10 +18,22 @@ const startTyping: Action<Typing, void> = ({ append, doc, report }, { words, gap
   const typeNext = (): void => {
     const word = words.shift();
     // `saved` rejects while the document is in memory. Such a word is not reported.
-    if (word !== undefined) append(word).saved("local").then(() => report(word), () => undefined);
+    if (word !== undefined)
+      append(word)
+        .saved("local")
+        .then(
+          () => report(word),
+          () => undefined,
+        );
   };
   const timer = setInterval(() => (words.length > 0 ? typeNext() : clearInterval(timer)), gapMs);
-  addEventListener("pagehide", () => { while (words.length > 0) typeNext(); }, { capture, once: true });
+  addEventListener(
+    "pagehide",
+    () => {
+      while (words.length > 0) typeNext();
+    },
+    { capture, once: true },
+  );
   typeNext();
 };
 
@@ -40,10 +52,16 @@ export class Player {
   readonly #tabs: Tab[] = [];
   readonly #saved = new Set<string>();
 
-  constructor(private readonly device: Browser, private readonly openTab: () => Promise<Tab>, private readonly options: OpenOptions) {}
+  constructor(
+    private readonly device: Browser,
+    private readonly openTab: () => Promise<Tab>,
+    private readonly options: OpenOptions,
+  ) {}
 
   async start(tabs: number): Promise<void> {
-    this.#seats = await Promise.all(Array.from({ length: tabs }, async () => ({ tab: await this.#newTab(), typed: [], left: [] })));
+    this.#seats = await Promise.all(
+      Array.from({ length: tabs }, async () => ({ tab: await this.#newTab(), typed: [], left: [] })),
+    );
     await Promise.all(this.#seats.map((seat) => this.#open(seat)));
   }
 
@@ -89,7 +107,10 @@ export class Player {
     const expected = [...this.#savedWords(), ...this.#seats.flatMap(({ left }) => left)];
     const text = await this.#seats[0]!.tab.read(NAME);
     const words = wordsOf(text);
-    expect(expected.filter((word) => !words.includes(word)), "words that are lost in the end").toEqual([]);
+    expect(
+      expected.filter((word) => !words.includes(word)),
+      "words that are lost in the end",
+    ).toEqual([]);
     expect([...new Set(words)].join(""), "the text has only whole words, and each once").toBe(text);
   }
 
@@ -148,6 +169,9 @@ export class Player {
       return { text, events };
     }, word);
     for (const each of wordsOf(text)) this.#saved.add(each);
-    expect(events.filter((event) => !EXPECTED_EVENT.test(event)), "unexpected events").toEqual([]);
+    expect(
+      events.filter((event) => !EXPECTED_EVENT.test(event)),
+      "unexpected events",
+    ).toEqual([]);
   }
 }

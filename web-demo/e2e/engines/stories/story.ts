@@ -10,7 +10,11 @@ export interface Typing {
 }
 
 export type Step =
-  | { kind: "type" | "reload" | "link" | "back" | "kill tab" | "kill storage" | "kill browser"; tab: number; typing: Typing }
+  | {
+      kind: "type" | "reload" | "link" | "back" | "kill tab" | "kill storage" | "kill browser";
+      tab: number;
+      typing: Typing;
+    }
   | { kind: "save"; tab: number; word: string }
   | { kind: "open"; tab: number }
   | { kind: "leave all" };
@@ -26,14 +30,30 @@ const STEPS = 12;
 
 /** Killing the browser is rare because a start takes seconds. */
 const WEIGHTS: Record<Step["kind"], number> = {
-  "type": 30, "save": 12, "open": 10, "reload": 22, "link": 26, "back": 30, "leave all": 6, "kill tab": 10, "kill storage": 12, "kill browser": 1,
+  type: 30,
+  save: 12,
+  open: 10,
+  reload: 22,
+  link: 26,
+  back: 30,
+  "leave all": 6,
+  "kill tab": 10,
+  "kill storage": 12,
+  "kill browser": 1,
 };
 
 export function generate(seed: number, canKillStorage: boolean): Story {
   const below = dice(seed);
   const tabs = 2 + below(2);
-  const story: Story = { tabs, hasRelay: below(5) === 0, options: { view: below(4) === 0, journal: below(4) === 0 }, steps: [] };
-  const kinds = Object.entries(WEIGHTS).flatMap(([kind, weight]) => Array<Step["kind"]>(weight).fill(kind as Step["kind"]));
+  const story: Story = {
+    tabs,
+    hasRelay: below(5) === 0,
+    options: { view: below(4) === 0, journal: below(4) === 0 },
+    steps: [],
+  };
+  const kinds = Object.entries(WEIGHTS).flatMap(([kind, weight]) =>
+    Array<Step["kind"]>(weight).fill(kind as Step["kind"]),
+  );
   /** How often each tab can go Back. */
   let depths = Array<number>(tabs).fill(0);
   let words = 0;
