@@ -148,7 +148,7 @@ fn random_stories_keep_the_promises() {
     if let Some((seed, violation)) = failures.into_inner().unwrap().pop_first() {
         println!("stories: FAILED after {}: {violation}", seed - first + 1);
         print_failure(seed, &violation);
-        panic!("seed {seed} breaks a promise");
+        panic!("seed {seed} breaks a promise: {violation}");
     }
     if first == 1 && count >= STEP_STORIES && number_of("DRIFTWOOD_ENCRYPTED") != Some(1) {
         let unreached = unreached.into_inner().unwrap();

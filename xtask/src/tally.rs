@@ -158,7 +158,7 @@ fn binary_name(source: &str, path: &str) -> String {
 }
 
 /// Removes ANSI colour sequences and surrounding whitespace.
-fn plain(line: &str) -> String {
+pub(crate) fn plain(line: &str) -> String {
     let mut plain = String::with_capacity(line.len());
     let mut chars = line.chars();
     while let Some(c) = chars.next() {

@@ -1,5 +1,6 @@
 //! `cargo xtask test`: runs the checks of one tier (quick, gate or full), step by step. A failed step does not stop the others.
 
+mod failures;
 mod parts;
 mod plan;
 mod prerequisites;

@@ -1,46 +1,23 @@
 //! Collects the results of the steps and prints the summary.
 
+use super::failures::{self, Failure};
 use super::steps::{Step, Tier, STEPS};
 use super::turns::{Audience, End};
 use crate::tally::{Suite, Tally};
 use std::mem;
 use std::time::Instant;
 
-/// How the compilers and test runners mark a failure.
-const FAILURE_MARKS: [&str; 7] = [
-    "FAIL",
-    "✘",
-    "✖",
-    "panicked at",
-    "Error:",
-    "error:",
-    "error[",
-];
-
-/// The summary quotes at most this many failure lines from a failed step's output, followed by this many final lines.
-const EXCERPT_LINES: usize = 20;
-
-/// If several steps fail, the summary ends with this many failure lines from each.
-const FIRST_FAILURE_LINES: usize = 2;
+/// The summary quotes this many failures of a step, and names up to [`NAMED_FAILURES`] more.
+const QUOTED_FAILURES: usize = 3;
+const NAMED_FAILURES: usize = 10;
 
 /// The result of one step.
 struct Verdict {
     name: &'static str,
     end: End,
     suites: Vec<Suite>,
-    excerpt: Vec<String>,
-}
-
-fn marks_failure(line: &str) -> bool {
-    FAILURE_MARKS.iter().any(|mark| line.contains(mark))
-}
-
-/// The first lines of a step's output that mark a failure, and its last lines.
-fn excerpt(lines: &[String]) -> Vec<String> {
-    let (head, tail) = lines.split_at(lines.len().saturating_sub(EXCERPT_LINES));
-    let marked = head.iter().filter(|line| marks_failure(line));
-    let lines = marked.take(EXCERPT_LINES).chain(tail);
-    lines.map(|line| line.chars().take(200).collect()).collect()
+    /// Empty unless the step failed.
+    failures: Vec<Failure>,
 }
 
 impl Verdict {
@@ -51,11 +28,15 @@ impl Verdict {
             suites = count(lines);
             *ok &= !suites.is_empty() && suites.iter().all(|suite| suite.tally.failed == 0);
         }
+        let failures = match end {
+            End::Ran { ok: false, .. } => failures::parse(lines),
+            _ => Vec::new(),
+        };
         Self {
             name: step.name,
             end,
             suites,
-            excerpt: excerpt(lines),
+            failures,
         }
     }
 
@@ -166,19 +147,20 @@ impl Report {
         let (label, minutes) = ("total", seconds / 60.0);
         lines.push(format!("{label:<14} {seconds:>7.1} s  ({minutes:.1} min)"));
         lines.extend(tier.into_iter().flat_map(left_out));
-        // Repeat each failed step's output after the table, because a CI service may keep only the end of the log.
+        // Repeat the failures after the table, because a CI service may keep only the end of the log.
         let failed = || self.verdicts.iter().filter(|verdict| verdict.has_failed());
-        for verdict in failed() {
-            lines.push(format!("\n== From the output of {} ==", verdict.name));
-            lines.extend_from_slice(&verdict.excerpt);
+        for Verdict { name, failures, .. } in failed() {
+            lines.push(format!("\n== Failures of {name} =="));
+            let (quoted, others) = failures.split_at(failures.len().min(QUOTED_FAILURES));
+            lines.extend(quoted.iter().flat_map(Failure::full));
+            let named = others.iter().take(NAMED_FAILURES);
+            lines.extend(named.map(|failure| failure.heading.clone()));
         }
-        // The last excerpt alone can fill what the service keeps.
-        if failed().count() > 1 {
-            lines.push("\n== First failures ==".to_owned());
-            for verdict in failed() {
-                let marked = verdict.excerpt.iter().filter(|line| marks_failure(line));
-                let first = marked.take(FIRST_FAILURE_LINES);
-                lines.extend(first.map(|line| format!("{}: {}", verdict.name, line.trim())));
+        // The failures of the last step alone can fill what the service keeps.
+        if failed().flat_map(|verdict| &verdict.failures).count() > 1 {
+            for Verdict { name, failures, .. } in failed() {
+                lines.push(format!("\n== First failure of {name} =="));
+                lines.extend(failures.iter().take(1).flat_map(Failure::brief));
             }
         }
         if total != Tally::default() {
@@ -206,16 +188,6 @@ mod tests {
     use crate::tally;
     use crate::test::steps::STEP;
     use std::time::Duration;
-
-    #[test]
-    fn output_excerpt_keeps_early_failure_line_and_last_lines() {
-        let mut lines: Vec<String> = (0..100)
-            .map(|index| format!("test {index} ... ok"))
-            .collect();
-        lines[3] = "test 3 ... FAILED".to_owned();
-        let expected = [&lines[3..4], &lines[100 - EXCERPT_LINES..]].concat();
-        assert_eq!(excerpt(&lines), expected);
-    }
 
     #[test]
     fn step_fails_if_no_test_ran_or_one_failed() {
@@ -261,13 +233,15 @@ mod tests {
         let mut report = Report::start(2);
         for name in ["first", "second"] {
             for number in 1..=100 {
-                report.line(format!("  ✘ test {number}"));
+                report.line(format!("FAIL {name} > seed {number}"));
+                report.line("AssertionError: lost".to_owned());
             }
             let took = Duration::ZERO;
             report.end(&Step { name, ..STEP }, End::Ran { ok: false, took });
         }
         let summary = report.summary(None);
-        let end = "first: ✘ test 1\nfirst: ✘ test 2\nsecond: ✘ test 1\nsecond: ✘ test 2\n\n0 passed, 2 failed";
+        let end = "== First failure of first ==\nFAIL first > seed 1\n    AssertionError: lost\n\n\
+                   == First failure of second ==\nFAIL second > seed 1\n    AssertionError: lost\n\n0 passed, 2 failed";
         assert!(summary.ends_with(end), "{summary}");
     }
 
