@@ -60,6 +60,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     }
     complaints.extend(cycles::violation(&workspace.path("wasm"), "runtime")?);
     complaints.extend(versions::mismatches(workspace)?);
+    complaints.extend(versions::too_recent(workspace)?);
     for complaint in &complaints {
         println!("  {complaint}");
     }

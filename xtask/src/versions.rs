@@ -1,7 +1,9 @@
-//! Checks that the files which repeat the release's version agree with `Cargo.toml`.
+//! Checks that the release's version and the oldest supported Rust version, which `Cargo.toml` states, hold everywhere.
 
+use crate::process;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result};
+use serde_json::Value;
 use std::fs;
 
 /// Each file, and the text that precedes the version in it.
@@ -33,6 +35,26 @@ pub(crate) fn mismatches(workspace: &Workspace) -> Result<Vec<String>> {
     Ok(complaints)
 }
 
+/// Returns a complaint for each locked crate that needs a newer Rust than the workspace declares.
+pub(crate) fn too_recent(workspace: &Workspace) -> Result<Vec<String>> {
+    let mut cargo = workspace.cargo("metadata", &["--format-version=1", "--all-features"]);
+    let metadata = process::read(&mut cargo).context("`cargo metadata --locked` failed")?;
+    let metadata = serde_json::from_str(&metadata).context("reading Cargo's metadata")?;
+    Ok(needing_more_than(env!("CARGO_PKG_RUST_VERSION"), &metadata))
+}
+
+fn needing_more_than(declared: &str, metadata: &Value) -> Vec<String> {
+    let minor = |version: &str| version.split('.').nth(1)?.parse::<u32>().ok();
+    let complaint = |package: &Value| {
+        let (name, needed) = (package["name"].as_str()?, package["rust_version"].as_str()?);
+        (minor(needed) > minor(declared)).then(|| {
+            format!("Cargo.lock: {name} needs Rust {needed}, not {declared}; lock an older version")
+        })
+    };
+    let packages = metadata["packages"].as_array().into_iter().flatten();
+    packages.filter_map(complaint).collect()
+}
+
 fn version_after<'a>(text: &'a str, before: &str) -> Option<&'a str> {
     text.split_once(before)?.1.split(['"', '\r', '\n']).next()
 }
@@ -49,5 +71,18 @@ mod tests {
             Some("1.0.0-rc.1")
         );
         assert_eq!(version_after("other", "a:"), None);
+    }
+
+    #[test]
+    fn only_a_crate_that_needs_a_newer_rust_is_reported() {
+        let metadata = serde_json::json!({ "packages": [
+            { "name": "silent", "rust_version": null },
+            { "name": "equal", "rust_version": "1.90.0" },
+            { "name": "newer", "rust_version": "1.100" },
+        ]});
+        assert_eq!(
+            needing_more_than("1.90", &metadata),
+            ["Cargo.lock: newer needs Rust 1.100, not 1.90; lock an older version"]
+        );
     }
 }
