@@ -11,7 +11,7 @@ permissions:
   contents: read
 
 env:
-  # Warnings are errors in CI, and each Rust release adds lints. release.yml names the same version.
+  # Warnings are errors in CI, and each Rust release adds lints. quick.yml and release.yml name the same version.
   RUSTUP_TOOLCHAIN: "1.95.0"
 
 jobs:
