@@ -94,8 +94,8 @@ export const test = base.extend<
   { signIn: (user: string, prepare?: () => void) => Promise<Device> },
   { tracker: Tracker }
 >({
-  // oxlint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
   tracker: [
+    // oxlint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
     async ({}, use) => {
       const tracker = new Tracker();
       try {

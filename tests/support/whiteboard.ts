@@ -197,8 +197,8 @@ export async function expectShapes(devices: Device[], shapes: Partial<Shape>[]):
 type Join = (name: string, options?: { serviceWorkers: "allow" }) => Promise<Device>;
 
 export const test = base.extend<{ join: Join }, { whiteboard: Whiteboard }>({
-  // oxlint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
   whiteboard: [
+    // oxlint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
     async ({}, use) => {
       const whiteboard = new Whiteboard();
       try {
