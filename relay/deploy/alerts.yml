@@ -27,7 +27,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk is full, and edits are refused"
-          description: "Add space, or discard or purge documents. Clients keep their edits meanwhile."
+          description: "Add space, or purge documents. A discard frees attachments only after a day or two. Clients keep their edits meanwhile."
 
       - alert: DriftwoodDatabaseDown
         expr: driftwood_database_up == 0
