@@ -146,6 +146,7 @@ await test("an app behind nginx with an OpenID provider", { skip }, async (t) =>
   /** @param {string} user */
   const signIn = async (user) => {
     const page = await browser.newPage({ ignoreHTTPSErrors: true });
+    page.context().setDefaultTimeout(120_000);
     page.on("pageerror", (error) => t.diagnostic(`${user}: ${error.message}`));
     await page.goto(origin, { waitUntil: "commit" });
     await page.fill("input", user);

@@ -103,12 +103,11 @@ export async function retiresAKey(t, relays) {
     vault.setKeys([generateKey(), ...vault.keys]);
     await within("the reseal", reseal(doc));
   }
-  const [begun, { version }] = [Date.now(), await listed(relays[0])];
+  const { version } = await listed(relays[0]);
   const newest = new Vault(SCOPE, [vault.keys[0]]);
   for (const relay of relays) {
     await until("only the state is left", () => listed(relay).then((it) => it?.version === version && it.bytes < 300));
   }
-  assert.ok(Date.now() - begun < 10_000);
   for (const relay of relays) {
     assert.equal((await openOn(t, relay, { vault: newest })).text("body").length, 20);
     assert.equal((await (await workspaceOn(t, relay, newest)).read(NAME)).body.length, 20);

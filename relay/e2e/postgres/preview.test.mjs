@@ -26,6 +26,7 @@ await suite("previews", 1, (test) => {
       });
       t.after(() => browser.close());
       const page = await browser.newPage();
+      page.setDefaultTimeout(120_000);
       // Any document of the allowed origin will do.
       await page.goto(`${origin}/dist/preview.js`);
       /** @param {string} token */

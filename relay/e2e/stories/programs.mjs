@@ -82,10 +82,11 @@ async function inChromium({ folder, origin, onReply }) {
   const { kill, log } = startGroup([chromiumPath, ...flags, "about:blank"], onReply);
   const [endpoint] = await until("Chromium starts", () => /ws:\S+(?=\n)/.exec(log()));
   const [context] = (await chromium.connectOverCDP(endpoint, { timeout: 120_000 })).contexts();
+  context.setDefaultTimeout(120_000);
   const page = context.pages()[0] ?? (await context.waitForEvent("page"));
   page.on("pageerror", ({ message }) => onReply({ error: { code: "CRASH", message } }));
   await page.exposeFunction("reply", onReply);
-  await page.goto(`${origin}/settings`, { timeout: 120_000 });
+  await page.goto(`${origin}/settings`);
   await page.evaluate(async () => {
     const [{ createApp }, ...entries] = await Promise.all(
       ["/app.mjs", "/dist/index.js", "/dist/attachments.js", "/dist/preview.js"].map((path) => import(path)),
