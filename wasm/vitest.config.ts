@@ -9,6 +9,8 @@ export default defineConfig({
     // The tests run the built package, as users do: `cargo xtask build` comes first.
     testTimeout: 120_000,
     hookTimeout: 120_000,
+    expect: { poll: { timeout: 60_000 } },
+    setupFiles: ["test/setup.ts"],
     // As it is where it was installed.
     server: { deps: { external: [/\/wasm\/dist\//] } },
   },

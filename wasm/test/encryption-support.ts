@@ -156,8 +156,7 @@ export const body = (doc: Doc): string => doc.text("body").toString();
 export const append = (doc: Doc, text: string): Promise<void> =>
   doc.text("body").insert(doc.text("body").length, text).saved("relay");
 
-export const eventually = (assertion: () => unknown): Promise<unknown> =>
-  vi.waitFor(assertion, { timeout: 20_000, interval: 10 });
+export const eventually = (assertion: () => unknown): Promise<unknown> => vi.waitFor(assertion, { interval: 10 });
 
 /** Collects the codes of `error` events. */
 export function errorCodes(source: {

@@ -30,6 +30,5 @@ export function dump(folder: string): string {
 export async function released(folder: string): Promise<void> {
   await vi.waitUntil(() => !filesUnder(folder).some((file) => /locks.open\./.test(file)), {
     interval: 5,
-    timeout: 10_000,
   });
 }

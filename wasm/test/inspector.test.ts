@@ -38,7 +38,7 @@ test("the floating panel shows nested conflicts as text, and can be removed", as
   expect(conflicts.textContent).toContain("None");
 
   doc.import(other.export());
-  await expect.poll(() => conflicts.textContent, { timeout: 20_000 }).toContain("shapes.a.fill");
+  await expect.poll(() => conflicts.textContent).toContain("shapes.a.fill");
   expect(conflicts.textContent).toContain("<b>red</b>");
   expect(conflicts.querySelectorAll("tbody tr")).toHaveLength(1);
   remove();

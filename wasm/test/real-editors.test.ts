@@ -52,6 +52,7 @@ describe.skipIf(!executablePath && !process.env["CI"])(
     });
     beforeEach(async () => {
       page = await browser.newPage();
+      page.setDefaultTimeout(120_000);
       page.on("pageerror", (error) => errors.push(error));
       await page.goto(`http://127.0.0.1:${(server.address() as AddressInfo).port}/`);
     });

@@ -233,7 +233,7 @@ describe("opening", () => {
     await expect.poll(() => {
       collect();
       return closed.deref() === undefined;
-    }, { timeout: 10_000 }).toBe(true);
+    }).toBe(true);
   });
 
   test("the same document twice gives the same Doc, until it was closed twice", async () => {

@@ -6,7 +6,9 @@ import { fileStorage } from "driftwood-sync/node";
 
 import { temporaryFolder } from "./folders.js";
 import { historyRelay, tokenOf } from "./history-relay.js";
+import { stopClockWhenIdle } from "./idle-clock.js";
 
+stopClockWhenIdle();
 const relay = await historyRelay();
 
 test("the workspace is synced once the kept edit is stored, without waiting for the outbox's period of 30 seconds", async () => {
@@ -33,6 +35,7 @@ test("the workspace is synced once the kept edit is stored, without waiting for 
   notes.on("error", () => undefined);
   await notes.update(["full-disk/a"], (note) => note.text("body").insert(0, "Old"));
   await notes.synced();
+  expect(globalThis.hasIdleClock).toBe(true);
 
   const { failed } = await notes.update(["full-disk/a"], (note) => {
     isFull = true;
@@ -40,5 +43,5 @@ test("the workspace is synced once the kept edit is stored, without waiting for 
   });
   expect(failed).toMatchObject([{ edited: true, error: { code: "STORAGE_FULL" } }]);
   isFull = false;
-  await expect.poll(() => notes.status, { timeout: 25_000 }).toMatchObject({ synced: true, unsent: 0 });
+  await expect.poll(() => notes.status).toMatchObject({ synced: true, unsent: 0 });
 });

@@ -23,7 +23,7 @@ test("the hooks follow a workspace and close it on unmount", async () => {
   }
   const element = document.createElement("main");
   const root = createRoot(element);
-  const shows = (text: string) => expect.poll(() => element.textContent, { timeout: 20_000 }).toBe(text);
+  const shows = (text: string) => expect.poll(() => element.textContent).toBe(text);
   root.render(createElement(StrictMode, null, createElement(App)));
   await shows("0:");
   const note = await open("notes/a", { storage: "memory" });
