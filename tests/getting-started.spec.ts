@@ -89,6 +89,9 @@ test("the tutorial ends with an app that has sign-in, a shared list and an edito
 }) => {
   const [relay, app] = await follow(project, "sign-in");
   if (!relay || !app) throw new Error("the page must start a relay and then the app");
+  // A private key would have the field `d`, and a shared secret `k`.
+  const relayKey: object = JSON.parse(project.read(/--auth-key (\S+)/.exec(relay.command)![1]!));
+  expect(Object.keys(relayKey).toSorted()).toEqual(["crv", "kid", "kty", "x"]);
   const signIn = async (tab: Page, name: string): Promise<void> => {
     await tab.goto(app.url);
     await tab.getByLabel("Name").fill(name);

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createRequire } from "node:module";
 import { PREFIX } from "../shared/issue.ts";
 import { APP_URL, DATA, RELAY_ADDRESS } from "./config.ts";
-import { KEY_FILE, signToken } from "./tokens.ts";
+import { PUBLIC_KEY_FILE, signToken } from "./tokens.ts";
 
 /** Resolves when the relay listens. This process and the relay then exit together. */
 export async function startRelay(): Promise<void> {
@@ -17,7 +17,7 @@ export async function startRelay(): Promise<void> {
       "--data",
       `${DATA}/relay`,
       "--auth-key",
-      KEY_FILE,
+      PUBLIC_KEY_FILE,
       "--authorize-url",
       `${APP_URL}/api/authorize`,
       "--history",

@@ -1,31 +1,33 @@
-/** Signs and verifies tokens with a key that the relay also has. */
-import { randomBytes } from "node:crypto";
+/** Signs and verifies tokens with a key pair. The relay gets only the public key. */
+import { createPrivateKey, createPublicKey, generateKeyPairSync } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { importJWK, type JWTPayload, jwtVerify, SignJWT } from "jose";
+import { type JWTPayload, jwtVerify, SignJWT } from "jose";
 import { DATA } from "./config.ts";
 
-export const KEY_FILE = `${DATA}/key.json`;
+const PRIVATE_KEY_FILE = `${DATA}/private-key.pem`;
+export const PUBLIC_KEY_FILE = `${DATA}/public-key.json`;
 
-if (!existsSync(KEY_FILE)) {
+if (!existsSync(PRIVATE_KEY_FILE)) {
   mkdirSync(DATA, { recursive: true });
-  writeFileSync(KEY_FILE, JSON.stringify({ kty: "oct", alg: "HS256", k: randomBytes(32).toString("base64url") }), {
-    mode: 0o600,
-  });
+  const pair = generateKeyPairSync("ed25519");
+  writeFileSync(PRIVATE_KEY_FILE, pair.privateKey.export({ type: "pkcs8", format: "pem" }), { mode: 0o600 });
 }
-const key = await importJWK(JSON.parse(readFileSync(KEY_FILE, "utf8")));
+const privateKey = createPrivateKey(readFileSync(PRIVATE_KEY_FILE));
+const publicKey = createPublicKey(privateKey);
+writeFileSync(PUBLIC_KEY_FILE, JSON.stringify(publicKey.export({ format: "jwk" })));
 
 export function signToken(user: string, claims: JWTPayload = {}): Promise<string> {
   return new SignJWT(claims)
-    .setProtectedHeader({ alg: "HS256" })
+    .setProtectedHeader({ alg: "EdDSA" })
     .setSubject(user)
     .setIssuedAt()
     .setExpirationTime("1h")
-    .sign(key);
+    .sign(privateKey);
 }
 
 /** The user of an `Authorization` header, or `undefined` if its token is missing or invalid. */
 export function userOf(header = ""): Promise<string | undefined> {
-  return jwtVerify(header.replace(/^Bearer /, ""), key).then(
+  return jwtVerify(header.replace(/^Bearer /, ""), publicKey).then(
     ({ payload }) => payload.sub,
     () => undefined,
   );
