@@ -31,20 +31,26 @@ pub(crate) fn system_random() -> Random {
 /// The keys of the encrypted documents whose names start with a *scope*. Clones share the keys.
 ///
 /// A document is encrypted if its name contains `.e2ee/`. Relays then cannot read its content, presence or attachments. The copy in
-/// the data folder is not encrypted. Driftwood never stores or sends a vault's keys, so the app must keep them.
+/// the data folder is not encrypted. Driftwood never stores or sends a vault's keys, so the app must keep them. Store a key
+/// before you write under it: a document with a change under a lost key stops syncing.
 ///
 /// ```no_run
 /// use driftwood_client::{generate_key, Options, Repo, Vault};
 ///
+/// # async fn store_keys(_: &[String]) -> driftwood_client::Result<()> { Ok(()) }
 /// # async fn example() -> driftwood_client::Result<()> {
-/// let vault = Vault::new("teams/7.e2ee/", [generate_key()])?;
+/// let mut keys = vec![generate_key()];
+/// store_keys(&keys).await?; // your function
+/// let vault = Vault::new("teams/7.e2ee/", &keys)?;
 /// let repo = Repo::open_with("data", Options::default().vault(&vault))?;
 /// repo.connect("ws://localhost:4455").await?;
 /// let doc = repo.doc("teams/7.e2ee/plan").await?;
 /// doc.edit(|edit| edit.text("body").insert(0, "Secret"))?;
 ///
 /// // Rotate the key. After `reseal`, the new key alone opens the document.
-/// vault.set_keys([generate_key()].into_iter().chain(vault.keys()))?;
+/// keys.insert(0, generate_key());
+/// store_keys(&keys).await?;
+/// vault.set_keys(&keys)?;
 /// doc.reseal().await?;
 /// # Ok(()) }
 /// ```

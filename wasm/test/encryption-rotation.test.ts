@@ -1,4 +1,6 @@
 /** Keys that change while a document has nothing to download, or while a change is on its way. */
+import { readFileSync } from "node:fs";
+import { compileFunction } from "node:vm";
 import { expect, test } from "vitest";
 
 import { generateKey, reseal, Vault } from "driftwood-sync/encryption";
@@ -9,6 +11,7 @@ import {
   device,
   eventually,
   newVault,
+  openWorkspace,
   SEALED,
   startProxy,
   startRelay,
@@ -96,4 +99,31 @@ test("reseal starts again after its change was discarded", async () => {
   expect(body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, vault.keys.slice(0, 1)) }))).toBe(
     "one",
   );
+});
+
+test("the guide's rotation seals nothing under a key that is not stored", async () => {
+  const guide = readFileSync(new URL("../../docs/guides/encryption.md", import.meta.url), "utf8");
+  const [, sample] = /^## Rotate$.*?^import .*?$(.*?)^```/ms.exec(guide)!;
+  const { vault, name } = newVault();
+  const notes = await openWorkspace(vault.scope, { ...device(relay), vault });
+  const doc = await notes.open(name);
+  const rotate = compileFunction(`return (async () => {${sample}})();`, ["storeKeys"], {
+    contextExtensions: [{ generateKey, reseal, vault, notes }],
+  }) as (storeKeys: (keys: string[]) => Promise<void>) => Promise<void>;
+  const readWith = async (keys: readonly string[]): Promise<string> =>
+    body(await syncedDoc(name, { ...device(relay), vault: new Vault(vault.scope, keys) }));
+  const oldKeys = vault.keys;
+
+  const failing = rotate(async () => {
+    await append(doc, "typed meanwhile");
+    throw new Error("the server is down");
+  });
+  await expect(failing).rejects.toThrow("the server is down");
+  await append(doc, ", and later");
+  expect(await readWith(oldKeys)).toBe("typed meanwhile, and later");
+
+  let stored = oldKeys;
+  await rotate(async (keys) => void (stored = keys));
+  expect(await readWith(stored)).toBe("typed meanwhile, and later");
+  await expect(readWith(oldKeys)).rejects.toMatchObject({ code: "KEY_MISSING" });
 });

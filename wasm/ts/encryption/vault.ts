@@ -11,7 +11,9 @@ import { unwrapKeys, wrapKeys } from "./wrapping.js";
  * The keys of the documents whose names start with a scope. Pass it to `open` or `workspace` as `vault`.
  *
  * ```ts
- * const vault = new Vault("teams/7.e2ee/", [generateKey()]);
+ * const keys = [generateKey()];
+ * await storeKeys(keys); // your function; store a key before you write under it
+ * const vault = new Vault("teams/7.e2ee/", keys);
  * const notes = await workspace(vault.scope, { relay, vault });
  * ```
  */
