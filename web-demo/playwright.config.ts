@@ -18,6 +18,8 @@ export default defineConfig({
     browserName: inFirefox ? "firefox" : "chromium",
     viewport: { width: 1280, height: 800 },
     launchOptions,
+    // Tracing slows down every test, so it is on request only.
+    trace: process.env["DRIFTWOOD_PLAYWRIGHT_TRACE"] === "1" ? "retain-on-failure" : "off",
     // The demo's service worker copies the whole build into each new profile. Tests of reloading and storage allow it.
     serviceWorkers: "block",
   },

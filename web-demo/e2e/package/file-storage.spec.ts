@@ -29,7 +29,7 @@ for (const [processes, runs] of [
   [1, FULL_SCALE ? 200 : 6],
   [2, FULL_SCALE ? 25 : 3],
 ]) {
-  test(`${processes} × ${runs} runs that are killed at random lose nothing and keep their replica IDs`, async ({
+  test(`${processes} × ${runs} runs that are killed at random lose nothing and keep their replica IDs (seeds up to ${processes})`, async ({
     relay,
   }, info) => {
     if (FULL_SCALE) test.setTimeout(1_800_000);

@@ -31,6 +31,8 @@ export interface RelayOptions {
 
 export class Relay {
   private process: ChildProcess | null = null;
+  /** What it has written to stderr, over all its starts. */
+  log = "";
 
   private constructor(
     readonly port: number,
@@ -74,6 +76,7 @@ export class Relay {
     const args = ["--listen", `127.0.0.1:${this.port}`, "--data", data, ...links, ...keys, ...(this.options.args ?? [])];
     const child = spawn(relayProgram(), args, { stdio: ["ignore", "pipe", "pipe"] });
     this.process = child;
+    child.stderr.on("data", (chunk: Buffer) => (this.log += chunk.toString()));
     running.add(child);
     child.once("exit", () => running.delete(child));
     await listening(child);

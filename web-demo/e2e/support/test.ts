@@ -2,6 +2,7 @@
 import { test as base } from "@playwright/test";
 import type { BrowserContext, BrowserContextOptions } from "@playwright/test";
 import { Cli } from "./cli";
+import { FailureLog } from "./failure-log";
 import { NotesPage } from "./notes-page";
 import { Relay } from "./relay";
 import type { RelayOptions } from "./relay";
@@ -16,6 +17,8 @@ interface OpenOptions {
 }
 
 interface Fixtures {
+  /** Printed only if the test fails. */
+  failureLog: FailureLog;
   startRelay: (options?: RelayOptions) => Promise<Relay>;
   /** One relay that is there from the start. */
   relay: Relay;
@@ -24,7 +27,18 @@ interface Fixtures {
 }
 
 export const test = base.extend<Fixtures>({
-  startRelay: async ({}, use) => {
+  failureLog: async ({}, use, info) => {
+    const log = new FailureLog();
+    await use(log);
+    if (info.status === "failed" || info.status === "timedOut") log.report();
+  },
+
+  context: async ({ context, failureLog }, use) => {
+    failureLog.watch(context);
+    await use(context);
+  },
+
+  startRelay: async ({ failureLog }, use) => {
     const relays: Relay[] = [];
     await use(async (options) => {
       const relay = await Relay.start(options);
@@ -32,6 +46,7 @@ export const test = base.extend<Fixtures>({
       return relay;
     });
     await Promise.all(relays.map((relay) => relay.dispose()));
+    for (const { port, log } of relays) failureLog.add(`relay on port ${port}`, log);
   },
 
   relay: async ({ startRelay }, use) => {
@@ -48,10 +63,11 @@ export const test = base.extend<Fixtures>({
     await Promise.all(made.map((cli) => cli.dispose()));
   },
 
-  openNotes: async ({ browser }, use) => {
+  openNotes: async ({ browser, failureLog }, use) => {
     const contexts: BrowserContext[] = [];
     await use(async ({ relay, context, as } = {}) => {
       if (!context) contexts.push((context = await browser.newContext(as)));
+      failureLog.watch(context);
       const page = await context.newPage();
       await page.goto(pageAddress(relay));
       const notes = new NotesPage(page);
@@ -62,7 +78,7 @@ export const test = base.extend<Fixtures>({
   },
 });
 
-export { expect } from "@playwright/test";
+export { expect } from "./expect";
 
 /** The address of the page with its relay. */
 export function pageAddress(relay?: Relay, base = process.env["DRIFTWOOD_PAGE_URL"]!): string {

@@ -66,6 +66,11 @@ export class Browser {
     return tab;
   }
 
+  /** The uncaught errors since the last `releaseTabs`. It needs no answer from a tab. */
+  get uncaught(): string[] {
+    return [...this.#uncaught, ...[...this.#tabs.values()].flatMap((tab) => tab.uncaught)];
+  }
+
   /** Unloads the pages of all tabs, and keeps the tabs for `newTab`. Returns the uncaught errors since the last call. */
   async releaseTabs(): Promise<string[]> {
     const used = [...this.#tabs.values()].slice(1).filter((tab) => !this.#spare.includes(tab));

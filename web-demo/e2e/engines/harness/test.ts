@@ -45,12 +45,13 @@ export const test = base.extend<Fixtures, WorkerFixtures>({
     if (isPrivate) await browser.close();
   },
 
-  newSite: async ({ device }, use) => {
+  newSite: async ({ device, failureLog }, use) => {
     const sites: Site[] = [];
     await use(async () => {
       sites.push(await serveSite(device.port));
       return sites.at(-1)!;
     });
+    failureLog.add("uncaught errors in the pages", device.uncaught.join("\n"));
     // A tab of a failed test may not answer.
     const uncaught = base.info().status === "passed" ? await device.releaseTabs() : [];
     for (const site of sites) site.close();
