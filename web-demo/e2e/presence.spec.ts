@@ -1,7 +1,8 @@
 import type { Page } from "@playwright/test";
+import { stopClockWhenIdle } from "../../wasm/test/idle-clock";
 import { expect, test } from "./support/test";
 
-test("names and cursors of the others show up and vanish", async ({ openNotes, relay }) => {
+test("names and cursors of the others show up and vanish", async ({ openNotes, relay, request }) => {
   const ana = await openNotes({ relay });
   const ben = await openNotes({ relay });
   await ana.rename("Ana");
@@ -27,14 +28,22 @@ test("names and cursors of the others show up and vanish", async ({ openNotes, r
   await expect(ben.page.getByRole("textbox", { name: "Your name" })).toHaveValue("Benjamin");
 
   await ben.page.close();
-  // Presence that is not withdrawn expires 20 to 35 seconds later.
-  await expect(ana.people.getByRole("link")).toHaveCount(0, { timeout: 20_000 });
+  // Presence that is not withdrawn expires later, so waiting for the departure would prove nothing. The relay announces it when the
+  // connection ends, and so before any later change.
+  const http = `http://127.0.0.1:${relay.port}`;
+  await expect.poll(async () => (await fetch(`${http}/metrics`)).text()).toContain('driftwood_connections{kind="client"} 1\n');
+  const changes = [{ op: "add", at: ["tags"], value: "later" }];
+  await expect(await request.post(`${http}/api/documents/${new URL(ana.page.url()).hash.slice(1)}`, { data: { changes } })).toBeOK();
+  await expect(ana.tags.getByText("later")).toBeVisible();
+  expect(await ana.people.getByRole("link").count()).toBe(0);
   await expect(ana.cursors).toHaveCount(0);
 });
 
-test("the cursor of who types stays behind what was typed", async ({ openNotes, relay }) => {
+test("the cursor of who types stays behind what was typed", { tag: "@full" }, async ({ openNotes, relay, context }) => {
+  // The renewal of Ben's presence after 15 seconds would correct a misplaced cursor.
+  await context.addInitScript(stopClockWhenIdle);
   const ana = await openNotes({ relay });
-  const ben = await openNotes({ relay });
+  const ben = await openNotes({ relay, context });
   await ana.newNote("Together");
   await ben.openNote("Together");
   await ben.type("One");
@@ -45,8 +54,7 @@ test("the cursor of who types stays behind what was typed", async ({ openNotes, 
     all += word;
     await ben.page.keyboard.type(word);
     await ana.expectText(all);
-    // After 15 s everybody says once more where they are.
-    await expect.poll(() => pixelsBehindText(ana.page), { timeout: 10_000 }).toBeLessThan(3);
+    await expect.poll(() => pixelsBehindText(ana.page)).toBeLessThan(3);
   }
 });
 

@@ -30,8 +30,10 @@ test("a full disk is said in words, and the badge never says saved", async ({ op
     await page.evaluate(fillStorage, QUOTA_BYTES);
     await notes.type("this does not. ");
     typed += "this does not. ";
-    await expect(page.getByRole("alert")).toContainText("no room left on this device", { timeout: 10_000 });
+    await expect(notes.badge).toHaveText(/^(Saved|Storage problem)/);
+    expect(await notes.badge.textContent()).toMatch(/^Storage problem/);
   }).toPass();
+  await expect(page.getByRole("alert")).toContainText("no room left on this device");
   await expect(notes.badge).toHaveText(/^Storage problem: no room left/);
   const said = await page.evaluateHandle(watchBadge);
   await notes.type("nor does this. ");

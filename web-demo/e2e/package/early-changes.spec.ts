@@ -1,6 +1,16 @@
 import type { Route } from "@playwright/test";
 import { inFirefox } from "../support/browser";
-import { blockDatabase, crash, expect, freeze, onRelay, type Tab, test } from "./fixtures";
+import {
+  blockDatabase,
+  crash,
+  expect,
+  freeze,
+  onRelay,
+  replaceDelay,
+  type Tab,
+  test,
+  TRANSACTION_TIMER_MS,
+} from "./fixtures";
 
 /** The replica ID locks that tabs hold in `mode`, or are queued for. */
 const idLocks = (tab: Tab, state: "held" | "pending", mode: LockMode): Promise<string[]> =>
@@ -70,11 +80,14 @@ async function failWrites(): Promise<void> {
 test("a sibling shows a keystroke while the disk is still busy", async ({ newTab }) => {
   const [writer, reader] = await guardedPair(newTab);
   const blocker = await newTab(writer);
+  // After a timeout, the writer would send the change although it is not stored.
+  const restoreTimeout = await replaceDelay(writer, TRANSACTION_TIMER_MS, 10_000_000);
   await blocker.run(blockDatabase);
   await type(writer, "b");
   await expect.poll(reader.text).toBe("ab");
   expect(await writer.status()).toMatchObject({ saved: { local: false } });
   expect(await writer.codes()).toEqual([]);
+  await restoreTimeout();
   await blocker.run(() => {
     window.released = true;
   });

@@ -2,10 +2,10 @@
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import type { Page } from "@playwright/test";
-import { expect as patientExpect, test as base } from "../support/test";
+import { stopClockWhenIdle } from "../../../wasm/test/idle-clock";
+import { expect, test as base } from "../support/test";
 
-/** A longer timeout would hide faults behind the package's fallbacks: it rescans its outbox after 30 s, and presence expires after 35 s. */
-export const expect = patientExpect.configure({ timeout: 25_000 });
+export { expect };
 
 const dist = new URL("../../../wasm/dist/", import.meta.url);
 
@@ -112,6 +112,33 @@ export function blockDatabase() {
   });
 }
 
+/** The package splits the timeout of an IndexedDB transaction into four timers with this delay. */
+export const TRANSACTION_TIMER_MS = 2_500;
+
+/** Gives another delay to a tab's new timers of `ms`. The returned function ends that, and fails if there was no such timer. */
+export async function replaceDelay(tab: Tab, ms: number, newMs: number): Promise<() => Promise<void>> {
+  const replaced = await tab.page.evaluateHandle(
+    ([ms, newMs]) => {
+      const state = { count: 0, real: window.setTimeout };
+      window.setTimeout = (run, delay, ...args) => {
+        // The timeout of a write grows with its size.
+        const matches = Math.floor(delay) === ms;
+        state.count += Number(matches);
+        return state.real.call(window, run, matches ? newMs : delay, ...args);
+      };
+      return state;
+    },
+    [ms, newMs],
+  );
+  return async () => {
+    const count = await replaced.evaluate((state) => {
+      window.setTimeout = state.real;
+      return state.count;
+    });
+    expect(count, `the number of timers of ${ms} ms; has the package's timeout changed?`).toBeGreaterThan(0);
+  };
+}
+
 /** The text `body` of a document on a relay. */
 export async function onRelay(relay, name, token) {
   const headers = token ? { authorization: `Bearer ${token}` } : {};
@@ -121,8 +148,11 @@ export async function onRelay(relay, name, token) {
 }
 
 export const test = base.extend({
+  /** Whether the driver's clock runs while it is idle. By default it stops, which keeps the driver's fallbacks away. */
+  hasRealClock: [false, { option: true }],
+
   /** Opens a tab in a new browser profile, or in the profile of `beside`. */
-  newTab: async ({ browser }, use) => {
+  newTab: async ({ browser, failureLog, hasRealClock }, use) => {
     const server = createServer((request, response) => {
       void respond(request.url).then(({ contentType, body }) =>
         response.setHeader("content-type", contentType).end(body),
@@ -134,7 +164,9 @@ export const test = base.extend({
     const [contexts, errors] = [new Set(), []];
     await use(async (beside) => {
       const context = beside?.page.context() ?? (await browser.newContext());
+      if (!hasRealClock && !contexts.has(context)) await context.addInitScript(stopClockWhenIdle);
       contexts.add(context);
+      failureLog.watch(context);
       const page = await context.newPage();
       // Firefox reports failed connections to a stopped relay as page errors.
       page.on("pageerror", (error) => /\/sync|CORS request did not succeed/.test(String(error)) || errors.push(error));

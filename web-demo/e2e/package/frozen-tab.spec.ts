@@ -1,5 +1,5 @@
 import { inFirefox } from "../support/browser";
-import { expect, freeze, onRelay, type Tab, test } from "./fixtures";
+import { expect, freeze, onRelay, replaceDelay, type Tab, test } from "./fixtures";
 import { append, expectTitles, openWorkspace, status, synced } from "./workspace-helpers";
 
 test.skip(inFirefox, "it stops tabs through Chromium's DevTools protocol");
@@ -110,11 +110,14 @@ test("a tab takes the socket, the downloads and the outbox from a frozen tab", a
   expect(await status(tab)).toMatchObject({ leader: true });
   await freeze(tab.page);
 
+  // A follower waits 10 seconds for the leader's downloads before it takes them over.
+  const restoreDelay = await replaceDelay(visible, 10_000, 500);
   await openWorkspace(visible, { relay: relay.url });
   await append(writer, "notes/a", " and new");
   await expect.poll(() => onRelay(relay, "notes/unsent")).toBe("from the frozen tab");
   await expectTitles(visible, { "notes/a": "old and new", "notes/unsent": "from the frozen tab" });
   await synced(visible);
+  await restoreDelay();
 });
 
 test("a document is compacted although another tab keeps the compaction lock", async ({ tab }) => {

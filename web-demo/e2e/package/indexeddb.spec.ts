@@ -1,15 +1,20 @@
 import { inFirefox } from "../support/browser";
-import { blockDatabase, expect, onRelay, test } from "./fixtures";
+import { blockDatabase, expect, onRelay, replaceDelay, test, TRANSACTION_TIMER_MS } from "./fixtures";
+
+// The pauses between the retries of a failed storage call grow to 30 seconds.
+test.use({ hasRealClock: true });
 
 test("a write that hangs is reported, reaches the relay, and is stored later", async ({ tab, newTab, relay }) => {
   await tab.open("note", { relay: relay.url });
   await tab.write("a", "relay");
   const frozen = await newTab(tab);
+  const restoreTimeout = await replaceDelay(tab, TRANSACTION_TIMER_MS, 100);
   await frozen.run(blockDatabase);
   await tab.write("b", "relay");
   await tab.write("c", "relay");
   expect(await tab.codes()).toContain("STORAGE_FAILED");
   expect(await tab.status()).toMatchObject({ saved: { local: false, relay: true } });
+  await restoreTimeout();
   await frozen.run(() => {
     window.released = true;
   });

@@ -5,12 +5,14 @@ import { crash, expect, freeze, onRelay, type Tab, test } from "./fixtures";
 
 test.skip(inFirefox, "it observes sockets and stops tabs through Chromium's DevTools protocol");
 
-const [DELTA, NEXT, CARRY] = [0x04, 0x15, 0x81];
+const [DELTA, NEXT, CARRY, DETACH] = [0x04, 0x15, 0x81, 0x82];
 
 /** Tabs of one browser profile, and the WebSockets that they open. */
 class Profile {
   readonly tabs: Tab[] = [];
   deltasSent = 0;
+  /** The numbers of the followers that a leader has detached. */
+  readonly detached: number[] = [];
   readonly #sockets: [Tab, WebSocket][] = [];
 
   constructor(private readonly newTab: (beside?: Tab) => Promise<Tab>) {}
@@ -24,6 +26,7 @@ class Profile {
       socket.on("framesent", ({ payload }) => {
         const tag = payload[payload[0] === CARRY ? 3 : 0];
         if (tag === DELTA || tag === NEXT) this.deltasSent += 1;
+        if (tag === DETACH) this.detached.push(payload[1]);
       });
     });
     if (prepare) await tab.run(prepare);
@@ -59,12 +62,12 @@ function stopClocks(): void {
   Date.now = () => wall;
 }
 
-test("ten tabs use one socket, and do not upload each other's keystrokes", async ({ newTab, relay }) => {
-  const keystrokes = FULL_SCALE ? 50 : 10;
+test("several tabs use one socket, and do not upload each other's keystrokes", async ({ newTab, relay }) => {
+  const [tabs, keystrokes] = FULL_SCALE ? [10, 50] : [4, 10];
   const profile = new Profile(newTab);
-  for (let count = 0; count < 10; count++) await profile.open({ relay: relay.url }, postponePings);
+  for (let count = 0; count < tabs; count++) await profile.open({ relay: relay.url }, postponePings);
   for (const tab of profile.tabs) await tab.run(stopClocks);
-  const typist = profile.tabs[9];
+  const typist = profile.tabs[tabs - 1];
   for (let count = 0; count < keystrokes; count++) await typist.write("x", "relay");
   // A tab's own edit ends the deferral of the changes before it, so no upload is still to come afterwards.
   for (const [index, tab] of profile.tabs.entries()) {
@@ -72,8 +75,8 @@ test("ten tabs use one socket, and do not upload each other's keystrokes", async
     await tab.run(() => doc.saved("relay"));
     await tab.write("y", "relay");
   }
-  expect(await onRelay(relay, "note")).toBe("x".repeat(keystrokes) + "y".repeat(10));
-  await expect.poll(() => profile.deltasSent).toBe(keystrokes + 10);
+  expect(await onRelay(relay, "note")).toBe("x".repeat(keystrokes) + "y".repeat(tabs));
+  await expect.poll(() => profile.deltasSent).toBe(keystrokes + tabs);
   expect(profile.holders()).toHaveLength(1);
 });
 
@@ -114,22 +117,29 @@ for (const [failure, stop] of Object.entries(failures)) {
   });
 }
 
-test("each tab has its own login, status and presence on the shared socket", async ({ newTab, team }) => {
-  const profile = new Profile(newTab);
-  const writer = await profile.open({ ...team.first, presence: "writer" });
-  const reader = await profile.open({ ...team.as("user-1", "note:read"), presence: "reader" });
-  const guest = await profile.open({ ...team.guest, token: "invalid" });
-  const remote = await new Profile(newTab).open(team.second);
-  const present = (): Promise<string[]> => remote.run(() => [...doc.presence.others.values()].map(String).sort());
-  await expect.poll(present).toEqual(["reader", "writer"]);
-  await expect.poll(writer.status).toMatchObject({ state: "online", access: "write" });
-  await expect.poll(reader.status).toMatchObject({ state: "online", access: "read" });
-  await expect.poll(guest.status).toMatchObject({ state: "refused", refusal: { code: "UNAUTHENTICATED" } });
-  await guest.close();
-  await profile.leader();
+test.describe(() => {
+  // The relay drops a presence that is not renewed.
+  test.use({ hasRealClock: true });
 
-  await crash(reader.page);
-  await expect.poll(present).toEqual(["writer"]);
+  test("each tab has its own login, status and presence on the shared socket", async ({ newTab, team }) => {
+    const profile = new Profile(newTab);
+    const writer = await profile.open({ ...team.first, presence: "writer" }, postponePings);
+    const reader = await profile.open({ ...team.as("user-1", "note:read"), presence: "reader" }, postponePings);
+    const guest = await profile.open({ ...team.guest, token: "invalid" }, postponePings);
+    const remote = await new Profile(newTab).open(team.second);
+    const present = (): Promise<string[]> => remote.run(() => [...doc.presence.others.values()].map(String).sort());
+    await expect.poll(present).toEqual(["reader", "writer"]);
+    await expect.poll(writer.status).toMatchObject({ state: "online", access: "write" });
+    await expect.poll(reader.status).toMatchObject({ state: "online", access: "read" });
+    await expect.poll(guest.status).toMatchObject({ state: "refused", refusal: { code: "UNAUTHENTICATED" } });
+    await guest.close();
+    await profile.leader();
+
+    await crash(reader.page);
+    // The leader must detach its first follower. Otherwise the presence would end too, but only by its expiry.
+    await expect.poll(() => profile.detached).toContain(1);
+    await expect.poll(present).toEqual(["writer"]);
+  });
 });
 
 test("a connected tab uploads the edits of a sibling that went offline", async ({ newTab, relay }) => {

@@ -8,6 +8,9 @@ import { call, openWorkspace, status, synced } from "./workspace-helpers";
 
 globalThis.WebSocket ??= WebSocket;
 
+// The module divides long work into tasks by its clock.
+test.use({ hasRealClock: true });
+
 const NOTES = FULL_SCALE ? 10_000 : 1_000;
 const NOTE_BYTES = 2_048;
 
