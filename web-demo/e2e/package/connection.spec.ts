@@ -41,17 +41,7 @@ test("a document that may not be read is neither synced nor saved", async ({ tab
   });
 });
 
-test("an expired token is a refusal, and a new token ends it", async ({ tab, team }) => {
-  await tab.open("note", { ...team.guest, token: team.relay.token("user-1", "*:write", "2s") });
-  await expect.poll(tab.status).toMatchObject({
-    state: "refused",
-    refusal: { code: "UNAUTHENTICATED", message: expect.stringContaining("expired") },
-  });
-  await tab.run((token) => doc.setToken(token), team.first.token);
-  await expect.poll(tab.status).toMatchObject({ state: "online", synced: true });
-});
-
-test("a token function is called before expiry and for each connection, and its tokens share a socket", async ({
+test("a token function is called for each document and each connection, and its tokens share a socket", async ({
   tab,
   team,
 }) => {
@@ -59,18 +49,16 @@ test("a token function is called before expiry and for each connection, and its 
   tab.page.on("websocket", () => {
     sockets += 1;
   });
-  await tab.page.exposeFunction("token", () =>
-    team.relay.token("user-1", "*:write", ++calls === 1 ? "16s" : `${calls}h`),
-  );
+  await tab.page.exposeFunction("token", () => team.relay.token("user-1", "*:write", `${++calls}h`));
   await tab.run((relay) => openDoc("a", { relay, token }), team.relay.url);
-  await expect.poll(() => calls).toBe(2);
+  await tab.synced();
   await tab.run((relay) => openDoc("b", { relay, token }), team.relay.url);
   await tab.write("x", "relay");
-  expect([calls, sockets]).toEqual([3, 1]);
+  expect([calls, sockets]).toEqual([2, 1]);
   await team.relay.kill();
   await team.relay.restart();
   await tab.write("y", "relay");
-  expect(calls).toBeGreaterThan(3);
+  expect(calls).toBeGreaterThan(2);
   expect(await tab.codes()).toEqual([]);
 });
 

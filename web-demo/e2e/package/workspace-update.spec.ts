@@ -2,7 +2,7 @@ import { expect, test } from "./fixtures";
 import { append, call, expectTitles, openWorkspace, status, synced, titles } from "./workspace-helpers";
 
 const NAMES = Array.from({ length: 320 }, (_, index) => `notes/${index}`);
-const titled = (title) => Object.fromEntries(NAMES.map((name) => [name, title]));
+const titled = (title, names = NAMES) => Object.fromEntries(names.map((name) => [name, title]));
 
 /** Appends a text to notes with `update()`, and returns the error code of each failed name. */
 const update = (tab, names, text) =>
@@ -69,14 +69,16 @@ test("a bulk edit reaches another device, with few transactions and frames", asy
 
 test("an offline bulk edit survives a reload and is uploaded", async ({ newTab, relay }) => {
   const [first, second] = [await newTab(), await newTab()];
+  // These exceed the 64 documents that a bulk edit keeps open. The contract suite uploads more.
+  const names = NAMES.slice(0, 80);
   await relay.kill();
   await openWorkspace(first, { relay: relay.url });
-  expect(await update(first, NAMES, "Offline")).toEqual({});
+  expect(await update(first, names, "Offline")).toEqual({});
   await first.reload();
   await relay.restart();
   for (const tab of [first, second]) await openWorkspace(tab, { relay: relay.url });
   await synced(first);
-  await expectTitles(second, titled("Offline"));
+  await expectTitles(second, titled("Offline", names));
 });
 
 test("update downloads a document that the device lacks, or fails offline", async ({ newTab, relay }) => {
