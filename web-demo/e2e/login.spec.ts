@@ -1,5 +1,5 @@
 import type { Locator } from "@playwright/test";
-import { fill } from "./support/notes-page";
+import { paste } from "./support/notes-page";
 import type { NotesPage } from "./support/notes-page";
 import { expect, pageAddress, test } from "./support/test";
 
@@ -71,6 +71,6 @@ async function shown(element: Locator): Promise<() => Promise<string[]>> {
 }
 
 async function logIn({ page }: NotesPage, token: string): Promise<void> {
-  await fill(page.getByLabel("Token"), token);
+  await paste(page.getByLabel("Token"), token);
   await page.getByRole("button", { name: "Log in" }).click();
 }

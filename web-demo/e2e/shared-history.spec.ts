@@ -1,5 +1,5 @@
 import { button, changedText, create, previewVersion, region, saveVersion } from "./support/actions";
-import { fill } from "./support/notes-page";
+import { paste } from "./support/notes-page";
 import type { NotesPage } from "./support/notes-page";
 import { expect, test } from "./support/test";
 import { VIEWPORTS } from "./support/views";
@@ -11,7 +11,7 @@ test("a new device lists versions, sees who wrote and who deleted a sentence, an
   const relay = await startRelay({ guarded: true, args: ["--history", "*"] });
   const signIn = async (user: string): Promise<NotesPage> => {
     const notes = await openNotes({ relay });
-    await fill(notes.page.getByLabel("Token"), relay.token(user, "*:write"));
+    await paste(notes.page.getByLabel("Token"), relay.token(user, "*:write"));
     await button(notes.page, "Log in").click();
     await expect(notes.connection).toHaveText("Connected");
     return notes;

@@ -1,6 +1,6 @@
 /** The page as a person uses it: everything is found by role and label. */
-import { expect } from "@playwright/test";
 import type { Locator, Page } from "@playwright/test";
+import { expect } from "./expect";
 
 /** What a note shows, in one piece, to compare two pages. */
 export interface NoteContent {
@@ -142,6 +142,10 @@ export async function fill(field: Locator, text: string): Promise<void> {
   await field.selectText();
   await field.pressSequentially(text);
 }
+
+/** Like `fill`, for a long text such as a token. Where it can, it saves the page a key event for each character. */
+export const paste = (field: Locator, text: string): Promise<void> =>
+  field.page().context().browser()?.browserType().name() === "chromium" ? field.fill(text) : fill(field, text);
 
 function shownText(editor: Element): string {
   const lines = [...editor.querySelectorAll(".cm-line")];
