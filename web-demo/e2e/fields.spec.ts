@@ -36,7 +36,7 @@ test("a title keeps the letters of several writes that another writer has not se
   await expect(one.title).toHaveValue("My Trip12");
 });
 
-test("the caret stays beside its letters when somebody else changes the title", async ({ openNotes, context }) => {
+test("the caret stays beside its letters when somebody else changes the title", { tag: "@full" }, async ({ openNotes, context }) => {
   const one = await openNotes({ context });
   const two = await openNotes({ context });
   await one.newNote("Sumer plans");

@@ -3,7 +3,7 @@ import { Line } from "./support/line";
 import type { Relay } from "./support/relay";
 import { expect, test } from "./support/test";
 
-test("a user who was offline or elsewhere sees who changed what", async ({ openNotes, relay }) => {
+test("a user who was offline or elsewhere sees who changed what", { tag: "@full" }, async ({ openNotes, relay }) => {
   const [laptop, phone] = [await openNotes({ relay }), await openNotes({ relay })];
   const away = region(laptop.page, "While you were away");
   await phone.rename("Phone");
@@ -39,29 +39,33 @@ test("a user who was offline or elsewhere sees who changed what", async ({ openN
   await expect(laptop.link("Plan")).not.toContainText("Changed");
 });
 
-test("the rest of a page's first download is not reported as missed", async ({ openNotes, relay }) => {
-  const line = new Line(Number(new URL(relay.url).port));
-  const [laptop, phone] = [
-    await openNotes({ relay }),
-    await openNotes({ relay: { url: await line.listen() } as Relay }),
-  ];
-  await create(laptop, "page", "Plan");
-  await laptop.type("F");
-  await expect(phone.link("Plan")).toContainText("F");
-  const release = line.hold();
-  await laptop.type("erry");
-  await expect(laptop.badge).toHaveText("Saved on a relay");
-  await phone.openNote("Plan");
-  await expect(phone.editor).toHaveText("F");
-  release();
-  await expect(phone.editor).toContainText("Ferry");
+test(
+  "the rest of a page's first download is not reported as missed",
+  { tag: "@full" },
+  async ({ openNotes, relay }) => {
+    const line = new Line(Number(new URL(relay.url).port));
+    const [laptop, phone] = [
+      await openNotes({ relay }),
+      await openNotes({ relay: { url: await line.listen() } as Relay }),
+    ];
+    await create(laptop, "page", "Plan");
+    await laptop.type("F");
+    await expect(phone.link("Plan")).toContainText("F");
+    const release = line.hold();
+    await laptop.type("erry");
+    await expect(laptop.badge).toHaveText("Saved on a relay");
+    await phone.openNote("Plan");
+    await expect(phone.editor).toHaveText("F");
+    release();
+    await expect(phone.editor).toContainText("Ferry");
 
-  await phone.goOffline(true);
-  await laptop.addTag("later");
-  await expect(laptop.badge).toHaveText("Saved on a relay");
-  await phone.goOffline(false);
-  await expect(region(phone.page, "While you were away").getByRole("listitem")).toHaveText(["Added the tag “later”"]);
-});
+    await phone.goOffline(true);
+    await laptop.addTag("later");
+    await expect(laptop.badge).toHaveText("Saved on a relay");
+    await phone.goOffline(false);
+    await expect(region(phone.page, "While you were away").getByRole("listitem")).toHaveText(["Added the tag “later”"]);
+  },
+);
 
 test("without history on the relay, the journal's versions survive a second tab and a reload, and an offline restore keeps concurrent edits", async ({
   openNotes,

@@ -1,7 +1,7 @@
 import type { Locator } from "@playwright/test";
 import { expect, test } from "./support/test";
 
-test("the focus stays near what was removed", async ({ openNotes }) => {
+test("the focus stays near what was removed", { tag: "@full" }, async ({ openNotes }) => {
   const notes = await openNotes();
   const { page } = notes;
   const remove = async (what: Locator, next: Locator): Promise<void> => {
@@ -23,7 +23,7 @@ test("the focus stays near what was removed", async ({ openNotes }) => {
   await remove(button("Delete Third"), button("Delete First"));
 });
 
-test("a note that is opened again leaves the focus where it is", async ({ openNotes }) => {
+test("a note that is opened again leaves the focus where it is", { tag: "@full" }, async ({ openNotes }) => {
   const notes = await openNotes();
   await notes.newNote("Once new");
   await notes.newNote("Other");
@@ -51,7 +51,7 @@ test("a key that is held down makes one note, and deletes one", async ({ openNot
   await expect(list.getByRole("link")).toHaveCount(1);
 });
 
-test("on a Mac the keys that write and edit do nothing else", async ({ openNotes, context }) => {
+test("on a Mac the keys that write and edit do nothing else", { tag: "@full" }, async ({ openNotes, context }) => {
   await context.addInitScript(() => Object.defineProperty(navigator, "platform", { value: "MacIntel" }));
   const notes = await openNotes({ context });
   await notes.newNote("Ma");
@@ -67,7 +67,7 @@ test("on a Mac the keys that write and edit do nothing else", async ({ openNotes
   await expect(notes.list.getByRole("link")).toHaveCount(2);
 });
 
-test("Escape belongs to the input method while it is at work", async ({ openNotes }) => {
+test("Escape belongs to the input method while it is at work", { tag: "@full" }, async ({ openNotes }) => {
   const notes = await openNotes();
   await notes.newNote("日本");
   await notes.editor.focus();

@@ -2,7 +2,7 @@ import { fill } from "./support/notes-page";
 import { FULL_SCALE } from "./support/scale";
 import { expect, test } from "./support/test";
 
-test("the list is searched and gone through with the keyboard alone", async ({ openNotes }) => {
+test("the list is searched and gone through with the keyboard alone", { tag: "@full" }, async ({ openNotes }) => {
   const notes = await openNotes();
   const { page } = notes;
   for (const title of ["Alder", "Birch", "Cedar"]) {
@@ -94,7 +94,7 @@ test("who writes in a note that is deleted meanwhile loses nothing, and can put 
   await one.expectText("in the midst of a sentence");
 });
 
-test("Enter opens what the search is for, however fast it comes, and a new note ends the search", async ({ openNotes }) => {
+test("Enter opens what the search is for, however fast it comes, and a new note ends the search", { tag: "@full" }, async ({ openNotes }) => {
   const notes = await openNotes();
   for (const title of ["Alder", "Birch", "Cedar"]) await notes.newNote(title);
   await notes.page.getByRole("searchbox", { name: "Search notes" }).evaluate((search: HTMLElement) => {
@@ -108,7 +108,7 @@ test("Enter opens what the search is for, however fast it comes, and a new note 
   await expect(notes.list.getByRole("link")).toHaveCount(4);
 });
 
-test("the offer to put a note back lasts as long for the next one, and while somebody is at it", async ({ openNotes }) => {
+test("the offer to put a note back lasts as long for the next one, and while somebody is at it", { tag: "@full" }, async ({ openNotes }) => {
   const notes = await openNotes();
   const { page } = notes;
   for (const title of ["One", "Two"]) await notes.newNote(title);
@@ -145,7 +145,7 @@ test("only what can be a note is put back", async ({ openNotes }) => {
   expect(errors).toEqual([]);
 });
 
-test("to-dos are reworded, checked and deleted in place", async ({ openNotes }) => {
+test("to-dos are reworded, checked and deleted in place", { tag: "@full" }, async ({ openNotes }) => {
   const notes = await openNotes();
   await notes.newNote("Chores");
   for (const todo of ["sweep", "mop", "dust"]) await notes.addTodo(todo);
@@ -159,7 +159,7 @@ test("to-dos are reworded, checked and deleted in place", async ({ openNotes }) 
   await expect(notes.todos.getByText("1 of 2 done")).toBeVisible();
 });
 
-test("a search follows what others write far down in a note", async ({ openNotes, context }) => {
+test("a search follows what others write far down in a note", { tag: "@full" }, async ({ openNotes, context }) => {
   const one = await openNotes({ context });
   const two = await openNotes({ context });
   await one.newNote("Sea");
@@ -171,7 +171,7 @@ test("a search follows what others write far down in a note", async ({ openNotes
   await expect(two.link("Sea")).toBeVisible();
 });
 
-test("of the to-dos only those are drawn anew that changed", async ({ openNotes, context }) => {
+test("of the to-dos only those are drawn anew that changed", { tag: "@full" }, async ({ openNotes, context }) => {
   const one = await openNotes({ context });
   const two = await openNotes({ context });
   await one.newNote("Chores");

@@ -104,45 +104,47 @@ test("typing and a composition in the preview arrive once beside a peer's edits,
   for (const notes of [ben, ada]) await expect.poll(() => notes.copyText()).toBe(`Above\n\n${lines}${typed}日本.`);
 });
 
-test("an unchanged note and an unchanged page become live without a visible change, and the note keeps its text nodes", async ({
-  openNotes,
-}) => {
-  const notes = await openNotes();
-  for (const kind of ["note", "page"]) {
-    await notes.page.getByRole("button", { name: `New ${kind}` }).click();
-    await notes.title.fill(`A ${kind}`);
-    await notes.addTag("tide");
-    if (kind === "note") await notes.addTodo("Moor the boat");
-    await notes.type("High **water** at noon\nLow water at six");
-    await expect(notes.link(`A ${kind}`)).toContainText("at six");
-    await waitForViews(notes);
+test(
+  "an unchanged note and an unchanged page become live without a visible change, and the note keeps its text nodes",
+  { tag: "@full" },
+  async ({ openNotes }) => {
+    const notes = await openNotes();
+    for (const kind of ["note", "page"]) {
+      await notes.page.getByRole("button", { name: `New ${kind}` }).click();
+      await notes.title.fill(`A ${kind}`);
+      await notes.addTag("tide");
+      if (kind === "note") await notes.addTodo("Moor the boat");
+      await notes.type("High **water** at noon\nLow water at six");
+      await expect(notes.link(`A ${kind}`)).toContainText("at six");
+      await waitForViews(notes);
 
-    const { early, answer } = await reloadWithoutModule(notes.page);
-    await expect(early.editor).toContainText("Low water at six");
-    await expect(early.editor).toHaveAttribute("contenteditable", String(kind === "note"));
-    await expect(early.title).toBeDisabled();
-    await notes.page.evaluate(() => document.fonts.ready);
-    const layout = (): Promise<unknown> =>
-      Promise.all([early.link(`A ${kind}`), early.title, early.tags, early.editor].map((part) => part.boundingBox()));
-    const before = await layout();
-    const watch = await early.editor.evaluateHandle((editor) => {
-      const [html, seen] = [editor.innerHTML, new Set<string>()];
-      new MutationObserver(() => seen.add(editor.innerHTML === html ? "redrawn" : "changed")).observe(editor, {
-        subtree: true,
-        childList: true,
-        characterData: true,
+      const { early, answer } = await reloadWithoutModule(notes.page);
+      await expect(early.editor).toContainText("Low water at six");
+      await expect(early.editor).toHaveAttribute("contenteditable", String(kind === "note"));
+      await expect(early.title).toBeDisabled();
+      await notes.page.evaluate(() => document.fonts.ready);
+      const layout = (): Promise<unknown> =>
+        Promise.all([early.link(`A ${kind}`), early.title, early.tags, early.editor].map((part) => part.boundingBox()));
+      const before = await layout();
+      const watch = await early.editor.evaluateHandle((editor) => {
+        const [html, seen] = [editor.innerHTML, new Set<string>()];
+        new MutationObserver(() => seen.add(editor.innerHTML === html ? "redrawn" : "changed")).observe(editor, {
+          subtree: true,
+          childList: true,
+          characterData: true,
+        });
+        return () => (editor.isConnected ? [...seen] : ["replaced"]);
       });
-      return () => (editor.isConnected ? [...seen] : ["replaced"]);
-    });
-    await answer("continue");
-    await expect(notes.title).toBeEnabled();
-    await expect(notes.editor).toHaveAttribute("contenteditable", "true");
-    // The node views of the page's pictures make ProseMirror draw the same content again, within one task.
-    expect(await watch.evaluate((read) => read())).toEqual(kind === "note" ? [] : ["redrawn"]);
-    expect(await layout()).toEqual(before);
-    await notes.page.unrouteAll();
-  }
-});
+      await answer("continue");
+      await expect(notes.title).toBeEnabled();
+      await expect(notes.editor).toHaveAttribute("contenteditable", "true");
+      // The node views of the page's pictures make ProseMirror draw the same content again, within one task.
+      expect(await watch.evaluate((read) => read())).toEqual(kind === "note" ? [] : ["redrawn"]);
+      expect(await layout()).toEqual(before);
+      await notes.page.unrouteAll();
+    }
+  },
+);
 
 test("early typing survives a failed download of the module and a visit to another note", async ({ openNotes }) => {
   const notes = await openNotes();

@@ -16,7 +16,7 @@ test("a second browser sees the typing through the relay", { tag: "@smoke" }, as
   await expect(two.badge).toHaveText("Saved on a relay");
 });
 
-test("the badge of who only reads stays as it is while another types", async ({ openNotes, relay }) => {
+test("the badge of who only reads stays as it is while another types", { tag: "@full" }, async ({ openNotes, relay }) => {
   const writer = await openNotes({ relay });
   const reader = await openNotes({ relay });
   await writer.newNote("Lecture");

@@ -124,7 +124,7 @@ test("what is written while the page goes is there afterwards", async ({ openNot
   await expect.poll(async () => (await notes.content()).likes).toContain("2");
 });
 
-test("the page says that it is opening while the engine is on its way", async ({ page }) => {
+test("the page says that it is opening while the engine is on its way", { tag: "@full" }, async ({ page }) => {
   let arrive = (): void => {};
   const arrived = new Promise<void>((resolve) => (arrive = resolve));
   await page.route("**/*.wasm", async (route) => {

@@ -94,7 +94,7 @@ test.describe("two tabs of one browser", () => {
     await expect.poll(() => two.text()).toBe(await one.text());
   });
 
-  test("leave the lines in view where they are while the other writes above them", async ({ openNotes, context }) => {
+  test("leave the lines in view where they are while the other writes above them", { tag: "@full" }, async ({ openNotes, context }) => {
     const one = await openNotes({ context });
     const two = await openNotes({ context });
     await one.newNote("Long");
