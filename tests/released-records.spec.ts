@@ -46,7 +46,7 @@ async function historyOfNote(options: {
   return { versions, authors: ranges.map((range) => [range.start, range.end, range.user, range.verified]) };
 }
 
-for (const version of ["0.1.2"]) {
+for (const version of ["0.1.2", "0.1.3"]) {
   test.describe(`records of ${version}`, () => {
     for (const source of RELAY_SOURCES) {
       test(`${source} keeps its history, authors and revocations`, async ({ project, app, storeFlags }) => {

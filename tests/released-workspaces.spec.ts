@@ -36,7 +36,7 @@ async function contentIn(page: Page, options: { relay?: string; namespace?: stri
   return workspace.evaluate(contentOf);
 }
 
-for (const version of ["0.1.1", "0.1.2"]) {
+for (const version of ["0.1.1", "0.1.2", "0.1.3"]) {
   test.describe(`workspace of ${version}`, () => {
     let expected: Record<"relay" | "postgres" | "files" | "browser", Content> & { mirror: string };
 

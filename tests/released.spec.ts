@@ -31,7 +31,7 @@ const edit = (page: Page, level: "local" | "relay"): Promise<void> =>
 type Content = { json: object; rich: unknown };
 const edited = ({ json, rich }: Content): Content => ({ json: { ...json, upgrade: { done: true } }, rich });
 
-for (const version of ["0.1.0", "0.1.1", "0.1.2"]) {
+for (const version of ["0.1.0", "0.1.1", "0.1.2", "0.1.3"]) {
   test.describe(`data of ${version}`, () => {
     let expected: { log: Content; redb: Content; browser: Content & { start: unknown }; cli: Record<string, unknown> };
 
@@ -83,8 +83,9 @@ for (const version of ["0.1.0", "0.1.1", "0.1.2"]) {
 
 // Further compatibility scripts, which run the released npm package itself, may be kept beside the checkout.
 const cases = join(repository, "../shared/cases");
-if (existsSync(cases)) {
-  for (const script of readdirSync(cases).filter((name) => /^released-.*\.mjs$/.test(name))) {
+const scripts = existsSync(cases) ? readdirSync(cases).filter((name) => /^released-.*\.mjs$/.test(name)) : [];
+if (scripts.length > 0) {
+  for (const script of scripts) {
     test(script, async ({ project }) => {
       Object.assign(project.env, {
         PATH: process.env["PATH"],

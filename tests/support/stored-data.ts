@@ -42,9 +42,14 @@ export async function restoreIndexedDb(json: string): Promise<void> {
   }
 }
 
-/** Unpacks `fixtures/NAME.tgz` into the project. Returns the archive's `expected.json`, which records what the release stored. */
-export function unpack<Expected>(project: Project, name: string): Expected {
+/** Unpacks `fixtures/NAME.tgz` into the project. */
+export function unpackFiles(project: Project, name: string): void {
   execFileSync("tar", ["-xzf", join(fixtures, `${name}.tgz`), "--no-same-owner"], { cwd: project.folder });
+}
+
+/** Unpacks an archive, and adds today's programs to the project. Returns the archive's `expected.json`, which records what the release stored. */
+export function unpack<Expected>(project: Project, name: string): Expected {
+  unpackFiles(project, name);
   project.addProgram("driftwood-relay", relayProgram());
   project.addProgram("driftwood", cliProgram());
   return JSON.parse(project.read("expected.json"));
