@@ -1,49 +1,44 @@
 /** After a deploy, tabs that still run a released package share one database with tabs that run today's. */
-import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect, type BrowserContext, type Page } from "@playwright/test";
 import type * as Driftwood from "driftwood-sync";
 import type * as Encryption from "driftwood-sync/encryption";
 import type * as Previews from "driftwood-sync/preview";
+import { needsPackages, type Release, RELEASES, unpackPackage } from "../relay/e2e/releases.mjs";
 import { relayProgram } from "../web-demo/e2e/support/paths";
-import { repository, test as base } from "./support/project";
+import { test as base } from "./support/project";
 
 /** Globals of the test page. */
 declare const window: { driftwood: typeof Driftwood; doc: Driftwood.Doc; notes: Driftwood.Workspace; codes: string[] };
 
-const RELEASED = { "0.1.0": "2cbfc452", "0.1.1": "6e1fd041", "0.1.2": "90f7e4cc" };
-const VERSIONS = ["0.1.0", "0.1.1", "0.1.2", "today"] as const;
-type Version = (typeof VERSIONS)[number];
+type Version = Release | "today";
+const VERSIONS: Version[] = [...RELEASES, "today"];
+const BEFORE_ENCRYPTION: Version[] = ["0.1.0", "0.1.1", "0.1.2"];
 
-const packages = join(repository, "../shared/released");
-base.skip(!existsSync(packages), "needs the released packages in ../shared/released");
+/** Skips the running test if the release's package is missing. It prints the reason, which the list reporter omits. */
+function skipWithout(release: Release): void {
+  const reason = needsPackages(release);
+  if (!reason) return;
+  console.log(`skipped: ${reason}`);
+  base.skip(true, reason);
+}
 
 const test = base.extend<{ newTab: (version: Version, profile?: BrowserContext) => Promise<Page>; relay: string }>({
   newTab: async ({ project, context }, use) => {
-    for (const [version, commit] of Object.entries(RELEASED)) {
-      const cwd = join(project.folder, version);
-      mkdirSync(cwd);
-      execFileSync(
-        "tar",
-        [
-          "-xzf",
-          join(packages, `${commit}-driftwood-sync.tgz`),
-          "--no-same-owner",
-          "--strip-components=2",
-          "package/dist",
-        ],
-        { cwd },
-      );
-    }
-    project.copy("wasm/dist", "today");
-    for (const version of VERSIONS) {
-      const attachments = version === "0.1.0" ? "" : `import "/${version}/attachments.js";`;
-      const script = `import * as api from "/${version}/index.js"; ${attachments} window.driftwood = api; window.codes = [];`;
+    const install = (version: Version): void => {
+      if (version === "today") project.copy("wasm/dist", "today/dist");
+      else {
+        skipWithout(version);
+        unpackPackage(version, join(project.folder, version));
+      }
+      const attachments = version === "0.1.0" ? "" : `import "/${version}/dist/attachments.js";`;
+      const script = `import * as api from "/${version}/dist/index.js"; ${attachments} window.driftwood = api; window.codes = [];`;
       project.write(`${version}.html`, `<script type="module">${script}</script>`);
-    }
+    };
     const origin = await project.serve(".");
     await use(async (version, profile = context) => {
+      if (!existsSync(join(project.folder, version))) install(version);
       const page = await profile.newPage();
       await page.goto(`${origin}${version}.html`);
       return page;
@@ -81,7 +76,7 @@ const previewed = (tab: Page, version: Version): Promise<unknown> =>
   tab.evaluate(async (url) => {
     const { preview } = (await import(url)) as typeof Previews;
     return (await preview("note", { timeoutMs: 120_000 }))?.value["body"];
-  }, `/${version}/preview.js`);
+  }, `/${version}/dist/preview.js`);
 
 const prependWithView = (tab: Page, text: string): Promise<void> =>
   tab.evaluate(async (text) => {
@@ -90,13 +85,15 @@ const prependWithView = (tab: Page, text: string): Promise<void> =>
     await doc.close();
   }, text);
 
-test("a 0.1.2 tab and today's preview each other's stored views", async ({ newTab }) => {
-  const [released, today] = [await newTab("0.1.2"), await newTab("today")];
-  await prependWithView(released, "tide");
-  expect(await previewed(today, "today")).toBe("tide");
-  await prependWithView(today, "High ");
-  expect(await previewed(released, "0.1.2")).toBe("High tide");
-});
+for (const version of ["0.1.2", "0.1.3"] as const) {
+  test(`a ${version} tab and today's preview each other's stored views`, async ({ newTab }) => {
+    const [released, today] = [await newTab(version), await newTab("today")];
+    await prependWithView(released, "tide");
+    expect(await previewed(today, "today")).toBe("tide");
+    await prependWithView(today, "High ");
+    expect(await previewed(released, version)).toBe("High tide");
+  });
+}
 
 test("a preview does not show content that a released tab has removed", async ({ newTab }) => {
   const today = await newTab("today");
@@ -106,6 +103,8 @@ test("a preview does not show content that a released tab has removed", async ({
     ["0.1.1", "erase"],
     ["0.1.2", "destroy"],
     ["0.1.2", "erase"],
+    ["0.1.3", "destroy"],
+    ["0.1.3", "erase"],
   ] as const) {
     await prependWithView(today, "Secret");
     expect(await previewed(today, "today")).toBe("Secret");
@@ -177,6 +176,8 @@ for (const [first, second] of [
   ["today", "0.1.1"],
   ["0.1.2", "today"],
   ["today", "0.1.2"],
+  ["0.1.3", "today"],
+  ["today", "0.1.3"],
 ] as const) {
   test(`a workspace in a ${second} tab takes over from a ${first} tab, and uploads the notes and files that it left`, async ({
     newTab,
@@ -221,48 +222,55 @@ const openEncrypted = (tab: Page, relay: string[]): Promise<void> =>
       window.doc = await window.driftwood.open(name, { relay, vault: new Vault(name, [key]), journal: true });
       window.doc.on("storage", ({ code }) => window.codes.push(code));
     },
-    ["/today/encryption.js", PRIVATE, KEY, relay] as const,
+    [tab.url().replace(/\.html$/, "/dist/encryption.js"), PRIVATE, KEY, relay] as const,
   );
 
 const prepend = (tab: Page, word: string, level: Driftwood.Level = "local"): Promise<void> =>
   tab.evaluate(([word, level]) => window.doc.text("body").insert(0, `${word} `).saved(level), [word, level] as const);
 
-test("two tabs share an encrypted document across a reload, including an edit that only the stash holds", async ({
-  newTab,
-  relay,
-  browser,
-}) => {
-  const tabs = [await newTab("today"), await newTab("today")] as const;
-  const frames: (string | Buffer)[] = [];
-  for (const tab of tabs) {
-    tab.on("websocket", (socket) => socket.on("framesent", ({ payload }) => frames.push(payload)));
-    await openEncrypted(tab, []);
-    await prepend(tab, SECRET);
-  }
-  for (const tab of tabs) await expect.poll(() => words(tab)).toEqual([SECRET, SECRET]);
-  await tabs[1].reload();
-  await tabs[0].evaluate(() => {
-    IDBObjectStore.prototype.put = () => {
-      throw new DOMException("full", "QuotaExceededError");
-    };
-    window.doc.text("body").insert(0, "stashed ");
-  });
-  await tabs[0].reload();
-  expect(await tabs[0].evaluate(() => Object.keys(localStorage).join())).toContain("driftwood-stash");
+for (const version of ["0.1.3", "today"] as const) {
+  test(`two tabs (${version} and today) share an encrypted document across a reload, including an edit that only the stash holds`, async ({
+    newTab,
+    relay,
+    browser,
+  }) => {
+    const tabs = [await newTab(version), await newTab("today")] as const;
+    const frames: (string | Buffer)[] = [];
+    for (const tab of tabs) {
+      tab.on("websocket", (socket) => socket.on("framesent", ({ payload }) => frames.push(payload)));
+      await openEncrypted(tab, []);
+      await prepend(tab, SECRET);
+    }
+    for (const tab of tabs) await expect.poll(() => words(tab)).toEqual([SECRET, SECRET]);
+    await tabs[1].reload();
+    await tabs[0].evaluate(() => {
+      IDBObjectStore.prototype.put = () => {
+        throw new DOMException("full", "QuotaExceededError");
+      };
+      window.doc.text("body").insert(0, "stashed ");
+    });
+    await tabs[0].reload();
+    expect(await tabs[0].evaluate(() => Object.keys(localStorage).join())).toContain("driftwood-stash");
 
-  const otherDevice = await newTab("today", await browser.newContext());
-  for (const tab of [...tabs, otherDevice]) await openEncrypted(tab, [relay]);
-  for (const tab of [...tabs, otherDevice]) await expect.poll(() => words(tab)).toEqual([SECRET, SECRET, "stashed"]);
-  expect(frames.length).toBeGreaterThan(0);
-  expect(frames.filter((frame) => frame.includes(SECRET))).toEqual([]);
-  await otherDevice.context().close();
-});
+    // Today's tab opens first, so that it is the one to read the stash.
+    await openEncrypted(tabs[1], [relay]);
+    await expect.poll(() => words(tabs[1])).toEqual([SECRET, SECRET, "stashed"]);
+    const otherDevice = await newTab("today", await browser.newContext());
+    for (const tab of [tabs[0], otherDevice]) await openEncrypted(tab, [relay]);
+    for (const tab of [...tabs, otherDevice]) await expect.poll(() => words(tab)).toEqual([SECRET, SECRET, "stashed"]);
+    expect(frames.length).toBeGreaterThan(0);
+    expect(frames.filter((frame) => frame.includes(SECRET))).toEqual([]);
+    await otherDevice.context().close();
+  });
+}
 
 test("tabs that have an encrypted name open as plain exchange no content with the encrypted document", async ({
   newTab,
   relay,
 }) => {
   const others = await Promise.all(VERSIONS.map((version) => newTab(version)));
+  const unaware = others.filter((_, index) => BEFORE_ENCRYPTION.includes(VERSIONS[index]!));
+  const aware = others.filter((tab) => !unaware.includes(tab));
   const openPlain = (tab: Page): Promise<string> =>
     tab.evaluate(
       async ([name, options]) =>
@@ -273,7 +281,7 @@ test("tabs that have an encrypted name open as plain exchange no content with th
           },
           ({ code }: Driftwood.DriftwoodError) => code,
         ),
-      [PRIVATE, tab === others.at(-1) ? { plain: true } : {}] as const,
+      [PRIVATE, aware.includes(tab) ? { plain: true } : {}] as const,
     );
   for (const tab of others) expect(await openPlain(tab)).toBe("opened");
   const today = await newTab("today");
@@ -283,15 +291,15 @@ test("tabs that have an encrypted name open as plain exchange no content with th
   for (const word of secrets) await prepend(today, word, "relay");
   await today.evaluate(() => window.doc.discardUnsent());
   await prepend(today, "last", "relay");
-  for (const tab of others.slice(0, -1)) for (const word of ["forged", "forged"]) await prepend(tab, word);
-  await expect.poll(() => others.at(-1)!.evaluate(() => window.codes)).toContain("KEY_MISSING");
+  for (const tab of unaware) for (const word of ["forged", "forged"]) await prepend(tab, word);
+  for (const tab of aware) await expect.poll(() => tab.evaluate(() => window.codes)).toContain("KEY_MISSING");
   expect(await words(today)).toEqual([...secrets, "last"]);
   await today.reload();
 
   for (const tab of others) {
     expect(await words(tab)).not.toContain(SECRET);
     await tab.reload();
-    expect(await openPlain(tab)).toBe(tab === others.at(-1) ? "KEY_MISSING" : "FORMAT_TOO_NEW");
+    expect(await openPlain(tab)).toBe(aware.includes(tab) ? "KEY_MISSING" : "FORMAT_TOO_NEW");
   }
   await openEncrypted(today, []);
   expect(await words(today)).toEqual([...secrets, "last"]);
@@ -329,7 +337,7 @@ test("an encrypted workspace waits neither for a released tab nor for one with a
           ({ code }: Driftwood.DriftwoodError) => code,
         );
       },
-      ["/today/encryption.js", SCOPE, PRIVATE, key, relay] as const,
+      ["/today/dist/encryption.js", SCOPE, PRIVATE, key, relay] as const,
     );
     expect(result).toEqual(key === KEY ? { body: `${SECRET} ` } : "KEY_MISSING");
   }

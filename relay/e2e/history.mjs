@@ -1,15 +1,13 @@
 // The tests of version history that run on the embedded store, in a mesh and on PostgreSQL.
 import assert from "node:assert/strict";
 import { randomBytes, randomUUID } from "node:crypto";
-import { existsSync, mkdirSync } from "node:fs";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import { history as historyOf } from "../../wasm/dist/history.js";
 import { open } from "../../wasm/dist/index.node.js";
 import { device, hasFile } from "./expiry.mjs";
-import { EVERYTHING, execute, root, scratch, signingKey, until } from "./support.mjs";
+import { importPackage, needsPackages } from "./releases.mjs";
+import { EVERYTHING, scratch, signingKey, until } from "./support.mjs";
 
 export const key = signingKey();
 export const HISTORY = ["--history", "notes/"];
@@ -252,24 +250,22 @@ export async function refillsADocumentFromItsHistory(relay, loseChanges) {
   );
 }
 
-/** The first release's `open`, or today's if its package is not at hand. */
-async function oldestOpen(t) {
-  const tarball = join(root, "../shared/released/2cbfc452-driftwood-sync.tgz");
-  if (!existsSync(tarball)) {
-    t.diagnostic("no released package in ../shared/released; using today's");
-    return open;
-  }
-  const folder = scratch();
-  mkdirSync(folder);
-  await execute("tar", ["-xzf", tarball, "--no-same-owner", "-C", folder]);
-  return (await import(pathToFileURL(join(folder, "package/dist/index.node.js")).href)).open;
-}
+const needsFirstRelease = needsPackages("0.1.0");
+
+/**
+ * The clients that write during `losesNoConfirmedName`, one for each test. The first release's client knows nothing of histories.
+ * If its test is skipped, a test with today's client still kills the relays.
+ */
+export const WRITERS = [
+  { title: "a client of 0.1.0", skip: needsFirstRelease, load: () => importPackage("0.1.0", scratch()) },
+  ...(needsFirstRelease ? [{ title: "today's client", skip: false, load: async () => ({ open }) }] : []),
+];
 
 /** Kills relays while they cut and name versions. `start(index, port)` starts one of `count` relays on the same data. */
-export async function losesNoConfirmedName(t, count, start) {
+export async function losesNoConfirmedName(t, writer, count, start) {
   const relays = [];
   for (let index = 0; index < count; index++) relays.push(await start(index, 0));
-  const doc = await (await oldestOpen(t))(NAME, { relay: relays[0].url });
+  const doc = await (await writer.load()).open(NAME, { relay: relays[0].url });
   t.after(() => doc.close());
   await doc.text("body").insert(0, randomBytes(100_000).toString("hex")).saved("relay");
   const confirmed = new Map();

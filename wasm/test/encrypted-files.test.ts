@@ -1,7 +1,7 @@
 /** Attachments of encrypted documents: the file format, and what reaches a real relay. */
 import { execFileSync } from "node:child_process";
 import { createHash, randomBytes, randomUUID } from "node:crypto";
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -15,6 +15,7 @@ import { fileStorage } from "driftwood-sync/node";
 import { pictureRef, pictureSource } from "driftwood-sync/prosemirror";
 import { exportYjs, importYjs } from "driftwood-sync/yjs";
 import { dump, released, temporaryFolder } from "./folders.js";
+import { loadPackage, RELEASES_WITH_FILE_STORAGE } from "./released-packages.js";
 
 const { scratch, startRelay, until } = createRequire(import.meta.filename)("../../relay/e2e/support.mjs");
 Object.assign(globalThis, { WebSocket });
@@ -25,7 +26,6 @@ const vault = new Vault(SCOPE, [generateKey()]);
 const vectors: { length: number; key: string; size: number; sha256: string }[] = JSON.parse(
   readFileSync(join(import.meta.dirname, "../../vectors/encryption-v1.json"), "utf8"),
 ).files;
-const packages = join(import.meta.dirname, "../../../shared/released");
 
 const bytesOf = async (blob: Blob): Promise<Buffer<ArrayBuffer>> => Buffer.from(await blob.arrayBuffer());
 const hashOf = (content: Uint8Array | string): string => createHash("sha256").update(content).digest("hex");
@@ -239,40 +239,30 @@ describe("with a relay", () => {
     }
   });
 
-  test.skipIf(!existsSync(packages)).each([
-    ["0.1.1", "6e1fd041"],
-    ["0.1.2", "90f7e4cc"],
-  ])("release %s on the same storage finds only the sealed file to upload", async (_, commit) => {
-    const [folder, cwd] = [temporaryFolder(), temporaryFolder()];
-    const options = { namespace: "device", storage: fileStorage(folder) };
-    const [source, doc] = [await device("source", options), await device(NOTE, { ...options, relay, vault })];
-    doc.offline(true);
-    doc.on("warning", () => undefined);
-    const refs = [await source.attach(file), await doc.attach(file)] as const;
-    await doc
-      .map("files")
-      .set("both", [...refs])
-      .saved();
-    await Promise.all([doc.close(), source.close()]);
-    await released(folder);
+  for (const { release, title, isMissing } of RELEASES_WITH_FILE_STORAGE) {
+    test.skipIf(isMissing)(`release ${title} on the same storage finds only the sealed file to upload`, async () => {
+      const folder = temporaryFolder();
+      const options = { namespace: "device", storage: fileStorage(folder) };
+      const [source, doc] = [await device("source", options), await device(NOTE, { ...options, relay, vault })];
+      doc.offline(true);
+      doc.on("warning", () => undefined);
+      const refs = [await source.attach(file), await doc.attach(file)] as const;
+      await doc
+        .map("files")
+        .set("both", [...refs])
+        .saved();
+      await Promise.all([doc.close(), source.close()]);
+      await released(folder);
 
-    execFileSync(
-      "tar",
-      ["-xzf", join(packages, `${commit}-driftwood-sync.tgz`), "--no-same-owner", "--strip-components=1"],
-      { cwd },
-    );
-    const load = createRequire(join(cwd, "package.json"));
-    const home: Doc = await load("./dist/index.node.js").open("home", {
-      relay,
-      namespace: "device",
-      storage: load("./dist/file-storage.js").fileStorage(folder),
+      const old = loadPackage(release, temporaryFolder());
+      const home = await old.open("home", { relay, namespace: "device", storage: old.fileStorage(folder) });
+      home.on("error", () => undefined);
+      expect(await textOf(await device(NOTE, { relay, vault }), refs[1])).toBe(CONTENT);
+      await home.close();
+      await released(folder);
+      expectNoLeak(refs[1].key!);
     });
-    home.on("error", () => undefined);
-    expect(await textOf(await device(NOTE, { relay, vault }), refs[1])).toBe(CONTENT);
-    await home.close();
-    await released(folder);
-    expectNoLeak(refs[1].key!);
-  });
+  }
 
   test("a plain file that was queued under a reserved name stays on the device, and does not hold up a workspace above it", async () => {
     const folder = temporaryFolder();

@@ -1,4 +1,4 @@
-/** The ProseMirror bindings of earlier page formats, built from the repository's history. */
+/** The ProseMirror bindings of the released page formats, built from the repository's history. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -6,7 +6,12 @@ import { build } from "rolldown";
 
 import type * as current from "driftwood-sync/prosemirror";
 
-export const RELEASES = { "format 1": "2cbfc452", "format 2": "6e1fd041", "format 3": "90f7e4cc" };
+export const RELEASES = {
+  "format 1": "2cbfc452",
+  "format 2": "6e1fd041",
+  "format 3": "90f7e4cc",
+  "format 4": "04cf472a",
+};
 const root = join(import.meta.dirname, "../..");
 export const hasHistory = Object.values(RELEASES).every(
   (commit) => spawnSync("git", ["cat-file", "-e", commit], { cwd: root }).status === 0,

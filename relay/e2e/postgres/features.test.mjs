@@ -1,13 +1,11 @@
 // The relay's features, with the two ends of each on different relays.
 import assert from "node:assert/strict";
 import { createHash, randomBytes, randomUUID } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync } from "node:fs";
-import { join } from "node:path";
-import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import { workspace } from "../../../wasm/dist/index.node.js";
+import { importPackage, needsPackages, RELEASES } from "../releases.mjs";
 import { checkShares } from "../shares.mjs";
-import { execute, root, run, scratch, service, signingKey, until } from "../support.mjs";
+import { run, scratch, service, signingKey, until } from "../support.mjs";
 import {
   client,
   content,
@@ -25,10 +23,6 @@ import {
 } from "./support.mjs";
 
 const key = signingKey();
-const releases = join(root, "../shared/released");
-const tarballs = existsSync(releases)
-  ? readdirSync(releases).filter((name) => name.endsWith("-driftwood-sync.tgz"))
-  : [];
 
 /** Two relays on a new database. @param {import("./support.mjs").Test} t @param {import("./support.mjs").Server} server @param {string[]} extraFlags */
 async function twoRelays(t, server, extraFlags = [], env = {}) {
@@ -70,18 +64,15 @@ await suite("features across relays", 5, (test) => {
   );
 
   test(
-    "the released package syncs through two relays",
+    "every released package syncs through two relays",
     async (t, server) => {
       const { flags, first, second } = await twoRelays(t, server);
-      for (const tarball of tarballs) {
-        const folder = scratch();
-        mkdirSync(folder);
-        await execute("tar", ["-xzf", join(releases, tarball), "--no-same-owner", "-C", folder]);
-        const released = await import(pathToFileURL(join(folder, "package/dist/index.node.js")).href);
+      for (const release of RELEASES) {
+        const released = await importPackage(release, scratch());
         const clients = [
-          await client(t, first, tarball, undefined, released.open),
-          await client(t, second, tarball, undefined, released.open),
-          await client(t, second, tarball),
+          await client(t, first, release, undefined, released.open),
+          await client(t, second, release, undefined, released.open),
+          await client(t, second, release),
         ];
         for (let round = 0; round < 150; round++) {
           const { doc, save } = clients[round % clients.length];
@@ -91,9 +82,9 @@ await suite("features across relays", 5, (test) => {
         }
         for (const { doc } of clients) await within("the edits are saved", doc.saved("relay"));
         const reader = await readyRelay(t, flags);
-        const stored = await content(reader, tarball);
+        const stored = await content(reader, release);
         assert.equal(Object.keys(stored.m).length, 30);
-        clients.push(await client(t, reader, tarball, undefined, released.open));
+        clients.push(await client(t, reader, release, undefined, released.open));
         await until("all copies are equal", () => clients.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), stored)));
         assert.deepEqual(
           clients.flatMap(({ errors }) => errors),
@@ -101,7 +92,7 @@ await suite("features across relays", 5, (test) => {
         );
       }
     },
-    tarballs.length === 0 && "needs a released package in ../shared/released",
+    needsPackages(...RELEASES),
   );
 
   test("a quota counts the other relay's writes, and a purge frees its share", async (t, server) => {
