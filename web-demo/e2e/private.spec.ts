@@ -1,6 +1,6 @@
 import type { Page } from "@playwright/test";
 import { button } from "./support/actions";
-import { fill } from "./support/notes-page";
+import { paste } from "./support/notes-page";
 import { expect, test } from "./support/test";
 import { VIEWPORTS } from "./support/views";
 
@@ -9,7 +9,7 @@ const SECRET = "under the third plank";
 
 async function submit(page: Page, action: "Create" | "Unlock", passphrase: string): Promise<void> {
   await button(page, action).waitFor();
-  for (const field of await page.getByLabel("Passphrase").all()) await fill(field, passphrase);
+  for (const field of await page.getByLabel("Passphrase").all()) await paste(field, passphrase);
   await button(page, action).click();
 }
 
