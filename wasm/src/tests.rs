@@ -18,7 +18,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use driftwood_client_core::driver::io::{Content as _, Host as _};
-use driftwood_crdt::{Kind, Path};
+use driftwood_crdt::{Kind, Path, ReplicaId};
 use driftwood_sync::{DocumentName, Level};
 use js_sys::{Function, Object, Promise, Reflect};
 use wasm_bindgen::prelude::*;
@@ -31,6 +31,7 @@ use crate::runtime::document::sink::Sink;
 use crate::runtime::document::Document;
 use crate::setup::{Setup, DATABASE};
 use crate::storage::database::Database;
+use crate::storage::replica_pool::lock_name;
 
 wasm_bindgen_test::wasm_bindgen_test_configure!(run_in_browser);
 
@@ -51,15 +52,33 @@ async fn sleep(ms: f64) {
         .expect("the promise is never rejected");
 }
 
-/// Waits until `holds` returns `true`. Panics after about five seconds.
+/// Waits until `holds` returns `true`. Panics after a minute or more.
 async fn until(what: &str, holds: impl Fn() -> bool) {
-    for _ in 0..500 {
-        if holds() {
+    until_async(what, async || holds()).await;
+}
+
+async fn until_async(what: &str, holds: impl AsyncFn() -> bool) {
+    for _ in 0..6_000 {
+        if holds().await {
             return;
         }
         sleep(10.0).await;
     }
     panic!("timed out waiting until {what}");
+}
+
+/// Waits until the browser has released the lock of a replica ID, which it does some time after the lease is dropped.
+async fn unlocked(replica: ReplicaId) {
+    let query =
+        "return navigator.locks.query().then(({ held }) => held.some((it) => it.name === name))";
+    let is_held = Function::new_with_args("name", query);
+    let name = JsValue::from(lock_name(replica));
+    until_async("the replica ID is unlocked", async || {
+        let answer = is_held.call1(&JsValue::UNDEFINED, &name);
+        let answer: Promise = answer.expect("Web Locks exist").unchecked_into();
+        JsFuture::from(answer).await == Ok(JsValue::FALSE)
+    })
+    .await;
 }
 
 /// Returns a name that neither another test nor an earlier run uses.

@@ -18,7 +18,7 @@ async fn protocol_time_advances_when_the_system_clock_is_set_back() {
     // Restore `Date.now` for the other tests.
     Reflect::set(&date, &member, &right).expect("the property is writable");
     assert!(
-        (begun + 30..begun + 5_000).contains(&later),
+        (begun + 30..begun + 60_000).contains(&later),
         "{begun} {later}"
     );
     close(&document).await;

@@ -65,13 +65,10 @@ async fn compaction_leaves_one_record_with_the_same_content() {
     }
     assert_eq!(records(&name).await.len(), 20);
     document.compact();
-    for _ in 0..100 {
-        if records(&name).await.len() == 1 {
-            break;
-        }
-        sleep(20.0).await;
-    }
-    assert_eq!(records(&name).await.len(), 1);
+    until_async("one record is left", async || {
+        records(&name).await.len() == 1
+    })
+    .await;
     write(&document, "after ");
     stored(&document).await;
     let (text, saved) = (body(&document), document.doc.borrow().canonical());

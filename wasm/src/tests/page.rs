@@ -8,6 +8,7 @@ async fn a_resumed_page_leases_its_previous_replica_id_again() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     let replica = document.replica();
+    let leased = document.client.leased_id().expect("an ID is leased");
     write(&document, "a");
     page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
@@ -19,7 +20,7 @@ async fn a_resumed_page_leases_its_previous_replica_id_again() {
         0,
         "changes are stored before the replica ID is released"
     );
-    sleep(50.0).await;
+    unlocked(leased).await;
     page_lifecycle::resume(&document.client);
     until("a replica ID is leased", || {
         document.client.leased_id().is_some()
@@ -35,13 +36,14 @@ async fn a_resumed_page_leases_its_previous_replica_id_again() {
 async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id() {
     let name = unique("doc");
     let document = open_plain(&name).await;
+    let leased = document.client.leased_id().expect("an ID is leased");
     write(&document, "a");
     page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
         !document.client.holds_lease()
     })
     .await;
-    sleep(50.0).await;
+    unlocked(leased).await;
 
     let other = open(&name, setup(&[NOWHERE]), &Heard::default())
         .await
@@ -50,7 +52,7 @@ async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id
     write(&other, "b");
     stored(&other).await;
     close(&other).await;
-    sleep(50.0).await;
+    unlocked(leased).await;
 
     page_lifecycle::resume(&document.client);
     until("a replica ID is leased", || {
@@ -121,7 +123,10 @@ async fn a_page_suspended_on_a_full_disk_reports_few_errors_and_stores_on_resume
     let full = FullDisk::new();
     write(&document, "b");
     document.commit();
-    sleep(100.0).await;
+    until("the full disk is reported", || {
+        heard.0.borrow().iter().any(|it| it.1 == "STORAGE_FULL")
+    })
+    .await;
     page_lifecycle::suspend(&document.client);
     sleep(400.0).await;
     drop(full);

@@ -1,6 +1,6 @@
 use wasm_bindgen_test::wasm_bindgen_test;
 
-use super::{sleep, unique};
+use super::{unique, unlocked, until_async};
 use crate::platform::locks::{try_lock, LockResult};
 use crate::storage::database::Database;
 use crate::storage::replica_pool::{ids, lease, retire};
@@ -13,13 +13,10 @@ async fn a_web_lock_is_busy_until_its_holder_drops_it() {
     };
     assert!(matches!(try_lock(&name).await, LockResult::Busy));
     drop(lock);
-    for _ in 0..100 {
-        if let LockResult::Held(_) = try_lock(&name).await {
-            return;
-        }
-        sleep(5.0).await;
-    }
-    panic!("the lock was not released");
+    until_async("the lock is released", async || {
+        matches!(try_lock(&name).await, LockResult::Held(_))
+    })
+    .await;
 }
 
 #[wasm_bindgen_test]
@@ -35,14 +32,11 @@ async fn replica_ids_are_leased_exclusively_and_return_to_the_pool() {
     let (one, two) = (first.replica, second.replica);
     drop(first);
     drop(second);
-    sleep(50.0).await;
     // Twenty consecutive sessions each get the ID that they ask for, so the pool does not grow.
     for _ in 0..10 {
         for wanted in [one, two] {
-            let again = lease(&db, Some(wanted)).await;
-            assert_eq!(again.replica, wanted);
-            drop(again);
-            sleep(10.0).await;
+            unlocked(wanted).await;
+            assert_eq!(lease(&db, Some(wanted)).await.replica, wanted);
         }
     }
     assert_eq!(ids(&db).await.expect("the read succeeds"), pool);
@@ -56,7 +50,7 @@ async fn a_retired_id_is_never_leased_again() {
     let bad = first.replica;
     retire(&db, bad).await.expect("the write succeeds");
     drop(first);
-    sleep(50.0).await;
+    unlocked(bad).await;
     let next = lease(&db, Some(bad)).await;
     assert_ne!(next.replica, bad);
     assert_eq!(ids(&db).await.expect("the read succeeds"), [next.replica]);
