@@ -192,3 +192,17 @@ fn insert_concurrent_with_erase_reaches_all_replicas() {
         }
     }
 }
+
+/// Records under a retired key leave the relay with the next checkpoint.
+#[test]
+fn an_encrypted_document_gets_its_next_checkpoint_within_two_seconds() {
+    let rest_ms = |name: &str, checkpoint_ms| {
+        let name = DocumentName::new(name).expect("the name is valid");
+        rest_after(&name, Duration::from_millis(checkpoint_ms)).as_millis()
+    };
+    assert_eq!(rest_ms("team.e2ee/note", 10), 200);
+    assert_eq!(rest_ms("team.e2ee/note", 1_000), 2_000);
+    assert_eq!(rest_ms("team/note", 1_000), 20_000);
+    // A slow checkpoint must still leave the thread half of its time.
+    assert_eq!(rest_ms("team.e2ee/note", 5_000), 5_000);
+}
