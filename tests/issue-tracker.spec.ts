@@ -12,23 +12,27 @@ test("the example type-checks against the packed packages", async ({ tracker }) 
   await expect(tracker.project.run("npm run check")).resolves.not.toContain("error");
 });
 
-test("the board filters the sample issues, and the schema refuses an empty title", async ({ signIn }) => {
-  const ada = await signIn("ada");
-  const titles = ada.cards.locator("strong");
-  await ada.page.getByLabel("Filter by label").selectOption("docs");
-  await expect(titles).toHaveText(["Explain the refund rules", "Publish the winter timetable"]);
-  await ada.page.getByLabel("Filter by assignee").selectOption("Ben");
-  await expect(titles).toHaveText(["Publish the winter timetable"]);
+test(
+  "the board filters the sample issues, and the schema refuses an empty title",
+  { tag: "@full" },
+  async ({ signIn }) => {
+    const ada = await signIn("ada");
+    const titles = ada.cards.locator("strong");
+    await ada.page.getByLabel("Filter by label").selectOption("docs");
+    await expect(titles).toHaveText(["Explain the refund rules", "Publish the winter timetable"]);
+    await ada.page.getByLabel("Filter by assignee").selectOption("Ben");
+    await expect(titles).toHaveText(["Publish the winter timetable"]);
 
-  await ada.open("Publish the winter timetable");
-  await ada.rename("");
-  await expect(ada.page.getByRole("alert")).toContainText("An issue needs a title");
-  await expect(ada.panel.getByLabel("Title")).toHaveValue("Publish the winter timetable");
-  await ada.page.getByRole("button", { name: "Dismiss" }).click();
+    await ada.open("Publish the winter timetable");
+    await ada.rename("");
+    await expect(ada.page.getByRole("alert")).toContainText("An issue needs a title");
+    await expect(ada.panel.getByLabel("Title")).toHaveValue("Publish the winter timetable");
+    await ada.page.getByRole("button", { name: "Dismiss" }).click();
 
-  await ada.page.getByLabel("Search titles").fill("summer");
-  await expect(ada.page.getByText("No issue matches the filters.")).toBeVisible();
-});
+    await ada.page.getByLabel("Search titles").fill("summer");
+    await expect(ada.page.getByText("No issue matches the filters.")).toBeVisible();
+  },
+);
 
 test("the app works without the features that plain HTTP lacks", async ({ signIn }) => {
   // The example listens on the loopback address, which is always a secure context.
@@ -123,21 +127,25 @@ test("a guest sees an issue only while it is shared, and edits it only with that
   await expect(gil.page.getByText("Nothing is shared with you.")).toBeVisible();
 });
 
-test("shares that cannot be loaded are reported in place, and load on a second try", async ({ signIn }) => {
-  const ada = await signIn("ada");
-  await ada.page.evaluate(() => {
-    const original = fetch;
-    globalThis.fetch = (url, options) => {
-      if (typeof url !== "string" || !url.startsWith("/api/shares")) return original(url, options);
-      globalThis.fetch = original;
-      return Promise.reject(new TypeError("Failed to fetch"));
-    };
-  });
-  await ada.open("Redraw the harbour map");
-  await expect(ada.panel).toContainText("The shares could not be loaded");
-  await ada.panel.getByRole("button", { name: "Try again" }).click();
-  await expect(ada.field("Share with Gil")).toHaveValue("none");
-});
+test(
+  "shares that cannot be loaded are reported in place, and load on a second try",
+  { tag: "@full" },
+  async ({ signIn }) => {
+    const ada = await signIn("ada");
+    await ada.page.evaluate(() => {
+      const original = fetch;
+      globalThis.fetch = (url, options) => {
+        if (typeof url !== "string" || !url.startsWith("/api/shares")) return original(url, options);
+        globalThis.fetch = original;
+        return Promise.reject(new TypeError("Failed to fetch"));
+      };
+    });
+    await ada.open("Redraw the harbour map");
+    await expect(ada.panel).toContainText("The shares could not be loaded");
+    await ada.panel.getByRole("button", { name: "Try again" }).click();
+    await expect(ada.field("Share with Gil")).toHaveValue("none");
+  },
+);
 
 test("a revocation holds back a guest's offline edits, until a new grant or until the guest discards them", async ({
   signIn,
@@ -216,39 +224,41 @@ test("the bot labels a crash, and the history names each author and restores a v
   await expect.poll(() => ada.text()).toBe("");
 });
 
-test("a returning user sees the board before the workspace is open, and the live board takes its place", async ({
-  signIn,
-}) => {
-  const { page, cards, status } = await signIn("ada");
-  const layout = (): Promise<unknown[]> =>
-    cards.evaluateAll((all) => all.map((card) => [card.textContent, card.getBoundingClientRect().toJSON()]));
-  const before = await layout();
-  // The service worker answers the request for the module, so the test holds back its compilation.
-  await page.addInitScript(() => {
-    const [instantiate, released] = [
-      WebAssembly.instantiateStreaming,
-      new Promise((resolve) => {
-        addEventListener("release", resolve);
-      }),
-    ];
-    WebAssembly.instantiateStreaming = (...args) => released.then(() => instantiate(...args));
-  });
-  await page.reload();
-  await expect(status).toHaveText("Opening…");
-  expect(await layout()).toEqual(before);
-  await expect(cards.first()).toBeDisabled();
-  const wasEmpty = await page.evaluateHandle(() => {
-    let isSeen = false;
-    new MutationObserver(() => {
-      isSeen ||= document.querySelector(".card") === null;
-    }).observe(document.body, { subtree: true, childList: true });
-    dispatchEvent(new Event("release"));
-    return () => isSeen;
-  });
-  await expect(status).toHaveText("Synced");
-  await expect(cards.first()).toBeEnabled();
-  expect(await wasEmpty.evaluate((read) => read())).toBe(false);
-});
+test(
+  "a returning user sees the board before the workspace is open, and the live board takes its place",
+  { tag: "@full" },
+  async ({ signIn }) => {
+    const { page, cards, status } = await signIn("ada");
+    const layout = (): Promise<unknown[]> =>
+      cards.evaluateAll((all) => all.map((card) => [card.textContent, card.getBoundingClientRect().toJSON()]));
+    const before = await layout();
+    // The service worker answers the request for the module, so the test holds back its compilation.
+    await page.addInitScript(() => {
+      const [instantiate, released] = [
+        WebAssembly.instantiateStreaming,
+        new Promise((resolve) => {
+          addEventListener("release", resolve);
+        }),
+      ];
+      WebAssembly.instantiateStreaming = (...args) => released.then(() => instantiate(...args));
+    });
+    await page.reload();
+    await expect(status).toHaveText("Opening…");
+    expect(await layout()).toEqual(before);
+    await expect(cards.first()).toBeDisabled();
+    const wasEmpty = await page.evaluateHandle(() => {
+      let isSeen = false;
+      new MutationObserver(() => {
+        isSeen ||= document.querySelector(".card") === null;
+      }).observe(document.body, { subtree: true, childList: true });
+      dispatchEvent(new Event("release"));
+      return () => isSeen;
+    });
+    await expect(status).toHaveText("Synced");
+    await expect(cards.first()).toBeEnabled();
+    expect(await wasEmpty.evaluate((read) => read())).toBe(false);
+  },
+);
 
 // This test changes the installed app, so it comes last.
 test("a deploy renames a field while an old tab has unsent edits, and nothing is lost", async ({ tracker, signIn }) => {

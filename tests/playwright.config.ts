@@ -1,11 +1,14 @@
 /** Tests of the release artifacts. Each project is a step of `cargo xtask test`, which builds what the project needs. */
 import { defineConfig } from "@playwright/test";
 import { launchOptions } from "../web-demo/e2e/support/browser";
+import { FULL_SCALE } from "../web-demo/e2e/support/scale";
 
 const MINUTE_MS = 60_000;
 
 export default defineConfig({
   forbidOnly: process.env["CI"] !== undefined,
+  // Checks of presentation run only at full scale.
+  grepInvert: FULL_SCALE ? [] : /@full/,
   fullyParallel: true,
   workers: 2,
   timeout: 5 * MINUTE_MS,

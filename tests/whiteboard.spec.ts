@@ -148,20 +148,24 @@ test("a label follows its shape and outlives it, and an open text editor follows
   await expectShapes([ada, ben], [{ type: "rectangle", x: 600 }]);
 });
 
-test("a key that is pressed while an arrow's end is dragged does not split the undo step", async ({ join }) => {
-  const ada = await join("Ada");
-  await ada.page.keyboard.press("a");
-  await ada.drag([400, 200], [500, 200], [600, 200]);
-  await ada.press([600, 200]);
-  await ada.move([650, 250]);
-  await expectShapes([ada], [{ width: 250, height: 50 }]);
-  await ada.page.keyboard.press("Shift");
-  await ada.move([700, 300]);
-  await ada.page.mouse.up();
-  await expectShapes([ada], [{ width: 300, height: 100 }]);
-  await ada.undo.click();
-  await expectShapes([ada], [{ width: 200, height: 0 }]);
-});
+test(
+  "a key that is pressed while an arrow's end is dragged does not split the undo step",
+  { tag: "@full" },
+  async ({ join }) => {
+    const ada = await join("Ada");
+    await ada.page.keyboard.press("a");
+    await ada.drag([400, 200], [500, 200], [600, 200]);
+    await ada.press([600, 200]);
+    await ada.move([650, 250]);
+    await expectShapes([ada], [{ width: 250, height: 50 }]);
+    await ada.page.keyboard.press("Shift");
+    await ada.move([700, 300]);
+    await ada.page.mouse.up();
+    await expectShapes([ada], [{ width: 300, height: 100 }]);
+    await ada.undo.click();
+    await expectShapes([ada], [{ width: 200, height: 0 }]);
+  },
+);
 
 test("a picture reaches the other user, and is one undo step", async ({ join }) => {
   const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
@@ -204,7 +208,7 @@ test("edits survive a reload while the server and the relay are down", async ({ 
   await expect.poll(() => ben.pixel([500, 400])).toEqual(RED);
 });
 
-test("a selection of 1,000 shapes is shared in part, and moves as one step", async ({ join }) => {
+test("a selection of 1,000 shapes is shared in part, and moves as one step", { tag: "@full" }, async ({ join }) => {
   const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
   const grid = Array.from({ length: 1000 }, (_, i) => ({ x: 300 + (i % 40) * 12, y: 150 + Math.floor(i / 40) * 12 }));
   const elements = grid.map((position) => ({ type: "rectangle", width: 8, height: 8, angle: 0, ...position }));

@@ -1,10 +1,13 @@
 import { defineConfig } from "@playwright/test";
 import { inFirefox, launchOptions } from "./e2e/support/browser";
+import { FULL_SCALE } from "./e2e/support/scale";
 
 export default defineConfig({
   testDir: "e2e",
   // `engines` has its own configuration. Pictures are made on request only: npm run screenshots.
   testIgnore: ["**/e2e/engines/**", ...(process.env["DRIFTWOOD_SCREENSHOTS"] === undefined ? ["screenshots.spec.ts"] : [])],
+  // Checks of presentation run only at full scale.
+  grepInvert: FULL_SCALE ? [] : [/@full/, /\b(accessibility|fit|inspector|phone)\.spec\.ts/],
   globalSetup: "./e2e/support/serve-page.ts",
   outputDir: "test-results",
   fullyParallel: true,
