@@ -10,8 +10,17 @@ use std::path::PathBuf;
 const VERSION: &str = "0.21.0";
 
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {
+    run(workspace, &["licenses", "bans", "sources"])
+}
+
+/// Checks the dependencies against the RustSec database, which cargo-deny fetches from GitHub.
+pub(crate) fn advisories(workspace: &Workspace) -> Result<()> {
+    run(workspace, &["advisories"])
+}
+
+fn run(workspace: &Workspace, checks: &[&str]) -> Result<()> {
     let mut deny = workspace.command(&program(workspace)?.to_string_lossy());
-    process::run(deny.args(["--locked", "check", "licenses", "bans", "sources"]))
+    process::run(deny.args(["--locked", "check"]).args(checks))
 }
 
 /// Finds cargo-deny on PATH, or installs it into xtask's cache.

@@ -14,7 +14,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     setup::npm_packages(workspace, workspace.root())?;
-    script(workspace, "build")?;
+    site(workspace)?;
     println!("The site is in {}", workspace.path("target/site").display());
     if args.serve {
         script(workspace, "preview")?;
@@ -22,9 +22,12 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Checks the links and the code samples, then builds the site. The npm package must have been built.
+/// Checks the links and the code samples. The npm package must have been built.
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {
-    script(workspace, "check")?;
+    script(workspace, "check")
+}
+
+pub(crate) fn site(workspace: &Workspace) -> Result<()> {
     script(workspace, "build")
 }
 

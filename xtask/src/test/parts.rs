@@ -13,10 +13,15 @@ const GROUPS: &[(&str, &[&str], u64)] = &[
         &["fmt", "hygiene", "clippy", "clippy-wasm", "doc", "deny"],
         1,
     ),
-    ("package-lints", &["size", "types", "lint", "manual"], 1),
+    (
+        "package-lints",
+        &["size", "types", "lint", "manual", "site"],
+        1,
+    ),
+    ("advisories", &["advisories"], 1),
     (
         "native",
-        &["native", "engine-unit", "load", "conditional"],
+        &["native", "engine-unit", "crashes", "load", "conditional"],
         1,
     ),
     ("engine", &["wasm", "wasm32", "wasm32-unit", "bounds"], 1),

@@ -44,7 +44,7 @@ mod tests {
     #[test]
     fn only_flag_selects_a_step_and_its_dependencies() {
         let only = |name: &str| of_steps(&[name]).map(|steps| names(&steps));
-        assert_eq!(only("fmt").unwrap(), ["fmt"]);
+        assert_eq!(only("hygiene").unwrap(), ["hygiene"]);
         assert_eq!(
             only("page").unwrap(),
             ["setup", "module", "package", "page"]
@@ -62,6 +62,22 @@ mod tests {
         assert_eq!(included("postgres"), [false, true, true]);
         assert_eq!(included("mutants"), [false, false, true]);
         assert_eq!(tiers[2].len(), STEPS.len());
+    }
+
+    #[test]
+    fn the_gate_runs_the_checks_for_loss_and_divergence() {
+        let gate = names(&of_tiers(&(Tier::Quick..=Tier::Gate)));
+        for name in [
+            "engine-unit",
+            "schedules",
+            "simulation",
+            "wasm",
+            "wasm32",
+            "crashes",
+            "tab-stories",
+        ] {
+            assert!(gate.contains(&name), "{name}");
+        }
     }
 
     #[test]
@@ -88,7 +104,7 @@ mod tests {
     fn background_steps_end_before_the_end_to_end_tests() {
         let last_ahead = STEPS.iter().rposition(|step| step.ahead).unwrap();
         let alone = &STEPS[last_ahead + 1..];
-        for name in ["e2e", "firefox", "conditional", "postgres"] {
+        for name in ["wasm", "e2e", "firefox", "tab-stories"] {
             assert!(alone.iter().any(|step| step.name == name), "{name}");
         }
     }

@@ -21,15 +21,19 @@ const SMOKE_TAG: &str = "@smoke";
 /// The end of the names of tests that count instructions with Valgrind. The `bounds` step runs them.
 const VALGRIND_SUFFIX: &str = "_needs_valgrind";
 
-/// The name filters of the slow tests that put a relay or a client under heavy load. The `load` step runs them.
-const LOAD_TESTS: [&str; 8] = [
-    "abuse::",
+/// The name filters of the slow tests that look for lost or diverged data. The `crashes` step runs them.
+const CRASH_TESTS: [&str; 3] = [
     "checkpoints::a_replica_at_any_past_version",
     "crash::nothing_acknowledged",
+    "storm::",
+];
+
+/// The name filters of the slow tests that put a relay or a client under heavy load. The `load` step runs them.
+const LOAD_TESTS: [&str; 5] = [
+    "abuse::",
     "memory_cap::",
     "scale::",
     "slow_reader::",
-    "storm::",
     "tui::notes_still_sync_beyond",
 ];
 
@@ -128,22 +132,31 @@ fn cargo_test_of(workspace: &Workspace, packages: &[&str]) -> Command {
     test
 }
 
-/// Runs the native tests, except those of the steps `engine-unit`, `load`, `conditional` and `bounds`, which must not count
+/// Runs the native tests, except those of the steps `engine-unit`, `crashes`, `load`, `conditional` and `bounds`, which must not count
 /// as skipped here.
 pub(super) fn native(workspace: &Workspace) -> Result<()> {
     let suffixes = prerequisites::suffixes(workspace).into_iter();
     let suffixes = suffixes.map(|(suffix, _)| suffix).chain([VALGRIND_SUFFIX]);
-    let filters = suffixes.chain(LOAD_TESTS).flat_map(|it| ["--skip", it]);
-    let filters: Vec<_> = filters.collect();
+    let filters = suffixes.chain(CRASH_TESTS).chain(LOAD_TESTS);
+    let filters: Vec<_> = filters.flat_map(|it| ["--skip", it]).collect();
     let results = [INTEGRATION_TESTS, UNIT_TESTS, &["--doc"]]
         .map(|targets| process::run(cargo_test(workspace).args(targets).arg("--").args(&filters)));
     results.into_iter().collect()
 }
 
-/// The engine's unit tests have their own step because they need a second optimised build of the engine.
+/// The engine's unit tests need a second build of the engine. Optimising it would take longer than it saves, except at full scale.
 pub(super) fn engine_unit(workspace: &Workspace) -> Result<()> {
     let packages = ["--package", "driftwood-crdt", "--features", "serde"];
-    process::run(cargo_test_of(workspace, &packages).arg("--lib"))
+    let mut test = cargo_test_of(workspace, &packages);
+    if !system::is_full_scale() {
+        test.args(["--config", "profile.dev.package.driftwood-crdt.opt-level=0"]);
+    }
+    process::run(test.arg("--lib"))
+}
+
+pub(super) fn crashes(workspace: &Workspace) -> Result<()> {
+    let mut test = cargo_test(workspace);
+    process::run(test.args(INTEGRATION_TESTS).arg("--").args(CRASH_TESTS))
 }
 
 pub(super) fn load(workspace: &Workspace) -> Result<()> {
@@ -199,7 +212,7 @@ pub(super) fn bounds(workspace: &Workspace) -> Result<()> {
     process::run(&mut test).and(process::run(&mut corpus))
 }
 
-/// Checks the formatting of each Cargo workspace.
+/// Checks the formatting of each Cargo workspace, and of the files that oxlint covers.
 pub(super) fn fmt(workspace: &Workspace) -> Result<()> {
     let results = [".", "bench", "fuzz"].map(|folder| {
         let mut cargo = workspace.command("cargo");
@@ -209,7 +222,8 @@ pub(super) fn fmt(workspace: &Workspace) -> Result<()> {
                 .current_dir(workspace.path(folder)),
         )
     });
-    results.into_iter().collect()
+    let scripts = process::run(&mut workspace.npm(&["run", "format", "--", "--check"]));
+    results.into_iter().chain([scripts]).collect()
 }
 
 pub(super) fn types(workspace: &Workspace) -> Result<()> {

@@ -124,16 +124,9 @@ pub(super) static STEPS: &[Step] = &[
         suites: Some(tally::playwright),
     },
     Step {
-        name: "runner",
-        about: "build the runner of Rust tests in WebAssembly",
-        tier: Tier::Full,
-        needs: &["setup"],
-        run: setup::test_runner,
-        ..STEP
-    },
-    Step {
         name: "fmt",
-        about: "Rust formatting",
+        about: "formatting of Rust, TypeScript and JavaScript",
+        needs: &["setup"],
         run: runners::fmt,
         ..STEP
     },
@@ -160,6 +153,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "doc",
         about: "Rust API documentation",
+        tier: Tier::Full,
         needs: &["setup"],
         run: runners::documentation,
         ..STEP
@@ -174,7 +168,6 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "engine-unit",
         about: "unit tests of the engine's internals",
-        tier: Tier::Full,
         run: runners::engine_unit,
         suites: Some(tally::cargo),
         ..STEP
@@ -182,7 +175,6 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "schedules",
         about: "random schedules against the engine: 10,000, or 100,000 at full scale",
-        tier: Tier::Full,
         run: schedules::check,
         suites: Some(schedules::suites),
         ..STEP
@@ -190,31 +182,15 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "simulation",
         about: "random stories of devices and relays with faults: 1,000, or 100,000 at full scale",
-        tier: Tier::Full,
         run: simulation::check,
         suites: Some(tally::cargo),
         ..STEP
     },
     Step {
-        name: "driver",
-        about: "find or install ChromeDriver",
-        tier: Tier::Full,
-        run: |workspace| browser::CHROMEDRIVER.ensure(workspace),
-        ahead: true,
-        ..STEP
-    },
-    Step {
-        name: "gecko",
-        about: "find or install Firefox",
-        ahead: true,
-        run: |workspace| browser::FIREFOX.ensure(workspace),
-        ..STEP
-    },
-    Step {
-        name: "webkitgtk",
-        about: "find or install WebKitGTK and Xvfb",
-        ahead: true,
-        run: browser::ensure_webkit,
+        name: "crashes",
+        about: "no acknowledged write is lost when relays under load are killed or partitioned",
+        run: runners::crashes,
+        suites: Some(tally::cargo),
         ..STEP
     },
     Step {
@@ -262,9 +238,17 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "manual",
-        about: "links, code samples and site build of the manual",
+        about: "links and code samples of the manual",
         needs: &["package"],
         run: docs::check,
+        ..STEP
+    },
+    Step {
+        name: "site",
+        about: "build the manual's site and the TypeScript API reference",
+        tier: Tier::Full,
+        needs: &["package"],
+        run: docs::site,
         ..STEP
     },
     Step {
@@ -284,6 +268,28 @@ pub(super) static STEPS: &[Step] = &[
         ..STEP
     },
     Step {
+        name: "driver",
+        about: "find or install ChromeDriver",
+        run: |workspace| browser::CHROMEDRIVER.ensure(workspace),
+        ahead: true,
+        ..STEP
+    },
+    Step {
+        name: "gecko",
+        about: "find or install Firefox",
+        ahead: true,
+        run: |workspace| browser::FIREFOX.ensure(workspace),
+        ..STEP
+    },
+    Step {
+        name: "webkitgtk",
+        about: "find or install WebKitGTK and Xvfb",
+        ahead: true,
+        run: browser::ensure_webkit,
+        ..STEP
+    },
+    // The installs above end first, because the next steps may call apt too.
+    Step {
         name: "bounds",
         about: "memory and instruction bounds for hostile deltas and messages",
         tier: Tier::Full,
@@ -292,9 +298,56 @@ pub(super) static STEPS: &[Step] = &[
         ..STEP
     },
     Step {
+        name: "conditional",
+        about: "Rust tests that need PostgreSQL, SeaweedFS, root or editing traces",
+        run: runners::conditional,
+        suites: Some(tally::cargo),
+        ..STEP
+    },
+    Step {
+        name: "stories",
+        about: "the contract suite, and random edits and faults, on both clients and real relays",
+        needs: &["browser", "binaries", "package"],
+        run: runners::stories,
+        suites: Some(tally::node),
+        ..STEP
+    },
+    // The build of `wasm32` starts after this step, and uses the time in which the next three wait for timers. It locks
+    // Cargo's target folder, so those steps must not call Cargo.
+    Step {
+        name: "runner",
+        about: "build the runner of Rust tests in WebAssembly",
+        needs: &["setup"],
+        run: setup::test_runner,
+        ..STEP
+    },
+    Step {
+        name: "deployment",
+        about: "the relay with an OpenID provider, behind nginx, and with its alerts",
+        needs: &["browser", "binaries", "package"],
+        run: runners::deployment,
+        suites: Some(tally::node),
+        ..STEP
+    },
+    Step {
+        name: "postgres",
+        about: "several relays on PostgreSQL: features, races and faults",
+        needs: &["binaries", "package"],
+        run: runners::postgres,
+        suites: Some(tally::node),
+        ..STEP
+    },
+    Step {
+        name: "released",
+        about: "compatibility with the data and clients of released versions",
+        needs: &["browser", "binaries", "package"],
+        run: runners::released,
+        suites: Some(tally::playwright),
+        ..STEP
+    },
+    Step {
         name: "wasm32",
         about: "the CRDT and protocol suites, compiled to wasm, in Node",
-        tier: Tier::Full,
         needs: &["runner"],
         ahead: true,
         run: runners::wasm32,
@@ -305,7 +358,6 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "wasm",
         about: "tests of the wasm crate in headless Chromium",
-        tier: Tier::Full,
         needs: &["runner", "browser", "driver"],
         run: runners::wasm,
         suites: Some(tally::cargo),
@@ -347,7 +399,6 @@ pub(super) static STEPS: &[Step] = &[
         name: "tab-stories",
         about:
             "random reloads, links and killed tabs in three engines: 4 each, or 100 at full scale",
-        tier: Tier::Full,
         needs: &["browser", "gecko", "webkitgtk", "binaries", "package"],
         run: runners::tab_stories,
         suites: Some(tally::playwright),
@@ -355,49 +406,10 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "load",
-        about: "relays under load, with hostile or stalled clients, crashes and a memory cap",
+        about: "relays under load, with hostile or stalled clients and a memory cap",
         tier: Tier::Full,
         run: runners::load,
         suites: Some(tally::cargo),
-        ..STEP
-    },
-    Step {
-        name: "conditional",
-        about: "Rust tests that need PostgreSQL, SeaweedFS, root or editing traces",
-        run: runners::conditional,
-        suites: Some(tally::cargo),
-        ..STEP
-    },
-    Step {
-        name: "deployment",
-        about: "the relay with an OpenID provider, behind nginx, and with its alerts",
-        needs: &["browser", "binaries", "package"],
-        run: runners::deployment,
-        suites: Some(tally::node),
-        ..STEP
-    },
-    Step {
-        name: "postgres",
-        about: "several relays on PostgreSQL: features, races and faults",
-        needs: &["binaries", "package"],
-        run: runners::postgres,
-        suites: Some(tally::node),
-        ..STEP
-    },
-    Step {
-        name: "stories",
-        about: "the contract suite, and random edits and faults, on both clients and real relays",
-        needs: &["browser", "binaries", "package"],
-        run: runners::stories,
-        suites: Some(tally::node),
-        ..STEP
-    },
-    Step {
-        name: "released",
-        about: "compatibility with the data and clients of released versions",
-        needs: &["browser", "binaries", "package"],
-        run: runners::released,
-        suites: Some(tally::playwright),
         ..STEP
     },
     Step {
@@ -440,6 +452,13 @@ pub(super) static STEPS: &[Step] = &[
         about: "licences and sources of the dependencies",
         tier: Tier::Full,
         run: deny::check,
+        ..STEP
+    },
+    Step {
+        name: "advisories",
+        about: "known vulnerabilities of the Rust dependencies",
+        tier: Tier::Full,
+        run: deny::advisories,
         ..STEP
     },
     Step {
