@@ -272,6 +272,7 @@ export class ContainerMerger {
       elements.splice(tail, 0, { id: last.id!, index: count });
     place(
       run,
+      "list",
       elements,
       located,
       () => chain,

@@ -6,7 +6,7 @@ export type IdRange = readonly [start: Id, end: Id];
 
 const CLOCKS = 2 ** 32;
 
-/** Yjs client IDs have 32 bits. Those from here on stand for Driftwood replicas. */
+/** The lowest client ID that stands for a Driftwood replica. Yjs clients use that range too, so only the ledger tells them apart. */
 const CARRIED = 2 ** 48;
 
 export const clockOf = (id: Id): number => id % CLOCKS;
@@ -23,10 +23,6 @@ export class Clients {
   /** An ID for a character of Driftwood that an import moves, so that concurrent moves are recognised as duplicates. */
   carried({ replica, seq }: { replica: string; seq: number }): Id {
     return this.id(CARRIED + parseInt(replica.slice(-12), 16), 2 * seq);
-  }
-
-  isCarried(id: Id | undefined): boolean {
-    return id !== undefined && this.clientOf(id) >= CARRIED;
   }
 
   clientOf(id: Id): number {

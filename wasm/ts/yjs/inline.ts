@@ -183,7 +183,7 @@ export function mergeUnits<O>(
     if (glyph || run.added.has(id)) run.baseline(id, widthOf(content), style.sums);
   }
   let [end, inherited] = [0, NO_MARKS];
-  place(run, units, located, start, ({ id, content, style }, index) => {
+  place(run, "text", units, located, start, ({ id, content, style }, index) => {
     if (content === undefined || !run.added.has(id)) return undefined;
     if (index >= end) {
       for (end = index; run.added.has(units[end]?.id);) end += 1;

@@ -58,8 +58,12 @@ export class Run {
   }
 
   /** Whether a dot holds content from Yjs. */
-  readonly isImported = (dot: Dot): boolean =>
-    isImport(dot.replica) && !this.source.clients.isCarried(this.ledger.idAt(dot));
+  readonly isImported = (dot: Dot): boolean => isImport(dot.replica) && !this.isCarried(this.ledger.idAt(dot));
+
+  /** Whether an ID names a character of Driftwood that an import has moved. */
+  isCarried(id: Id | undefined): boolean {
+    return id !== undefined && !this.ledger.written.has(id) && !this.source.known.has(id);
+  }
 
   get problems(): YjsProblem[] {
     return [...this.#problems.values()];

@@ -44,33 +44,31 @@ export function indexSlots<T>(chain: Chain<T>, index = new Map<Id, Slot<T>>()): 
 }
 
 /**
- * Moves the anchor of the new item `id` past concurrent insertions. Those of other Yjs clients come first if their client ID is lower,
- * as in Yjs. Driftwood's come first if `yields`.
+ * Moves the anchor of the new item `id` past concurrent insertions. Driftwood's come first if `yields`.
+ * Those of other Yjs clients come first if `follows`, and by default if their client ID is lower, as in Yjs.
  */
-export function skipConcurrent<T>(
-  { source: { known, clients }, ledger }: Run,
-  anchor: Anchor<T>,
-  id: Id,
-  yields: boolean,
-): Anchor<T> {
+export function skipConcurrent<T>(run: Run, anchor: Anchor<T>, id: Id, yields: boolean, follows?: boolean): Anchor<T> {
+  const { known, clients } = run.source;
   const isUnseen = (slot: Slot<T> | undefined): boolean =>
-    slot?.id !== undefined && ![slot.id, ...ledger.originalsOf(slot.id)].some((item) => known.has(item));
+    slot?.id !== undefined && ![slot.id, ...run.ledger.originalsOf(slot.id)].some((item) => known.has(item));
   // A run of unseen items is passed whole or not at all, so that no word is split.
-  const passesUnseen = isUnseen(anchor.next) && clients.clientOf(anchor.next!.id!) < clients.clientOf(id);
-  while (
-    anchor.next &&
-    (anchor.next.id === undefined || clients.isCarried(anchor.next.id) ? yields : passesUnseen && isUnseen(anchor.next))
-  )
-    anchor = anchor.next;
+  const passesUnseen = isUnseen(anchor.next) && (follows ?? clients.clientOf(anchor.next!.id!) < clients.clientOf(id));
+  const passes = (slot: Slot<T>): boolean =>
+    slot.id === undefined || run.isCarried(slot.id) ? yields : passesUnseen && isUnseen(slot);
+  while (anchor.next && passes(anchor.next)) anchor = anchor.next;
   return anchor;
 }
 
 /**
  * Inserts each item for which `create` returns a value after its nearest predecessor in `located`, or else at `start`.
  * If its direct predecessor was replaced in Driftwood, the item follows the replacement.
+ *
+ * Yjs puts a replacement before the deleted elements of a list, and after the deleted characters of a text. An item beside those
+ * keeps its side of another client's replacement.
  */
 export function place<I extends { readonly id: Id }, T>(
   run: Run,
+  kind: "list" | "text",
   items: readonly I[],
   located: ReadonlyMap<Id, Slot<T>>,
   start: () => Anchor<T>,
@@ -78,16 +76,18 @@ export function place<I extends { readonly id: Id }, T>(
 ): void {
   let anchor: Anchor<T> | undefined;
   let previous: "kept" | "gone" | "new" = "kept";
+  const follows = (index: number): boolean | undefined => {
+    if (kind === "list") return previous === "gone" || undefined;
+    while (run.added.has(items[index]?.id) && !located.has(items[index]!.id)) index += 1;
+    return items[index] && !located.has(items[index]!.id) ? false : undefined;
+  };
   items.forEach((item, index) => {
     const slot = located.get(item.id);
     const value = slot ? undefined : create(item, index);
     if (value !== undefined) {
       anchor ??= start();
-      anchor = insertAfter(
-        previous === "new" ? anchor : skipConcurrent(run, anchor, item.id, previous === "gone"),
-        item.id,
-        value,
-      );
+      if (previous !== "new") anchor = skipConcurrent(run, anchor, item.id, previous === "gone", follows(index));
+      anchor = insertAfter(anchor, item.id, value);
     }
     anchor = slot ?? anchor;
     previous = slot ? "kept" : value === undefined ? "gone" : "new";

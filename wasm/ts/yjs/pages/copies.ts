@@ -9,7 +9,7 @@ import { type Anchor, insertAfter, type Slot } from "../sequence.js";
 import type { YjsPath } from "../types.js";
 import { isBaseline, markupSums } from "./elements.js";
 import { carryBlock, type Moves } from "./moves.js";
-import { type Branch, descendants, newBranch, type Outline, type PageGlyph, wasMoved } from "./outline.js";
+import { type Branch, descendants, newBranch, type Outline, type PageGlyph } from "./outline.js";
 
 type BlockSlot = Slot<Branch>;
 
@@ -63,7 +63,7 @@ class BlockFollower {
       if (run.removed.has(block.id)) {
         if (!this.#split.has(block))
           this.#repeatMarkup(block, this.#copies.get(block) ?? this.#copyOfLeaf(block), block);
-        if (this.#copies.has(block) && wasMoved(block.value)) this.#report(block, "a move");
+        if (this.#copies.has(block) && block.value.wasMoved) this.#report(block, "a move");
         this.#moveOwnChildren(block);
       } else if (
         block.id === undefined &&

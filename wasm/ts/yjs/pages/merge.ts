@@ -11,12 +11,14 @@ import { partsOf, type Piece, rangeOf, type Shared } from "../source.js";
 import { widthOf } from "../target.js";
 import type { YjsPath } from "../types.js";
 import { checked, isBaseline, markOf, markupOf, markupSums, mergeAttributes, notInSchema } from "./elements.js";
-import { type Branch, newBranch, type Outline, type PageGlyph, wasMoved } from "./outline.js";
+import { type Branch, newBranch, type Outline, type PageGlyph } from "./outline.js";
 import { replacedCells } from "./tables.js";
 
 /** Where the next new child of a block goes. */
 interface Insertion {
   anchor: Anchor<Branch>;
+  /** Set while the previous element has no block, so that its replacement comes first. */
+  follows?: true | undefined;
 }
 
 export class PageMerger {
@@ -82,13 +84,14 @@ export class PageMerger {
   /** Continues after a block, or after the wrapper that it has got in Driftwood. */
   #advance(insertion: Insertion, slot: Slot<Branch> | undefined): void {
     while (slot && slot.chain !== insertion.anchor.chain) slot = this.outline.owners.get(slot.chain);
-    if (slot) insertion.anchor = slot;
+    if (slot) [insertion.anchor, insertion.follows] = [slot, undefined];
   }
 
   #insert(insertion: Insertion, element: Id, id: Id | undefined, branch: Branch): Branch {
     // Driftwood's blocks come first, because they may be the second half of the previous one.
     const yields = insertion.anchor !== insertion.anchor.chain;
-    insertion.anchor = insertAfter(skipConcurrent(this.run, insertion.anchor, element, yields), id, branch);
+    const anchor = skipConcurrent(this.run, insertion.anchor, element, yields, insertion.follows);
+    this.#advance(insertion, insertAfter(anchor, id, branch));
     return branch;
   }
 
@@ -124,6 +127,7 @@ export class PageMerger {
   #mergeLostBlock(id: Id, element: Shared, insertion: Insertion, path: YjsPath): void {
     const { glyphs, owners } = this.outline;
     this.run.hasAdapted ||= this.#hasEdits(element);
+    insertion.follows = true;
     const type = this.#schema.nodes[element.nodeName ?? ""];
     // The blocks of a cell that Driftwood has merged are in another cell, and new ones join them.
     const survivor =
@@ -167,7 +171,7 @@ export class PageMerger {
   #mergeInline(units: readonly Unit[], branch: Branch | undefined, path: YjsPath, home: () => Branch): void {
     const [{ run }, { glyphs }] = [this, this.outline];
     if (branch) locateCopies(run, units, branch.glyphs, glyphs);
-    if (branch && wasMoved(branch) && units.some(({ id, content }) => content === undefined && !glyphs.has(id))) {
+    if (branch?.wasMoved && units.some(({ id, content }) => content === undefined && !glyphs.has(id))) {
       run.report(path, "CONFLICT", "this block was moved in Driftwood, so text that was deleted from it in Yjs stays");
     } else if (branch && skipsDeletion(run, units, branch.glyphs, glyphs)) run.reportSkippedDeletion(path);
     units.forEach(({ id, content }, index) => {

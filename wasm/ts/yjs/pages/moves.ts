@@ -6,7 +6,7 @@ import type { YjsPath } from "../types.js";
 import { type CellMove, groupBy, movedCells } from "./cell-moves.js";
 import { isBaseline } from "./elements.js";
 import type { Grid } from "./grid.js";
-import { type Branch, descendants, newBranch, type Outline, wasMoved } from "./outline.js";
+import { type Branch, descendants, newBranch, type Outline } from "./outline.js";
 import { type Letter, lettersAfter, lettersBefore, linesIn, spelled } from "./versions.js";
 
 const isSameText = (before: readonly Letter[], after: readonly Letter[]): boolean =>
@@ -78,7 +78,8 @@ export class Moves {
       linesIn(slot.value).flatMap(({ glyphs }) => glyphs.slots().map((glyph) => this.#isOwn(glyph)));
     // Text that a move or an undo in Driftwood has given new dots cannot be told from typing.
     const isRewritten = ({ id, value }: Slot<Branch>): boolean =>
-      (wasMoved(value) || run.erased.has(id ?? -1)) && value.glyphs.slots().some((glyph) => glyph.id === undefined);
+      (value.wasMoved === true || run.erased.has(id ?? -1)) &&
+      value.glyphs.slots().some((glyph) => glyph.id === undefined);
     if (!to || blocks.some(isRewritten)) return this.#report(path);
     if (this.#losesMarkup(from, to) || (isGuess && ownGlyphs(from).includes(true))) this.#report(path);
     if (to === from.value) return;

@@ -6,6 +6,7 @@ import { encodeMarks } from "../../prosemirror/codec.js";
 import type { Page } from "../../prosemirror/page.js";
 import { storedRuns } from "../../prosemirror/runs.js";
 import type { Attributes } from "../../types.js";
+import { isImport } from "../draft.js";
 import { clockOf, type Id } from "../ids.js";
 import type { Glyph, Unit } from "../inline.js";
 import type { Run } from "../run.js";
@@ -24,6 +25,8 @@ export interface Branch {
   readonly glyphs: Chain<PageGlyph>;
   /** The block in the current page, unless the branch is new. */
   readonly block?: Block;
+  /** Whether a user has moved the block in Driftwood. An import also stores moves. */
+  readonly wasMoved?: boolean;
   /** Where its element is in the Yjs document, if it has one there. */
   path?: YjsPath;
   /** For a cell that Yjs has replaced, the new cell, which is its next sibling. */
@@ -50,8 +53,6 @@ export const newBranch = (markup: Node, path?: YjsPath): Branch => ({
 export const descendants = ({ blocks }: Branch): Slot<Branch>[] =>
   blocks.slots().flatMap((slot) => [slot, ...descendants(slot.value)]);
 
-export const wasMoved = ({ block }: Branch): boolean => block !== undefined && tokenOf(block) !== undefined;
-
 /** An imported block's ID spells the ID of its Yjs element, so the ledger need not list it. */
 export const blockIdOf = ({ source }: Run, id: Id): string =>
   `${source.clients.clientOf(id).toString(36)}-${clockOf(id).toString(36)}`;
@@ -69,6 +70,13 @@ export function charactersByOffset({ text }: Page): Character[] {
   const byOffset: Character[] = [];
   for (const character of charactersOf(text)) byOffset[character.offset] = character;
   return byOffset;
+}
+
+/** The line break that ends a block's first line. */
+export function lineEndOf({ extent, children }: Block, characters: readonly Character[]): Character | undefined {
+  return extent?.end
+    ? characters[extent.end.at + extent.end.length - 1]
+    : children[0] && lineEndOf(children[0], characters);
 }
 
 export function glyphsOf(line: Block, characters: readonly Character[]): StoredGlyph[] {
@@ -95,6 +103,7 @@ export function readOutline(run: Run, page: Page): Outline {
     const branch: Branch = {
       markup: block.node,
       block,
+      wasMoved: tokenOf(block) !== undefined && !isImport(lineEndOf(block, characters)?.replica ?? ""),
       blocks: Chain.of(block.children.map(read), (child) => elementOf(run, child.block!.id)),
       glyphs: Chain.of<PageGlyph>(glyphsOf(block, characters), ({ stored }) => run.ledger.idAt(stored!)),
     };

@@ -6,7 +6,7 @@ import type { Id } from "../ids.js";
 import type { Run } from "../run.js";
 import type { YjsPath } from "../types.js";
 import type { Grid } from "./grid.js";
-import { type Branch, wasMoved } from "./outline.js";
+import type { Branch } from "./outline.js";
 import { alignColumns } from "./table-layout.js";
 import { joinCells } from "./tables.js";
 import { filler, hasContent, type Shape } from "./tree.js";
@@ -54,7 +54,7 @@ function prune(
     else if (!isGone || roleOf(child.markup.type) === "cell") children.push(child);
     previous = slot.value;
   }
-  if (run.removed.has(id) && wasMoved(branch) && glyphs.length > 0) {
+  if (run.removed.has(id) && branch.wasMoved && glyphs.length > 0) {
     run.report(
       pagePath,
       "CONFLICT",
