@@ -421,6 +421,8 @@ export class RawDocument {
   previewDraft(high: number, low: number, fill: () => void): Uint8Array;
   /** The same, but merges the edit. */
   applyDraft(high: number, low: number, fill: () => void): Changes;
+  /** Whether anything in the document was ever erased. */
+  hasErasures(): boolean;
   erase(handle: Handle): Mark;
   mapErase(handle: Handle, key: string): Mark;
   listErase(handle: Handle, index: number, count: number): Mark;

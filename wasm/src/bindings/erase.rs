@@ -11,6 +11,12 @@ use crate::runtime::document::handles::Handle;
 
 #[wasm_bindgen]
 impl RawDocument {
+    /// Whether anything in the document was ever erased.
+    #[wasm_bindgen(js_name = hasErasures)]
+    pub fn has_erasures(&self) -> bool {
+        self.document().doc.borrow().has_erasures()
+    }
+
     /// Erases a container and its content.
     ///
     /// # Errors
