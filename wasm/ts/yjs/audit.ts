@@ -1,4 +1,4 @@
-/** The reports that need a view of the whole document. */
+/** Finds new content that may be a copy of what Driftwood has deleted. */
 import type { Session } from "../session.js";
 import { PARTIAL_MIN } from "./copies.js";
 import { type Id, type IdRange, IdSet, idsOf, rangesOf } from "./ids.js";
@@ -38,10 +38,24 @@ export function findErased(run: Run, session: Session): Id[] {
   return [...run.erased, ...earlier.filter((id) => source.deleted.has(id))];
 }
 
+export interface PossibleCopy {
+  readonly path: YjsPath;
+  readonly value: unknown;
+  readonly ranges: readonly IdRange[];
+}
+
+const rangesIn = (piece: Piece): IdRange[] =>
+  piece.type === "deleted"
+    ? []
+    : [
+        rangeOf(piece),
+        ...(piece.type === "shared" ? [...partsOf(piece.shared)].flatMap(([, part]) => rangesIn(part)) : []),
+      ];
+
 /** Neither side has the content of an erased item. Unless its copy was recognised, any new content can therefore be that copy. */
-export function reportPossibleCopies(run: Run, erased: readonly Id[]): void {
-  const open = new IdSet(rangesOf(erased.filter((id) => !run.matched.has(id))));
-  if (open.size === 0) return;
+export function findPossibleCopies(run: Run, erased: readonly Id[]): PossibleCopy[] {
+  const [open, found] = [new IdSet(rangesOf(erased.filter((id) => !run.matched.has(id)))), [] as PossibleCopy[]];
+  if (open.size === 0) return found;
   const values: IdRange[] = [];
   eachShared(run.source, ({ kind, pieces, entries }) => {
     for (const { earlier } of entries.values()) for (const range of earlier) values.push(range);
@@ -50,50 +64,35 @@ export function reportPossibleCopies(run: Run, erased: readonly Id[]): void {
   const mayBeText = open.difference(new IdSet(values)).size > 0;
   const isNew = (id: Id): boolean =>
     run.added.has(id) && !run.matched.has(id) && !run.ledger.failed.has(id) && !run.ledger.declined.has(id);
-  const newText = (piece: Piece): string => {
-    if (piece.type === "string")
-      return piece.text.replace(/./gsu, (character, offset: number) => (isNew(piece.id + offset) ? character : ""));
-    return piece.type === "embed" && isNew(piece.id) ? "\ufffc" : "";
-  };
   const isOpen = (range: IdRange): boolean => open.within(range).length > 0;
-  const report = (path: YjsPath, value: unknown): void =>
-    run.report(
-      path,
-      "POSSIBLE_COPY",
-      "this was added, but may be a copy that Yjs made of content that was deleted or moved in Driftwood; check it, and delete or erase it if so",
-      value,
-    );
   eachShared(run.source, (shared, path) => {
-    const text = mayBeText ? shared.pieces.map(newText).join("") : "";
-    if (text) report(path, text);
+    const letters = mayBeText ? shared.pieces.flatMap(lettersOf).filter(({ id }) => isNew(id)) : [];
+    if (letters.length > 0) {
+      const value = letters.map(({ text }) => text).join("");
+      found.push({ path, value, ranges: letters.map(({ id, text }) => [id, id + text.length]) });
+    }
     const hasErasedElement = shared.kind === "list" && shared.pieces.map(rangeOf).some(isOpen);
     for (const [step, piece] of partsOf(shared)) {
       if (!isNew(piece.id)) continue;
-      const isLeaf = piece.type === "shared" && piece.shared.kind === "xml" && piece.shared.pieces.length === 0;
+      const isLeaf =
+        piece.type === "shared" &&
+        piece.shared.kind === "xml" &&
+        piece.shared.pieces.length === 0 &&
+        piece.shared.entries.size > 0;
       const earlier = shared.kind === "map" ? (shared.entries.get(String(step))?.earlier ?? []) : [];
       const replacesType = piece.type === "shared" && earlier.length > 0;
       if (
         hasErasedElement ||
-        (mayBeText && (isLeaf || replacesType)) ||
+        (mayBeText && (isLeaf || replacesType || piece.type === "embed")) ||
         (earlier.some(isOpen) && run.hasWritten(piece.id))
       )
-        report([...path, step], plainValue(piece));
+        found.push({ path: [...path, step], value: plainValue(piece), ranges: rangesIn(piece) });
     }
   });
+  return found;
 }
 
-/** Records the mismatches of this pass, and reports those of earlier imports again while Yjs has the item. */
-export function reportMismatches(run: Run): void {
-  const paths = new Set(run.problems.filter(({ code }) => code === "MISMATCH").map(({ path }) => JSON.stringify(path)));
-  if (paths.size + run.ledger.mismatched.size === 0) return;
-  eachShared(run.source, (shared, parent) => {
-    for (const [step, piece] of partsOf(shared)) {
-      if (piece.type === "deleted") continue;
-      const path = shared.kind === "text" ? parent : [...parent, step];
-      if (run.ledger.mismatched.has(piece.id)) run.verify(path, false);
-      // A root has no ID, so its items stand for it.
-      if (paths.has(JSON.stringify(path)) || (parent.length === 1 && paths.has(JSON.stringify(parent))))
-        run.mismatched.push(rangeOf(piece));
-    }
-  });
+function lettersOf(piece: Piece): { id: Id; text: string }[] {
+  if (piece.type !== "string") return [];
+  return Array.from(piece.text.matchAll(/./gsu), ({ 0: text, index }) => ({ id: piece.id + index, text }));
 }

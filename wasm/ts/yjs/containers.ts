@@ -1,12 +1,12 @@
 /** Merges the roots, maps and arrays of a Yjs document into containers. An item is written once, and deleted by the dot that holds it. */
 import { DriftwoodError } from "../error.js";
-import { isSameValue } from "../same-value.js";
+import { isSameStored } from "../same-value.js";
 import type { Session } from "../session.js";
 import type { DocList, DocMap, DocText, Value } from "../types.js";
-import type { Id, IdSet } from "./ids.js";
+import { type Id, IdSet } from "./ids.js";
 import { pruneElement, pruneKey } from "./prune.js";
 import { checkKey, type Run, unsupported } from "./run.js";
-import { Chain, indexSlots, place } from "./sequence.js";
+import { Chain, indexInOrder, indexSlots, place } from "./sequence.js";
 import { type Entry, partsOf, type Piece, plainValue, rangeOf, type Shared } from "./source.js";
 import {
   createEmpty,
@@ -16,7 +16,9 @@ import {
   endsBlock,
   insertContainer,
   itemAt,
+  plainItem,
   rootsOf,
+  type StoredItem,
   type Target,
   valuesAt,
 } from "./target.js";
@@ -50,7 +52,7 @@ export class ContainerMerger {
     private readonly run: Run,
     private readonly pages: PageMergers,
   ) {
-    this.#untried = run.added.difference(run.ledger.failed).difference(run.ledger.declined);
+    this.#untried = run.added.difference(IdSet.union([run.ledger.failed, run.ledger.declined, run.withheld]));
   }
 
   mergeRoots(session: Session): void {
@@ -123,9 +125,9 @@ export class ContainerMerger {
     );
   }
 
-  /** Whether an imported state has deleted a piece. Yjs drops the edits inside a deleted type, so they are only reported. */
-  #isOutdated(piece: Piece, path: YjsPath): boolean {
-    if (!this.run.ledger.deleted.has(piece.id)) return false;
+  /** Whether a piece is withheld, or deleted in an imported state. Yjs drops the edits inside a deleted type, so they are only reported. */
+  #isLeftOut(piece: Piece, path: YjsPath): boolean {
+    if (!this.run.ledger.deleted.has(piece.id)) return this.run.withheld.has(piece.id);
     if (this.#hasNews(piece))
       this.run.report(
         path,
@@ -139,6 +141,7 @@ export class ContainerMerger {
   #merge(shared: Shared, target: Target, path: YjsPath): void {
     const [page, { run }] = [this.pages.get(shared), this];
     if (target.kind === "text") return page ? page(run, target) : mergeText(run, shared, target, path);
+    if (target.kind === "map" && run.isExact) this.#deleteDifferences(shared, target, path);
     if (target.kind === "map")
       for (const [key, entry] of shared.entries) this.#mergeEntry(entry, target, key, [...path, key]);
     else this.#mergeList(shared, target, path);
@@ -154,12 +157,36 @@ export class ContainerMerger {
       );
   }
 
+  #deleteDifferences({ entries }: Shared, map: DocMap, path: YjsPath): void {
+    for (const key of map.keys()) {
+      const [piece, item] = [entries.get(key)?.live, itemAt(map, key)!];
+      const isHeld = item.container ?? this.run.ledger.idAt(valuesAt(map, key)[0]!) === piece?.id;
+      if (piece && isHeld && this.#holds(item, piece, [...path, key])) continue;
+      map.delete(key);
+      this.run.hasChanged = true;
+    }
+  }
+
+  /** Whether an exact pass can keep an item. XML stays if the import lacks its schema. */
+  #holds({ container, value }: StoredItem, piece: Piece, path: YjsPath): boolean {
+    const { run } = this;
+    if (piece.type !== "shared")
+      return (
+        !container &&
+        isSameStored(
+          value,
+          run.attempt(path, piece.id, () => this.#valueOf(piece, path)),
+        )
+      );
+    return container?.kind === run.attempt(path, piece.id, () => this.#kindOf(piece.shared, path) ?? "text");
+  }
+
   #mergeEntry({ live, earlier }: Entry, map: DocMap, key: string, path: YjsPath): void {
     const { run } = this;
     const isRemoved = (dot: Dot): boolean => run.removed.has(run.ledger.idAt(dot));
-    const piece = live && !this.#isOutdated(live, path) ? live : undefined;
+    const piece = live && !this.#isLeftOut(live, path) ? live : undefined;
     const item = itemAt(map, key);
-    if (item && earlier.some((range) => run.removed.within(range).length > 0)) {
+    if (item && !run.isExact && earlier.some((range) => run.removed.within(range).length > 0)) {
       // Types that two Yjs clients created under one key share a container, until a state shows which of them Yjs kept.
       if (item.container?.kind === "map" && piece?.type === "shared" && !run.added.has(piece.id))
         this.#pruneOthers(piece.shared, item.container, isRemoved);
@@ -190,58 +217,60 @@ export class ContainerMerger {
     if (kind === undefined) return;
     if (item?.container?.kind !== kind) {
       if (!run.added.has(piece.id) && !this.#hasNews(piece)) return;
-      if (item) return run.decline(path, undefined, plainValue(piece));
+      if (item) return run.decline(path, undefined, plainValue(piece), plainItem(item));
     }
+    run.hasChanged ||= !item;
     this.#merge(piece.shared, map[kind](key), path);
     if (run.added.has(piece.id) && !map.has(key)) createEmpty(map[kind](key));
-    if (run.added.has(piece.id)) run.verify(path, itemAt(map, key)?.container?.kind === kind);
+    if (run.added.has(piece.id) && itemAt(map, key)?.container?.kind !== kind)
+      run.reportMismatch(path, plainValue(piece), plainItem(itemAt(map, key)));
     run.wrote(piece.id);
   }
 
   /** `isSuccessor` says that this pass has deleted the key's imported value. */
   #mergeValue(piece: Piece, map: DocMap, key: string, path: YjsPath, isSuccessor: boolean): void {
-    const [
-      { run },
-      {
-        ledger,
-        source: { clients },
-      },
-      { id },
-    ] = [this, this.run, piece];
-    const hasWonAfterAll = ledger.declined.has(id) && (isSuccessor || this.#displaced.has(id));
+    const [{ run }, { ledger, source }, { id }] = [this, this.run, piece];
+    if (run.isExact && map.has(key)) return;
+    const hasWonAfterAll = ledger.declined.has(id) && (run.isExact || isSuccessor || this.#displaced.has(id));
     if (!hasWonAfterAll && !run.added.has(id)) return;
     const [item, rivals] = [itemAt(map, key), valuesAt(map, key).map((dot) => ledger.idAt(dot))];
     // Of two concurrent values, Yjs keeps that of the higher client ID.
     const wins =
       !ledger.declined.has(id) &&
       !item?.container &&
-      rivals.every((rival) => rival !== undefined && clients.clientOf(rival) < clients.clientOf(id));
+      rivals.every((rival) => rival !== undefined && source.clients.clientOf(rival) < source.clients.clientOf(id));
     if (!wins && !hasWonAfterAll) {
-      if (!item || !isSameValue(item.value, plainValue(piece))) return run.decline(path, id, plainValue(piece));
+      if (!item || !isSameStored(item.value, plainValue(piece)))
+        return run.decline(path, id, plainValue(piece), plainItem(item));
       run.wrote(id);
       return run.lost(id);
     }
-    const value = this.#valueOf(piece);
+    const value = this.#valueOf(piece, path);
     map.set(key, value);
     for (const rival of rivals) run.lost(rival);
     const [stored] = valuesAt(map, key);
-    this.#confirm(id, stored!, path, isSameValue(stored!.value, value));
+    this.#confirm(id, stored!);
+    this.#verify(path, value, stored!.value);
   }
 
-  #valueOf(piece: Piece): Value {
+  #valueOf(piece: Piece, path: YjsPath): Value {
     if (piece.type !== "value")
       unsupported(
         piece.type === "unsupported" ? piece.reason : "this is text, but its root was opened as another type",
       );
     if (piece.value === undefined)
       throw new DriftwoodError("INVALID_VALUE", "undefined cannot be stored, and was left out");
-    return this.run.withAttachments(piece.value) as Value;
+    return this.run.withAttachments(path, piece.value) as Value;
   }
 
-  #confirm(id: Id, dot: Dot, path: YjsPath, isEqual: boolean): void {
+  #confirm(id: Id, dot: Dot): void {
     this.run.wrote(id);
     this.run.link(id, dot);
-    this.run.verify(path, isEqual);
+    this.run.hasChanged = true;
+  }
+
+  #verify(path: YjsPath, value: Value, stored: Value | undefined): void {
+    if (!isSameStored(value, stored)) this.run.reportMismatch(path, value, stored);
   }
 
   #mergeList(shared: Shared, list: DocList, path: YjsPath): void {
@@ -254,20 +283,20 @@ export class ContainerMerger {
     );
     const live = new Map<Id | undefined, Element>(
       elements
-        .filter(({ piece, index }) => piece && !this.#isOutdated(piece, [...path, index]))
+        .filter(({ piece, index }) => piece && !this.#isLeftOut(piece, [...path, index]))
         .map((element) => [element.id, element]),
     );
     const chain = Chain.of<Dot | Element>(elementDots(list), (dot) => run.ledger.idAt(dot as Dot));
     // Appended elements stay at the end, even if their predecessor was moved.
     let tail = elements.length;
     while (run.added.has(elements[tail - 1]?.id)) tail -= 1;
-    const [located, last] = [
-      indexSlots(chain),
-      chain
-        .slots()
-        .filter(({ id }) => run.source.known.has(id))
-        .at(-1),
-    ];
+    const holds = ({ piece, index }: Element, _: unknown, at: number): boolean =>
+      piece !== undefined && this.#holds(itemAt(list, at)!, piece, [...path, index]);
+    const located = run.isExact ? indexInOrder(chain, elements, holds) : indexSlots(chain);
+    const last = chain
+      .slots()
+      .filter(({ id }) => run.source.known.has(id))
+      .at(-1);
     if (last && tail > 0 && located.has(elements[tail - 1]!.id))
       elements.splice(tail, 0, { id: last.id!, index: count });
     place(
@@ -284,26 +313,29 @@ export class ContainerMerger {
     for (const slot of chain.slots()) {
       const [{ length }, { piece, index = 0 }] = [list, live.get(slot.id) ?? ({} as Partial<Element>)];
       if (slot.isNew) run.attempt([...path, index], slot.id, () => this.#insert(piece!, list, at, [...path, index]));
+      else if (run.isExact && located.get(slot.id!) !== slot) list.delete(at);
       else if (run.removed.has(slot.id)) pruneElement(list, at, run.isImported);
       else if (piece?.type === "shared" && located.get(piece.id) === slot) {
         const container = itemAt(list, at)?.container;
         if (container && container.kind === this.#kindOf(piece.shared, [...path, index]))
           this.#merge(piece.shared, container as Target, [...path, index]);
       }
+      run.hasChanged ||= list.length !== length;
       at += list.length - length + Number(!slot.isNew);
     }
   }
 
   #insert(piece: Piece, list: DocList, at: number, path: YjsPath): void {
     if (piece.type !== "shared") {
-      const value = this.#valueOf(piece);
+      const value = this.#valueOf(piece, path);
       list.insert(at, value);
-      return this.#confirm(piece.id, elementDot(list, at), path, isSameValue(itemAt(list, at)?.value, value));
+      this.#confirm(piece.id, elementDot(list, at));
+      return this.#verify(path, value, itemAt(list, at)?.value);
     }
     const kind = this.#kindOf(piece.shared, path);
     if (kind === undefined) return;
     const child = insertContainer(list, at, kind);
-    this.#confirm(piece.id, elementDot(list, at), path, itemAt(list, at)?.container === child);
+    this.#confirm(piece.id, elementDot(list, at));
     this.#merge(piece.shared, child, path);
   }
 }

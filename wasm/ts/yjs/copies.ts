@@ -72,8 +72,8 @@ export function locateOriginals<S>({ ledger, source }: Run, located: Map<Id, S>)
   }
 }
 
-export const mayHaveCopies = ({ added, removed, ledger }: Run): boolean =>
-  added.ranges.length > 0 && removed.ranges.length + ledger.copies.size > 0;
+export const mayHaveCopies = ({ added, removed, ledger, isExact }: Run): boolean =>
+  !isExact && added.ranges.length > 0 && removed.ranges.length + ledger.copies.size > 0;
 
 /** Returns the original of each character that has replaced one. `isPresent` says whether the document has an item. */
 export function followCopies(
@@ -305,7 +305,8 @@ class CopyFinder {
       Object.entries(copy.marks).filter((mark) => !isImported(mark) || isSame(marks[mark[0]], mark[1])),
     );
     for (const [name, value] of Object.entries(marks).filter((mark) => !isImported(mark))) {
-      if (kept.has(name) && !isSame(kept.get(name), value)) run.decline([...path, name], undefined, kept.get(name));
+      if (kept.has(name) && !isSame(kept.get(name), value))
+        run.decline([...path, name], undefined, kept.get(name), value);
       kept.set(name, value);
     }
     copy.marks = Object.fromEntries(kept);

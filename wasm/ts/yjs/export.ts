@@ -7,7 +7,7 @@ import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { pictureRef } from "../prosemirror/picture-source.js";
 import type { Container, DocText, DocTree } from "../types.js";
 import { caughtUp, checkedDocument, schemaLookup } from "./options.js";
-import { dataUrlOf, mapStrings } from "./pictures.js";
+import { dataUrlOf, mapLeaves } from "./pictures.js";
 import { endsBlock, itemAt, rootsOf, type StoredItem } from "./target.js";
 import type { ExportYjsOptions, PageSchema, YjsPath, YjsProblem } from "./types.js";
 
@@ -56,6 +56,9 @@ function refuse({ path, message }: YjsProblem): never {
   );
 }
 
+/** Unlike `push`, `insert` remembers its position. */
+const append = (array: Y.Array<unknown>, value: unknown): void => array.insert(array.length, [value]);
+
 class Exporter {
   readonly problems: YjsProblem[] = [];
   readonly missing = new Set<string>();
@@ -72,10 +75,10 @@ class Exporter {
     this.problems.push({ path, code, message });
   }
 
-  /** Yjs can encode an object with the key `constructor`, but its setters take that key for the class. They get a stand-in. */
+  /** Yjs can encode a `bigint`, and an object with the key `constructor`, but some of its setters refuse them. They get a stand-in. */
   value(value: unknown, path: YjsPath): unknown {
     const inlined = this.#inlined(value, path);
-    if (typeof inlined !== "object" || inlined === null || !Object.hasOwn(inlined, "constructor")) return inlined;
+    if (typeof inlined !== "bigint" && !Object.hasOwn(Object(inlined) as object, "constructor")) return inlined;
     const standIn = {};
     this.#standIns.set(standIn, inlined);
     return standIn;
@@ -91,8 +94,8 @@ class Exporter {
 
   /** A copy of a value with its pictures inlined. */
   #inlined(value: unknown, path: YjsPath): unknown {
-    return mapStrings(value, (text) => {
-      if (!this.files || !pictureRef(text)) return text;
+    return mapLeaves(value, (text) => {
+      if (!this.files || typeof text !== "string" || !pictureRef(text)) return text;
       const file = this.files.get(text);
       if (file === undefined) this.missing.add(text);
       else if (typeof file !== "string") this.report(path, file.code, file.message);
@@ -108,27 +111,18 @@ class Exporter {
     } else if (container.kind === "list") {
       const array = create(Y.Array<unknown>);
       for (let index = 0; index < container.length; index += 1)
-        this.#copyItem(itemAt(container, index)!, [...path, index], (value) =>
-          this.#append(array, value, [...path, index]),
-        );
+        this.#copyItem(itemAt(container, index)!, [...path, index], (value) => append(array, value));
     } else if (container.kind === "set") {
       const array = create(Y.Array<unknown>);
-      for (const value of container.values()) this.#append(array, this.value(value, path), path);
+      for (const value of container.values()) append(array, this.value(value, path));
     } else if (container.kind === "text") this.#copyText(container, path, create);
     else if (container.kind === "tree") this.#copyNodes(container, null, create(Y.Array<unknown>), path);
     else create(Y.Map<number>).set("value", container.value);
   }
 
-  #append(array: Y.Array<unknown>, value: unknown, path: YjsPath): void {
-    if (typeof value === "bigint")
-      this.report(path, "UNSUPPORTED", "a Y.Array cannot hold a bigint, so it has become a string");
-    // Unlike `push`, `insert` remembers its position.
-    array.insert(array.length, [typeof value === "bigint" ? String(value) : value]);
-  }
-
   #copyItem({ container, value }: StoredItem, path: YjsPath, put: (value: unknown) => void): void {
     if (!container) return put(this.value(value, path));
-    if (container.kind === "counter") return put(container.value);
+    if (container.kind === "counter") return put(this.value(container.value, path));
     this.copy(container, path, (Type) => {
       const type = new Type();
       put(type);
@@ -172,7 +166,7 @@ class Exporter {
   #copyNodes(tree: DocTree, parent: string | null, array: Y.Array<unknown>, path: YjsPath): void {
     for (const id of tree.children(parent)) {
       const node = new Y.Map<unknown>([["id", id]]);
-      this.#append(array, node, path);
+      append(array, node);
       this.copy(tree.data(id), [...path, id], (Type) => node.set("data", new Type()));
       this.#copyNodes(tree, id, node.set("children", new Y.Array<unknown>()), path);
     }

@@ -7,8 +7,7 @@ import { DriftwoodError } from "../error.js";
 import type { Session } from "../session.js";
 import { untilPoisoned } from "../trap.js";
 import type { DocText } from "../types.js";
-import { findErased, reportMismatches, reportPossibleCopies } from "./audit.js";
-import { isClosed } from "./closed.js";
+import { findErased, findPossibleCopies, type PossibleCopy } from "./audit.js";
 import { ContainerMerger, type PageMergers } from "./containers.js";
 import { convertPosition } from "./cursors.js";
 import { type Draft, draft, importsIn } from "./draft.js";
@@ -17,18 +16,24 @@ import { Ledger, storeRecord } from "./ledger.js";
 import { caughtUp, checkedDocument, schemaLookup } from "./options.js";
 import { findPictures, type Picture, sealPictures } from "./pictures.js";
 import { reconcile } from "./reconcile.js";
-import { Run } from "./run.js";
+import { Run, type RunOptions } from "./run.js";
 import { partsOf, readSource, type Shared, type Source } from "./source.js";
 import { createEmpty } from "./target.js";
 import type { ImportYjsOptions, PageSchema, YjsImport, YjsPages, YjsPath } from "./types.js";
+import { emptyRootSeed, isClosed, isUnedited } from "./version.js";
 import { mayWrite, watch } from "./watch.js";
 
 const ATTACH_ABOVE = 32 * 1024;
+const ADDED =
+  "this was added, but may be a copy that Yjs made of content that was deleted or moved in Driftwood; check it, and delete or erase it if so";
+const LEFT_OUT =
+  "this was left out, because it may be a copy that Yjs made of content that was erased in Driftwood; add the value if it is new";
 
 interface Outcome {
   readonly run: Run;
   readonly merger: ContainerMerger;
   readonly changed: boolean;
+  readonly possibleCopies: readonly PossibleCopy[];
 }
 
 export async function importDocument(
@@ -60,7 +65,10 @@ export async function importDocument(
   for (;;) {
     signal?.throwIfAborted();
     const reconciled = mayWrite(session) ? reconcile(session) : { changed: false, problems: [] };
-    const edit = prepare(session, source, mergers, pictures, mergeUnrelated);
+    const edit = prepare(session, source, mergers, mergeUnrelated, {
+      pictures,
+      attachesEverywhere: options?.attachAbove !== undefined,
+    });
     const { run, merger, changed } = edit.result;
     if (changed && !mayWrite(session))
       throw new DriftwoodError(
@@ -79,7 +87,7 @@ export async function importDocument(
     // Which empty roots a Y.Doc has depends on the process, so they must not affect the import's replica ID.
     if (isFirst && mayWrite(session))
       for (const [name, kind] of merger.emptyRoots)
-        doc.seed(`yjs:${kind}:${name}`, (seed) => createEmpty(seed[kind](name)));
+        doc.seed(emptyRootSeed(name, kind), (seed) => createEmpty(seed[kind](name)));
     watch(doc, session, replica);
     return {
       changed: changed || reconciled.changed,
@@ -128,8 +136,8 @@ function prepare(
   session: Session,
   source: Source,
   pages: PageMergers,
-  pictures: ReadonlyMap<string, Picture>,
   mergeUnrelated: boolean,
+  options: RunOptions,
 ): Draft<Outcome> {
   const ledger = new Ledger(session, source.clients);
   if (source.known.size > 0 && isClosed(session, ledger)) {
@@ -145,23 +153,38 @@ function prepare(
       "this Yjs document shares no edit with the imported one; check its name, or pass mergeUnrelated to add all of its content",
     );
   }
-  return draft(session, (copy, replica) => {
-    const run = new Run(source, ledger, pictures);
-    const merger = new ContainerMerger(run, pages);
-    if (source.hasPending)
-      run.report(
-        [],
-        "INCOMPLETE",
-        "Yjs holds back updates whose predecessors are missing; apply the full state to the Y.Doc, and import it again",
-      );
-    const erased = findErased(run, copy);
-    merger.mergeRoots(copy);
-    reportPossibleCopies(run, erased);
-    reportMismatches(run);
-    const record = run.record();
-    if (record) storeRecord(copy, replica, record, source.clients);
-    return { run, merger, changed: record !== undefined };
-  });
+  const hasEdits = !isUnedited(session);
+  const pass = (more: RunOptions, withheld?: readonly PossibleCopy[]): Draft<Outcome> =>
+    draft(session, (copy, replica) => {
+      const run = new Run(source, ledger, { ...options, ...more });
+      const merger = new ContainerMerger(run, pages);
+      if (source.hasPending)
+        run.report(
+          [],
+          "INCOMPLETE",
+          "Yjs holds back updates whose predecessors are missing; apply the full state to the Y.Doc, and import it again",
+        );
+      const erased = hasEdits ? findErased(run, copy) : [];
+      merger.mergeRoots(copy);
+      const possibleCopies = withheld ?? findPossibleCopies(run, erased);
+      for (const { path, value } of possibleCopies)
+        run.report(path, "POSSIBLE_COPY", withheld ? LEFT_OUT : ADDED, value);
+      const record = run.record();
+      if (record) storeRecord(copy, replica, record, source.clients);
+      return { run, merger, possibleCopies, changed: record !== undefined };
+    });
+
+  const unknown = IdSet.union([ledger.handled.difference(source.known), ledger.deleted.difference(source.deleted)]);
+  if (!hasEdits && unknown.size === 0 && mayWrite(session)) {
+    const mayHaveCopies = ledger.written.difference(ledger.deleted).intersection(source.deleted).size > 0;
+    const exact = pass({ isExact: true, copies: mayHaveCopies ? pass({}).result.run.copies : [] });
+    // An exact pass with a smaller schema would delete what only that schema lacks.
+    if (!exact.result.run.hasRefusedImported) return exact;
+  }
+  const merged = pass({});
+  const { possibleCopies } = merged.result;
+  if (possibleCopies.length === 0 || !session.ask((raw) => raw.hasErasures())) return merged;
+  return pass({ withheld: new IdSet(possibleCopies.flatMap(({ ranges }) => ranges)) }, possibleCopies);
 }
 
 /** Includes the pictures that the document already refers to, because an interrupted process may not have uploaded them. */

@@ -177,9 +177,9 @@ export function mergeUnits<O>(
   createObject: (piece: Piece, index: number) => O | undefined,
 ): void {
   for (const { id, content, style } of units) {
-    const glyph =
-      content !== undefined && style.added.length + style.removed.length > 0 ? located.get(id)?.value : undefined;
-    if (glyph) glyph.marks = restyled(run, path, glyph.marks, style);
+    const mayDiffer = run.isExact || style.added.length + style.removed.length > 0;
+    const glyph = content !== undefined && mayDiffer ? located.get(id)?.value : undefined;
+    if (glyph) glyph.marks = run.isExact ? style.marks : restyled(run, path, glyph.marks, style);
     if (glyph || run.added.has(id)) run.baseline(id, widthOf(content), style.sums);
   }
   let [end, inherited] = [0, NO_MARKS];
@@ -202,7 +202,7 @@ function restyled(run: Run, path: YjsPath, marks: Attributes, { added, removed }
   const kept = new Map(Object.entries(marks).filter((mark) => !removed.includes(checksum(mark))));
   for (const [name, value] of added) {
     if (!kept.has(name)) kept.set(name, value);
-    else if (!isSame(kept.get(name), value)) run.decline([...path, name], undefined, value);
+    else if (!isSame(kept.get(name), value)) run.decline([...path, name], undefined, value, kept.get(name));
   }
   return Object.fromEntries(kept);
 }

@@ -20,7 +20,6 @@ export class Ledger {
   readonly declined: IdSet;
   readonly failed: IdSet;
   readonly erased: IdSet;
-  readonly mismatched: IdSet;
   /** For each character that is a copy, its place in that copy. */
   readonly copies = new Map<Id | undefined, { readonly copy: Copy; readonly index: number }>();
   readonly checksums = new Map<Id, readonly number[]>();
@@ -38,7 +37,7 @@ export class Ledger {
       if (key.endsWith(":0"))
         this.records.set(key.slice(0, -2), decodeRecord(readParts(map, key.slice(0, -2)), clients));
     const records = [...this.records.values()].sort((a, b) => a.generation - b.generation);
-    const all = (field: "written" | "obsolete" | "removed" | "declined" | "failed" | "erased" | "mismatched"): IdSet =>
+    const all = (field: "written" | "obsolete" | "removed" | "declined" | "failed" | "erased"): IdSet =>
       IdSet.union(records.map((record) => record[field]));
     [this.written, this.obsolete, this.declined, this.failed] = [
       all("written"),
@@ -46,7 +45,7 @@ export class Ledger {
       all("declined"),
       all("failed"),
     ];
-    [this.erased, this.mismatched, this.#ordered] = [all("erased"), all("mismatched"), records];
+    [this.erased, this.#ordered] = [all("erased"), records];
     this.deleted = IdSet.union([this.obsolete, all("removed")]);
     this.handled = IdSet.union([this.written, this.deleted]);
     this.hasOverlap = records.reduce((sum, { written }) => sum + written.size, this.obsolete.size) > this.handled.size;

@@ -11,9 +11,9 @@ import { followBlocks } from "./pages/copies.js";
 import { readGrid } from "./pages/grid.js";
 import { PageMerger } from "./pages/merge.js";
 import { Moves } from "./pages/moves.js";
-import { readOutline } from "./pages/outline.js";
+import { emptyOutline, readOutline } from "./pages/outline.js";
 import { shapePage } from "./pages/shape.js";
-import { storePage } from "./pages/store.js";
+import { storePage, withStored } from "./pages/store.js";
 import type { Run } from "./run.js";
 import type { Shared } from "./source.js";
 import type { PageSchema, YjsPath } from "./types.js";
@@ -25,7 +25,9 @@ export function mergePage(run: Run, fragment: Shared, text: DocText, schema: Pag
   const page = new Page(schema as Schema, text);
   (text as TextNode).watchPatches((patches) => page.invalidate(patches));
   tidy(page);
-  const outline = readOutline(run, page);
+  const stored = readOutline(run, page);
+  // An exact pass builds the page as a first import does, and then keeps what the stored page has of it.
+  const outline = run.isExact ? emptyOutline(page) : stored;
   locateOriginals(run, outline.glyphs);
   const merger = new PageMerger(run, outline);
   merger.mergeFragment(fragment, path);
@@ -33,7 +35,8 @@ export function mergePage(run: Run, fragment: Shared, text: DocText, schema: Pag
   followBlocks(run, outline, new Moves(run, outline, grids, path), path);
   if (text.length === 0 && !outline.root.blocks.next && !outline.root.glyphs.next) return;
   try {
-    storePage(run, page, shapePage(run, outline.root, grids, path), path);
+    const shape = shapePage(run, outline.root, grids, path);
+    storePage(run, page, run.isExact ? { ...withStored(shape, stored), block: stored.root.block } : shape, path);
   } catch (cause) {
     if (!(cause instanceof DriftwoodError) || cause.code === "PANIC") throw cause;
     throw new DriftwoodError(

@@ -22,20 +22,20 @@ export interface Picture {
   readonly key?: string;
 }
 
-/** Replaces the strings in plain data. Unchanged parts keep their identity. */
-export function mapStrings(
+/** Replaces the primitives in plain data. Unchanged parts keep their identity. */
+export function mapLeaves(
   value: unknown,
-  replace: (text: string) => string,
+  replace: (part: unknown) => unknown,
   depth = 0,
   done = new Map<object, unknown>(),
 ): unknown {
-  if (typeof value === "string") return replace(value);
-  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value) || depth > DEPTH_MAX) return value;
+  if (typeof value !== "object" || value === null) return replace(value);
+  if (ArrayBuffer.isView(value) || depth > DEPTH_MAX) return value;
   if (done.has(value)) return done.get(value);
   // This ends a cycle.
   done.set(value, value);
   const entries = Object.entries(value);
-  const parts = entries.map(([, part]) => mapStrings(part, replace, depth + 1, done));
+  const parts = entries.map(([, part]) => mapLeaves(part, replace, depth + 1, done));
   if (parts.some((part, i) => !Object.is(part, entries[i]![1])))
     done.set(value, Array.isArray(value) ? parts : Object.fromEntries(entries.map(([key], i) => [key, parts[i]])));
   return done.get(value);
@@ -44,15 +44,19 @@ export function mapStrings(
 /** The large files in a document's values, embeds and attributes, by their `data:` URL. */
 export async function findPictures({ roots }: Source, attachAbove: number): Promise<Map<string, Picture>> {
   const urls = new Set<string>();
-  const note = (text: string): string => {
-    if (text.length > attachAbove && (text.length > OTHER_FILES_ABOVE ? /^data:/i : /^data:image\//i).test(text))
+  const note = (text: unknown): unknown => {
+    if (
+      typeof text === "string" &&
+      text.length > attachAbove &&
+      (text.length > OTHER_FILES_ABOVE ? /^data:/i : /^data:image\//i).test(text)
+    )
       urls.add(text);
     return text;
   };
   const visit = (shared: Shared): void => {
     for (const [, piece] of partsOf(shared)) {
       if (piece.type === "shared") visit(piece.shared);
-      else if (piece.type === "value" || piece.type === "embed") mapStrings(piece.value, note);
+      else if (piece.type === "value" || piece.type === "embed") mapLeaves(piece.value, note);
     }
   };
   for (const root of roots.values()) visit(root);

@@ -50,8 +50,6 @@ export interface ImportRecord {
   readonly copies: readonly Copy[];
   /** Deleted in Driftwood, and then in Yjs. */
   readonly erased: IdSet;
-  /** Items that read back differently. */
-  readonly mismatched: IdSet;
   /** For an import's replica ID, the items whose duplicates from that import have been repaired. */
   readonly retired: ReadonlyMap<string, IdSet>;
 }
@@ -116,16 +114,15 @@ export function encodeRecord(record: ImportRecord, clients: Clients): Uint8Array
     string(block);
     id(item);
   });
-  const { baselines, copies, erased, mismatched, retired } = record;
-  if (baselines.length + copies.length + erased.size + mismatched.size + retired.size === 0)
-    return Uint8Array.from(bytes);
+  const { baselines, copies, erased, retired } = record;
+  if (baselines.length + copies.length + erased.size + retired.size === 0) return Uint8Array.from(bytes);
   list(baselines, (baseline) => {
     range([baseline.id, baseline.id + baseline.length]);
     list(baseline.sums, checksum);
   });
   list(copies, ({ originals, ids }) => [originals, ids].forEach((side) => list(rangesOf(side), range)));
   set(erased);
-  set(mismatched);
+  set(new IdSet());
   list([...retired], ([owner, ids]) => {
     replica(owner);
     set(ids);
@@ -197,9 +194,9 @@ export function decodeRecord(bytes: Uint8Array, clients: Clients): ImportRecord 
     sums: list(checksum),
   }));
   const copies = more((): Copy => ({ originals: idsOf(list(bounded)), ids: idsOf(list(bounded)) }));
-  const [erased, mismatched, retired] = [
+  const [erased, , retired] = [
     new IdSet(more(bounded)),
-    new IdSet(more(range)),
+    more(range), // unused
     new Map(more(() => [replica(), set()] as const)),
   ];
   if (offset !== bytes.length || copies.some(({ originals, ids }) => originals.length !== ids.length)) damaged();
@@ -217,7 +214,6 @@ export function decodeRecord(bytes: Uint8Array, clients: Clients): ImportRecord 
     baselines,
     copies,
     erased,
-    mismatched,
     retired,
   };
 }

@@ -10,11 +10,7 @@ export class Repair extends Run {
   readonly #writers = new Map<Id | undefined, Map<string, boolean>>();
 
   constructor(clients: Clients, ledger: Ledger, dots: readonly Dot[]) {
-    super(
-      { clients, roots: new Map(), known: new IdSet(), deleted: new IdSet(), hasPending: false },
-      ledger,
-      new Map(),
-    );
+    super({ clients, roots: new Map(), known: new IdSet(), deleted: new IdSet(), hasPending: false }, ledger);
     const records = [...ledger.records];
     // An item that a later import has moved has lost its first dot without any deletion.
     const moved = records.map(([, { links, written }]) =>

@@ -5,7 +5,7 @@ import type { Attributes, Value } from "../types.js";
 import { isImport } from "./draft.js";
 import { type Id, type IdRange, IdSet, rangesOf } from "./ids.js";
 import type { Ledger } from "./ledger.js";
-import { mapStrings, type Picture } from "./pictures.js";
+import { mapLeaves, type Picture } from "./pictures.js";
 import type { Baseline, Copy, ImportRecord, Link } from "./record.js";
 import type { Source } from "./source.js";
 import type { Dot } from "./target.js";
@@ -23,11 +23,29 @@ const REFUSALS = [
 ];
 const KEY_BYTES_MAX = 1024;
 
+export interface RunOptions {
+  readonly pictures?: ReadonlyMap<string, Picture>;
+  /** Whether the app displays attachments outside pages too. */
+  readonly attachesEverywhere?: boolean;
+  /** Makes the document equal to the Yjs state, instead of merging the two. */
+  readonly isExact?: boolean;
+  /** The copies for an exact pass to record, so that the edits of a device that still has an original can follow. */
+  readonly copies?: readonly Copy[];
+  /** New items that are recorded as imported, but not written. */
+  readonly withheld?: IdSet;
+}
+
 export class Run {
+  readonly isExact: boolean;
+  readonly withheld: IdSet;
   /** The imported items that have been deleted in Yjs since. */
   readonly removed: IdSet;
-  /** The live items that no import has written. */
+  /** The live items to write unless the document has them. In an exact pass that is all, and otherwise those that no import has written. */
   readonly added: IdSet;
+  /** Whether the pass has changed what the document displays. An exact pass can do that without any new item. */
+  hasChanged = false;
+  /** Whether the pass has refused an item that an earlier import wrote, as a smaller schema does. */
+  hasRefusedImported = false;
   readonly usedPictures = new Set<Picture>();
   /** Whether the pass has adapted an edit to one of Driftwood. It then outranks a concurrent import of the same state. */
   hasAdapted = false;
@@ -36,7 +54,6 @@ export class Run {
   readonly matched = new Set<Id | undefined>();
   /** The items of `removed` whose dots Driftwood has deleted or rewritten. */
   readonly erased = new Set<Id>();
-  readonly mismatched: IdRange[] = [];
   readonly retired = new Map<string, Id[]>();
   readonly #baselines: Baseline[] = [];
   readonly #problems = new Map<string, YjsProblem>();
@@ -51,10 +68,13 @@ export class Run {
   constructor(
     readonly source: Source,
     readonly ledger: Ledger,
-    private readonly pictures: ReadonlyMap<string, Picture>,
+    private readonly options: RunOptions = {},
   ) {
+    const live = source.known.difference(source.deleted);
+    this.isExact = options.isExact ?? false;
+    this.withheld = options.withheld ?? new IdSet();
     this.removed = source.deleted.difference(ledger.deleted).intersection(ledger.written);
-    this.added = source.known.difference(source.deleted).difference(ledger.handled);
+    this.added = this.isExact ? live : live.difference(ledger.handled);
   }
 
   /** Whether a dot holds content from Yjs. */
@@ -69,8 +89,9 @@ export class Run {
     return [...this.#problems.values()];
   }
 
-  report(path: YjsPath, code: string, message: string, value?: unknown): void {
-    this.#problems.set(JSON.stringify([path, message]), { path, code, message, ...(value !== undefined && { value }) });
+  report(path: YjsPath, code: string, message: string, value?: unknown, stored?: unknown): void {
+    const values = { ...(value !== undefined && { value }), ...(stored !== undefined && { stored }) };
+    this.#problems.set(JSON.stringify([path, message]), { path, code, message, ...values });
   }
 
   /** Returns the result of `write`, or reports why the item `id` cannot be stored. The next import tries it again. */
@@ -81,13 +102,14 @@ export class Run {
       if (!(error instanceof DriftwoodError && REFUSALS.includes(error.code))) throw error;
       this.report(path, error.code, error.message);
       if (id !== undefined) this.#failed.push([id, id + 1]);
+      this.hasRefusedImported ||= this.ledger.written.has(id);
       return undefined;
     }
   }
 
   /** Reports a value that lost a conflict. It stays out even if the winner is deleted in Driftwood. */
-  decline(path: YjsPath, id: Id | undefined, value: unknown): void {
-    this.report(path, "CONFLICT", "this was also changed elsewhere, and the document keeps that change", value);
+  decline(path: YjsPath, id: Id | undefined, value: unknown, stored: unknown): void {
+    this.report(path, "CONFLICT", "this was also changed elsewhere, and the document keeps that change", value, stored);
     this.lost(id);
   }
 
@@ -104,18 +126,31 @@ export class Run {
     if (id !== undefined) this.#declined.push([id, id + 1]);
   }
 
-  verify(path: YjsPath, isEqual: boolean): void {
-    if (!isEqual)
-      this.report(path, "MISMATCH", "this does not read back as it was written; compare it with the Yjs document");
+  reportMismatch(path: YjsPath, value: unknown, stored: unknown): void {
+    this.report(
+      path,
+      "MISMATCH",
+      "this does not read back as it was written; compare value with stored",
+      value,
+      stored,
+    );
   }
 
-  /** Replaces large `data:` URLs with those of attachments. */
-  withAttachments(value: unknown): unknown {
-    if (this.pictures.size === 0) return value;
-    return mapStrings(value, (text) => {
-      const picture = this.pictures.get(text);
+  /** Replaces large `data:` URLs with those of attachments, if a binding displays them there or the value cannot be stored otherwise. */
+  withAttachments(path: YjsPath, value: unknown, isDisplayed = false): unknown {
+    const { pictures, attachesEverywhere } = this.options;
+    const isWanted = isDisplayed || attachesEverywhere;
+    if (!pictures?.size || (!isWanted && isStorable(value))) return value;
+    return mapLeaves(value, (part) => {
+      const picture = pictures.get(part as string);
       if (picture) this.usedPictures.add(picture);
-      return picture?.url ?? text;
+      if (picture && !isWanted)
+        this.report(
+          path,
+          "ATTACHED",
+          "this value exceeds 512 KiB, so its files became attachments, which no binding displays here; display them in your app, and pass attachAbove",
+        );
+      return picture?.url ?? part;
     });
   }
 
@@ -144,34 +179,36 @@ export class Run {
 
   /** Records a written mark or attribute with its checksums. */
   remember(id: Id, checksums: readonly number[]): void {
+    this.wrote(id);
+    if (this.ledger.checksums.get(id)?.join() === checksums.join()) return;
     this.#overrides ||= this.ledger.checksums.has(id);
     this.#checksums.set(id, checksums);
-    this.wrote(id);
   }
 
   /** Records how an item is formatted in Yjs, which forgets that when it copies the item. */
   baseline(id: Id, length: number, sums: readonly number[]): void {
-    const [last, isNew] = [this.#baselines.at(-1), this.added.has(id)];
-    if (isNew && sums.length === 0) return;
+    const [last, isNew] = [this.#baselines.at(-1), !this.ledger.written.has(id)];
+    if (sums.join() === (isNew ? "" : this.ledger.baselineOf(id).join())) return;
     this.#overrides ||= !isNew;
     if (last && last.id + last.length === id && last.sums.join() === sums.join()) last.length += length;
     else this.#baselines.push({ id, length, sums });
   }
 
-  /** The record of this pass, or `undefined` if the pass found nothing new. */
+  /** The record of this pass, or `undefined` if the pass has found nothing to do. */
   record(): ImportRecord | undefined {
     const { source, ledger, removed } = this;
     const sets = {
       removed,
-      written: new IdSet(this.#written).difference(ledger.handled),
+      written: new IdSet([...this.#written, ...this.withheld.ranges]).difference(ledger.handled),
       obsolete: source.deleted.difference(ledger.handled),
       declined: new IdSet(this.#declined).difference(ledger.declined),
       failed: new IdSet(this.#failed).difference(ledger.failed),
-      mismatched: new IdSet(this.mismatched).difference(ledger.mismatched),
       erased: new IdSet(rangesOf([...this.erased])),
       retired: new Map([...this.retired].map(([replica, ids]) => [replica, new IdSet(rangesOf(ids))])),
     };
-    if (this.#links.length === 0 && Object.values(sets).every(({ size }) => size === 0)) return undefined;
+    // An exact pass also rewrites a page that cannot be stored as it is in Yjs. That alone is no change.
+    const hasWritten = this.isExact ? this.hasChanged : this.#links.length > 0;
+    if (!hasWritten && Object.values(sets).every(({ size }) => size === 0)) return undefined;
     // A record that overrides nothing must not depend on which other imports this replica has seen.
     const generation = ledger.records.size === 0 ? 0 : 1 + (this.#overrides ? ledger.records.size : 0);
     const weight = 2 * (source.known.size + source.deleted.size) + Number(this.hasAdapted);
@@ -183,7 +220,7 @@ export class Run {
       checksums: this.#checksums,
       aliases: this.#aliases,
       baselines: this.#baselines,
-      copies: this.copies,
+      copies: this.options.copies ?? this.copies,
     };
   }
 }
@@ -192,7 +229,20 @@ export class Run {
 export function storable(value: unknown): Value {
   const converted = asValue(value);
   checkSize(converted, VALUE_BYTES_MAX - 4_096);
-  return converted;
+  return mapLeaves(converted, asRead) as Value;
+}
+
+/** A document returns a `bigint` of the safe range as a number. */
+const asRead = (part: unknown): unknown =>
+  typeof part === "bigint" && Number.isSafeInteger(Number(part)) ? Number(part) : part;
+
+function isStorable(value: unknown): boolean {
+  try {
+    storable(value);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 export function checkKey(key: string): void {

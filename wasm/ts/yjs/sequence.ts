@@ -43,6 +43,22 @@ export function indexSlots<T>(chain: Chain<T>, index = new Map<Id, Slot<T>>()): 
   return index;
 }
 
+/** Indexes the slots that hold one of `items`, as far as they have that order. An exact pass deletes the other slots. */
+export function indexInOrder<I extends { readonly id: Id }, T>(
+  chain: Chain<T>,
+  items: readonly I[],
+  holds: (item: I, value: T, index: number) => boolean,
+): Map<Id, Slot<T>> {
+  const [slots, located] = [chain.slots(), new Map<Id, Slot<T>>()];
+  const indexes = new Map(slots.map(({ id }, index) => [id, index]));
+  let last = -1;
+  for (const item of items) {
+    const index = indexes.get(item.id) ?? -1;
+    if (index > last && holds(item, slots[index]!.value, index)) located.set(item.id, slots[(last = index)]!);
+  }
+  return located;
+}
+
 /**
  * Moves the anchor of the new item `id` past concurrent insertions. Driftwood's come first if `yields`.
  * Those of other Yjs clients come first if `follows`, and by default if their client ID is lower, as in Yjs.

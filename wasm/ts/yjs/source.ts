@@ -54,10 +54,11 @@ const [STRING, EMBED, FORMAT, TYPE, SUBDOCUMENT] = [4, 5, 6, 7, 9];
 const DEPTH_MAX = 200;
 
 export function readSource(ydoc: Y.Doc): Source {
-  if (!(ydoc?.share instanceof Map) || !(ydoc.store?.clients instanceof Map)) {
+  // A document of Yjs 14 has the same store, but one class for all types, and no `getMap`.
+  if (!(ydoc?.share instanceof Map) || !(ydoc.store?.clients instanceof Map) || typeof ydoc.getMap !== "function") {
     throw new DriftwoodError(
       "INVALID_ARGUMENT",
-      "expected a Y.Doc of Yjs 13; load an update into one with Y.applyUpdate",
+      "expected a Y.Doc of Yjs 13, not an update or a document of Yjs 14; load the update into one with Y.applyUpdate",
     );
   }
   const clients = new Clients();
@@ -103,6 +104,18 @@ function readShared(type: YType, clients: Clients, depth: number): Shared {
   };
 }
 
+/** Yjs 14 encodes all nested types as XML. In Yjs 13, XML holds only types, and a fragment has no keys. */
+function nestedContent(shared: Shared): Content {
+  const { kind, nodeName, pieces, entries } = shared;
+  const holdsValues = pieces.some(({ type }) => ["string", "embed", "value"].includes(type));
+  return kind === "xml" && (holdsValues || (nodeName === undefined && entries.size > 0))
+    ? {
+        type: "unsupported",
+        reason: "this type has the layout of Yjs 14, and was left out; copy its content into types of Yjs 13",
+      }
+    : { type: "shared", shared };
+}
+
 function declaredKind(type: YType): Shared["kind"] {
   if ("toDelta" in type) return "text";
   if ("createTreeWalker" in type) return "xml";
@@ -139,7 +152,7 @@ function readItem(
     case TYPE:
       if (depth >= DEPTH_MAX)
         return one({ type: "unsupported", reason: `this type is nested deeper than ${DEPTH_MAX} levels` });
-      return one({ type: "shared", shared: readShared((content as Y.ContentType).type, clients, depth + 1) });
+      return one(nestedContent(readShared((content as Y.ContentType).type, clients, depth + 1)));
     case SUBDOCUMENT:
       return one({
         type: "unsupported",
@@ -171,7 +184,7 @@ export function plainValue(piece: Piece): unknown {
   if (piece.type === "string") return piece.text;
   if (piece.type !== "shared") return piece.type === "value" || piece.type === "embed" ? piece.value : undefined;
   const { kind, pieces } = piece.shared;
-  if (kind === "map")
+  if (kind === "map" || (kind === "xml" && pieces.length === 0))
     return Object.fromEntries([...partsOf(piece.shared)].map(([key, part]) => [key, plainValue(part)]));
   const parts = pieces.map(plainValue).filter((part) => part !== undefined);
   return kind === "text" && parts.every((part) => typeof part === "string") ? parts.join("") : parts;

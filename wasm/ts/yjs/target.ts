@@ -47,6 +47,15 @@ export function itemAt(container: DocMap | DocList, step: string | number): Stor
   return entry && (entry[0] < 0 ? { value: entry[1] as Value } : { container: session.container(entry[1] as Handle) });
 }
 
+/** An item as plain data, for a report. */
+export function plainItem({ container, value }: StoredItem = {}): unknown {
+  if (container?.kind === "map")
+    return Object.fromEntries(container.keys().map((key) => [key, plainItem(itemAt(container, key))]));
+  if (container?.kind === "list")
+    return Array.from({ length: container.length }, (_, i) => plainItem(itemAt(container, i)));
+  return container?.kind === "text" ? container.toDelta() : container ? `a ${container.kind}` : value;
+}
+
 /** The concurrent values of a key, starting with the visible one. */
 export function valuesAt(map: DocMap, key: string): (Dot & { readonly value: Value })[] {
   return map.conflicts(key).map(({ replica, id, value }) => ({ replica, seq: Number(id.split(":")[1]), value }));

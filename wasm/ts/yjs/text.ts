@@ -4,9 +4,9 @@ import { changedKeys, isSame } from "../prosemirror/values.js";
 import type { Attributes, DocText } from "../types.js";
 import { followCopies, locateOriginals, mayHaveCopies } from "./copies.js";
 import { type Id, type IdRange, IdSet } from "./ids.js";
-import { type Glyph, locateCopies, mergeUnits, skipsDeletion, unitsOf } from "./inline.js";
+import { type Glyph, locateCopies, mergeUnits, skipsDeletion, type Unit, unitsOf } from "./inline.js";
 import { checkKey, type Run, storable, unsupported } from "./run.js";
-import { Chain, indexSlots, type Slot } from "./sequence.js";
+import { Chain, indexInOrder, indexSlots, type Slot } from "./sequence.js";
 import { type Piece, rangeOf, type Shared } from "./source.js";
 import { type Character, charactersOf, NO_MARKS, widthOf } from "./target.js";
 import type { YjsPath } from "./types.js";
@@ -44,32 +44,30 @@ export function mergeText(run: Run, source: Shared, text: DocText, path: YjsPath
     spans.map((stored) => ({ insert: stored.insert, marks: stored.marks, stored })),
     ({ stored }) => run.ledger.idAt(stored!),
   );
-  const located = indexSlots(chain);
+  const embedAt = (piece: Piece, index: number): Attributes | undefined =>
+    run.attempt([...path, index], piece.id, () => embedOf(run, piece, [...path, index]));
+  const holds = (unit: Unit, { insert }: TextGlyph): boolean =>
+    isSame(insert, typeof unit.content === "object" ? embedAt(unit.content, units.indexOf(unit)) : unit.content);
+  const located = run.isExact ? indexInOrder(chain, units, holds) : indexSlots(chain);
+  if (run.isExact) for (const slot of chain.slots()) if (located.get(slot.id!) !== slot) slot.value.isDropped = true;
   locateOriginals(run, located);
   locateCopies(run, units, chain, located);
   if (skipsDeletion(run, units, chain, located)) run.reportSkippedDeletion(path);
-  mergeUnits(
-    run,
-    units,
-    path,
-    located,
-    () => chain,
-    (piece, index) => run.attempt([...path, index], piece.id, () => embedOf(run, piece)),
-  );
+  mergeUnits(run, units, path, located, () => chain, embedAt);
   if (seeksCopies) followCopies(run, [{ glyphs: chain, path }], (id) => located.has(id));
 
-  const slots = chain.slots().filter(({ value }) => value.stored ?? !value.isDropped);
+  const slots = chain.slots().filter(({ id, value }) => value.stored ?? !(value.isDropped ?? run.withheld.has(id)));
   const operations = operationsOf(run, slots);
   if (operations.every(({ retain, attributes }) => retain && attributes === NO_MARKS)) return;
   text.applyDelta(operations);
-  run.verify(
-    path,
-    readBack(
-      run,
-      slots.filter(({ id, value }) => !run.removed.has(id) && !value.isDropped),
-      text,
-    ),
-  );
+  run.hasChanged = true;
+  const wanted = slots.filter(({ id, value }) => !run.removed.has(id) && !value.isDropped);
+  if (!readBack(run, wanted, text))
+    run.reportMismatch(
+      path,
+      wanted.map(({ value }) => ({ insert: value.insert, attributes: value.marks })),
+      text.toDelta(),
+    );
 }
 
 /**
@@ -140,10 +138,10 @@ function readBack(run: Run, wanted: readonly Slot<TextGlyph>[], text: DocText): 
   return isEqual && index === spans.length;
 }
 
-function embedOf(run: Run, piece: Piece): Attributes {
+function embedOf(run: Run, piece: Piece, path: YjsPath): Attributes {
   if (piece.type !== "embed" || !isEmbed(piece.value))
     unsupported("a text can embed only plain objects; store a shared type in a map, and embed its key");
-  return storable(run.withAttachments(piece.value)) as Attributes;
+  return storable(run.withAttachments(path, piece.value)) as Attributes;
 }
 
 function operationsOf(run: Run, slots: readonly Slot<TextGlyph>[]): Operation[] {

@@ -16,16 +16,21 @@ export type YjsPages = Readonly<Record<string, PageSchema>> | ((path: YjsPath) =
 /** Something that was not carried over as it was. */
 export interface YjsProblem {
   readonly path: YjsPath;
-  /** `NO_SCHEMA`, `NOT_IN_SCHEMA`, `UNSUPPORTED`, `INCOMPLETE`, `CONFLICT`, `POSSIBLE_COPY`, `DUPLICATE`, `MISMATCH`, or the error code of a refused write. */
+  /** `NO_SCHEMA`, `NOT_IN_SCHEMA`, `UNSUPPORTED`, `INCOMPLETE`, `CONFLICT`, `POSSIBLE_COPY`, `DUPLICATE`, `MISMATCH`, `ATTACHED`, or the error code of a refused write. */
   readonly code: string;
   readonly message: string;
-  /** For a `CONFLICT`, the Yjs value that was left out. For a `POSSIBLE_COPY`, the content that was added. */
+  /** The content from Yjs: what a `CONFLICT` left out, what a `MISMATCH` should be, or what is a `POSSIBLE_COPY`. */
   readonly value?: unknown;
+  /** For a `MISMATCH`, or a `CONFLICT` between two values, what the document has instead. */
+  readonly stored?: unknown;
 }
 
 export interface ImportYjsOptions {
   readonly pages?: YjsPages;
-  /** A `data:` URL of a picture becomes an attachment if it has more characters than this. The default is 32,768. */
+  /**
+   * A `data:` URL of a picture becomes an attachment if it has more characters than this, wherever it is. By default, that happens above
+   * 32,768 characters in the attributes `src` and `url` of a page, and elsewhere only in a value that is too large to store.
+   */
   readonly attachAbove?: number;
   /** Adds a Yjs document that shares no edit with the imported ones, instead of rejecting with `IMPORT_UNRELATED`. */
   readonly mergeUnrelated?: boolean;

@@ -1,5 +1,5 @@
 /** Repeats Driftwood's changes of blocks on the copies that y-prosemirror has made of them, and reports those that it cannot repeat. */
-import { Fragment } from "prosemirror-model";
+import { Fragment, type Node } from "prosemirror-model";
 
 import { roleOf } from "../../prosemirror/tables.js";
 import { followCopies, type GlyphSlot, mayHaveCopies } from "../copies.js";
@@ -15,6 +15,8 @@ type BlockSlot = Slot<Branch>;
 
 const glyphsIn = (block: BlockSlot): GlyphSlot[] =>
   [block, ...descendants(block.value)].flatMap(({ value }) => value.glyphs.slots());
+
+const plainMarkup = ({ type, attrs }: Node): object => ({ type: type.name, attrs: { ...attrs } });
 
 export function followBlocks(run: Run, outline: Outline, moves: Moves, path: YjsPath): void {
   if (mayHaveCopies(run)) new BlockFollower(run, outline, path).follow(moves);
@@ -181,7 +183,7 @@ class BlockFollower {
       return this.#report(block, "a new type or attribute");
     const late = copy.value.markup;
     if (!isBaseline(run, element.id, late))
-      run.decline(copy.value.path ?? this.path, undefined, { type: late.type.name, attrs: { ...late.attrs } });
+      run.decline(copy.value.path ?? this.path, undefined, plainMarkup(late), plainMarkup(markup));
     copy.value.markup = markup;
     run.hasAdapted = true;
   }

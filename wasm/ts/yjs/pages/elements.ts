@@ -13,6 +13,9 @@ import type { YjsPath } from "../types.js";
 /** y-prosemirror appends a hash to the name of a mark that may overlap others of its type. */
 const HASH_SUFFIX = /--[\w+/=]{8}$/;
 
+/** Where the `pictures` plugin and BlockNote look for a file's URL. */
+const PICTURE_ATTRIBUTES = ["src", "url"];
+
 export function notInSchema(reason: string): never {
   throw new DriftwoodError("NOT_IN_SCHEMA", `${reason}; pass the schema of the editor that wrote the page`);
 }
@@ -41,7 +44,8 @@ function attributeOf(run: Run, type: Node["type"], name: string, piece: Piece, p
   return run.attempt([...path, name], piece.id, () => {
     if (piece.type !== "value") unsupported("an attribute must be a plain value");
     if (piece.value === undefined) return undefined;
-    if (type.spec.attrs?.[name]) return storable(run.withAttachments(piece.value));
+    const isDisplayed = PICTURE_ATTRIBUTES.includes(name) && typeof piece.value === "string";
+    if (type.spec.attrs?.[name]) return storable(run.withAttachments([...path, name], piece.value, isDisplayed));
     return piece.value === null
       ? undefined
       : notInSchema(`the schema's node "${type.name}" has no attribute "${name}"`);
@@ -88,7 +92,7 @@ export function mergeAttributes(run: Run, { nodeName, entries }: Shared, node: N
     if (live ? !run.added.has(live.id) : replaced.length === 0) continue;
     const spec = type.spec.attrs?.[name];
     if (!spec && type.name !== nodeName) {
-      if (live && plainValue(live) != null) run.decline([...path, name], live.id, plainValue(live));
+      if (live && plainValue(live) != null) run.decline([...path, name], live.id, plainValue(live), null);
       continue;
     }
     const isUnset = !live || (live.type === "value" && live.value === undefined);
@@ -108,7 +112,7 @@ export function mergeAttributes(run: Run, { nodeName, entries }: Shared, node: N
         continue;
       node = type.create(attrs, node.content, node.marks);
     } else if (!isSame(node.attrs[name], value) && (isSettled || !bases.includes(checksum(value)))) {
-      run.decline([...path, name], live?.id, live ? plainValue(live) : null);
+      run.decline([...path, name], live?.id, live ? plainValue(live) : null, node.attrs[name]);
       continue;
     }
     if (live) rememberAttribute(run, node, name, live.id, value);

@@ -68,7 +68,8 @@ function elementOf(node: Node, path: YjsPath, output: Output): Y.XmlElement {
     const isUnset = value === undefined || (value === null && node.type.spec.attrs?.[name]?.default === null);
     if (!isUnset) element.setAttribute(name, output.value(value, [...path, name]) as string);
   }
-  for (const { type } of node.marks)
+  // The editors of Yjs drop the marks of an inline node too. Those of a block would be a loss.
+  for (const { type } of node.isInline ? [] : node.marks)
     output.report(
       path,
       "UNSUPPORTED",

@@ -5,7 +5,7 @@ import { decodeMarks, plainType } from "../../prosemirror/codec.js";
 import { roleOf } from "../../prosemirror/tables.js";
 import type { Id } from "../ids.js";
 import { locateCopies, mergeUnits, PLAIN, skipsDeletion, type Unit, unitsOf } from "../inline.js";
-import { checksum, type Run, storable } from "../run.js";
+import { checksum, type Run, storable, unsupported } from "../run.js";
 import { type Anchor, insertAfter, skipConcurrent, type Slot } from "../sequence.js";
 import { partsOf, type Piece, rangeOf, type Shared } from "../source.js";
 import { widthOf } from "../target.js";
@@ -34,8 +34,10 @@ export class PageMerger {
   }
 
   mergeFragment(fragment: Shared, path: YjsPath): void {
-    const { root } = this.outline;
-    root.markup = mergeAttributes(this.run, { ...fragment, nodeName: root.markup.type.name }, root.markup, path);
+    const [{ run }, { root }] = [this, this.outline];
+    const element = { ...fragment, nodeName: root.markup.type.name };
+    const exact = run.isExact && run.attempt(path, undefined, () => markupOf(run, this.#schema, element, path));
+    root.markup = exact || mergeAttributes(run, element, root.markup, path);
     this.#mergeContent(fragment, root, path);
   }
 
@@ -60,7 +62,10 @@ export class PageMerger {
       if (piece.type === "deleted") {
         for (const id of run.removed.idsIn(rangeOf(piece)))
           if (!originals.has(id)) this.#advance(insertion, outline.blocks.get(id));
-      } else if (piece.type !== "shared") run.report(path, "UNSUPPORTED", "this is not an XML element");
+      } else if (piece.type !== "shared")
+        run.attempt(path, piece.id, () =>
+          unsupported(piece.type === "unsupported" ? piece.reason : "this is not an XML element"),
+        );
       else if (slot) {
         const before = slot.value.markup;
         slot.value.markup = mergeAttributes(run, piece.shared, before, path);
@@ -188,6 +193,7 @@ export class PageMerger {
 
   #createInlineNode(piece: Piece, path: YjsPath): Node | undefined {
     return this.run.attempt(path, piece.id, () => {
+      if (piece.type === "unsupported") unsupported(piece.reason);
       if (piece.type !== "shared") return notInSchema("this is neither text nor an element");
       const node = this.#wholeNode(piece.shared, path);
       if (!node.isInline) notInSchema(`the schema's node "${node.type.name}" is a block, but this one is inline`);
@@ -206,7 +212,7 @@ export class PageMerger {
       run.attempt(path, undefined, () => this.#wholeNode(shared, path).content);
     if (!content || content.eq(node.content)) return node;
     if (run.ledger.checksums.get(id)?.[0] !== checksum(node.content.toJSON())) {
-      run.decline(path, undefined, content.toJSON());
+      run.decline(path, undefined, content.toJSON(), node.content.toJSON());
       return node;
     }
     run.remember(id, [checksum(content.toJSON())]);

@@ -92,12 +92,15 @@ export function glyphsOf(line: Block, characters: readonly Character[]): StoredG
   return glyphs;
 }
 
+export const emptyOutline = ({ doc }: Page) => ({
+  root: newBranch(doc),
+  blocks: new Map<Id, Slot<Branch>>(),
+  glyphs: new Map<Id, Slot<PageGlyph>>(),
+  owners: new Map<object, Slot<Branch>>(),
+});
+
 export function readOutline(run: Run, page: Page): Outline {
-  const [blocks, glyphs, owners] = [
-    new Map<Id, Slot<Branch>>(),
-    new Map<Id, Slot<PageGlyph>>(),
-    new Map<object, Slot<Branch>>(),
-  ];
+  const { root, blocks, glyphs, owners } = emptyOutline(page);
   const characters = charactersByOffset(page);
   const read = (block: Block): Branch => {
     const branch: Branch = {
@@ -113,5 +116,5 @@ export function readOutline(run: Run, page: Page): Outline {
     return branch;
   };
   // An empty text displays a paragraph that is not stored.
-  return { root: characters.length > 0 ? read(page.blocks.root) : newBranch(page.doc), blocks, glyphs, owners };
+  return { root: characters.length > 0 ? read(page.blocks.root) : root, blocks, glyphs, owners };
 }

@@ -42,7 +42,10 @@ function prune(
 ): [shape: Shape, hasLost: boolean] {
   const { markup, block, path } = branch;
   const all = branch.glyphs.slots();
-  const [glyphs, children] = [all.filter((slot) => !run.removed.has(slot.id) && !slot.value.isDropped), [] as Shape[]];
+  const [glyphs, children] = [
+    all.filter((slot) => !run.removed.has(slot.id) && !run.withheld.has(slot.id) && !slot.value.isDropped),
+    [] as Shape[],
+  ];
   let hasLost = glyphs.length < all.length;
   let previous: Branch | undefined;
   for (const slot of branch.blocks.slots()) {
@@ -65,7 +68,9 @@ function prune(
   // A split or a wrap in Driftwood puts imported content into a block that Yjs does not know.
   const isRemoved =
     run.removed.has(id) ||
-    (hasLost && (id === undefined ? roleOf(markup.type) !== "cell" : run.source.deleted.has(id)));
+    run.withheld.has(id) ||
+    (hasLost && (id === undefined ? roleOf(markup.type) !== "cell" : run.source.deleted.has(id))) ||
+    (run.added.has(id) && glyphs.length === 0 && all.some((slot) => run.withheld.has(slot.id)));
   const shape: Shape = { markup, children, glyphs, id, block, path, isRemoved };
   if (roleOf(markup.type) === "table") alignColumns(run, shape, grids.get(branch), path ?? pagePath);
   return [shape, hasLost];

@@ -13,7 +13,16 @@ import type { Run } from "../run.js";
 import type { Slot } from "../sequence.js";
 import { type Character, widthOf } from "../target.js";
 import type { YjsPath } from "../types.js";
-import { blockIdOf, charactersByOffset, elementOf, glyphsOf, type PageGlyph, type StoredGlyph } from "./outline.js";
+import {
+  blockIdOf,
+  charactersByOffset,
+  elementOf,
+  glyphsOf,
+  lineEndOf,
+  type Outline,
+  type PageGlyph,
+  type StoredGlyph,
+} from "./outline.js";
 import type { Shape } from "./tree.js";
 
 export function storePage(run: Run, page: Page, shape: Shape, path: YjsPath): void {
@@ -23,9 +32,9 @@ export function storePage(run: Run, page: Page, shape: Shape, path: YjsPath): vo
   if (builder.hunks.length === 0 && doc.eq(page.doc)) return;
 
   // An import must be deterministic, so the Yjs state takes the place of randomness.
-  const salt = digest(
-    run.added.ranges.map(([start, end]) => blockIdOf(run, start) + (end - start)).join() + run.removed.size,
-  );
+  const { ranges } = run.added.difference(run.ledger.handled);
+  const salt = digest(ranges.map(([start, end]) => blockIdOf(run, start) + (end - start)).join() + run.removed.size);
+  const before = page.doc;
   let count = 0;
   page.random = () => salt / 2 ** 32;
   write(page, doc, builder.hunks, (block) => {
@@ -34,8 +43,8 @@ export function storePage(run: Run, page: Page, shape: Shape, path: YjsPath): vo
     return id === undefined ? salt.toString(36) + (count++).toString(36).padStart(3, "0") : blockIdOf(run, id);
   });
 
-  const difference = firstDifference(doc, page.doc, path);
-  run.verify(difference ?? path, !difference);
+  run.hasChanged ||= !page.doc.eq(before);
+  verify(run, doc, page.doc, path);
   const characters = charactersByOffset(page);
   linkGlyphs(
     run,
@@ -43,6 +52,21 @@ export function storePage(run: Run, page: Page, shape: Shape, path: YjsPath): vo
     page.blocks.lines.flatMap((line) => glyphsOf(line, characters)),
   );
   linkBlocks(run, shape, page.blocks.root, characters);
+}
+
+/** Tells each block and character of a new shape where the page has it already. */
+export function withStored(shape: Shape, stored: Outline): Shape {
+  const block = stored.blocks.get(shape.id ?? -1)?.value.block;
+  return {
+    ...shape,
+    block: block?.node.type === shape.markup.type ? block : undefined,
+    children: shape.children.map((child) => withStored(child, stored)),
+    glyphs: shape.glyphs.map((slot) => {
+      const [old, { insert }] = [stored.glyphs.get(slot.id!)?.value, slot.value];
+      const isHeld = typeof insert === "string" ? old?.insert === insert : typeof old?.insert === "object";
+      return isHeld ? { ...slot, value: { ...old, ...slot.value } } : slot;
+    }),
+  };
 }
 
 /** Builds the ProseMirror document, and finds the ranges in which it differs from the page. */
@@ -112,14 +136,13 @@ class Builder {
 }
 
 /** A page completes a short table row with empty cells, which is no difference. */
-function firstDifference(wanted: Node, read: Node | null, path: YjsPath): YjsPath | undefined {
-  if (read?.eq(wanted)) return undefined;
-  if (!read?.sameMarkup(wanted) || wanted.inlineContent) return path;
-  for (const [index, child] of wanted.children.entries()) {
-    const difference = firstDifference(child, read.maybeChild(index), [...path, index]);
-    if (difference) return difference;
-  }
-  return read.childCount === wanted.childCount || roleOf(read.type) === "row" ? undefined : path;
+function verify(run: Run, wanted: Node, read: Node, path: YjsPath): void {
+  if (read.eq(wanted)) return;
+  const fits =
+    roleOf(read.type) === "row" ? read.childCount >= wanted.childCount : read.childCount === wanted.childCount;
+  if (!fits || !read.sameMarkup(wanted) || wanted.inlineContent)
+    run.reportMismatch(path, wanted.toJSON(), read.toJSON());
+  else wanted.forEach((child, _, index) => verify(run, child, read.child(index), [...path, index]));
 }
 
 function linkGlyphs(run: Run, wanted: readonly Slot<PageGlyph>[], read: readonly StoredGlyph[]): void {
@@ -139,7 +162,7 @@ function linkBlocks(
 ): void {
   if (block?.node.type !== markup.type) return;
   if (id !== undefined && block.id !== "" && elementOf(run, block.id) !== id) run.alias(block.id, id);
-  const end = block.extent?.end;
-  if (id !== undefined && end && !old) run.link(id, characters[end.at + end.length - 1]!);
+  const end = block.extent && lineEndOf(block, characters);
+  if (id !== undefined && end && (run.isExact || !old) && run.ledger.idAt(end) !== id) run.link(id, end);
   children.forEach((child, i) => linkBlocks(run, child, block.children[i], characters));
 }
