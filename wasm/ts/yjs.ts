@@ -19,6 +19,7 @@ export type {
 
 /**
  * Adds to `doc` what it has not yet received from `ydoc`, as one change. Each root keeps its name, and Driftwood's edits stay.
+ * While `doc` has no such edits, it becomes equal to a `ydoc` that includes the states imported before.
  *
  * ```js
  * const { problems } = await importYjs(doc, ydoc, { pages: { default: schema } });

@@ -7,7 +7,10 @@ import { eachShared, partsOf, type Piece, plainValue, rangeOf } from "./source.j
 import { allDots } from "./target.js";
 import type { YjsPath } from "./types.js";
 
-/** The items that Driftwood has deleted, and that this Yjs state may have copied, because it has deleted them too. Call it before the merge. */
+/**
+ * Finds the items that Driftwood has deleted, and that this Yjs state may have copied, because it has deleted them too. Call it before the merge.
+ * It adds those that Yjs has just deleted to `run.erased`, and returns the earlier ones.
+ */
 export function findErased(run: Run, session: Session): Id[] {
   const { ledger, source, removed } = run;
   if (removed.size === 0 && (run.added.size === 0 || ledger.copies.size + ledger.erased.size === 0)) return [];
@@ -35,7 +38,7 @@ export function findErased(run: Run, session: Session): Id[] {
     ...idsOf(ledger.erased.ranges).filter((id) => !followed.has(id)),
     ...gone.flatMap((id) => ledger.originalsOf(id)),
   ];
-  return [...run.erased, ...earlier.filter((id) => source.deleted.has(id))];
+  return earlier.filter((id) => source.deleted.has(id));
 }
 
 export interface PossibleCopy {
@@ -53,7 +56,8 @@ const rangesIn = (piece: Piece): IdRange[] =>
       ];
 
 /** Neither side has the content of an erased item. Unless its copy was recognised, any new content can therefore be that copy. */
-export function findPossibleCopies(run: Run, erased: readonly Id[]): PossibleCopy[] {
+export function findPossibleCopies(run: Run, earlier: readonly Id[]): PossibleCopy[] {
+  const erased = [...run.erased, ...earlier];
   const [open, found] = [new IdSet(rangesOf(erased.filter((id) => !run.matched.has(id)))), [] as PossibleCopy[]];
   if (open.size === 0) return found;
   const values: IdRange[] = [];

@@ -146,15 +146,21 @@ export class PageMerger {
         true,
       );
     }
-    if (!type?.inlineContent) return this.#mergeBlocks(element, insertion, path, true);
-    const units = this.#unitsOf(element, path);
-    this.#mergeInline(units, undefined, path, () => {
+    const reportIfReplaced = (): void => {
       if (this.run.ledger.deleted.has(id))
         this.run.report(
           path,
           "CONFLICT",
-          "another Yjs client deleted or replaced this block, so the text that was typed in it is a paragraph of its own",
+          "another Yjs client deleted or replaced this block, so what was added to it now stands alone",
         );
+    };
+    if (!type?.inlineContent) {
+      if (element.pieces.some((piece) => this.run.added.has(piece.id))) reportIfReplaced();
+      return this.#mergeBlocks(element, insertion, path, true);
+    }
+    const units = this.#unitsOf(element, path);
+    this.#mergeInline(units, undefined, path, () => {
+      reportIfReplaced();
       return this.#insert(insertion, id, undefined, newBranch(plainType(this.#schema).create()));
     });
     const last = units.filter((unit) => glyphs.has(unit.id)).at(-1);
@@ -176,9 +182,7 @@ export class PageMerger {
   #mergeInline(units: readonly Unit[], branch: Branch | undefined, path: YjsPath, home: () => Branch): void {
     const [{ run }, { glyphs }] = [this, this.outline];
     if (branch) locateCopies(run, units, branch.glyphs, glyphs);
-    if (branch?.wasMoved && units.some(({ id, content }) => content === undefined && !glyphs.has(id))) {
-      run.report(path, "CONFLICT", "this block was moved in Driftwood, so text that was deleted from it in Yjs stays");
-    } else if (branch && skipsDeletion(run, units, branch.glyphs, glyphs)) run.reportSkippedDeletion(path);
+    if (branch && skipsDeletion(run, units, branch.glyphs, glyphs)) run.reportSkippedDeletion(path);
     units.forEach(({ id, content }, index) => {
       const glyph = typeof content === "object" && content.type === "shared" ? glyphs.get(id)?.value : undefined;
       if (typeof glyph?.insert === "object")

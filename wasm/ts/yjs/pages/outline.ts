@@ -3,6 +3,7 @@ import type { Node } from "prosemirror-model";
 
 import { tokenOf, type Block } from "../../prosemirror/blocks.js";
 import { encodeMarks } from "../../prosemirror/codec.js";
+import { Links } from "../../prosemirror/links.js";
 import type { Page } from "../../prosemirror/page.js";
 import { storedRuns } from "../../prosemirror/runs.js";
 import type { Attributes } from "../../types.js";
@@ -11,7 +12,7 @@ import { clockOf, type Id } from "../ids.js";
 import type { Glyph, Unit } from "../inline.js";
 import type { Run } from "../run.js";
 import { Chain, indexSlots, type Slot } from "../sequence.js";
-import { type Character, charactersOf, widthOf } from "../target.js";
+import { type Character, charactersOf, type Dot, widthOf } from "../target.js";
 import type { YjsPath } from "../types.js";
 
 /** A code point or an inline node. One that is already in the page has a position, a stored character, and its marks before the import. */
@@ -99,16 +100,33 @@ export const emptyOutline = ({ doc }: Page) => ({
   owners: new Map<object, Slot<Branch>>(),
 });
 
+/** The item that a moved character holds. Its first dot is gone, but it does not count as erased. */
+function originalOf({ ledger, erased }: Run, links: Links, dot: Dot): Id | undefined {
+  const id = ledger.idAt(links.originalOf(dot));
+  if (id === undefined || ledger.deleted.has(id)) return undefined;
+  erased.delete(id);
+  return id;
+}
+
 export function readOutline(run: Run, page: Page): Outline {
   const { root, blocks, glyphs, owners } = emptyOutline(page);
   const characters = charactersByOffset(page);
   const read = (block: Block): Branch => {
+    const wasMoved = tokenOf(block) !== undefined && !isImport(lineEndOf(block, characters)?.replica ?? "");
+    // A moved block survives its deletion, so only the characters of one that Yjs still has are traced to their originals.
+    const isTraced = wasMoved && !run.removed.has(elementOf(run, block.id));
+    const links = isTraced
+      ? new Links(block.extent?.segments.flatMap(({ line }) => line.links ?? []) ?? [])
+      : undefined;
     const branch: Branch = {
       markup: block.node,
       block,
-      wasMoved: tokenOf(block) !== undefined && !isImport(lineEndOf(block, characters)?.replica ?? ""),
+      wasMoved,
       blocks: Chain.of(block.children.map(read), (child) => elementOf(run, child.block!.id)),
-      glyphs: Chain.of<PageGlyph>(glyphsOf(block, characters), ({ stored }) => run.ledger.idAt(stored!)),
+      glyphs: Chain.of<PageGlyph>(
+        glyphsOf(block, characters),
+        ({ stored }) => run.ledger.idAt(stored!) ?? (links && originalOf(run, links, stored!)),
+      ),
     };
     indexSlots(branch.blocks, blocks);
     indexSlots(branch.glyphs, glyphs);
