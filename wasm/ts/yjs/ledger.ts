@@ -29,6 +29,7 @@ export class Ledger {
   /** For each replica, the Yjs IDs by sequence number. */
   readonly #ids = new Map<string, Id[]>();
   readonly #ordered: readonly ImportRecord[];
+  #current: Map<Id | undefined, Id | undefined> | undefined;
   #baselines: Map<Id | undefined, readonly number[]> | undefined;
 
   constructor(session: Session, clients: Clients) {
@@ -71,6 +72,17 @@ export class Ledger {
       if (place) chain.add(place.copy.originals[place.index]);
     }
     return [...chain].slice(1) as Id[];
+  }
+
+  /** An item that no imported state has deleted, or else the only such copy of it. */
+  currentOf(item: Id | undefined): Id | undefined {
+    if (!this.#current) {
+      this.#current = new Map();
+      for (const copy of this.copies.keys())
+        for (const id of this.deleted.has(copy) ? [] : this.originalsOf(copy))
+          this.#current.set(id, this.#current.has(id) ? undefined : copy);
+    }
+    return this.deleted.has(item) ? this.#current.get(item) : item;
   }
 
   /** Empty for a character without marks, and for a plain paragraph. */

@@ -102,9 +102,8 @@ export const emptyOutline = ({ doc }: Page) => ({
 
 /** The item that a moved character holds. Its first dot is gone, but it does not count as erased. */
 function originalOf({ ledger, erased }: Run, links: Links, dot: Dot): Id | undefined {
-  const id = ledger.idAt(links.originalOf(dot));
-  if (id === undefined || ledger.deleted.has(id)) return undefined;
-  erased.delete(id);
+  const id = ledger.currentOf(ledger.idAt(links.originalOf(dot)));
+  if (id !== undefined) erased.delete(id);
   return id;
 }
 
