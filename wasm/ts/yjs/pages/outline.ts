@@ -112,9 +112,7 @@ export function readOutline(run: Run, page: Page): Outline {
   const characters = charactersByOffset(page);
   const read = (block: Block): Branch => {
     const wasMoved = tokenOf(block) !== undefined && !isImport(lineEndOf(block, characters)?.replica ?? "");
-    // A moved block survives its deletion, so only the characters of one that Yjs still has are traced to their originals.
-    const isTraced = wasMoved && !run.removed.has(elementOf(run, block.id));
-    const links = isTraced
+    const links = wasMoved
       ? new Links(block.extent?.segments.flatMap(({ line }) => line.links ?? []) ?? [])
       : undefined;
     const branch: Branch = {

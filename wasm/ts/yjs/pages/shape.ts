@@ -42,10 +42,10 @@ function prune(
 ): [shape: Shape, hasLost: boolean] {
   const { markup, block, path } = branch;
   const all = branch.glyphs.slots();
-  const [glyphs, children] = [
-    all.filter((slot) => !run.removed.has(slot.id) && !run.withheld.has(slot.id) && !slot.value.isDropped),
-    [] as Shape[],
-  ];
+  // A moved block survives its deletion, unless Yjs has copied its text.
+  const survives = branch.wasMoved && run.removed.has(id) && !all.some((slot) => run.matched.has(slot.id));
+  const isDeleted = (item: Id | undefined): boolean => (!survives && run.removed.has(item)) || run.withheld.has(item);
+  const [glyphs, children] = [all.filter((slot) => !isDeleted(slot.id) && !slot.value.isDropped), [] as Shape[]];
   let hasLost = glyphs.length < all.length;
   let previous: Branch | undefined;
   for (const slot of branch.blocks.slots()) {
@@ -57,7 +57,7 @@ function prune(
     else if (!isGone || roleOf(child.markup.type) === "cell") children.push(child);
     previous = slot.value;
   }
-  if (run.removed.has(id) && branch.wasMoved && glyphs.length > 0) {
+  if (survives && glyphs.length > 0) {
     run.report(
       pagePath,
       "CONFLICT",
