@@ -3,10 +3,10 @@ import { readFileSync } from "node:fs";
 import { runInNewContext } from "node:vm";
 import { getSchema, Node as Extension } from "@tiptap/core";
 import { StarterKit } from "@tiptap/starter-kit";
+import { updateYFragment } from "@tiptap/y-tiptap";
 import type { Node } from "prosemirror-model";
 import { Transform } from "prosemirror-transform";
 import { expect, test } from "vitest";
-import { updateYFragment } from "y-prosemirror";
 import * as Y from "yjs";
 
 import { applyToPage, nodeOf } from "driftwood-sync/prosemirror";
@@ -71,12 +71,47 @@ test("erased text stays out of a copy's copy, and of another device's copy", asy
   shows(h(ERASED), h(ERASED));
 });
 
-test.each([`${CODE}\n`, CODE.slice(2)])("a copy is reported if too little is left after erasing %j", async (words) => {
-  const { late, other, erase } = await switched(p(CODE), p(TIDE));
-  erase(words);
-  expect(await late([h(CODE), p(TIDE)])).toEqual(["POSSIBLE_COPY"]);
-  expect(await late([h(CODE), p(TIDE)], other)).toEqual(["POSSIBLE_COPY"]);
+test.each([`${CODE}\n`, CODE.slice(2)])(
+  "a copy is left out and returned if too little is left after erasing %j",
+  async (words) => {
+    const { ydoc, doc, late, other, erase } = await switched(p(CODE), p(TIDE));
+    erase(words);
+    const before = await replica(doc);
+    for (const from of [ydoc, other]) {
+      expect(await late([h(CODE), p(TIDE)], from)).toEqual(["POSSIBLE_COPY"]);
+      expect(await late([h(CODE), p(TIDE)], from)).toEqual([]);
+      expect([doc.text("page").toString(), Buffer.from(doc.export()).includes("4711")]).toEqual([`${TIDE}\n`, false]);
+    }
+    expect((await importYjs(before, ydoc, { pages: { page: schema } })).problems).toMatchObject([{ value: CODE }]);
+  },
+);
+
+test("an erased picture stays out of a copy", async () => {
+  const { doc, late, shows } = await switched(image("secret"), p(TIDE));
+  doc.text("page").erase(0, 1);
+  expect(await late([quote(image("secret")), p(TIDE)])).toEqual(["POSSIBLE_COPY"]);
+  shows(p(TIDE));
 });
+
+test.each([2, 9])("blocks that two clients retype keep their order, with client %i first", async (first) => {
+  const { ydoc, late } = await switched(p(TIDE), p("one"), p("two"), p(CODE));
+  const [server, device, doc] = [client(first, ydoc), client(5, ydoc), await replica()];
+  await late([p(TIDE), h("one"), p("two"), p(CODE)], server, doc);
+  expect(await late([p(TIDE), p("one"), h("two"), p(CODE)], device, doc)).toEqual([]);
+  expect(nodeOf(schema, doc.text("page")).toString()).toBe(page(p(TIDE), h("one"), h("two"), p(CODE)).toString());
+});
+
+test.each([false, true])(
+  "a move that an import stored is no conflict, with an edit elsewhere: %s",
+  async (isEdited) => {
+    const { doc, late, shows } = await switched(p(TIDE), h(CODE));
+    if (isEdited) doc.map("meta").set("seen", true);
+    expect(await late([h(CODE), p(TIDE)])).toEqual([]);
+    expect(await late([p(CODE), p(TIDE)])).toEqual([]);
+    expect(await late([quote(p(CODE)), quote(p(TIDE))])).toEqual([]);
+    shows(quote(p(CODE)), quote(p(TIDE)));
+  },
+);
 
 test.each<[string, Node, (tr: Transform) => Transform, Node, Node, string[]]>([
   [
@@ -152,6 +187,27 @@ test.each<[string, Node, (tr: Transform) => Transform, Node, Node, string[]]>([
   expect(await late([theirs])).toEqual([]);
 });
 
+test("a late deletion and a late split apply in a block that was moved", async () => {
+  const { late, edit, shows } = await switched(h(TIDE), p(CODE));
+  edit((tr) => tr.delete(TIDE.length + 2, tr.doc.content.size).insert(0, p(CODE)));
+  expect(await late([h(TIDE), p(ERASED)])).toEqual([]);
+  shows(p(ERASED), h(TIDE));
+  expect(await late([h(TIDE), p("The door"), p(" code is  today")])).toEqual([]);
+  shows(p("The door"), p(" code is  today"), h(TIDE));
+});
+
+test.each<[string, Node[], Node[]]>([
+  ["survives a late deletion", [h(TIDE)], [p("short!"), h(TIDE)]],
+  ["is not doubled by a late copy", [h(TIDE), h("short")], [h(TIDE), h("short!")]],
+])("a block that was moved and typed in %s, with a conflict", async (_, theirs, merged) => {
+  const { late, edit, shows } = await switched(h(TIDE), p("short"));
+  edit((tr) => tr.delete(TIDE.length + 2, tr.doc.content.size).insert(0, p("short")));
+  edit((tr) => tr.insert(6, schema.text("!")));
+  expect(await late(theirs)).toEqual(["CONFLICT"]);
+  expect(await late(theirs)).toEqual([]);
+  shows(...merged);
+});
+
 test("a block that an undo restored is not doubled by a late copy", async () => {
   const { doc, late, edit, shows } = await switched(p(TIDE), p(CODE));
   const undo = doc.undoManager();
@@ -178,6 +234,13 @@ test("late typing follows another device's copy", async () => {
   await late([h("one two")]);
   expect(await late([p("one and two")], other)).toEqual([]);
   shows(h("one and two"));
+});
+
+test("a late block in a container that another device has replaced is reported", async () => {
+  const { late, other, shows } = await switched(ul(li("one")));
+  await late([ol(li("one"))]);
+  expect(await late([ul(li("one"), li("two"))], other)).toEqual(["CONFLICT"]);
+  shows(ol(li("one")), ul(li("two")));
 });
 
 async function importedTwice() {
@@ -228,10 +291,11 @@ test("an undo in a Y.Text keeps Driftwood's erasure and typing", async () => {
   }
 });
 
+const [sample] = /const ydoc = new Y.Doc\(\);\nconst old = [^`]*/.exec(
+  readFileSync(new URL("../../docs/guides/from-yjs.md", import.meta.url), "utf8"),
+)!;
+
 test("the guide's browser sample leaves what an old tab types meanwhile for its next run", async () => {
-  const [sample] = /const ydoc = new Y.Doc\(\);\nconst old = [^`]*/.exec(
-    readFileSync(new URL("../../docs/guides/from-yjs.md", import.meta.url), "utf8"),
-  )!;
   const doc = await replica();
   let stored = client(3);
   class IndexeddbPersistence {
@@ -255,11 +319,15 @@ test("the guide's browser sample leaves what an old tab types meanwhile for its 
   expect(doc.text("t").toString()).toBe("typed");
 });
 
-test("a mismatch is reported until Yjs replaces the value", async () => {
-  const [ydoc, doc] = [client(1), await replica()];
-  ydoc.getMap("m").set("k", 5n);
-  for (const changed of [true, false])
-    expect(await importYjs(doc, ydoc)).toMatchObject({ changed, problems: [{ code: "MISMATCH", path: ["m", "k"] }] });
-  ydoc.getMap("m").set("k", 5);
-  expect((await importYjs(doc, ydoc)).problems).toEqual([]);
+test("the guide's browser sample passes over a closed document, and reports a refusal", async () => {
+  const errors: unknown[] = [];
+  class IndexeddbPersistence {
+    destroy(): void {}
+  }
+  for (const code of ["IMPORT_CLOSED", "FORBIDDEN"]) {
+    const console = { error: (error: unknown) => errors.push(error) };
+    const context = { Y, IndexeddbPersistence, schema, console, doc: {}, importYjs: () => Promise.reject({ code }) };
+    await runInNewContext(`(async () => {${sample}})()`, context);
+  }
+  expect(errors).toEqual([{ code: "FORBIDDEN" }]);
 });

@@ -11,9 +11,10 @@ import { Database } from "@hocuspocus/extension-database";
 import { HocuspocusProvider } from "@hocuspocus/provider";
 import { Server } from "@hocuspocus/server";
 import { Editor, Extension } from "@tiptap/core";
+import * as yTiptap from "@tiptap/y-tiptap";
 import type { Plugin } from "prosemirror-state";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { ySyncPlugin } from "y-prosemirror";
+import * as yProseMirror from "y-prosemirror";
 import * as Y from "yjs";
 
 import { open, workspace } from "driftwood-sync";
@@ -35,8 +36,8 @@ const PIXELS = Buffer.alloc(450_000, "pixels");
 const PICTURE = `data:image/png;base64,${PIXELS.toString("base64")}`;
 const until = (condition: () => unknown) => vi.waitUntil(condition, { interval: 10, timeout: 2 ** 30 });
 
-function migrate(folder: string, relay: string) {
-  const child = spawn(process.execPath, migrationArguments(relay), {
+function migrate(folder: string, relay: string, ...flags: string[]) {
+  const child = spawn(process.execPath, [...migrationArguments(relay), ...flags], {
     cwd: folder,
     env: { ...process.env, DRIFTWOOD_TOKEN: tokenOf("migration") },
   });
@@ -46,6 +47,9 @@ function migrate(folder: string, relay: string) {
   );
   return { child, done };
 }
+
+const bind = (ydoc: Y.Doc, root: string): Plugin =>
+  (root === "default" ? yTiptap : yProseMirror).ySyncPlugin(ydoc.getXmlFragment(root));
 
 /** For each fragment, a function that opens its editor with a binding. */
 const EDITORS = {
@@ -118,7 +122,7 @@ test("Tiptap and BlockNote pages move from Hocuspocus to a new device, and back"
   const originals = [];
   for (const [root, openEditor] of Object.entries(EDITORS)) {
     const provider = await connect(`notes/${root}`);
-    const { view, fill } = await openEditor([ySyncPlugin(provider.document.getXmlFragment(root))]);
+    const { view, fill } = await openEditor([bind(provider.document, root)]);
     fill();
     const comment = (threadId: string) => view.state.schema.mark("comment", { threadId });
     view.dispatch(view.state.tr.addMark(4, 12, comment("first")).addMark(8, 18, comment("second")));
@@ -149,12 +153,27 @@ test("Tiptap and BlockNote pages move from Hocuspocus to a new device, and back"
 
     rows.set(`back/${root}`, Y.encodeStateAsUpdate(await exportYjs(doc, { pages: pagesOf() })));
     const provider = await connect(`back/${root}`);
-    const back = await openEditor([ySyncPlugin(provider.document.getXmlFragment(root))]);
+    const back = await openEditor([bind(provider.document, root)]);
     await until(() => back.view.state.doc.textContent);
     provider.destroy();
     expect(json(back.view)).toEqual(json(original));
     expect(JSON.stringify(back.view.state.doc).includes(PICTURE)).toBe(true);
   }
+});
+
+test("a dry run counts the problems by code and uploads nothing, and a real run names what the database lacks", async () => {
+  const [folder, relay, ydoc] = [scratch(), await historyRelay(), client(1)];
+  ydoc.getMap("m").set("sub", new Y.Doc());
+  ydoc.getMap("m").set("picture", PICTURE);
+  prepareMigration(folder, "export const pagesOf = () => ({});")("notes/kept", Y.encodeStateAsUpdate(ydoc));
+  const dropped = await relay.join("notes/dropped", "writer");
+  dropped.map("m").set("k", 1);
+  await dropped.saved("relay");
+  const expected = { status: 1, imported: 1, failed: 0, codes: { UNSUPPORTED: 1, ATTACHED: 1 } };
+  expect(await migrate(folder, relay.url, "--dry-run").done).toMatchObject(expected);
+  // The document would count as unchanged if the dry run had uploaded it.
+  const real = await migrate(folder, relay.url).done;
+  expect([real, real.log.match(/\S+(?=: not in the database)/g)]).toMatchObject([expected, ["notes/dropped"]]);
 });
 
 const SEEDS = seeds(10, 1000);

@@ -1,12 +1,16 @@
 // @vitest-environment happy-dom
 /** Late edits of pages, made with the commands of real editors and stored by y-prosemirror. */
-import type { Node } from "prosemirror-model";
-import { expect, test } from "vitest";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { runInNewContext } from "node:vm";
+import { type Node, Schema } from "prosemirror-model";
+import Quill, { Delta } from "quill";
+import { afterAll, expect, test } from "vitest";
 import { absolutePositionToRelativePosition, initProseMirrorDoc, updateYFragment } from "y-prosemirror";
 import * as Y from "yjs";
 
 import { nodeOf } from "driftwood-sync/prosemirror";
-import { exportYjs, importYjs } from "driftwood-sync/yjs";
+import { exportYjs, importYjs, type YjsProblem } from "driftwood-sync/yjs";
 
 import { dice } from "./dice.js";
 import {
@@ -21,7 +25,7 @@ import {
   type TiptapUser,
   type User,
 } from "./real-editors/node.js";
-import { client, exchange, replica, seeds } from "./yjs/support.js";
+import { client, exchange, expectFewProblems, replica, seeds } from "./yjs/support.js";
 
 const TABLE = "<table><tr><td>a1</td><td>a2</td></tr><tr><td>b1</td><td>b2</td></tr></table>";
 
@@ -258,7 +262,7 @@ test("what a schema lacks is reported by its path, and a later import with the f
   const { old, ydoc, pages } = await tiptapPage(
     "<p>one <b>two</b></p><blockquote><p>quoted</p></blockquote><p>three</p>",
   );
-  const { spec, constructor: Schema } = pages.page;
+  const { spec } = pages.page;
   const [doc, small] = [
     await replica(),
     { page: new Schema({ nodes: spec.nodes.remove("blockquote"), marks: spec.marks.remove("bold") }) },
@@ -268,11 +272,51 @@ test("what a schema lacks is reported by its path, and a later import with the f
     [0, 1].map((index) => ({ path: ["page", index], code: "NOT_IN_SCHEMA" })),
   );
   expect((await importYjs(doc, ydoc, { pages })).problems).toEqual([]);
+  expect((await importYjs(doc, ydoc, { pages: small })).changed).toBe(false);
   expect(nodeOf(pages.page, doc.text("page")).toJSON()).toEqual(old.editor.getJSON());
   for (const options of [{}, { pages: small }])
     await expect(exportYjs(doc, options)).rejects.toMatchObject({ code: "EXPORT_INCOMPLETE" });
   ydoc.getXmlFragment("page").delete(0);
   await expect(importYjs(doc, ydoc)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+});
+
+test("a block that a smaller schema had to fill leaves nothing behind, also beside an empty root", async () => {
+  const old = await blockNote({ bound: false });
+  old.editor.replaceBlocks(old.editor.document, [
+    { content: "before" },
+    { type: "quote", content: "gap" },
+    { content: "after" },
+  ]);
+  const [{ ydoc, pages }, doc] = [await switched(old, await blockNote()), await replica()];
+  const small = new Schema({ nodes: pages.page.spec.nodes.remove("quote"), marks: pages.page.spec.marks });
+  ydoc.getMap("empty");
+  expect((await importYjs(doc, ydoc, { pages: { page: small } })).problems).toMatchObject([{ code: "NOT_IN_SCHEMA" }]);
+  expect((await importYjs(doc, ydoc, { pages })).problems).toEqual([]);
+  expect(nodeOf(pages.page, doc.text("page")).toJSON()).toEqual(old.view.state.doc.toJSON());
+});
+
+test("an export drops the marks of a line break, as the editors of Yjs do", async () => {
+  const { current, pages } = await tiptapPage("<p>one<br>two</p>");
+  current.editor.chain().selectAll().setBold().run();
+  expect(current.view.state.doc.toString()).toContain("bold(hardBreak)");
+  const { doc } = initProseMirrorDoc((await exportYjs(current.doc, { pages })).getXmlFragment("page"), pages.page);
+  expect(doc.toString()).toBe('doc(paragraph(bold("one"), hardBreak, bold("two")))');
+});
+
+test.each(["Shopping", ""])("the manual's Quill recipe opens and edits the text %j of y-quill", async (words) => {
+  const [ydoc, doc] = [client(1), await replica()];
+  ydoc.getText("body").insert(0, words);
+  await importYjs(doc, ydoc);
+  const manual = readFileSync(join(import.meta.dirname, "../../docs/editors/quill.md"), "utf8");
+  const [, recipe] = /```ts\nimport .*?\n(.*?)```/s.exec(manual)!;
+  document.body.appendChild(document.createElement("div")).id = "editor";
+  const quill: Quill = runInNewContext(`${recipe}; quill`, { Quill, Delta, doc });
+  expect([quill.getText(), doc.text("body").toString()]).toEqual([`${words}\n`, words]);
+  quill.formatLine(0, 1, "list", "bullet", "user");
+  doc.text("body").insert(0, "!");
+  const expected = [{ insert: `!${words}` }, { insert: "\n", attributes: { list: "bullet" } }];
+  await expect.poll(() => [quill.getContents().ops, doc.text("body").toDelta()]).toEqual([expected, expected]);
+  quill.container.remove();
 });
 
 test("a page inside a list imports and exports", async () => {
@@ -346,6 +390,9 @@ function randomEdit(user: User, random: (n: number) => number, word: () => strin
   edits[random(edits.length)]!();
 }
 
+const reports: (readonly YjsProblem[])[] = [];
+afterAll(() => reports.length > 0 && expectFewProblems(reports, { CONFLICT: [5, 0.25], POSSIBLE_COPY: [5, 0.25] }));
+
 test.each(seeds(3, 300))("random late edits arrive once, DRIFTWOOD_SEED=%i", async (seed) => {
   let count = 0x4e00;
   const [random, word] = [dice(seed * 7919), (): string => String.fromCharCode(count++, count++, count++)];
@@ -379,7 +426,7 @@ test.each(seeds(3, 300))("random late edits arrive once, DRIFTWOOD_SEED=%i", asy
   edit(old);
   edit(current);
   const [ours, theirs, twin] = [lettersOf(current), lettersOf(old), await replica(current.doc)];
-  expect((await bring()).problems.filter(({ code }) => code !== "CONFLICT" && code !== "POSSIBLE_COPY")).toEqual([]);
+  reports.push((await bring()).problems);
   await bring(twin);
   expect(json(nodeOf(pages.page, (await replica(twin, current.doc)).text("page")))).toBe(json(current.view.state.doc));
   const typed = [...ours, ...theirs].filter((letter) => !base.includes(letter));

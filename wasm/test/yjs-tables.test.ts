@@ -3,10 +3,10 @@ import { getSchema } from "@tiptap/core";
 import { TableKit } from "@tiptap/extension-table";
 import * as tables from "@tiptap/pm/tables";
 import { StarterKit } from "@tiptap/starter-kit";
+import { updateYFragment } from "@tiptap/y-tiptap";
 import type { Node } from "prosemirror-model";
 import { type Command, EditorState, Selection, type Transaction } from "prosemirror-state";
 import { expect, test } from "vitest";
-import { updateYFragment } from "y-prosemirror";
 
 import { applyToPage, nodeOf } from "driftwood-sync/prosemirror";
 import { importYjs } from "driftwood-sync/yjs";
@@ -163,6 +163,19 @@ test("typing follows a paragraph that Yjs swaps with a similar one", async () =>
   edit((doc) => EditorState.create({ doc }).tr.insertText(" PAID", 8));
   store(lines("250 EUR", "100 EUR"));
   expect([await bring(), show(read())]).toEqual([[], "250 EUR ¶ 100 EUR PAID"]);
+});
+
+test("a cell that cannot be stored as it is in Yjs is reported with both values, until Yjs corrects it", async () => {
+  const { doc, bring, stale } = await switched(tableOf("a|b"));
+  const cell = stale.getXmlFragment("page").get(0).get(0).get(0);
+  cell.setAttribute("rowspan", 5);
+  const problems = [
+    { code: "MISMATCH", path: ["page", 0, 0, 0], value: { attrs: { rowspan: 5 } }, stored: { attrs: { rowspan: 1 } } },
+  ];
+  for (const changed of [true, false])
+    expect(await importYjs(doc, stale, { pages: { page: schema } })).toMatchObject({ changed, problems });
+  cell.setAttribute("rowspan", 1);
+  expect(await bring(doc, stale)).toEqual([]);
 });
 
 test.each(seeds(5, 300))("typing stays in its cell through random late changes, DRIFTWOOD_SEED=%i", async (seed) => {

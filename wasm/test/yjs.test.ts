@@ -1,5 +1,6 @@
 /** `importYjs` and `exportYjs` without pages: edge cases, reports and refusals. */
 import { readFileSync } from "node:fs";
+import * as Y14 from "@y/y";
 import { expect, onTestFinished, test } from "vitest";
 import * as Y from "yjs";
 
@@ -73,7 +74,7 @@ test("a key that both sides set keeps Driftwood's value, and the late one stays 
   doc.map("m").set("title", "ours");
   ydoc.getMap("m").set("title", "late");
   expect((await importYjs(doc, ydoc)).problems).toMatchObject([
-    { code: "CONFLICT", path: ["m", "title"], value: "late" },
+    { code: "CONFLICT", path: ["m", "title"], value: "late", stored: "ours" },
   ]);
   expect(doc.map("m").get("title")).toBe("ours");
   doc.map("m").erase("title");
@@ -198,8 +199,8 @@ test("late edits follow a moved element", async () => {
   expect(doc.list("l").toJSON()).toEqual(["c!", "a", "b", "d"]);
 });
 
-test("a large picture becomes an attachment, and a data URL again", async () => {
-  const [large, small] = [600_000, 30].map(
+test("outside a page, only a picture that is too large for a value becomes an attachment, and is reported", async () => {
+  const [large, small] = [600_000, 50_000].map(
     (size) => `data:image/png;base64,${Buffer.alloc(size, "pixels").toString("base64")}`,
   );
   const { doc, result } = await imported((ydoc) =>
@@ -209,13 +210,112 @@ test("a large picture becomes an attachment, and a data URL again", async () => 
     .text("t")
     .toDelta()
     .map(({ insert }) => insert["image"]);
-  expect([result.problems, (await doc.attachment(pictureRef(first)!)).size, second]).toEqual([[], 600_000, small]);
+  expect(result.problems).toMatchObject([{ code: "ATTACHED", path: ["t", 0] }]);
+  expect([(await doc.attachment(pictureRef(first)!)).size, second]).toEqual([600_000, small]);
   expect((await exportYjs(doc)).getText("t").toDelta()).toEqual([
     { insert: { image: large } },
     { insert: { image: small } },
   ]);
   await expect(exportYjs(await replica(doc))).rejects.toMatchObject({ code: "EXPORT_INCOMPLETE" });
 });
+
+test("a map keeps its pictures, unless the app asks for attachments or they do not fit into one value", async () => {
+  const urls = ["one", "two"].map((fill) => `data:image/png;base64,${Buffer.alloc(240_000, fill).toString("base64")}`);
+  const { ydoc, doc, result } = await imported((ydoc) => [
+    ydoc.getMap("m").set("one", { url: urls[0] }),
+    ydoc.getMap("m").set("both", urls),
+  ]);
+  const attached = () => JSON.stringify(doc.toJSON()).match(/attachment:/g)!.length;
+  expect([result.problems, attached()]).toMatchObject([[{ code: "ATTACHED", path: ["m", "both"] }], 2]);
+  expect([(await importYjs(doc, ydoc, { attachAbove: 100 })).problems, attached()]).toEqual([[], 3]);
+});
+
+test("64-bit integers keep their values both ways", async () => {
+  const [large, small] = [2n ** 63n - 1n, 1_700_000_000n];
+  const [doc, again] = [await replica(), await replica()];
+  const ydoc = client(1);
+  for (const [key, value] of Object.entries({ large, small, nested: { of: [-large, small] } }))
+    ydoc.getMap("m").set(key, value);
+  // Yjs decodes a bigint in an array, as yrs writes it, although its own insert refuses one.
+  ydoc.getArray("l").push([0, 0]);
+  (ydoc.getArray("l")._start!.content as Y.ContentAny).arr = [large, small];
+  const expected = {
+    m: { large, small: Number(small), nested: { of: [-large, Number(small)] } },
+    l: [large, Number(small)],
+  };
+  for (const changed of [true, false])
+    expect(await importYjs(doc, client(2, ydoc))).toMatchObject({ changed, problems: [] });
+  expect((await importYjs(again, client(3, await exportYjs(doc)))).problems).toEqual([]);
+  expect([doc.toJSON(), again.toJSON()]).toEqual([expected, expected]);
+});
+
+test.each([2 ** 32 - 1, 2 ** 48 + 1, 2 ** 53 - 1])(
+  "a late deletion by client %i applies beside an edit",
+  async (clientID) => {
+    const [ydoc, doc] = [client(clientID), await replica()];
+    ydoc.getMap("cards").set("gone", new Y.Map([["title", new Y.Text("Remove")]]));
+    await importYjs(doc, ydoc);
+    doc.map("cards").set("ours", 1);
+    ydoc.getMap("cards").delete("gone");
+    expect([(await importYjs(doc, ydoc)).problems, doc.toJSON()]).toEqual([[], { cards: { ours: 1 } }]);
+  },
+);
+
+test("a document of Yjs 14 is refused, and the nested types in its update are reported", async () => {
+  const [newer, ydoc, doc] = [new Y14.Doc(), client(1), await replica()];
+  newer.get("m").setAttr("plain", 1);
+  newer.get("m").setAttr("map", new Y14.Node()).setAttr("key", 1);
+  newer.get("m").setAttr("text", new Y14.Node()).insert(0, "words");
+  await expect(importYjs(doc, newer)).rejects.toMatchObject({
+    code: "INVALID_ARGUMENT",
+    message: expect.stringContaining("Yjs 14"),
+  });
+  Y.applyUpdate(ydoc, Y14.encodeStateAsUpdate(newer));
+  expect((await importYjs(doc, ydoc)).problems).toMatchObject(
+    ["map", "text"].map((key) => ({
+      code: "UNSUPPORTED",
+      path: ["m", key],
+      message: expect.stringContaining("Yjs 14"),
+    })),
+  );
+  expect(doc.toJSON()).toEqual({ m: { plain: 1 } });
+});
+
+test.each([1, 9])("neighbours that two clients replace keep their order, with client %i first", async (first) => {
+  const base = client(3);
+  base.getText("t").insert(0, "<ab>");
+  base.getArray("l").push(["<", "a", "b", ">"]);
+  const replaced = (clientID: number, index: number): Y.Doc => {
+    const ydoc = client(clientID, base);
+    for (const type of [ydoc.getText("t"), ydoc.getArray("l")]) type.delete(index, 1);
+    ydoc.getText("t").insert(index, `${index}`);
+    ydoc.getArray("l").insert(index, [`${index}`]);
+    return ydoc;
+  };
+  for (const index of [1, 2]) {
+    const doc = await replica();
+    for (const state of [replaced(first, index), replaced(5, 3 - index)]) await importYjs(doc, state);
+    expect(doc.toJSON()).toEqual({ t: "<12>", l: ["<", "1", "2", ">"] });
+  }
+});
+
+test.each([
+  ["delete", { l: ["keep", "secret"], t: "new" }],
+  ["erase", { l: ["keep"], t: "new" }],
+] as const)(
+  "an element that Yjs has moved after %s is reported, and stays out if it was erased",
+  async (removal, expected) => {
+    const { ydoc, doc } = await imported((ydoc) => ydoc.getArray("l").push([new Y.Text("secret"), "keep"]));
+    doc.list("l")[removal](0);
+    doc.text("t").insert(0, "new");
+    ydoc.getArray("l").delete(0);
+    ydoc.getArray("l").push([new Y.Text("secret")]);
+    expect((await importYjs(doc, ydoc)).problems).toContainEqual(
+      expect.objectContaining({ code: "POSSIBLE_COPY", path: ["l", 1], value: "secret" }),
+    );
+    expect([(await importYjs(doc, ydoc)).changed, doc.toJSON()]).toEqual([false, expected]);
+  },
+);
 
 test("relative positions become cursors", async () => {
   const text = new Y.Text("a😀cd");

@@ -137,11 +137,11 @@ export class Author {
     return ydoc;
   }
 
-  editDriftwood(doc: Doc, edits: number): void {
+  editDriftwood(doc: Doc, edits: number, erases = true): void {
     for (let i = 0; i < edits; i += 1) {
       const [container, removal] = [
         this.#descend(roots(doc)) as Container,
-        this.#pick(["delete", "erase", undefined, undefined, undefined] as const),
+        this.#pick(["delete", erases ? "erase" : "delete", undefined, undefined, undefined] as const),
       ];
       if (container.kind === "text") container.applyDelta(this.#textEdit(container.toDelta()));
       else if (container.kind === "map" && removal) container[removal](this.#pick(KEYS));
