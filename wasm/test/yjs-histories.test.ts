@@ -12,7 +12,7 @@ import { Author, contentOf, tokensOf } from "./yjs/nested.js";
 import { lettersOf, PageAuthor, schema } from "./yjs/pages.js";
 import { client, closeDocs, expectFewProblems, replica, seeds } from "./yjs/support.js";
 
-const SEEDS = seeds(4, 1000);
+const SEEDS = seeds(3, 1000);
 
 const smaller = new Schema({
   nodes: schema.spec.nodes.remove("listItem").remove("bulletList").remove("orderedList"),

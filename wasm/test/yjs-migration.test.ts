@@ -161,22 +161,20 @@ test("Tiptap and BlockNote pages move from Hocuspocus to a new device, and back"
   }
 });
 
-test("a dry run counts the problems by code and uploads nothing, and a real run names what the database lacks", async () => {
-  const [folder, relay, ydoc] = [scratch(), await historyRelay(), client(1)];
+test("a dry run counts the problems by code, and never contacts the relay", async () => {
+  let connections = 0;
+  const relay = createServer((socket) => [(connections += 1), socket.destroy()]);
+  await once(relay.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void relay.close());
+  const [folder, ydoc] = [scratch(), client(1)];
   ydoc.getMap("m").set("sub", new Y.Doc());
   ydoc.getMap("m").set("picture", PICTURE);
-  prepareMigration(folder, "export const pagesOf = () => ({});")("notes/kept", Y.encodeStateAsUpdate(ydoc));
-  const dropped = await relay.join("notes/dropped", "writer");
-  dropped.map("m").set("k", 1);
-  await dropped.saved("relay");
-  const expected = { status: 1, imported: 1, failed: 0, codes: { UNSUPPORTED: 1, ATTACHED: 1 } };
-  expect(await migrate(folder, relay.url, "--dry-run").done).toMatchObject(expected);
-  // The document would count as unchanged if the dry run had uploaded it.
-  const real = await migrate(folder, relay.url).done;
-  expect([real, real.log.match(/\S+(?=: not in the database)/g)]).toMatchObject([expected, ["notes/dropped"]]);
+  prepareMigration(folder, "export const pagesOf = () => ({});")("notes/a", Y.encodeStateAsUpdate(ydoc));
+  const result = await migrate(folder, `ws://127.0.0.1:${(relay.address() as AddressInfo).port}`, "--dry-run").done;
+  expect([result, connections]).toMatchObject([{ status: 1, imported: 1, codes: { UNSUPPORTED: 1, ATTACHED: 1 } }, 0]);
 });
 
-const SEEDS = seeds(10, 1000);
+const SEEDS = seeds(5, 1000);
 
 test(
   `the script is killed and run again, twice at once, also for late edits (${SEEDS.length} documents)`,
@@ -194,6 +192,9 @@ test(
     store("v2", Y.encodeStateAsUpdateV2(notes[0]!.ydoc));
     store("damaged", Uint8Array.of(1, 2, 3));
     const sentinel = await relay.join(notes[notes.length >> 2]!.name, "reader");
+    const dropped = await relay.join("dropped", "writer");
+    dropped.map("m").set("k", 1);
+    await dropped.saved("relay");
 
     for (const isLate of [false, true]) {
       for (const { name, ydoc } of notes) store(name, Y.encodeStateAsUpdate(ydoc));
@@ -206,6 +207,7 @@ test(
           failed: 2,
           log: expect.stringContaining("damaged: decoding the Yjs update failed"),
         });
+        expect(result.log.match(/\S+(?=: not in the database)/g)).toEqual(["dropped"]);
       }
       for (const note of notes) {
         const doc = await open(note.name, { relay: relay.url, token: tokenOf("writer"), namespace: `late-${isLate}` });

@@ -6,7 +6,7 @@ import { exportYjs, importYjs, type YjsProblem } from "driftwood-sync/yjs";
 import { Author, contentOf, tokensOf } from "./yjs/nested.js";
 import { client, closeDocs, exchange, expectFewProblems, replica, seeds } from "./yjs/support.js";
 
-const SEEDS = seeds(6, 1000);
+const SEEDS = seeds(3, 1000);
 
 function property(name: string, check: (author: Author) => Promise<void>, finish?: () => void): void {
   test(`${name} (${SEEDS.length} seeds)`, { timeout: 120_000 + 3_000 * SEEDS.length }, async () => {

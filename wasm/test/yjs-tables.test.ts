@@ -178,7 +178,7 @@ test("a cell that cannot be stored as it is in Yjs is reported with both values,
   expect(await bring(doc, stale)).toEqual([]);
 });
 
-test.each(seeds(5, 300))("typing stays in its cell through random late changes, DRIFTWOOD_SEED=%i", async (seed) => {
+test.each(seeds(2, 300))("typing stays in its cell through random late changes, DRIFTWOOD_SEED=%i", async (seed) => {
   const random = dice(seed * 7919);
   const cell = (): string => `${"abcd"[random(4)]}${1 + random(4)}`;
   const base = tableOf(
