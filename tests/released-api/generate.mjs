@@ -153,7 +153,7 @@ function checksOf(crate) {
   }
 
   /** Implements only the required items of a trait, so that a new requirement stops compiling. */
-  function implementation(path, { items, bounds }) {
+  function implementation(path, { items, bounds, generics }) {
     const required = items.map(item).map(({ name, inner: { function: method, assoc_type, assoc_const } }) => {
       if (assoc_const) return `const ${name}: ${plain.type(assoc_const.type)} = X::${name};`;
       if (assoc_type) {
@@ -168,7 +168,8 @@ function checksOf(crate) {
       return `fn ${name}${angled(declared)}(${params.join(", ")})${plain.returning(method.sig.output)}${where} { ${body} }`;
     });
     const supertraits = bounds.map((bound) => bound.outlives ?? plain.path(bound.trait_bound.trait)).join(" + ");
-    return `struct Own<X>(X); impl<X: ${path}> ${path} for Own<X> where Self: ${supertraits} { ${required.join(" ")} }`;
+    const params = angled([...plain.generics(generics).declared, `X: ${path}`]);
+    return `struct Own<X>(X); impl${params} ${path} for Own<X> where Self: ${supertraits} { ${required.join(" ")} }`;
   }
 
   for (const [path, id] of exported(crate)) {
@@ -179,10 +180,12 @@ function checksOf(crate) {
     if (kind === "constant") check(path, () => `const _: ${plain.type(details.type)} = ${path};`);
     if (kind === "type_alias") check(path, () => alias(path, details));
     if (kind === "trait") {
-      check(path, () => implementation(path, details));
+      const { lifetimes, types } = plain.generics(details.generics);
+      const trait = path + angled([...lifetimes, ...types]);
+      check(path, () => implementation(trait, details));
       for (const { name, inner } of details.items.map(item)) {
         if (inner.function)
-          check(`${path}::${name}`, () => call(`<X as ${path}>::${name}`, inner.function, "X", [], [`X: ${path}`]));
+          check(`${path}::${name}`, () => call(`<X as ${trait}>::${name}`, inner.function, "X", [details.generics], [`X: ${trait}`]));
       }
     }
     if (details.impls) {

@@ -23,6 +23,14 @@ mod native {
     include!("v0_1_2/driftwood_client_core.rs");
     include!("v0_1_2/driftwood_client.rs");
     include!("v0_1_2/driftwood_relay.rs");
+
+    include!("v0_1_3/driftwood_crdt.rs");
+    include!("v0_1_3/driftwood_sync.rs");
+    include!("v0_1_3/driftwood_net.rs");
+    include!("v0_1_3/driftwood_store.rs");
+    include!("v0_1_3/driftwood_client_core.rs");
+    include!("v0_1_3/driftwood_client.rs");
+    include!("v0_1_3/driftwood_relay.rs");
 }
 
 #[cfg(target_arch = "wasm32")]
@@ -30,4 +38,5 @@ mod wasm {
     include!("v0_1_0/driftwood_wasm.rs");
     include!("v0_1_1/driftwood_wasm.rs");
     include!("v0_1_2/driftwood_wasm.rs");
+    include!("v0_1_3/driftwood_wasm.rs");
 }
