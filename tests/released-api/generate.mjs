@@ -185,7 +185,9 @@ function checksOf(crate) {
       check(path, () => implementation(trait, details));
       for (const { name, inner } of details.items.map(item)) {
         if (inner.function)
-          check(`${path}::${name}`, () => call(`<X as ${trait}>::${name}`, inner.function, "X", [details.generics], [`X: ${trait}`]));
+          check(`${path}::${name}`, () =>
+            call(`<X as ${trait}>::${name}`, inner.function, "X", [details.generics], [`X: ${trait}`]),
+          );
       }
     }
     if (details.impls) {
