@@ -86,6 +86,67 @@ test.each([`${CODE}\n`, CODE.slice(2)])(
   },
 );
 
+const write = (ydoc: Y.Doc, ...content: Node[]) =>
+  updateYFragment(ydoc, ydoc.getXmlFragment("page"), page(...content), { mapping: new Map(), isOMark: new Map() });
+
+test.each(["erase", "delete"] as const)("the second of two copies in one import is reported after %s", async (verb) => {
+  const { ydoc, other, doc } = await switched(p(CODE), p(TIDE));
+  const text = doc.text("page");
+  text[verb](CODE.indexOf("4711"), 4);
+  write(ydoc, h(CODE), p(TIDE));
+  write(other, quote(p(CODE)), p(TIDE));
+  const both = client(1, ydoc);
+  Y.applyUpdate(both, Y.encodeStateAsUpdate(other));
+  expect((await importYjs(doc, both, { pages: { page: schema } })).problems).toMatchObject([
+    { code: "CONFLICT", value: "4711" },
+    { code: "POSSIBLE_COPY", value: CODE },
+  ]);
+  expect(text.toString()).toBe(verb === "erase" ? `${ERASED}\n${TIDE}\n` : `${ERASED}\n${CODE}\n${TIDE}\n`);
+  expect(await importYjs(doc, both, { pages: { page: schema } })).toMatchObject({ changed: false, problems: [] });
+});
+
+test.each<[string, Node[]]>([
+  ["a new block", [p(TIDE), quote(p(CODE))]],
+  ["a join", [p(TIDE + CODE)]],
+])("erased text stays out of %s that copies an original which no import saw", async (_, theirs) => {
+  const [ydoc, doc] = [client(7), await replica()];
+  write(ydoc, p(TIDE), p(CODE));
+  const [other, text] = [client(9, ydoc), doc.text("page")];
+  write(ydoc, p(TIDE), h(CODE));
+  await importYjs(doc, ydoc, { pages: { page: schema } });
+  text.erase(text.toString().indexOf("4711"), 4);
+  write(other, ...theirs);
+  const { problems } = await importYjs(doc, other, { pages: { page: schema } });
+  expect(problems).toMatchObject([{ code: "POSSIBLE_COPY", value: CODE }]);
+  expect(text.toString()).toBe(`${TIDE}\n${ERASED}\n`);
+});
+
+test("erased text stays out of a copy of a copy that was left out", async () => {
+  const { late, other, erase, shows } = await switched(p(TIDE), p(CODE));
+  await late([p(TIDE), quote(p(CODE))]);
+  erase(CODE);
+  for (const content of [[p(TIDE), h(CODE)], [p(TIDE), p(CODE)], [p(TIDE + CODE)]]) {
+    expect(await late(content, other)).toEqual(["POSSIBLE_COPY"]);
+    shows(p(TIDE), quote(p()));
+  }
+});
+
+test("late typing arrives beside an erasure if Yjs has deleted no text", async () => {
+  const { late, erase, shows } = await switched(p(CODE), p(TIDE));
+  erase("4711");
+  expect(await late([p(CODE), p(`${TIDE}!`)])).toEqual([]);
+  shows(p(ERASED), p(`${TIDE}!`));
+});
+
+test("late typing arrives if only text from Driftwood was erased", async () => {
+  const { doc, late, erase, shows } = await switched(p(CODE), p(TIDE));
+  await late([h(CODE), p(TIDE)]);
+  doc.text("page").insert(3, "secret");
+  erase("secret");
+  expect(await late([h(CODE), p(`${TIDE}!`)])).toEqual([]);
+  shows(h(CODE), p(`${TIDE}!`));
+});
+
 test("an erased picture stays out of a copy", async () => {
   const { doc, late, shows } = await switched(image("secret"), p(TIDE));
   doc.text("page").erase(0, 1);

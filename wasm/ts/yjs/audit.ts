@@ -7,6 +7,23 @@ import { eachShared, partsOf, type Piece, plainValue, rangeOf } from "./source.j
 import { allDots } from "./target.js";
 import type { YjsPath } from "./types.js";
 
+const presentIn = ({ ledger }: Run, session: Session): Set<Id | undefined> =>
+  new Set(allDots(session).map((dot) => ledger.idAt(dot)));
+
+/** The items that have had a dot, or that an import dropped from a copy. */
+const storedBy = ({ ledger: { records, copies } }: Run): IdSet =>
+  new IdSet([
+    ...[...records.values()].flatMap(({ links }) => links.map(({ id, length }): IdRange => [id, id + length])),
+    ...rangesOf([...copies.keys()] as Id[]),
+  ]);
+
+/** The imported items that Driftwood has deleted, whether or not Yjs still has them. Call it before the merge. */
+export function findMissing(run: Run, session: Session): IdSet {
+  const [{ written, deleted, erased }, present] = [run.ledger, presentIn(run, session)];
+  const expected = idsOf(storedBy(run).intersection(written).difference(deleted).ranges);
+  return new IdSet([...erased.ranges, ...rangesOf(expected.filter((id) => !present.has(id)))]);
+}
+
 /**
  * Finds the items that Driftwood has deleted, and that this Yjs state may have copied, because it has deleted them too. Call it before the merge.
  * It adds those that Yjs has just deleted to `run.erased`, and returns the earlier ones.
@@ -14,15 +31,8 @@ import type { YjsPath } from "./types.js";
 export function findErased(run: Run, session: Session): Id[] {
   const { ledger, source, removed } = run;
   if (removed.size === 0 && (run.added.size === 0 || ledger.copies.size + ledger.erased.size === 0)) return [];
-  const [present, copies] = [
-    new Set(allDots(session).map((dot) => ledger.idAt(dot))),
-    [...ledger.copies.keys()] as Id[],
-  ];
-  const links = [...ledger.records.values()].flatMap((record) =>
-    record.links.map(({ id, length }): IdRange => [id, id + length]),
-  );
-  for (const id of idsOf(new IdSet([...links, ...rangesOf(copies)]).intersection(removed).ranges))
-    if (!present.has(id)) run.erased.add(id);
+  const [present, copies] = [presentIn(run, session), [...ledger.copies.keys()] as Id[]];
+  for (const id of idsOf(storedBy(run).intersection(removed).ranges)) if (!present.has(id)) run.erased.add(id);
   const followed = new Set(copies.filter((id) => source.known.has(id)).flatMap((id) => ledger.originalsOf(id)));
   // Another client may have copied the same originals. Its copy goes unrecognised if too little is left of the imported one.
   const faint = new Set(
@@ -55,17 +65,27 @@ const rangesIn = (piece: Piece): IdRange[] =>
         ...(piece.type === "shared" ? [...partsOf(piece.shared)].flatMap(([, part]) => rangesIn(part)) : []),
       ];
 
-/** Neither side has the content of an erased item. Unless its copy was recognised, any new content can therefore be that copy. */
-export function findPossibleCopies(run: Run, earlier: readonly Id[]): PossibleCopy[] {
-  const erased = [...run.erased, ...earlier];
-  const [open, found] = [new IdSet(rangesOf(erased.filter((id) => !run.matched.has(id)))), [] as PossibleCopy[]];
-  if (open.size === 0) return found;
+/**
+ * Neither side has the content of an erased item. Unless its copy was recognised, any new content can therefore be that copy.
+ * `missing` has the items that must never return. For them, a recognised copy does not rule out another one.
+ */
+export function findPossibleCopies(run: Run, earlier: readonly Id[], missing: IdSet): PossibleCopy[] {
+  // Each client can have made a copy of its own.
+  const writers = new Set(run.added.ranges.map(([id]) => run.source.clients.clientOf(id)));
+  const erased = [...run.erased, ...earlier].filter((id) => writers.size > 1 || !run.matched.has(id));
+  const [open, found] = [new IdSet(rangesOf(erased)), [] as PossibleCopy[]];
+  if (open.size + missing.size === 0) return found;
   const values: IdRange[] = [];
   eachShared(run.source, ({ kind, pieces, entries }) => {
     for (const { earlier } of entries.values()) for (const range of earlier) values.push(range);
+    for (const { live } of entries.values()) if (live) values.push(rangeOf(live));
     if (kind === "list") for (const piece of pieces) values.push(rangeOf(piece));
   });
-  const mayBeText = open.difference(new IdSet(values)).size > 0;
+  const hasText = (items: IdSet): boolean => items.difference(new IdSet(values)).size > 0;
+  // A missing item can itself be a copy of any item that Yjs deleted earlier, and the new text a second copy of that one.
+  const originals = IdSet.union([missing, run.ledger.deleted]).intersection(run.source.deleted);
+  const isTextOpen = hasText(open);
+  const mayBeText = isTextOpen || (hasText(missing) && hasText(originals));
   const isNew = (id: Id): boolean =>
     run.added.has(id) && !run.matched.has(id) && !run.ledger.failed.has(id) && !run.ledger.declined.has(id);
   const isOpen = (range: IdRange): boolean => open.within(range).length > 0;
@@ -87,7 +107,8 @@ export function findPossibleCopies(run: Run, earlier: readonly Id[]): PossibleCo
       const replacesType = piece.type === "shared" && earlier.length > 0;
       if (
         hasErasedElement ||
-        (mayBeText && (isLeaf || replacesType || piece.type === "embed")) ||
+        (mayBeText && (isLeaf || piece.type === "embed")) ||
+        (isTextOpen && replacesType) ||
         (earlier.some(isOpen) && run.hasWritten(piece.id))
       )
         found.push({ path: [...path, step], value: plainValue(piece), ranges: rangesIn(piece) });

@@ -7,7 +7,7 @@ import { DriftwoodError } from "../error.js";
 import type { Session } from "../session.js";
 import { untilPoisoned } from "../trap.js";
 import type { DocText } from "../types.js";
-import { findErased, findPossibleCopies, type PossibleCopy } from "./audit.js";
+import { findErased, findMissing, findPossibleCopies, type PossibleCopy } from "./audit.js";
 import { ContainerMerger, type PageMergers } from "./containers.js";
 import { convertPosition } from "./cursors.js";
 import { type Draft, draft, importsIn } from "./draft.js";
@@ -153,7 +153,7 @@ function prepare(
       "this Yjs document shares no edit with the imported one; check its name, or pass mergeUnrelated to add all of its content",
     );
   }
-  const hasEdits = !isUnedited(session);
+  const [hasEdits, hasErasures] = [!isUnedited(session), session.ask((raw) => raw.hasErasures())];
   const pass = (more: RunOptions, withheld?: readonly PossibleCopy[]): Draft<Outcome> =>
     draft(session, (copy, replica) => {
       const run = new Run(source, ledger, { ...options, ...more });
@@ -165,8 +165,10 @@ function prepare(
           "Yjs holds back updates whose predecessors are missing; apply the full state to the Y.Doc, and import it again",
         );
       const erased = hasEdits ? findErased(run, copy) : [];
+      // A document does not tell which of its deletions were erasures.
+      const missing = hasEdits && hasErasures && run.added.size > 0 ? findMissing(run, copy) : new IdSet();
       merger.mergeRoots(copy);
-      const possibleCopies = withheld ?? findPossibleCopies(run, erased);
+      const possibleCopies = withheld ?? findPossibleCopies(run, erased, missing);
       for (const { path, value } of possibleCopies)
         run.report(path, "POSSIBLE_COPY", withheld ? LEFT_OUT : ADDED, value);
       const record = run.record();
@@ -183,7 +185,7 @@ function prepare(
   }
   const merged = pass({});
   const { possibleCopies } = merged.result;
-  if (possibleCopies.length === 0 || !session.ask((raw) => raw.hasErasures())) return merged;
+  if (possibleCopies.length === 0 || !hasErasures) return merged;
   return pass({ withheld: new IdSet(possibleCopies.flatMap(({ ranges }) => ranges)) }, possibleCopies);
 }
 
