@@ -122,12 +122,13 @@ test.each<[string, Node[]]>([
 });
 
 test("erased text stays out of a copy of a copy that was left out", async () => {
-  const { late, other, erase, shows } = await switched(p(TIDE), p(CODE));
+  const { doc, late, other, erase } = await switched(p(TIDE), p(CODE));
   await late([p(TIDE), quote(p(CODE))]);
   erase(CODE);
+  expect(await late([p(TIDE), h(CODE)])).toEqual(["POSSIBLE_COPY"]);
   for (const content of [[p(TIDE), h(CODE)], [p(TIDE), p(CODE)], [p(TIDE + CODE)]]) {
     expect(await late(content, other)).toEqual(["POSSIBLE_COPY"]);
-    shows(p(TIDE), quote(p()));
+    expect(doc.text("page").toString().trim()).toBe(TIDE);
   }
 });
 
