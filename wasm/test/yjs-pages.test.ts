@@ -221,6 +221,22 @@ test.each<[string, Edit, Edit, string, string[]]>([
   expect([outline(current.view.state.doc), current.errors]).toEqual([expected.replace("a1", "a1!"), []]);
 });
 
+test.each([
+  ["one row", "<table><tr><td>a1</td><td>a2</td></tr></table>", "a1,a2late|endX"],
+  ["two rows", TABLE, "a1,a2late|b1,b2|endX"],
+])("an exact and a merged import of one header toggle keep a table of %s", async (_, table, expected) => {
+  const { old, current, bring } = await tiptapPage(`${table}<p>end</p>`);
+  const unedited = await replica(current.doc);
+  typing("end", "X")(current);
+  headerRow(old);
+  typing("a2", "late")(old);
+  expect([(await bring()).problems, (await bring(unedited)).problems]).toEqual([[], []]);
+  exchange(unedited, current.doc);
+  expect(outline(current.view.state.doc)).toBe(expected);
+  expect(current.editor.getHTML().match(/<th/g)).toHaveLength(2);
+  expect([(await bring()).changed, current.errors]).toEqual([false, []]);
+});
+
 test("a late header toggle beside a new column keeps typing in its cell", async () => {
   const { old, current, bring } = await tiptapPage(GRID);
   typing("a2", "X")(current);

@@ -36,7 +36,8 @@ export function mergePage(run: Run, fragment: Shared, text: DocText, schema: Pag
   if (text.length === 0 && !outline.root.blocks.next && !outline.root.glyphs.next) return;
   try {
     const shape = shapePage(run, outline.root, grids, path);
-    storePage(run, page, run.isExact ? { ...withStored(shape, stored), block: stored.root.block } : shape, path);
+    const located = run.isExact ? { ...withStored(shape, stored, merger.replaced), block: stored.root.block } : shape;
+    storePage(run, page, located, path);
   } catch (cause) {
     if (!(cause instanceof DriftwoodError) || cause.code === "PANIC") throw cause;
     throw new DriftwoodError(

@@ -24,6 +24,8 @@ interface Insertion {
 export class PageMerger {
   /** The stored tables that have late edits, with their elements. */
   readonly tables = new Map<Branch, Shared>();
+  /** For each new cell that replaces another in Yjs, the old one. */
+  readonly replaced = new Map<Id, Id>();
   readonly #schema: Schema;
 
   constructor(
@@ -55,6 +57,7 @@ export class PageMerger {
     const { run, outline } = this;
     const type = this.#schema.nodes[parent.nodeName ?? ""];
     const replaced = !isOrphaned && type && roleOf(type) === "row" ? replacedCells(run, parent) : new Map<Id, Id>();
+    for (const [cell, old] of replaced) this.replaced.set(cell, old);
     const originals = new Set(replaced.values());
     for (const [index, piece] of partsOf(parent)) {
       if (typeof index === "string") break;

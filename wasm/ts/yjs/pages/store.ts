@@ -54,13 +54,19 @@ export function storePage(run: Run, page: Page, shape: Shape, path: YjsPath): vo
   linkBlocks(run, shape, page.blocks.root, characters);
 }
 
-/** Tells each block and character of a new shape where the page has it already. */
-export function withStored(shape: Shape, stored: Outline): Shape {
+/**
+ * Tells each block and character of a new shape where the page has it already.
+ *
+ * A cell takes over the one that it has `replaced`, as in a merged import. Otherwise the writer could delete the old cell's column,
+ * and with it whatever a concurrent import or edit puts there.
+ */
+export function withStored(shape: Shape, stored: Outline, replaced: ReadonlyMap<Id, Id>): Shape {
   const block = stored.blocks.get(shape.id ?? -1)?.value.block;
+  const predecessor = stored.blocks.get(replaced.get(shape.id ?? -1) ?? -1)?.value.block;
   return {
     ...shape,
-    block: block?.node.type === shape.markup.type ? block : undefined,
-    children: shape.children.map((child) => withStored(child, stored)),
+    block: block?.node.type === shape.markup.type ? block : predecessor,
+    children: shape.children.map((child) => withStored(child, stored, replaced)),
     glyphs: shape.glyphs.map((slot) => {
       const [old, { insert }] = [stored.glyphs.get(slot.id!)?.value, slot.value];
       const isHeld = typeof insert === "string" ? old?.insert === insert : typeof old?.insert === "object";

@@ -5,12 +5,13 @@ import { rangeOf, type Shared } from "../source.js";
 import { hasContent, type Shape } from "./tree.js";
 
 /** y-prosemirror retypes a cell by replacing it. Maps new cells to deleted ones, where a stretch of the row has equally many of both. */
-export function replacedCells({ added, removed }: Run, row: Shared): Map<Id, Id> {
+export function replacedCells({ added, removed, ledger }: Run, row: Shared): Map<Id, Id> {
   const stretches: [fresh: Id[], old: Id[]][] = [[[], []]];
   for (const piece of row.pieces) {
     const [fresh, old] = stretches.at(-1)!;
     if (piece.type === "deleted") old.push(...removed.idsIn(rangeOf(piece)));
-    else if (added.has(piece.id)) fresh.push(piece.id);
+    // An exact pass also adds the cells that the page already has.
+    else if (added.has(piece.id) && !ledger.handled.has(piece.id)) fresh.push(piece.id);
     else stretches.push([[], []]);
   }
   return new Map(
