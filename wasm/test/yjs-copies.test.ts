@@ -71,20 +71,23 @@ test("erased text stays out of a copy's copy, and of another device's copy", asy
   shows(h(ERASED), h(ERASED));
 });
 
-test.each([`${CODE}\n`, CODE.slice(2)])(
-  "a copy is left out and returned if too little is left after erasing %j",
-  async (words) => {
-    const { ydoc, doc, late, other, erase } = await switched(p(CODE), p(TIDE));
-    erase(words);
-    const before = await replica(doc);
-    for (const from of [ydoc, other]) {
-      expect(await late([h(CODE), p(TIDE)], from)).toEqual(["POSSIBLE_COPY"]);
-      expect(await late([h(CODE), p(TIDE)], from)).toEqual([]);
-      expect([doc.text("page").toString(), Buffer.from(doc.export()).includes("4711")]).toEqual([`${TIDE}\n`, false]);
-    }
-    expect((await importYjs(before, ydoc, { pages: { page: schema } })).problems).toMatchObject([{ value: CODE }]);
-  },
-);
+test.each([
+  [`${CODE}\n`, "", CODE],
+  [CODE.slice(2), "Th\n", CODE.slice(2)],
+])("a copy is left out and returned if too little is left after erasing %j", async (words, rest, value) => {
+  const { ydoc, doc, late, other, erase } = await switched(p(CODE), p(TIDE));
+  erase(words);
+  const before = await replica(doc);
+  for (const from of [ydoc, other]) {
+    expect(await late([h(CODE), p(TIDE)], from)).toEqual(["POSSIBLE_COPY"]);
+    expect(await late([h(CODE), p(TIDE)], from)).toEqual([]);
+    expect([doc.text("page").toString(), Buffer.from(doc.export()).includes("4711")]).toEqual([
+      `${rest}${TIDE}\n`,
+      false,
+    ]);
+  }
+  expect((await importYjs(before, ydoc, { pages: { page: schema } })).problems).toMatchObject([{ value }]);
+});
 
 const write = (ydoc: Y.Doc, ...content: Node[]) =>
   updateYFragment(ydoc, ydoc.getXmlFragment("page"), page(...content), { mapping: new Map(), isOMark: new Map() });
@@ -129,6 +132,86 @@ test("erased text stays out of a copy of a copy that was left out", async () => 
   for (const content of [[p(TIDE), h(CODE)], [p(TIDE), p(CODE)], [p(TIDE + CODE)]]) {
     expect(await late(content, other)).toEqual(["POSSIBLE_COPY"]);
     expect(doc.text("page").toString().trim()).toBe(TIDE);
+  }
+});
+
+test.each([
+  ["after the erased word", "The door code is 4711 or so today"],
+  ["in the rest", "The door code is 4711 to-day"],
+])("imported text stays if Yjs copies it and types %s", async (_, theirs) => {
+  const { late, erase, shows } = await switched(p(CODE), p(TIDE));
+  erase("4711");
+  expect(await late([h(theirs), p(TIDE)])).toEqual(["CONFLICT", "POSSIBLE_COPY"]);
+  shows(h(ERASED), p(TIDE));
+  expect(await late([h(theirs), p(TIDE)])).toEqual([]);
+  shows(h(ERASED), p(TIDE));
+});
+
+test("a short block stays beside an erasure if Yjs copies it, and goes if Yjs deletes it", async () => {
+  const { late, erase, shows } = await switched(p(CODE), p("ab"), p("gone"));
+  erase("4711");
+  expect(await late([h(CODE), h("a+b")])).toEqual(["CONFLICT", "POSSIBLE_COPY"]);
+  shows(h(ERASED), h("ab"));
+});
+
+const leftOut = async (...args: Parameters<typeof importYjs>) =>
+  (await importYjs(...args)).problems.map(({ code, value }) => [code, value]);
+
+test.each(["a move", "an undo", "an undo after an import"])(
+  "the erased parts of a map in a list stay out after %s",
+  async (how) => {
+    const [ydoc, doc] = [client(7), await replica()];
+    const cards = ydoc.getArray<Y.Map<unknown>>("cards");
+    cards.push([new Y.Map(Object.entries({ name: "Ada", pin: "0815", note: new Y.Text("use 4711 now") }))]);
+    await importYjs(doc, ydoc);
+    doc.list("cards").get(0).erase("pin");
+    doc.list("cards").get(0).text("note").erase(4, 5);
+    const [undo, copy] = [new Y.UndoManager(cards), cards.get(0).clone()];
+    cards.delete(0);
+    const isImported = how === "an undo after an import";
+    if (isImported) await importYjs(doc, ydoc);
+    if (how === "a move") cards.push([copy]);
+    else undo.undo();
+    expect(await leftOut(doc, ydoc)).toEqual(
+      isImported
+        ? [["POSSIBLE_COPY", { name: "Ada", pin: "0815", note: "use 4711 now" }]]
+        : [
+            ["POSSIBLE_COPY", "0815"],
+            ["POSSIBLE_COPY", "4711 "],
+          ],
+    );
+    expect(await leftOut(doc, ydoc)).toEqual([]);
+    expect(doc.list("cards").toJSON()).toEqual(isImported ? [] : [{ name: "Ada", note: "use now" }]);
+  },
+);
+
+test("an erased value stays out of another list, and a value that moves with it stays", async () => {
+  const [ydoc, doc] = [client(7), await replica()];
+  ydoc.getArray("open").push(["kept", "4711"]);
+  await importYjs(doc, ydoc);
+  doc.list("open").erase(1);
+  ydoc.getArray("open").delete(0, 2);
+  ydoc.getArray("closed").push(["4711", "kept"]);
+  expect(await leftOut(doc, client(1, ydoc))).toEqual([["POSSIBLE_COPY", "4711"]]);
+  expect([doc.list("open").toJSON(), doc.list("closed").toJSON()]).toEqual([[], ["kept"]]);
+});
+
+test("an erased value stays out of other keys, and an edit of a key arrives", async () => {
+  const [ydoc, doc] = [client(7), await replica()];
+  const map = ydoc.getMap("m");
+  map.set("pin", "4711");
+  map.set("title", "old");
+  await importYjs(doc, ydoc);
+  doc.map("m").erase("pin");
+  for (const [from, to] of [
+    ["pin", "code"],
+    ["code", "key"],
+  ] as const) {
+    map.set(to, map.get(from));
+    map.delete(from);
+    map.set("title", to);
+    expect(await leftOut(doc, ydoc)).toEqual([["POSSIBLE_COPY", "4711"]]);
+    expect(doc.map("m").toJSON()).toEqual({ title: to });
   }
 });
 

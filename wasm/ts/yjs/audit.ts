@@ -3,7 +3,8 @@ import type { Session } from "../session.js";
 import { PARTIAL_MIN } from "./copies.js";
 import { type Id, type IdRange, IdSet, idsOf, rangesOf } from "./ids.js";
 import type { Run } from "./run.js";
-import { eachShared, partsOf, type Piece, plainValue, rangeOf } from "./source.js";
+import { eachShared, partsOf, type Piece, plainValue, rangeOf, type Shared } from "./source.js";
+import { type Letter, type Outgoing, spareLetters, spareValues } from "./spared.js";
 import { allDots } from "./target.js";
 import type { YjsPath } from "./types.js";
 
@@ -68,8 +69,14 @@ const rangesIn = (piece: Piece): IdRange[] =>
 /**
  * Neither side has the content of an erased item. Unless its copy was recognised, any new content can therefore be that copy.
  * `missing` has the items that must never return. For them, a recognised copy does not rule out another one.
+ * `outgoing` is given if the result will be left out.
  */
-export function findPossibleCopies(run: Run, earlier: readonly Id[], missing: IdSet): PossibleCopy[] {
+export function findPossibleCopies(
+  run: Run,
+  earlier: readonly Id[],
+  missing: IdSet,
+  outgoing?: Outgoing,
+): PossibleCopy[] {
   // Each client can have made a copy of its own.
   const writers = new Set(run.added.ranges.map(([id]) => run.source.clients.clientOf(id)));
   const erased = [...run.erased, ...earlier].filter((id) => writers.size > 1 || !run.matched.has(id));
@@ -89,15 +96,34 @@ export function findPossibleCopies(run: Run, earlier: readonly Id[], missing: Id
   const isNew = (id: Id): boolean =>
     run.added.has(id) && !run.matched.has(id) && !run.ledger.failed.has(id) && !run.ledger.declined.has(id);
   const isOpen = (range: IdRange): boolean => open.within(range).length > 0;
-  eachShared(run.source, (shared, path) => {
+  const mayBeValue = outgoing !== undefined && mayHoldValue(run, open, outgoing);
+  const [texts, newValues] = [new Map<Shared, Letter[]>(), [] as { id: Id; value: unknown }[]];
+  eachShared(run.source, (shared) => {
     const letters = mayBeText ? shared.pieces.flatMap(lettersOf).filter(({ id }) => isNew(id)) : [];
+    if (letters.length > 0) texts.set(shared, letters);
+    if (mayBeValue && holdsData(shared))
+      for (const [, piece] of partsOf(shared)) if (piece.type === "value" && isNew(piece.id)) newValues.push(piece);
+  });
+  const sparedLetters = outgoing ? spareLetters(run, outgoing, [...texts.values()]) : [];
+  const sparedValues = outgoing ? spareValues(outgoing, newValues) : [];
+  const spared = new IdSet(rangesOf([...sparedLetters.map(({ id }) => id), ...sparedValues]));
+  const doubtfulValues = new IdSet(rangesOf(newValues.map(({ id }) => id)));
+  const holdsAny = (piece: Piece, items: IdSet): boolean =>
+    rangesIn(piece).some((range) => items.within(range).length > 0);
+  // The new value of a key that the document shows is an edit. Leaving it out would delete the key.
+  const outgoingValues = new IdSet(rangesOf(outgoing?.values.keys() ?? []));
+  const leftOut = new Set<Id>();
+  eachShared(run.source, (shared, path) => {
+    const letters = (texts.get(shared) ?? []).filter(({ id }) => !spared.has(id) && !leftOut.has(id));
     if (letters.length > 0) {
       const value = letters.map(({ text }) => text).join("");
       found.push({ path, value, ranges: letters.map(({ id, text }) => [id, id + text.length]) });
     }
     const hasErasedElement = shared.kind === "list" && shared.pieces.map(rangeOf).some(isOpen);
     for (const [step, piece] of partsOf(shared)) {
-      if (!isNew(piece.id)) continue;
+      if (!isNew(piece.id) || leftOut.has(piece.id)) continue;
+      // The parts of a type with spared content are judged one by one.
+      if (mayBeValue && holdsAny(piece, spared)) continue;
       const isLeaf =
         piece.type === "shared" &&
         piece.shared.kind === "xml" &&
@@ -105,19 +131,39 @@ export function findPossibleCopies(run: Run, earlier: readonly Id[], missing: Id
         piece.shared.entries.size > 0;
       const earlier = shared.kind === "map" ? (shared.entries.get(String(step))?.earlier ?? []) : [];
       const replacesType = piece.type === "shared" && earlier.length > 0;
+      const isEdit = earlier.some((range) => outgoingValues.within(range).length > 0);
       if (
         hasErasedElement ||
+        (mayBeValue && !isEdit && holdsAny(piece, doubtfulValues) && run.hasWritten(piece.id)) ||
         (mayBeText && (isLeaf || piece.type === "embed")) ||
         (isTextOpen && replacesType) ||
         (earlier.some(isOpen) && run.hasWritten(piece.id))
-      )
+      ) {
         found.push({ path: [...path, step], value: plainValue(piece), ranges: rangesIn(piece) });
+        if (outgoing) for (const id of idsOf(rangesIn(piece))) leftOut.add(id);
+      }
     }
   });
   return found;
 }
 
-function lettersOf(piece: Piece): { id: Id; text: string }[] {
+const holdsData = ({ kind }: Shared): boolean => kind === "map" || kind === "list";
+
+/** Whether a deleted item can have been a value. Yjs forgets what was in a deleted type, so that can be any item in one. */
+function mayHoldValue({ source, ledger }: Run, items: IdSet, { roots }: Outgoing): boolean {
+  const [data, other]: [IdRange[], IdRange[]] = [[], []];
+  eachShared(source, (shared, path) => {
+    // Whether a Y.Doc knows the kind of an emptied root depends on the process, so it must not affect the result.
+    const isEmptied = path.length === 1 && shared.pieces.every(({ type }) => type === "deleted");
+    const isData = isEmptied ? roots.get(String(path[0]))?.kind !== "text" : holdsData(shared);
+    const ranges = [...shared.pieces.map(rangeOf), ...[...shared.entries.values()].flatMap(({ earlier }) => earlier)];
+    for (const range of ranges) (isData ? data : other).push(range);
+  });
+  const hasLostData = new IdSet(data).intersection(source.deleted).intersection(ledger.written).size > 0;
+  return hasLostData && items.difference(new IdSet(other)).size > 0;
+}
+
+function lettersOf(piece: Piece): Letter[] {
   if (piece.type !== "string") return [];
   return Array.from(piece.text.matchAll(/./gsu), ({ 0: text, index }) => ({ id: piece.id + index, text }));
 }

@@ -18,6 +18,7 @@ import { findPictures, type Picture, sealPictures } from "./pictures.js";
 import { reconcile } from "./reconcile.js";
 import { Run, type RunOptions } from "./run.js";
 import { partsOf, readSource, type Shared, type Source } from "./source.js";
+import { findOutgoing } from "./spared.js";
 import { createEmpty } from "./target.js";
 import type { ImportYjsOptions, PageSchema, YjsImport, YjsPages, YjsPath } from "./types.js";
 import { emptyRootSeed, isClosed, isUnedited } from "./version.js";
@@ -167,8 +168,9 @@ function prepare(
       const erased = hasEdits ? findErased(run, copy) : [];
       // A document does not tell which of its deletions were erasures.
       const missing = hasEdits && hasErasures && run.added.size > 0 ? findMissing(run, copy) : new IdSet();
+      const outgoing = missing.size > 0 && !withheld ? findOutgoing(run, copy) : undefined;
       merger.mergeRoots(copy);
-      const possibleCopies = withheld ?? findPossibleCopies(run, erased, missing);
+      const possibleCopies = withheld ?? findPossibleCopies(run, erased, missing, outgoing);
       for (const { path, value } of possibleCopies)
         run.report(path, "POSSIBLE_COPY", withheld ? LEFT_OUT : ADDED, value);
       const record = run.record();

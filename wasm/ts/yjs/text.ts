@@ -75,7 +75,7 @@ export function mergeText(run: Run, source: Shared, text: DocText, path: YjsPath
  * What only one side has left stays in code points, which {@link locateCopies} compares. So does what `isSingle` selects.
  */
 function divide(
-  { ledger, added, removed }: Run,
+  { ledger, added, removed, withheld }: Run,
   source: Shared,
   text: DocText,
   isSingle: (id: Id) => boolean,
@@ -83,7 +83,7 @@ function divide(
   const cuts = new Set(
     source.pieces
       .map(rangeOf)
-      .flatMap((range) => [range, ...added.within(range)])
+      .flatMap((range) => [range, ...added.within(range), ...withheld.within(range)])
       .flat(),
   );
   const spans = charactersOf(text, (dot) => {
