@@ -127,7 +127,7 @@ pub use protocol::output::{Frame, Level, Output};
 pub use protocol::shared;
 pub use protocol::wire::WireError;
 pub use protocol::workspace::{
-    DocumentLog, ListingStatus, Summary, WorkspaceMessage, FETCH_DELTAS_MAX,
+    DocumentLog, DocumentUpload, ListingStatus, Summary, WorkspaceMessage, FETCH_DELTAS_MAX,
 };
 pub use relay::recovery::RECOVERY_PERIOD;
 pub use state::key_history::KeyUse;

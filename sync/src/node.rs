@@ -11,10 +11,12 @@ mod peers;
 mod purge;
 mod shared;
 mod subscribe;
+mod uploads;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{Delta, VersionVector};
 
 pub use self::anchors::AnchorCheck;
@@ -37,7 +39,7 @@ use crate::protocol::event::Event;
 use crate::protocol::input::{Input, LinkKind};
 use crate::protocol::output::{Level, Output};
 use crate::protocol::shared::Broadcast;
-use crate::protocol::workspace::DocumentLog;
+use crate::protocol::workspace::{DocumentLog, DocumentUpload};
 use crate::relay::admission::{Admission, Arrival};
 use crate::relay::anchors::Anchors;
 use crate::relay::change_feed::Feed;
@@ -53,6 +55,7 @@ use crate::state::context::Context;
 use crate::state::liveness::Liveness;
 use crate::workspace::entry::{Keep, WorkspaceChange, WorkspaceEntry};
 use crate::workspace::index::WorkspaceStatus;
+use crate::workspace::uploads::{self as outgoing, Uploads};
 use crate::workspace::Workspaces;
 
 /// A client or relay, with any number of documents and links.
@@ -75,6 +78,8 @@ pub struct Node {
     revocations: Revocations,
     listings: Listings,
     workspaces: Workspaces,
+    uploads: Uploads,
+    incoming_uploads: BTreeMap<LinkId, uploads::Requests>,
 }
 
 /// The state of one link. See [`Node::links`].
@@ -123,6 +128,8 @@ impl Node {
             revocations: Revocations::default(),
             listings: Listings::default(),
             workspaces: Workspaces::default(),
+            uploads: Uploads::default(),
+            incoming_uploads: BTreeMap::default(),
         }
     }
 
@@ -691,6 +698,36 @@ impl Node {
         self.finish_call()
     }
 
+    /// As [`Self::workspace_stored`], after a local edit that the I/O layer uploads itself. It starts no download.
+    pub fn workspace_edited(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+        version: &VersionVector,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.workspaces.set_edited(&self.cx, document, version);
+        self.finish_call()
+    }
+
+    /// Whether a connected relay accepts [`Self::upload`].
+    pub fn can_upload(&self) -> bool {
+        outgoing::link(&self.cx).is_some()
+    }
+
+    /// Sends durable changes of closed documents to one relay, in one message. [`Event::Uploaded`] reports the result.
+    /// The message must fit [`Limits::message_bytes`](crate::Limits::message_bytes), and may have 512 documents.
+    pub fn upload(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        documents: Vec<DocumentUpload>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.uploads.add(ticket, documents);
+        self.finish_call()
+    }
+
     /// Reports that the I/O layer has finished the job of storing or syncing one document of [`Event::Fetched`] or
     /// [`Event::Refresh`]. A failed job is retried after a delay that doubles from 5 seconds to 5 minutes.
     pub fn workspace_job_done(
@@ -707,6 +744,16 @@ impl Node {
     /// The counts and progress of a workspace; `None` if it is not open.
     pub fn workspace_status(&self, prefix: &str) -> Option<WorkspaceStatus> {
         Some(self.workspaces.get(prefix)?.status(&self.cx))
+    }
+
+    /// As [`Self::workspace_entries`], starting after a name.
+    pub fn workspace_entries_after<'a>(
+        &'a self,
+        prefix: &str,
+        name: &'a DocumentName,
+    ) -> impl Iterator<Item = &'a WorkspaceEntry> {
+        let workspace = self.workspaces.get(prefix).into_iter();
+        workspace.flat_map(|it| it.index.entries_after(name))
     }
 
     /// The entries of a workspace in name order, including deleted documents.
@@ -798,12 +845,14 @@ impl Node {
     /// Finishes a call into the node: applies its effects to the workspaces, and returns its outputs.
     fn finish_call(&mut self) -> impl Iterator<Item = Output> + '_ {
         if RELAY {
+            self.advance_uploads();
             for name in self.feed.take_changed() {
                 self.listings.document_changed(&mut self.cx, &name);
             }
             self.settle_budgets();
         }
         self.workspaces.advance(&mut self.cx);
+        self.uploads.advance(&mut self.cx);
         self.cx.outputs.drain()
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod downloads;
 pub(crate) mod entry;
 pub(crate) mod index;
 pub(crate) mod subscription;
+pub(crate) mod uploads;
 
 use driftwood_crdt::VersionVector;
 
@@ -102,6 +103,17 @@ impl Workspaces {
     ) {
         for workspace in self.containing(cx, name) {
             workspace.set_closed(cx.now, name, version);
+        }
+    }
+
+    pub(crate) fn set_edited(
+        &mut self,
+        cx: &Context,
+        name: &DocumentName,
+        version: &VersionVector,
+    ) {
+        for workspace in self.containing(cx, name) {
+            workspace.set_stored(name, version);
         }
     }
 

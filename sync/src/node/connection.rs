@@ -292,12 +292,18 @@ impl Node {
         if !self.within_rate(link, None, bytes) {
             return;
         }
-        if self.cx.config.role() == Role::Client {
-            return self.workspaces.receive(&mut self.cx, link, message);
-        }
-        match self.receive_listing(link, message) {
-            Ok(()) => self.listings.resume(&mut self.cx, &self.purges, link),
-            Err(code) => self.fail(link, code, 0),
+        match (self.cx.config.role(), message) {
+            (Role::Client, WorkspaceMessage::Uploaded { channel, digests }) => {
+                (self.uploads).on_answer(&mut self.cx, (link, channel), digests);
+            }
+            (Role::Client, message) => self.workspaces.receive(&mut self.cx, link, message),
+            (Role::Relay, WorkspaceMessage::Upload { channel, documents }) if RELAY => {
+                self.on_upload(link, (channel, documents), bytes);
+            }
+            (Role::Relay, message) => match self.receive_listing(link, message) {
+                Ok(()) => self.listings.resume(&mut self.cx, &self.purges, link),
+                Err(code) => self.fail(link, code, 0),
+            },
         }
     }
 

@@ -15,7 +15,7 @@ use crate::protocol::wire::read_code;
 /// The newest protocol version that a [`Node`](crate::Node) speaks. A program that announces it must
 /// decode [`Control`] and [`WorkspaceMessage`](crate::WorkspaceMessage) as well as [`Message`](crate::Message). The messages of version 6
 /// have no public type. They occur only in documents with over 256 replica IDs, and on links to a client without storage.
-pub const PROTOCOL_VERSION_MAX: u64 = 7;
+pub const PROTOCOL_VERSION_MAX: u64 = 8;
 
 /// The first version with [encrypted](crate::encryption) documents.
 pub(crate) const VERSION_OF_ENCRYPTION: u64 = 7;

@@ -131,6 +131,13 @@ pub enum Event {
         /// About 64 KiB of documents.
         documents: Vec<FetchedDocument>,
     },
+    /// A call of [`Node::upload`](crate::Node::upload) has ended.
+    Uploaded {
+        /// The argument of that call.
+        ticket: u64,
+        /// The documents whose changes are durable on a relay, each with the digest of that relay's version. The others must be opened.
+        documents: Vec<(DocumentName, u64)>,
+    },
     /// A workspace needs a document synced. Open it, wait until it is synced and flushed, close it, and call
     /// [`Node::workspace_job_done`](crate::Node::workspace_job_done).
     Refresh {

@@ -1,19 +1,21 @@
-//! The workspace messages of protocol version 4, and their encoding.
+//! The workspace messages of protocol versions 4 and 8, and their encoding.
 
 use std::sync::Arc;
 
 use driftwood_crdt::codec::{Reader, Writer};
-use driftwood_crdt::DecodeError;
+use driftwood_crdt::{DecodeError, ReplicaId, VersionVector};
 
 use crate::algo::riblt::Symbol;
 use crate::base::config::RELAY;
 use crate::base::hash::HashKey;
-use crate::base::ids::{DocumentName, NAME_BYTES_MAX};
+use crate::base::ids::{Channel, DocumentName, NAME_BYTES_MAX};
 use crate::protocol::output::Frame;
-use crate::protocol::wire::read_name;
+use crate::protocol::wire::{read_name, read_option, write_option};
 
 /// The first protocol version with workspaces.
 pub(crate) const VERSION_OF_WORKSPACES: u64 = 4;
+/// The first protocol version with [`WorkspaceMessage::Upload`].
+pub(crate) const VERSION_OF_UPLOADS: u64 = 8;
 /// The most workspaces on one connection.
 pub(crate) const WORKSPACES_MAX: usize = 64;
 /// The most documents in one message.
@@ -32,10 +34,43 @@ const UNSUBSCRIBE: u8 = 0x1a;
 const LISTING: u8 = 0x1b;
 const FETCH: u8 = 0x1c;
 const DOCUMENTS: u8 = 0x1d;
+const UPLOAD: u8 = 0x27;
+const UPLOADED: u8 = 0x28;
 
 /// A document's name, and deltas that build it from the empty version. No deltas means that the
 /// document has to be opened instead.
 pub type DocumentLog = (DocumentName, Vec<Arc<[u8]>>);
+
+/// The changes of a closed document, for [`Node::upload`](crate::Node::upload).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DocumentUpload {
+    /// The document, which must not be encrypted.
+    pub name: DocumentName,
+    /// The version that the relay must have already.
+    pub since: VersionVector,
+    /// The sender's replica ID, as in an `Open` message.
+    pub own: Option<ReplicaId>,
+    /// The encoded changes after `since`.
+    pub delta: Arc<[u8]>,
+}
+
+impl DocumentUpload {
+    fn write(&self, out: &mut Writer) {
+        out.str(self.name.as_str());
+        self.since.write(out);
+        write_option(self.own.as_ref(), out, |own, out| out.u64_le(own.get()));
+        out.bytes(&self.delta);
+    }
+
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            name: read_name(input)?,
+            since: VersionVector::read(input)?,
+            own: read_option(input, |input| input.u64_le().map(ReplicaId::new))?,
+            delta: input.bytes()?.into(),
+        })
+    }
+}
 
 /// The state of one document in a relay's workspace listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,6 +216,21 @@ pub enum WorkspaceMessage {
         /// The fetched documents. The client opens any requested document that is missing here.
         documents: Vec<DocumentLog>,
     },
+    /// Uploads changes of documents without opening them. It needs no subscription.
+    Upload {
+        /// The client's channel for the first document. The others have the following channels, and all must be unused.
+        channel: Channel,
+        /// The documents.
+        documents: Vec<DocumentUpload>,
+    },
+    /// Answers an `Upload`.
+    Uploaded {
+        /// The channel of that message.
+        channel: Channel,
+        /// For each document, the digest of the relay's durable version, which has the changes. `None` means that the client
+        /// must open the document instead.
+        digests: Vec<Option<u64>>,
+    },
 }
 
 impl WorkspaceMessage {
@@ -192,6 +242,8 @@ impl WorkspaceMessage {
             Self::Listing { request, .. } => (LISTING, request),
             Self::Fetch { request, .. } => (FETCH, request),
             Self::Documents { request, .. } => (DOCUMENTS, request),
+            Self::Upload { channel, .. } => (UPLOAD, channel),
+            Self::Uploaded { channel, .. } => (UPLOADED, channel),
         };
         let mut out = Writer::new();
         out.byte(tag);
@@ -209,6 +261,14 @@ impl WorkspaceMessage {
             }
             Self::Fetch { names, .. } => {
                 write_list(&mut out, names, |out, name| out.str(name.as_str()));
+            }
+            Self::Upload { documents, .. } => {
+                write_list(&mut out, documents, |out, it| it.write(out));
+            }
+            Self::Uploaded { digests, .. } if RELAY => {
+                write_list(&mut out, digests, |out, digest| {
+                    write_option(digest.as_ref(), out, |digest, out| out.u64_le(*digest));
+                });
             }
             Self::Listing {
                 status,
@@ -259,6 +319,16 @@ impl WorkspaceMessage {
             FETCH if RELAY => Self::Fetch {
                 request: input.varint()?,
                 names: read_list(input, PAGE_DOCUMENTS_MAX, read_name)?,
+            },
+            UPLOAD if RELAY => Self::Upload {
+                channel: input.varint()?,
+                documents: read_list(input, PAGE_DOCUMENTS_MAX, DocumentUpload::read)?,
+            },
+            UPLOADED => Self::Uploaded {
+                channel: input.varint()?,
+                digests: read_list(input, PAGE_DOCUMENTS_MAX, |input| {
+                    read_option(input, Reader::u64_le)
+                })?,
             },
             LISTING => Self::Listing {
                 request: input.varint()?,

@@ -161,7 +161,10 @@ impl Listings {
                     backlog.fetches.push_back(names);
                 }
             }
-            WorkspaceMessage::Listing { .. } | WorkspaceMessage::Documents { .. } => {}
+            WorkspaceMessage::Listing { .. }
+            | WorkspaceMessage::Documents { .. }
+            | WorkspaceMessage::Upload { .. }
+            | WorkspaceMessage::Uploaded { .. } => {}
         }
         Ok(())
     }

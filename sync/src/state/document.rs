@@ -58,6 +58,13 @@ impl Documents {
         self.last
     }
 
+    /// Returns the first of `count` keys that no document will have.
+    pub(crate) fn skip_keys(&mut self, count: usize) -> DocumentKey {
+        let first = self.last + 1;
+        self.last += count as u64;
+        first
+    }
+
     pub(crate) fn remove(&mut self, key: DocumentKey) -> Option<Document> {
         let document = self.by_key.remove(&key)?;
         self.keys.remove(&document.name);

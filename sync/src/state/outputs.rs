@@ -65,6 +65,13 @@ impl Outputs {
         self.send_frame(link, None, message.encode());
     }
 
+    /// Drops the frames for which `is_unwanted` holds. It gets their link and their channel.
+    pub(crate) fn drop_frames(&mut self, is_unwanted: &dyn Fn(LinkId, Channel) -> bool) {
+        self.list.retain(|output| {
+            !matches!(output, Output::Send { link, channel: Some(key), .. } if is_unwanted(*link, *key))
+        });
+    }
+
     pub(crate) fn pending(&self) -> &[Output] {
         &self.list
     }

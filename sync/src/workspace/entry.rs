@@ -4,6 +4,7 @@ use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, VersionVector};
 
 use crate::base::deletion;
+use crate::base::hash::HashKey;
 use crate::base::ids::DocumentName;
 use crate::protocol::workspace::Summary;
 
@@ -264,6 +265,27 @@ impl WorkspaceEntry {
             (Some(local), Summary::Stored { digest, .. }) => local.digest != digest,
             (Some(_), Summary::Missing) => !self.forbidden,
             _ => false,
+        }
+    }
+
+    /// The digest of the version in the relay's listing.
+    pub fn listed_digest(&self) -> Option<u64> {
+        match self.remote {
+            Summary::Stored { digest, .. } => Some(digest),
+            _ => None,
+        }
+    }
+
+    /// This entry's part of [`WorkspaceStatus::outline`](crate::WorkspaceStatus::outline).
+    pub(super) fn outline(&self) -> u64 {
+        let state = self.state();
+        let is_discarded_by_relay =
+            self.is_discarded() && self.local.is_none_or(|it| !it.discarded);
+        let flags = u64::from(self.is_read_only()) << 1 | u64::from(is_discarded_by_relay);
+        match state {
+            DocumentState::Absent => 0,
+            DocumentState::Live | DocumentState::Deleted if self.is_stored() && flags == 0 => 0,
+            _ => HashKey([state as u64, flags]).item(&self.name, self.purge_epoch.unwrap_or(0)),
         }
     }
 

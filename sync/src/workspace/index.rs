@@ -26,6 +26,9 @@ pub struct WorkspaceStatus {
     pub listed: bool,
     /// Why the connected relay provides no listing.
     pub error: Option<ProtocolError>,
+    /// A hash of what the local copies do not show: the names without a copy, purges and missing rights. While it stays the same,
+    /// an outdated stored listing costs only some traffic.
+    pub outline: u64,
 }
 
 impl WorkspaceStatus {
@@ -37,6 +40,7 @@ impl WorkspaceStatus {
     /// Adds an entry to the totals (`sign` 1) or subtracts it (-1). Sizes come from the relay, so the totals use
     /// wrapping arithmetic.
     fn count(&mut self, entry: &WorkspaceEntry, sign: isize) {
+        self.outline ^= entry.outline();
         if entry.state() != DocumentState::Live {
             return;
         }
@@ -77,6 +81,17 @@ impl Index {
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = &WorkspaceEntry> {
         self.entries.values()
+    }
+
+    pub(crate) fn entries_after(
+        &self,
+        name: &DocumentName,
+    ) -> impl Iterator<Item = &WorkspaceEntry> {
+        let after = (
+            std::ops::Bound::Excluded(name.clone()),
+            std::ops::Bound::Unbounded,
+        );
+        self.entries.range(after).map(|(_, entry)| entry)
     }
 
     pub(super) fn totals(&self) -> WorkspaceStatus {

@@ -30,6 +30,7 @@ mod shared_storage;
 mod sleep;
 mod slow;
 mod survey;
+mod uploads;
 mod wire;
 mod workspace;
 mod world;
