@@ -8,9 +8,9 @@ use std::sync::Arc;
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::Cipher;
 use driftwood_sync::{
-    ChangeKind, Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, KeyUse,
-    Level, LinkId, Liveness, Node, ProtocolError, Right, Scope, Time, WorkspaceChange,
-    WorkspaceEntry,
+    ChangeKind, Config, DocumentName, DocumentUpload, ErrorCode, Event, FetchedDocument, Input,
+    Keep, KeyUse, Level, LinkId, Liveness, Node, ProtocolError, Right, Scope, Time,
+    WorkspaceChange, WorkspaceEntry,
 };
 
 use crate::clock::ClockCheck;
@@ -261,7 +261,17 @@ impl Core {
 impl Core {
     /// Starts syncing a document. If it is open already, this adds a copy whose content the shell has merged into it.
     pub fn open(&mut self, name: &DocumentName, copy: &LocalCopy, own: Option<ReplicaId>) {
-        let has_false_acks = self.session.contradicts_late_copy(name, copy);
+        self.open_with(name, (copy, false), own);
+    }
+
+    /// As [`Self::open`]. The flag is whether the copy's unacknowledged changes have all come from a relay, and so are not unsent.
+    pub(crate) fn open_with(
+        &mut self,
+        name: &DocumentName,
+        copy: (&LocalCopy, bool),
+        own: Option<ReplicaId>,
+    ) {
+        let has_false_acks = self.session.contradicts_late_copy(name, copy.0);
         self.session.open(name, copy, own);
         self.scheduler.opened(name);
         if has_false_acks {
@@ -430,28 +440,7 @@ impl Core {
     /// Asks whether a document that the app is closing should stay open until its upload ends, which saves loading it again. If
     /// so, the shell calls only [`Self::release`] and waits for [`Command::Unload`]. Otherwise it closes the document first.
     pub fn continue_upload(&mut self, name: &DocumentName) -> bool {
-        self.keep_open(name, false)
-    }
-
-    /// As [`Self::continue_upload`]. `may_be_uploaded` also admits a document whose upload has ended.
-    pub(crate) fn keep_open(&mut self, name: &DocumentName, may_be_uploaded: bool) -> bool {
-        (self.scheduler).continue_upload(&self.session, name, may_be_uploaded)
-    }
-
-    /// Reports that a bulk edit has begun or ended. Meanwhile its uploaded documents stay open, so that storing their
-    /// acknowledgements does not hold up the remaining edits.
-    pub(crate) fn count_bulk_edit(&mut self, has_begun: bool) {
-        let count = &mut self.scheduler.bulk.running;
-        *count = if has_begun { *count + 1 } else { *count - 1 };
-    }
-
-    pub(crate) fn has_bulk_edit(&self) -> bool {
-        self.scheduler.bulk.running > 0
-    }
-
-    /// Returns whether a document will close soon, together with others of its bulk edit.
-    pub(crate) fn closes_in_bulk(&self, name: &DocumentName) -> bool {
-        self.scheduler.bulk.uploaded.contains(name)
+        self.scheduler.continue_upload(&self.session, name)
     }
 
     /// Keeps a document in sync from now on, with all changes confirmed at `level`.
@@ -548,6 +537,15 @@ impl Core {
         self.scheduler.refusals(&self.session, prefix)
     }
 
+    pub(crate) fn is_in_outbox(&self, name: &DocumentName) -> bool {
+        self.scheduler.outbox.closed.contains_key(name)
+    }
+
+    /// Returns whether the outbox lists a closed document under a prefix.
+    pub(crate) fn has_closed_unsent(&self, prefix: &str) -> bool {
+        (self.scheduler.outbox.closed.keys()).any(|name| self.covers(prefix, name))
+    }
+
     /// Returns the documents under a prefix that have unsent changes. O(documents).
     pub fn unsent(&self, prefix: &str) -> Vec<DocumentName> {
         let mut names = self.scheduler.unsent(&self.session, prefix);
@@ -559,6 +557,51 @@ impl Core {
             .filter(|name| self.covers(prefix, name));
         names.extend(closed.cloned());
         names
+    }
+}
+
+/// Closed documents that are edited and uploaded without being opened.
+impl Core {
+    /// See [`Node::workspace_edited`].
+    pub(crate) fn edited_closed(&mut self, name: &DocumentName, version: &VersionVector) {
+        (self.session).call(Call::WorkspaceEdited(name.clone(), version.clone()));
+    }
+
+    /// Records that the stored outbox lists a closed document.
+    pub(crate) fn mark_closed_unsent(&mut self, name: &DocumentName) {
+        self.scheduler.mark_unsent(&mut self.session, name);
+    }
+
+    /// See [`Node::upload`].
+    pub(crate) fn upload_closed(&mut self, ticket: u64, documents: Vec<DocumentUpload>) {
+        self.session.call(Call::Upload(ticket, documents));
+    }
+
+    /// Reports that a relay has all changes of a closed document. That also answers its [`Command::Load`].
+    pub(crate) fn uploaded_closed(&mut self, name: &DocumentName) {
+        self.comparison.on_uploaded(name);
+        self.scheduler.uploaded_closed(&mut self.session, name);
+    }
+
+    /// Returns whether a workspace waits for a document's download.
+    pub(crate) fn is_refreshing(&self, name: &DocumentName) -> bool {
+        self.scheduler.is_refreshing(name)
+    }
+
+    /// Returns whether a document's stored acknowledgements may be false.
+    pub(crate) fn doubts(&self, name: &DocumentName) -> bool {
+        self.comparison.doubts(name)
+    }
+
+    /// Returns whether it is still unknown which documents a relay may have lost.
+    pub(crate) fn is_comparing(&self) -> bool {
+        self.comparison.is_busy()
+    }
+
+    /// Returns a document's entry in a workspace whose listing is current.
+    pub(crate) fn current_entry(&self, name: &DocumentName) -> Option<&WorkspaceEntry> {
+        let (entry, is_current) = self.workspaces.find(&self.session, name)?;
+        is_current.then_some(entry)
     }
 }
 
@@ -662,6 +705,11 @@ impl Core {
     /// and [`Self::fetch_done`], or else calls [`Self::refresh`].
     pub fn take_fetched(&mut self, prefix: &str) -> Option<FetchedDocument> {
         self.workspaces.take_fetched(&self.session, prefix)
+    }
+
+    /// Returns whether downloaded documents wait for the shell.
+    pub(crate) fn has_downloads(&self) -> bool {
+        self.workspaces.has_downloads()
     }
 
     /// Reports whether a document from [`Self::take_fetched`] was stored. If not, it is downloaded again later.

@@ -82,6 +82,7 @@ impl Comparison {
         name: &DocumentName,
         version: &VersionVector,
     ) {
+        session.check_received(name, version);
         if session.lacks_acknowledged(name, version) {
             self.withdraw(session, name);
             // Of several connected relays, one may merely lag behind the one that acknowledged the changes.
@@ -108,7 +109,7 @@ impl Comparison {
     }
 
     /// Returns whether a document's stored acknowledgements may be false.
-    fn doubts(&self, name: &DocumentName) -> bool {
+    pub(crate) fn doubts(&self, name: &DocumentName) -> bool {
         self.unconfirmed.contains(name) || self.unopened.contains(name)
     }
 
@@ -138,6 +139,12 @@ impl Comparison {
         if self.unconfirmed.contains(name) && is_sent() {
             self.unconfirmed.remove(name);
         }
+    }
+
+    /// Records that the relay has all changes of a closed document.
+    pub(crate) fn on_uploaded(&mut self, name: &DocumentName) {
+        self.unconfirmed.remove(name);
+        self.opened_since_write += usize::from(self.unopened.remove(name));
     }
 
     pub(crate) fn on_purged(&mut self, session: &mut Session, name: &DocumentName) {

@@ -17,10 +17,13 @@
 )]
 
 mod background;
+mod batches;
+mod calls;
 mod commands;
 mod comparison;
 mod connection;
 mod document;
+mod drafts;
 mod durability;
 mod encryption;
 mod error;
@@ -46,6 +49,9 @@ use std::rc::{Rc, Weak};
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{Config, DocumentName, Input, Node, Time};
 
+use self::batches::Batches;
+pub use self::calls::Call;
+use self::calls::Calls;
 use self::connection::Connection;
 pub use self::connection::State;
 pub use self::document::{Document, DocumentStatus};
@@ -53,7 +59,7 @@ pub use self::durability::StorageEvent;
 use self::durability::StorageState;
 pub use self::error::Error;
 pub use self::identity::Lease;
-use self::io::{Content as _, Event, Shell};
+use self::io::{Content as _, Event, HostEvent, Shell};
 use self::lifetime::Lifetime;
 pub use self::options::{Follow, Options};
 pub use self::removal::{Removal, RemovalKind};
@@ -62,7 +68,9 @@ pub use self::setup::{fingerprint, Login, Owner, Setup};
 use self::tasks::Activity;
 pub use self::tasks::Tasks;
 use self::timers::Timers;
-pub use self::workspace::{Backlog, Download, DownloadResult, SyncState, Task, Workspace};
+pub use self::workspace::{
+    Backlog, Download, DownloadResult, Editor, LoadDraft, SyncState, SyncWait, Task, Workspace,
+};
 use crate::client::Core;
 use crate::command::Command;
 
@@ -80,6 +88,8 @@ pub struct Driver<S: Shell> {
     /// The documents that are open, for the app or for background sync.
     documents: RefCell<BTreeMap<DocumentName, Rc<S::Content>>>,
     workspaces: RefCell<Vec<Rc<Workspace<S>>>>,
+    batches: Batches<S>,
+    calls: Calls,
     connection: Connection<S::Error>,
     storage: StorageState<S>,
     lifetime: Lifetime,
@@ -111,6 +121,8 @@ impl<S: Shell> Driver<S> {
             is_behind: Cell::new(false),
             documents: RefCell::default(),
             workspaces: RefCell::default(),
+            batches: Batches::default(),
+            calls: Calls::default(),
             storage: StorageState::default(),
             lifetime: Lifetime::default(),
             timers: Timers::default(),
@@ -197,6 +209,7 @@ impl<S: Shell> Driver<S> {
     /// otherwise never be dropped.
     pub fn abandon(&self) {
         drop((self.documents.take(), self.workspaces.take()));
+        self.batches.abandon();
     }
 
     /// Returns whether a command of the core is being executed.
@@ -231,7 +244,7 @@ impl<S: Shell> Driver<S> {
         if self.is_suspended() {
             // A closing page may never run another task.
             self.commit_unless_failing();
-            shell.on_suspended_change();
+            shell.on(HostEvent::SuspendedChange);
         } else {
             shell.commit();
         }

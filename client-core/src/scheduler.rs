@@ -4,7 +4,6 @@
 //! their [`Goal`]. A *followed* document instead stays open to receive live changes. It is closed after all if a workspace
 //! reports its changes, or if the relay limits the documents per connection; it then gets a turn in each round.
 
-mod bulk;
 mod refill;
 mod refusals;
 mod review;
@@ -14,7 +13,6 @@ use std::sync::Arc;
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_sync::{DocumentName, Level, Node, Time};
 
-use self::bulk::Bulk;
 use crate::command::Command;
 use crate::outbox::{Outbox, OutboxEntry, Refusal};
 use crate::progress::{Fault, LocalCopy, Progress};
@@ -46,8 +44,6 @@ struct Job {
     retries: Option<Refusal>,
     /// Whether the cause of a refusal may have ended while the upload was running. Its failure then earns another attempt at once.
     is_outdated: bool,
-    /// Whether the app has closed the document during a bulk edit, and its upload continues.
-    is_of_bulk_edit: bool,
     awaited: Option<Awaited>,
     /// When an upload is given up, unless the number of bytes sent has changed from the second value by then.
     stall: Option<(Time, u64)>,
@@ -71,7 +67,6 @@ pub(crate) struct Scheduler {
     in_flight: BTreeSet<DocumentName>,
     /// The open documents whose upload has ended. They are closed in groups, so that their acknowledgements share a transaction.
     uploaded: BTreeSet<DocumentName>,
-    pub(crate) bulk: Bulk,
     pub(crate) outbox: Outbox,
     is_reachable: bool,
     has_wide_window: bool,
@@ -103,12 +98,7 @@ impl Scheduler {
     }
 
     /// Gives a held document a place in the window, if its upload is running and there is room.
-    pub(crate) fn continue_upload(
-        &mut self,
-        session: &Session,
-        name: &DocumentName,
-        may_be_uploaded: bool,
-    ) -> bool {
+    pub(crate) fn continue_upload(&mut self, session: &Session, name: &DocumentName) -> bool {
         let places = if self.has_wide_window {
             CONTINUED_UPLOADS_MAX
         } else {
@@ -121,18 +111,11 @@ impl Scheduler {
                 .progress(name)
                 // A document that is behind its stored copy must be read again.
                 .filter(|it| it.queued.includes(&it.to_upload))
-                .is_some_and(|it| (may_be_uploaded || it.unsent() > 0) && it.fault.is_none());
+                .is_some_and(|it| it.unsent() > 0 && it.fault.is_none());
         if continues {
             self.in_flight.insert(name.clone());
-            if let Some(job) = self.jobs.get_mut(name) {
-                job.is_of_bulk_edit = self.bulk.running > 0 && self.has_wide_window;
-            }
         }
         continues
-    }
-
-    fn continued_count(&self) -> usize {
-        self.in_flight.len() + self.bulk.uploaded.len()
     }
 
     pub(crate) fn follow(
@@ -323,7 +306,7 @@ impl Scheduler {
 
     pub(crate) fn advance(&mut self, session: &mut Session, now: Time) {
         let is_uploading = |job: &Job| job.handles == 0 && job.stall.is_some();
-        if self.next_round_or_stall().is_some_and(|due| now >= due)
+        if self.next_deadline().is_some_and(|due| now >= due)
             && self.jobs.values().any(|job| is_uploading(job))
         {
             // Otherwise the next round would restart stalled uploads at once, and the background work would never end.
@@ -335,11 +318,6 @@ impl Scheduler {
         }
         while let Some(name) = session.changed.pop_first() {
             self.review(session, &name, now);
-        }
-        let has_room = self.continued_count() < CONTINUED_UPLOADS_MAX;
-        let (may_wait, is_uploading) = (has_room && self.is_reachable, !self.in_flight.is_empty());
-        for name in self.bulk.take_due(now, may_wait, is_uploading) {
-            self.unload(session, &name);
         }
         if self.in_flight.is_empty() || self.uploaded.len() >= session.settings.wide_window {
             while let Some(name) = self.uploaded.pop_first() {
@@ -382,10 +360,6 @@ impl Scheduler {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Time> {
-        earliest(self.next_round_or_stall(), self.bulk.due)
-    }
-
-    fn next_round_or_stall(&self) -> Option<Time> {
         earliest(self.outbox.next_round, self.next_stall)
     }
 
@@ -404,11 +378,13 @@ impl Scheduler {
                 .any(|job| job.handles == 0 && !job.is_followed)
     }
 
-    /// Returns whether a workspace waits for the exchange of a document under a prefix, or a bulk edit has yet to close one.
+    /// Returns whether a workspace waits for the exchange of a document under a prefix.
     pub(crate) fn is_busy_with(&self, session: &Session, prefix: &str) -> bool {
-        let is_covered = |name: &DocumentName| session.covers(prefix, name);
-        self.bulk.uploaded.iter().any(is_covered)
-            || (self.jobs.iter()).any(|(name, job)| job.is_refresh && is_covered(name))
+        (self.jobs.iter()).any(|(name, job)| job.is_refresh && session.covers(prefix, name))
+    }
+
+    pub(crate) fn is_refreshing(&self, name: &DocumentName) -> bool {
+        self.jobs.get(name).is_some_and(|job| job.is_refresh)
     }
 
     /// Returns the documents under a prefix that have unsent changes, except the closed ones that the outbox accounts for.

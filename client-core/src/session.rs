@@ -17,8 +17,8 @@ use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::Cipher;
 use driftwood_sync::{
-    Config, DocumentName, Event, Input, Keep, LinkId, LinkKind, Liveness, Node, Output, Time,
-    WorkspaceEntry,
+    Config, DocumentName, DocumentUpload, Event, Input, Keep, LinkId, LinkKind, Liveness, Node,
+    Output, Time, WorkspaceEntry,
 };
 
 use self::deferral::Deferred;
@@ -39,6 +39,8 @@ pub(crate) enum Call {
     FetchUpdates(Arc<str>, bool),
     CloseWorkspace(Arc<str>),
     WorkspaceStored(DocumentName, VersionVector),
+    WorkspaceEdited(DocumentName, VersionVector),
+    Upload(u64, Vec<DocumentUpload>),
     JobDone(DocumentName, bool),
     RequeueJobs(Vec<DocumentName>),
     WithdrawAcks(DocumentName),
@@ -60,6 +62,8 @@ struct Document {
     withdrawn: VersionVector,
     /// The acknowledgements of a stored copy that had further changes, until a relay has stated its version.
     unreported_since: Option<VersionVector>,
+    /// The changes that count as received from a relay, until one has stated its version.
+    received: VersionVector,
 }
 
 #[derive(Debug)]
@@ -177,6 +181,10 @@ impl Session {
             Call::WorkspaceStored(name, version) => {
                 keep(&mut node.workspace_stored(now, &name, &version));
             }
+            Call::WorkspaceEdited(name, version) => {
+                keep(&mut node.workspace_edited(now, &name, &version));
+            }
+            Call::Upload(ticket, documents) => keep(&mut node.upload(now, ticket, documents)),
             Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
             Call::RequeueJobs(names) => keep(&mut node.requeue_workspace_jobs(now, &names)),
             Call::WithdrawAcks(name) => keep(&mut node.withdraw_acks(now, &name)),
@@ -279,9 +287,18 @@ impl Session {
         Some(Status::of(&self.node, name, self.progress(name)?))
     }
 
-    pub(crate) fn open(&mut self, name: &DocumentName, copy: &LocalCopy, own: Option<ReplicaId>) {
+    /// `is_received` is whether the copy's unacknowledged changes have all come from a relay.
+    pub(crate) fn open(
+        &mut self,
+        name: &DocumentName,
+        (copy, is_received): (&LocalCopy, bool),
+        own: Option<ReplicaId>,
+    ) {
         let document = self.documents.entry(name.clone()).or_default();
-        document.progress.include(copy, self.settings.has_relay);
+        (document.progress).include(copy, self.settings.has_relay && !is_received);
+        if is_received {
+            document.received.merge(&copy.version);
+        }
         document.expected.merge(&copy.acks.relay);
         if !copy.is_volatile && !copy.acks.relay.includes(&copy.version) {
             (document.unreported_since).get_or_insert_with(|| copy.acks.relay.clone());

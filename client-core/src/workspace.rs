@@ -150,6 +150,10 @@ impl Workspaces {
         }
     }
 
+    pub(crate) fn has_downloads(&self) -> bool {
+        !self.fetched.is_empty() || !self.updates.is_empty()
+    }
+
     /// Returns whether a workspace still waits for the relay's listing.
     pub(crate) fn is_listing(&self, session: &Session) -> bool {
         self.open.iter().any(|it| {

@@ -305,7 +305,7 @@ impl Engine {
         self.refresh_failure = None;
         self.scrub_if_due();
         self.shell.commit_unless_failing();
-        self.store_listings();
+        self.store_listings(false);
         self.documents.evict(&self.shell);
         self.attachments.tick();
     }
@@ -392,7 +392,7 @@ impl Engine {
         self.turn();
         self.scrub();
         self.shell.cache.borrow_mut().disk.close();
-        self.store_listings();
+        self.store_listings(true);
         result
     }
 }

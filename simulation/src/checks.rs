@@ -10,6 +10,7 @@ mod purges;
 mod removals;
 mod status;
 mod versions;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,6 +63,9 @@ pub(crate) struct Monitor {
     references: BTreeMap<(usize, User, FileId), Dot>,
     /// The files about which an app has got an error.
     pub(crate) reported_files: BTreeSet<FileId>,
+    may_have_unsent: BTreeSet<usize>,
+    /// Whether a relay has lost or purged data.
+    pub(crate) has_loss: bool,
     removed: Vec<Removed>,
     purges: BTreeMap<DocumentName, Purge>,
     pub(crate) tally: Tally,
@@ -80,6 +84,8 @@ impl Monitor {
             freed: BTreeMap::new(),
             references: BTreeMap::new(),
             reported_files: BTreeSet::new(),
+            may_have_unsent: BTreeSet::new(),
+            has_loss: false,
             removed: Vec::new(),
             purges: BTreeMap::new(),
             tally: Tally::default(),
@@ -99,6 +105,11 @@ impl Monitor {
     /// Returns all devices that use a device's disk.
     pub(crate) fn tabs(&self, device: usize) -> impl Iterator<Item = usize> {
         self.sibling(device).into_iter().chain([device])
+    }
+
+    /// Records that a device has made an edit, or can no longer tell that a relay has its changes.
+    pub(crate) fn allow_unsent(&mut self, device: usize) {
+        self.may_have_unsent.extend(self.tabs(device));
     }
 
     /// Records that a device has just dialled this relay.

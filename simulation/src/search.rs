@@ -45,6 +45,10 @@ pub struct Tally {
     pub live_backups: usize,
     /// A bulk edit changed a document.
     pub updates: usize,
+    /// A bulk edit stored a document without opening it.
+    pub drafts: usize,
+    /// `synced()` succeeded while the workspace had further work.
+    pub busy_waits: usize,
     /// A closed copy got the relay's changes in a batch.
     pub batches: usize,
     /// A guest changed a document.

@@ -140,6 +140,8 @@ pub(crate) enum Use {
     Write(usize),
     /// Inserts a letter with a workspace's bulk edit.
     Update,
+    /// Does that in this document and in all earlier ones, with one call.
+    UpdateUpTo,
     /// Removes the document from a browser's storage.
     Destroy,
     /// Purges the document on the device's relay.
@@ -190,6 +192,8 @@ pub(crate) enum DeviceEvent {
     SwitchUser,
     /// A browser's app wipes its storage, and stays signed out for this long.
     Wipe(u64),
+    /// A browser's app closes its workspace, and opens it again without waiting.
+    ReopenWorkspace,
     /// A browser closes the page and loads it again.
     Reload,
     /// A browser keeps the page in its back/forward cache, until the user returns to it.

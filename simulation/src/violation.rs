@@ -28,6 +28,12 @@ pub enum Promise {
     NothingExpiresEarly,
     /// A relay gets only sealed deltas of an encrypted document.
     RelaysCannotRead,
+    /// A workspace's calls on one name take effect in the order in which they were made, also across `close()`.
+    CallsKeepTheirOrder,
+    /// `synced()` settles while other devices keep writing.
+    WaitsEnd,
+    /// A device that has made no edit has nothing unsent, unless its relay has lost data.
+    ReadersHaveNothingUnsent,
 }
 
 /// A statement that a client makes to its app.
@@ -122,6 +128,12 @@ pub(crate) enum Kind {
     UpdatedAsEmpty,
     /// A document that the app has just opened lacks changes that the client had.
     OpenedBehind,
+    /// A call has taken effect after a later one, has missed the change of an earlier one, or was ended by `close()`.
+    OutOfOrder,
+    /// `synced()` stays pending while another device keeps writing.
+    EndlessWait,
+    /// The document counts as unsent on a device that has only read.
+    UnsentWithoutEdit,
     DotReused,
     /// A relay has received a plain delta of an encrypted document.
     PlainUpload,
@@ -160,6 +172,9 @@ impl Violation {
             | Kind::NotRecovered(_)
             | Kind::UnreadableLog(_)
             | Kind::Crash(_) => Promise::NothingIsLost,
+            Kind::OutOfOrder => Promise::CallsKeepTheirOrder,
+            Kind::EndlessWait => Promise::WaitsEnd,
+            Kind::UnsentWithoutEdit => Promise::ReadersHaveNothingUnsent,
             Kind::PlainUpload => Promise::RelaysCannotRead,
             Kind::FreedInUse | Kind::FreedEarly(_) | Kind::FreedUnheard => {
                 Promise::NothingExpiresEarly

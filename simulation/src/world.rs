@@ -44,7 +44,7 @@ pub(crate) struct World {
     /// Until when the relays cannot reach each other.
     partitioned_until: u64,
     events: u64,
-    rng: Rng,
+    pub(crate) rng: Rng,
 }
 
 impl World {

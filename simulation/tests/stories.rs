@@ -65,7 +65,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 21] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 23] {
     let Tally {
         collections,
         loans,
@@ -79,6 +79,8 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 21] {
         overtaken_restores,
         live_backups,
         updates,
+        drafts,
+        busy_waits,
         batches,
         guest_edits,
         removals,
@@ -102,6 +104,8 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 21] {
         ("an overtaken restore", overtaken_restores > 0),
         ("a live backup", live_backups > 0),
         ("a bulk edit", updates > 0),
+        ("an edit of a closed copy", drafts > 0),
+        ("a wait among busy users", busy_waits > 0),
         ("a batch of closed copies", batches > 0),
         ("a guest's edit", guest_edits > 0),
         ("a removal", removals > 0),

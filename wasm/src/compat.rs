@@ -1,18 +1,21 @@
 //! Rust functions of earlier releases that the TypeScript side does not call. They are not exported to JavaScript.
 
 use driftwood_client_core::driver::io::Content as _;
+use driftwood_client_core::driver::Backlog;
+use driftwood_client_core::Core;
 use driftwood_crdt::Doc;
 use driftwood_sync::Keep;
-use js_sys::{Array, Function, Object, Promise};
+use js_sys::{Array, Function, Object, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::device::{destroy_stored, list_stored};
 use crate::bindings::document::{document_name, open, RawDocument};
-use crate::bindings::workspace::RawWorkspace;
+use crate::bindings::workspace::{describe_state, RawWorkspace};
 use crate::platform::error::Failure;
 use crate::platform::{host, memory};
 use crate::runtime::document::handles::Handle;
 use crate::runtime::document::sink::Sink;
+use crate::runtime::workspace::listing_record;
 use crate::setup::{Login, Setup, DATABASE};
 
 pub use crate::platform::shared_buffer::{
@@ -151,6 +154,57 @@ impl RawDocument {
 
 #[doc(hidden)]
 impl RawWorkspace {
+    /// Connects to storage, and resolves to whether a stored listing was loaded.
+    pub fn attach(&self) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move { Ok(workspace.attach().await?.into()) })
+    }
+
+    /// Starts or stops downloading documents in this tab, without [`Self::run_loop`].
+    pub fn set_leading(&self, is_leading: bool, keeps_all: bool) {
+        let keep = if keeps_all { Keep::All } else { Keep::Opened };
+        self.0.set_leading(is_leading.then_some(keep));
+    }
+
+    /// This was a hint about when to store acknowledgements, which the driver no longer needs.
+    pub fn set_bulk_edits(&self, _: usize) {}
+
+    /// The database `[key, value]` pair that stores the workspace's current list of documents.
+    pub fn listing_record(&self) -> Array {
+        let (key, bytes) = listing_record(&self.0);
+        Array::of2(&key, &Uint8Array::from(&*bytes))
+    }
+
+    /// Reads the stored outbox, which other tabs change too, for [`Self::outcome`].
+    pub fn observe_outbox(&self) -> Promise {
+        let client = self.0.client.clone();
+        host::promise(async move {
+            client.observe_outbox().await;
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+
+    /// As [`Self::current_sync_state`], given the caller's own work.
+    pub fn sync_state(&self, is_indexing: bool, has_transfers: bool) -> Array {
+        let backlog = Backlog {
+            is_indexing,
+            has_transfers,
+            is_unreadable: self.0.is_unreadable(),
+        };
+        describe_state(self.0.client.sync_state(&self.0.prefix, &[], backlog))
+    }
+
+    /// Starts uploading the stored documents that have unsent changes, if a relay is reachable.
+    pub fn upload(&self) {
+        self.0.client.update(Core::upload);
+    }
+
+    /// As [`Self::finish`], without waiting for anything.
+    pub fn close(&self) {
+        self.0.close();
+        self.0.free();
+    }
+
     /// Reports whether a document from [`Self::take_fetched`] was stored, after [`Self::set_stored`].
     ///
     /// # Errors

@@ -27,7 +27,7 @@ pub use bindings::client::{
 };
 pub use bindings::device::{destroy_stored, list_stored, list_unsent, wipe_stored};
 pub use bindings::document::{on_panic, open_with, RawDocument};
-pub use bindings::workspace::{open_workspace, RawWorkspace};
+pub use bindings::workspace::{open_workspace, RawCall, RawWorkspace};
 #[doc(hidden)]
 pub use compat::{destroy_document, hatch, list_documents, open_document, take_long};
 pub use platform::error::Failure;

@@ -1,5 +1,3 @@
-import { once } from "node:events";
-import { connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 
 import { workspace } from "driftwood-sync";
@@ -7,38 +5,10 @@ import { fileStorage } from "driftwood-sync/node";
 
 import { temporaryFolder } from "./folders.js";
 import { historyRelay, tokenOf } from "./history-relay.js";
+import { proxyTo } from "./proxy.js";
 
 const [relay, lagging] = [await historyRelay(), await historyRelay()];
 const eventually = (read) => expect.poll(read, { timeout: 60_000 });
-
-/** A proxy that refuses connections while `isDown`, and holds back the requests of those that `hold` selects by number. */
-async function proxyTo({ port }) {
-  const [waiting, sockets] = [[], []];
-  let isHeld = () => false;
-  const server = createServer((socket) => {
-    if (proxy.isDown) return socket.destroy();
-    const [number, upstream] = [sockets.push(socket), connect(port, "127.0.0.1")];
-    socket.on("data", (bytes) => (isHeld(number) ? waiting.push(() => upstream.write(bytes)) : upstream.write(bytes)));
-    socket.on("error", () => undefined).on("close", () => upstream.destroy());
-    upstream.on("error", () => socket.destroy()).pipe(socket);
-  });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  onTestFinished(() => {
-    server.close();
-  });
-  const proxy = {
-    url: `ws://127.0.0.1:${server.address().port}`,
-    isDown: false,
-    hold: (selects = () => true) => {
-      isHeld = selects;
-    },
-    release() {
-      isHeld = () => false;
-      for (const send of waiting.splice(0)) send();
-    },
-  };
-  return proxy;
-}
 
 async function join(prefix, options) {
   const notes = await workspace(prefix, {

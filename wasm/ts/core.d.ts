@@ -201,33 +201,40 @@ export function wipeStored(setup: Setup): Promise<void>;
 
 /** Receives a workspace's events. The module calls it synchronously, so it must not throw or call the workspace. */
 export interface WorkspaceSink {
-  /** The listing, the status or the queue of downloads may have changed. */
-  wake(): void;
+  /** The listing or the status may have changed. */
+  statusChanged(): void;
   entry(name: string, state: string, change: string | undefined): void;
-  /** A local copy has changed, in this tab or another. */
-  written(name: string): void;
-  /** Whether {@link closing} needs a document's content, or `undefined` if it need not be called for the document. */
-  needsCopy(name: string): boolean | undefined;
-  /** A stored document is about to leave memory. */
-  closing(copy: CopyInfo): void;
+  /** A local copy has changed, in this tab or another. Without a name, any copy may have appeared or disappeared. */
+  written(name: string | undefined): void;
+  /** Whether the description of a copy must have its content. */
+  readonly needsContent: boolean;
+  /** A changed document is about to leave memory. A draft was never open, so its summary has not been shown yet. */
+  closing(copy: CopyInfo, isDraft: boolean): void;
+  /** The following are the methods of `Index` in the driver. */
+  update(names: string[] | undefined): Promise<void>;
+  storeDownloads(): Promise<boolean>;
+  storeCaches(withListing: boolean): Promise<void>;
+  /** 0 withdraws, 1 waits for the lock, 2 steals it. */
+  compete(candidacy: 0 | 1 | 2): boolean;
+  readonly hasTransfers: boolean;
   /** This tab has kept a copy of a document that a relay has expired. */
   expired(name: string): void;
-  /** Any local copy may have appeared or disappeared. */
-  rescan(): void;
   /** Decodes the document snapshot of this length from the shared buffer. */
   content(length: number): unknown;
   error(error: unknown, isFatal?: boolean): void;
 }
 
-export type WorkspaceAction = "store" | "open" | "read" | "edit" | "delete" | "discard" | "restore" | "recover";
+export type WorkspaceAction = "store" | "open" | "read" | "edit" | "create" | "delete" | "discard" | "restore" | "recover";
 export type StorageWrite = [key: unknown, value: unknown];
 /** A local copy. It has no `indexKey` if it is open and not stored. */
-export type CopyInfo = [name: string, indexKey: unknown, marker: string, version: Uint8Array, bytes: number, content: unknown];
+export type CopyInfo = [name: string, indexKey: unknown, marker: string, version: Uint8Array, bytes: number, content: unknown, hasRemovals: boolean];
 
 export interface RawWorkspaceStatus extends Pick<Status, "state" | "refusal" | "persistent"> {
   /** Whether a relay is connected and its listing is current. */
   readonly listed: boolean;
-  /** The number of documents to download. */
+  readonly loaded: boolean;
+  readonly leader: boolean;
+  /** The number of documents that this tab or the leader has yet to download. */
   readonly pending: number;
   /** Whether this device may have stored documents that cannot be read yet. */
   readonly unreadable: boolean;
@@ -252,7 +259,7 @@ export function openWorkspace(prefix: string, setup: Setup, sink: WorkspaceSink)
 /** Documented in `src/bindings/workspace.rs`. */
 export class RawWorkspace {
   private constructor();
-  attach(): Promise<boolean>;
+  load(expectsMemory: boolean): Promise<void>;
   client(): RawClient;
   owner(): string | undefined;
   references(name: string): Promise<[sha256: string, size: number, key?: string][]>;
@@ -265,8 +272,9 @@ export class RawWorkspace {
   inspect(name: string, withContent: boolean): Promise<CopyInfo | undefined>;
   takeFetched(withContent: boolean, writes: StorageWrite[]): CopyInfo | undefined;
   storeUpdates(max: number, withContent: boolean): Promise<CopyInfo[]> | undefined;
-  setBulkEdits(count: number): void;
-  listingRecord(): StorageWrite;
+  markDirty(name: string): void;
+  isDirty(name: string): boolean;
+  call(names: string[], isWrite: boolean): RawCall;
   fence(): unknown;
   write(writes: StorageWrite[], fence: unknown): Promise<void>;
   setStored(name: string, version: Uint8Array, isNew: boolean): void;
@@ -275,18 +283,41 @@ export class RawWorkspace {
   expiredNames(): Promise<string[]>;
   start(): void;
   emitEntries(all: boolean): void;
-  setLeading(isLeading: boolean, keepsAll: boolean): void;
+  runLoop(keepsAll: boolean): void;
+  onLock(isHeld: boolean): void;
+  wake(): void;
   status(): RawWorkspaceStatus;
-  observeOutbox(): Promise<void>;
   outcome(): RawOutcome;
-  syncState(isIndexing: boolean, hasTransfers: boolean): SyncState;
+  syncState(): SyncState;
+  synced(): Promise<SyncState>;
   unsentCount(): number;
-  upload(): void;
   token(): string | undefined;
   setLogin(login: Login): void;
   setTokenProvider(provider: () => Promise<Login>): void;
   setOffline(off: boolean): void;
-  close(): void;
+  isInFunction(): boolean;
+  finish(): Promise<void>;
+}
+
+/** The app's side of a bulk edit; see `Editor` in the driver. */
+export interface RawEditor {
+  wants(name: string): boolean;
+  pause(): Promise<void> | undefined;
+  /** Returns the sink of a draft. `edit` follows at once, unless the document must be opened after all. */
+  begin(name: string): Sink | undefined;
+  edit(draft: RawDocument): void;
+  /** It must not reject. */
+  editOpen(name: string): Promise<void>;
+  ended(name: string, failure: unknown): void;
+}
+
+/** Documented in `src/bindings/workspace.rs`. */
+export class RawCall {
+  private constructor();
+  turn(): Promise<void> | undefined;
+  update(editor: RawEditor): Promise<void> | undefined;
+  countFunction(hasBegun: boolean): void;
+  end(): void;
 }
 
 /** 0 map, 1 list, 2 text, 3 set, 4 counter, 5 tree. */
@@ -307,6 +338,8 @@ export class RawDocument {
   owner(): string | undefined;
   revision(): string | undefined;
   storeView(value: unknown): void;
+  staysDraft(): boolean;
+  keepOpen(): void;
   hasWrittenHashes(commits: boolean): boolean;
   takeMergedHashes(): boolean;
   references(): [sha256: string, size: number, key?: string][];

@@ -449,6 +449,16 @@ export class DocumentFace implements Doc {
     if (this.#session.closed && !this.#session.isDestroyed && !this.#hasFailed) await this.#session.attachments?.finishUploads();
   }
 
+  /** Ends a draft, which the module stores without having opened it. */
+  endDraft(closed: DriftwoodError): void {
+    for (const watcher of editWatchers) watcher.closing(this);
+    this.#session.closed = true;
+    this.#forget();
+    this.#unwatch();
+    this.#session.status.end(closed);
+    this.ended();
+  }
+
   /** The last holder has let go. */
   async end(): Promise<void> {
     for (const watcher of editWatchers) watcher.closing(this);

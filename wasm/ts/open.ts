@@ -1,6 +1,6 @@
 import { attachmentHooks } from "./attachment-hooks.js";
 import { checkedCharacters, checkedFunction, checkedNamespace, checkedText, checkOptions } from "./check.js";
-import { type Login, openWith, type Setup, type Sink } from "./core.js";
+import { type Login, openWith, type RawDocument, type Setup, type Sink } from "./core.js";
 import { DocumentFace } from "./document.js";
 import { prepareEncryption } from "./encryption-hooks.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
@@ -26,7 +26,7 @@ interface Holding {
   /** The token function, if the document was opened before that function had returned a token. */
   readonly unanswered: object | undefined;
   isOpen?: true;
-  readonly document: Promise<DocumentFace>;
+  document: Promise<DocumentFace>;
   holders: number;
   ending?: Promise<void>;
 }
@@ -62,6 +62,8 @@ const UNANSWERED_MAX = 8;
 /** Identifies the documents that one `wipe` covers. */
 const databaseOf = ({ namespace, adapter }: Setup): string => JSON.stringify([namespace, adapter]);
 
+const routeOf = ({ namespace, relays, adapter, memory, scope }: Setup): string => JSON.stringify([namespace, relays, adapter, memory, scope]);
+
 const allHoldings = (): Holding[] => [...holdings.values()].flat();
 
 /** Opens a document; see `open` in the package's entry. A workspace passes its own token function and scope. */
@@ -85,7 +87,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
     [login, provider, lateLogin] = [await lateLogin, undefined, undefined];
   }
 
-  const [route, identity] = [JSON.stringify([namespace, relays, storage, scope]), login?.identity ?? (provider === undefined ? "" : undefined)];
+  const [route, identity] = [routeOf({ namespace, relays, scope, ...storage }), login?.identity ?? (provider === undefined ? "" : undefined)];
   const database = databaseOf({ namespace, ...storage });
   const held = () => {
     const routed = holdings.get(name)?.filter((other) => other.route === route);
@@ -162,6 +164,16 @@ async function begin(holding: Holding, setup: Setup): Promise<DocumentFace> {
     early.push(["error", "NO_WEBSOCKET", "globalThis.WebSocket is missing; use Node 22 or later, or assign the WebSocket of the ws package"]);
   }
   if (holding.identity !== undefined) holding.identity = setup.login?.identity ?? "";
+  const { sink, faceOf } = sinkOf(holding, early);
+  const raw = await guardedAsync(() => openWith(holding.name, setup, sink));
+  // The connection may already have had a token, or have received one meanwhile.
+  const token = holding.identity === undefined ? raw.client().info()?.token : undefined;
+  if (token !== undefined) holding.identity = parseToken(token).identity;
+  return faceOf(raw, setup);
+}
+
+/** The receiver of a document's events, and the function that builds the document once the module has loaded it. */
+function sinkOf(holding: Holding, early: Parameters<Sink["tell"]>[]): { sink: Sink; faceOf: (raw: RawDocument, setup: Setup) => DocumentFace } {
   let document: DocumentFace | undefined;
   let open: Holding | undefined = holding;
   const sink: Sink = {
@@ -176,15 +188,46 @@ async function begin(holding: Holding, setup: Setup): Promise<DocumentFace> {
     // What comes while it is opened is told afterwards.
     listens: () => document?.listens ?? 2,
   };
-  const { name } = holding;
-  const raw = await guardedAsync(() => openWith(name, setup, sink));
-  holding.isOpen = true;
-  // The connection may already have had a token, or have received one meanwhile.
-  const token = holding.identity === undefined ? raw.client().info()?.token : undefined;
-  if (token !== undefined) holding.identity = parseToken(token).identity;
   // The module holds the sink for as long as somebody holds the document: one that led back to it would keep both for ever.
   const ended = () => { document = open = undefined; };
-  return (document = new DocumentFace(name, raw, early, () => release(open), ended, setup.adapter !== undefined));
+  const faceOf = (raw: RawDocument, { adapter }: Setup): DocumentFace => {
+    const self = open as Holding;
+    self.isOpen = true;
+    return (document = new DocumentFace(self.name, raw, early, () => release(open), ended, adapter !== undefined));
+  };
+  return { sink, faceOf };
+}
+
+/** A document that a workspace edits without opening it. Calls of `open` share it from {@link load} until it is dropped or closed. */
+export interface Draft {
+  readonly sink: Sink;
+  load(raw: RawDocument): DocumentFace;
+  /** Forgets the draft, unless another call is opening or closing it. Returns whether it did. */
+  drop(): boolean;
+}
+
+/** Returns a function that begins a draft, unless the document is open or being removed. `identity` is that of the connection's token. */
+export function drafts(setup: Setup): (name: string, identity: string | undefined) => Draft | undefined {
+  const [database, route] = [databaseOf(setup), routeOf(setup)];
+  return (name, identity) => {
+    if (holdings.get(name)?.some((other) => other.database === database) || removals.size > 0) return undefined;
+    const holding = { name, database, route, identity, holders: 1, unanswered: undefined } as Holding;
+    const { sink, faceOf } = sinkOf(holding, []);
+    return {
+      sink,
+      load(raw) {
+        const document = faceOf(raw, setup);
+        holding.document = Promise.resolve(document);
+        holdings.set(name, [...(holdings.get(name) ?? []), holding]);
+        return document;
+      },
+      drop() {
+        const isAlone = holding.holders === 1 && holding.ending === undefined;
+        if (isAlone) forget(holding);
+        return isAlone;
+      },
+    };
+  };
 }
 
 /** A connection has a token with another identity. Opening one of its documents with that token gives the same `Doc`. */
@@ -204,13 +247,15 @@ async function release(holding: Holding | undefined): Promise<void> {
 
 async function closeForAll(holding: Holding | undefined): Promise<void> {
   if (holding === undefined) return;
-  holding.ending ??= holding.document.then((document) => document.end()).finally(() => {
-    countUnanswered(holding, -1);
-    const others = holdings.get(holding.name)?.filter((other) => other !== holding) ?? [];
-    if (others.length > 0) holdings.set(holding.name, others);
-    else holdings.delete(holding.name);
-  });
+  holding.ending ??= holding.document.then((document) => document.end()).finally(() => forget(holding));
   await holding.ending;
+}
+
+function forget(holding: Holding): void {
+  countUnanswered(holding, -1);
+  const others = holdings.get(holding.name)?.filter((other) => other !== holding) ?? [];
+  if (others.length > 0) holdings.set(holding.name, others);
+  else holdings.delete(holding.name);
 }
 
 /** Closes one document of a namespace, or all of them, and runs `remove`. Calls of `open` wait until it has finished. */

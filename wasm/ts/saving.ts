@@ -77,6 +77,7 @@ export class Saving {
 
   /** A change can refer to any file that was attached before it, so it waits for those too. */
   async #wait(level: Level, writer: number, place: number, isSaved: (level: number) => boolean, options?: SavedOptions): Promise<void> {
+    this.session.isAwaited = true;
     // `levels.map(write.saved)` passes an index.
     if (typeof options === "object") checkOptions("saved", options, ["rejectOnRefusal"]);
     // Asking the module commits the transaction, which its schema may still refuse.

@@ -53,6 +53,8 @@ export class Session {
   name = "";
   /** Whether `destroy` or `wipe` has closed the document, and removes its copy. */
   isDestroyed = false;
+  /** Whether the app has asked to wait for a save or a sync. A draft must then be opened. */
+  isAwaited = false;
   attachments: DocumentAttachments | undefined;
   /** Enforces the document's schema, if it has one. */
   guard: Guard | undefined;

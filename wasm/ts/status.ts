@@ -61,6 +61,7 @@ export class StatusTracker {
   }
 
   synced(): Promise<void> {
+    this.#session.isAwaited = true;
     const isConfirmed = (): boolean => !this.#session.ask((raw) => raw.client().liveness());
     return this.#until((status) => (status.synced && isConfirmed()) || (refusalOf(status) ?? false));
   }

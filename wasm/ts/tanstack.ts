@@ -91,7 +91,11 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
   ];
   const idsOf = (names: readonly string[]): string[] => names.map((name) => name.slice(prefix.length));
 
-  const { summarize, summary = (name: string) => workspace.summaries().get(name) } = internals.get(workspace) ?? {};
+  const {
+    summarize,
+    summary = (name: string) => workspace.summaries().get(name),
+    isLive = (name: string) => workspace.has(name),
+  } = internals.get(workspace) ?? {};
 
   const write = (doc: Doc, mutation: Mutation, wasRefused: boolean): void =>
     inRow(mutation.key, () => {
@@ -103,7 +107,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
         Object.keys(doc.toJSON()).some((name) => name !== root) &&
         !rowOf(record) &&
         summaryOf({ [root]: record }) !== undefined;
-      writeRecord({ map: doc.map(root), isLive: workspace.has(doc.name), rowOf, hides }, mutation, kinds);
+      writeRecord({ map: doc.map(root), isLive: isLive(doc.name), rowOf, hides }, mutation, kinds);
     });
 
   const writeAll = async (mutations: readonly Mutation[], written: (mutation: Mutation) => void): Promise<void> => {
@@ -119,7 +123,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
       doc.version().length === 1 &&
       doc.status.state !== "local" &&
       (deleted ??= new Set(workspace.deletedNames())).has(doc.name);
-    const { updated, failed } = await workspace.update<DocSnapshot>(edits.keys(), (doc, name) => {
+    const updating = workspace.update<DocSnapshot>(edits.keys(), (doc, name) => {
       const mutation = edits.get(name) as Mutation;
       const edit = (): void => {
         write(doc, mutation, forbidden.has(name));
@@ -127,13 +131,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
       };
       return isMissing(doc) ? downloaded(doc).then(edit) : edit();
     });
-    // Inserting the unchanged row of a deleted document writes nothing.
-    await forEachLimited(
-      updated.filter((name) => edits.get(name)?.type === "insert" && !workspace.has(name)),
-      OPEN_MAX,
-      (name) => workspace.restore(name),
-    );
-    await forEachLimited(
+    const deleting = forEachLimited(
       mutations.filter(({ type }) => type === "delete"),
       OPEN_MAX,
       async (mutation) => {
@@ -141,6 +139,14 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
         written(mutation);
       },
     );
+    const [{ updated, failed }] = await Promise.all([updating, deleting.catch(() => undefined)]);
+    // Inserting the unchanged row of a deleted document writes nothing.
+    await forEachLimited(
+      updated.filter((name) => edits.get(name)?.type === "insert" && !isLive(name)),
+      OPEN_MAX,
+      (name) => workspace.restore(name),
+    );
+    await deleting;
     if (failed[0] !== undefined) throw failed[0].error;
   };
 

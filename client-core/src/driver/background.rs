@@ -4,7 +4,7 @@ use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Level};
 
-use super::io::{Content as _, Shell};
+use super::io::{Content as _, HostEvent, Shell, Stage};
 use super::{Document, Driver, Error, Follow};
 use crate::client::Core;
 use crate::outbox::OutboxEntry;
@@ -15,9 +15,9 @@ impl<S: Shell> Driver<S> {
     /// Answers [`Command::ReadOutbox`](crate::Command::ReadOutbox).
     pub(super) fn read_outbox(&self) {
         let client = self.retain();
-        client.on_upload_round();
+        client.on(HostEvent::UploadRound);
         self.spawn(async move {
-            let entries = client.outbox_entries().await;
+            let entries = client.outbox_entries(true).await;
             let mut open = BTreeMap::<_, (_, usize)>::new();
             for document in entries
                 .iter()
@@ -46,7 +46,7 @@ impl<S: Shell> Driver<S> {
 
     /// Reads the outbox, which other tabs change too, for the status of the workspaces. It starts no upload.
     pub async fn observe_outbox(&self) {
-        let entries = self.outbox_entries().await;
+        let entries = self.outbox_entries(false).await;
         self.core_mut().outbox_observed(entries);
     }
 
@@ -58,19 +58,24 @@ impl<S: Shell> Driver<S> {
         for document in self.documents().iter().filter(|it| it.has_unsent()) {
             names.push(document.name.clone());
         }
+        names.extend(self.batches.edited());
         names.extend(self.core().doubted().cloned());
         names
     }
 
-    /// Reads the outbox entries that this client may upload.
-    async fn outbox_entries(&self) -> Vec<OutboxEntry> {
+    /// Reads the outbox entries that this client may upload. A round takes over the batches of other clients.
+    async fn outbox_entries(&self, is_round: bool) -> Vec<OutboxEntry> {
         let (shell, owner) = (self.shell(), self.setup.borrow().owner());
         let mut entries = Vec::new();
         if shell.is_connected() && self.options.has_outbox() {
             self.commit_unless_failing();
             match shell.read_outbox(owner.clone()).await {
-                Ok(stored) => {
-                    entries = stored;
+                Ok(mut rows) => {
+                    rows.retain(|it| !self.batches.is_own(it));
+                    if is_round && owner == self.setup.borrow().owner() {
+                        self.split_batches(&rows);
+                    }
+                    entries.extend(rows.into_iter().map(|it| (it.name, it.destination)));
                     if self.storage.hides_unsent.take() {
                         self.update(Core::storage_readable);
                     }
@@ -103,8 +108,8 @@ impl<S: Shell> Driver<S> {
         // copy that is loaded here.
         self.core_mut().acquire(&name, goal);
         self.spawn(async move {
-            match client.find_or_open(&name).await {
-                Ok((document, true)) if document.is_unwanted() => document.close_background(),
+            match client.upload_or_open(&name).await {
+                Ok(Some(document)) if document.is_unwanted() => document.close_background(),
                 Ok(_) => {}
                 Err(error) => client.fail(&name, goal, error),
             }
@@ -230,7 +235,7 @@ impl<S: Shell> Document<S> {
             self.keep_in_memory();
         }
         self.remember_ids();
-        self.content().on_closing();
+        self.content().on(Stage::Closing);
         self.detach();
         self.client.wake_workspaces();
     }

@@ -2,7 +2,7 @@
 
 use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, ProtocolError};
 
-use super::io::{Content as _, Event, Shell, Write};
+use super::io::{Content as _, Event, HostEvent, Record, Shell, Stage, Write};
 use super::{Driver, Error};
 use crate::command::{Command, Notice};
 use crate::problem::Impact;
@@ -86,7 +86,8 @@ impl<S: Shell> Driver<S> {
             Command::StoreComparison(state) => {
                 if shell.is_connected() {
                     self.store_acks();
-                    shell.store_comparison(state);
+                    let owner = self.setup.borrow().owner();
+                    shell.store_record(owner, Record::Comparison(state));
                 }
             }
             Command::ReadClock => self.core_mut().clock_read(shell.now(), shell.system_time()),
@@ -96,7 +97,7 @@ impl<S: Shell> Driver<S> {
             }
             Command::Notify(notice) => {
                 self.act_on(&notice);
-                shell.on_notice(notice);
+                shell.on(HostEvent::Notice(notice));
             }
         }
     }
@@ -124,9 +125,9 @@ impl<S: Shell> Driver<S> {
                 };
                 if self.relay_of(*link).is_some() {
                     document.has_synced.set(true);
-                    document.on_synced();
+                    document.on(Stage::Synced);
                     document.verify_leased_id();
-                    document.store_origin_soon();
+                    document.store_origin();
                 }
                 document.emit(Event::Status);
             }
@@ -144,6 +145,9 @@ impl<S: Shell> Driver<S> {
             Notice::Workspace => self.wake_workspaces(),
             Notice::Event(NodeEvent::Lent { document, last }) => self.on_lent(document, *last),
             Notice::Event(NodeEvent::RelayVersion { document, .. }) => self.repeat_report(document),
+            Notice::Event(NodeEvent::Uploaded { ticket, documents }) => {
+                self.batches.on_answer(*ticket, documents);
+            }
             Notice::Event(NodeEvent::Liveness) => self.emit_all(&Event::Status),
             Notice::Event(NodeEvent::LoginAccepted { link }) if self.options.confirms_refusals => {
                 self.on_login_accepted(*link);
@@ -201,7 +205,7 @@ impl<S: Shell> Driver<S> {
                 self.core_mut().forget_acks(&document.name);
                 document.on_acks_withdrawn();
             } else if error.code == ErrorCode::Purged
-                && !document.is_background
+                && !document.is_background()
                 && document.has_unsent()
             {
                 // A sibling tab may have stored an acknowledgement that this tab has missed.

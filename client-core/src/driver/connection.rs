@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use driftwood_sync::{Denial, ErrorCode, Input, LinkId, LinkKind, Liveness, ProtocolError, Time};
 
-use super::io::{Event, Shell};
+use super::io::{Event, HostEvent, Shell};
 use super::Driver;
 
 /// How long after a refused login the token function gets to supply a valid token, before the relay counts as unreachable.
@@ -44,6 +44,8 @@ pub(super) struct Connection<E> {
     pub(super) tolerates_refusal: Cell<bool>,
     /// When a login was first refused, since a relay last accepted one.
     refused_since: Cell<Option<Time>>,
+    /// When the state last became [`State::Connecting`].
+    pub(super) connecting_since: Cell<Time>,
     /// The state and the number of peers that the app was last told.
     reported: Cell<Option<(State, usize)>>,
 }
@@ -61,6 +63,7 @@ impl<E> Connection<E> {
             is_switched_off: Cell::new(false),
             tolerates_refusal: Cell::new(false),
             refused_since: Cell::new(None),
+            connecting_since: Cell::default(),
             reported: Cell::new(None),
         }
     }
@@ -76,7 +79,7 @@ impl<S: Shell> Driver<S> {
             (relay.link, relay.has_accepted, kind) = (Some(link), false, LinkKind::Up);
         } else {
             for name in &self.storage.unannounced.take() {
-                self.shell().on_written(name);
+                self.shell().on(HostEvent::Written(name));
             }
         }
         self.input(Input::Connected { link, kind });
@@ -280,6 +283,10 @@ impl<S: Shell> Driver<S> {
         let before = self.connection.reported.replace(Some(connectivity));
         if before == Some(connectivity) {
             return;
+        }
+        if connectivity.0 == State::Connecting && before.is_none_or(|it| it.0 != State::Connecting)
+        {
+            self.connection.connecting_since.set(self.shell().now());
         }
         self.emit_all(&Event::Status);
         if connectivity.0 == State::Online && before.is_none_or(|it| it.0 != State::Online) {

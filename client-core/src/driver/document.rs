@@ -7,6 +7,7 @@ use std::sync::Arc;
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, ErrorCode, Input, Level};
 
+use super::drafts::Draft;
 use super::io::{Content as _, Event, Shell};
 use super::{Owner, State};
 use crate::account::Destination;
@@ -28,7 +29,9 @@ pub struct Document<S: Shell> {
     pub ids: RefCell<Identity>,
     content: Weak<S::Content>,
     /// Whether the document is open without a [`Shell::Handle`].
-    pub(super) is_background: bool,
+    pub(super) is_background: Cell<bool>,
+    /// What opening the document needs, until it is opened.
+    pub(super) draft: RefCell<Option<Draft>>,
     pub(super) is_open: Cell<bool>,
     /// The core's progress when the document was closed.
     pub(super) last_progress: RefCell<Progress>,
@@ -95,7 +98,8 @@ impl<S: Shell> Document<S> {
             persistent: Cell::new(true),
             ids: RefCell::new(ids),
             content,
-            is_background,
+            is_background: Cell::new(is_background),
+            draft: RefCell::default(),
             is_open: Cell::new(false),
             last_progress: RefCell::default(),
             remembers_ids: Cell::new(true),
@@ -123,7 +127,7 @@ impl<S: Shell> Document<S> {
 
     /// Returns whether the document is open only for the client's own work.
     pub fn is_background(&self) -> bool {
-        self.is_background
+        self.is_background.get()
     }
 
     /// Returns whether the document has a stored copy that the client can write to.
@@ -155,6 +159,9 @@ impl<S: Shell> Document<S> {
 
     /// Passes a local delta to the protocol, which stores and then sends it.
     pub fn submit_local(&self, delta: Arc<[u8]>) {
+        if let Some(draft) = &mut *self.draft.borrow_mut() {
+            return draft.deltas.push(delta);
+        }
         let document = self.name.clone();
         self.client.input(Input::Local { document, delta });
     }

@@ -7,7 +7,7 @@ use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Level};
 
-use super::io::{Content as _, Event, Shell};
+use super::io::{Content as _, Event, Shell, Stage};
 use super::{Document, Driver, Lease, Removal};
 use crate::client::Core;
 
@@ -44,7 +44,9 @@ pub(super) struct StorageState<S: Shell> {
     /// The documents that were stored while no other tab was linked, since the first suspension.
     pub(super) unannounced: RefCell<BTreeSet<DocumentName>>,
     /// The number of writes that have ever failed.
-    failures: Cell<u32>,
+    pub(super) failures: Cell<u32>,
+    /// The number of removals that the client has applied.
+    pub(super) removals: Cell<u32>,
     /// The delay before the last failed write is repeated.
     retry_delay: Cell<Duration>,
     pub(super) lease: RefCell<Option<Lease<S::Lock>>>,
@@ -61,6 +63,7 @@ impl<S: Shell> Default for StorageState<S> {
             unread: RefCell::default(),
             unannounced: RefCell::default(),
             failures: Cell::default(),
+            removals: Cell::default(),
             retry_delay: Cell::default(),
             lease: RefCell::default(),
             expired_lease: RefCell::default(),
@@ -85,6 +88,9 @@ impl<S: Shell> Driver<S> {
 
     /// Handles a report of the shell's storage.
     pub fn on_storage_event(&self, event: StorageEvent<'_, S::Error>) {
+        if !matches!(event, StorageEvent::Flushed(_) | StorageEvent::Removed(_)) {
+            self.open_drafts();
+        }
         match event {
             StorageEvent::Flushed(versions) => {
                 for (name, version) in versions {
@@ -153,6 +159,7 @@ impl<S: Shell> Driver<S> {
         if self.lifetime.suspensions.get() > 0 && !self.has_tab_link() {
             self.storage.unannounced.borrow_mut().insert(name.clone());
         }
+        self.on_draft_flushed(name, version);
         // A background document can close before the changes that it received are stored.
         let Some(document) = self.document(name) else {
             return self.core_mut().stored_after_closing(name);
@@ -177,7 +184,7 @@ impl<S: Shell> Driver<S> {
         self.core_mut().stored(name, &version);
         document.emit(Event::Status);
         self.pump();
-        document.on_stored();
+        document.on(Stage::Stored);
     }
 
     /// Rereads a document that another client has stored without sending its changes.
@@ -203,11 +210,11 @@ impl<S: Shell> Document<S> {
             return false;
         }
         let owner = self.owner.borrow().clone();
-        let Ok(copy) = client.read(&self.name, owner).await else {
+        let Ok(mut copy) = client.read(&self.name, owner).await else {
             return false;
         };
         let replica = self.ids.borrow().current();
-        let Ok(decoded) = client.decode(replica, copy.records) else {
+        let Ok(decoded) = client.decode(replica, std::mem::take(&mut copy.records)) else {
             return false;
         };
         let is_merged = self.is_open() && self.content().merge_decoded(decoded.content).is_ok();
@@ -215,13 +222,17 @@ impl<S: Shell> Document<S> {
             if !decoded.version.is_empty() {
                 self.has_metadata.set(true);
             }
-            if let Some((acks, _)) = &copy.metadata {
+            if copy.metadata.is_some() {
+                let acks = &copy.acks(&decoded.version);
                 client.core_mut().adopt_acks_if_purged(&self.name, acks);
                 if !copy.outbox.is_empty() {
                     self.follow_withdrawal(acks, &decoded.version);
                 }
             }
-            self.inherit_outbox(copy.outbox, &decoded.version);
+            if !copy.is_received() {
+                self.inherit_outbox(copy.outbox);
+                self.mark_stored_unsent(&decoded.version);
+            }
             self.store_acks();
             client.flushed(&self.name, &decoded.version);
         }

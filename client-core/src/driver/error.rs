@@ -23,6 +23,10 @@ pub enum Error<E> {
     WorkspaceClosed,
     /// The document must be downloaded first, and no relay is connected.
     NotDownloaded(DocumentName),
+    /// The document must be downloaded first, and the relay does not answer.
+    NoAnswer(DocumentName),
+    /// The document cannot be restored, because it was discarded or has expired.
+    Discarded(DocumentName),
     /// The user may not change the document.
     Forbidden(DocumentName),
     /// The stored copy cannot be read.

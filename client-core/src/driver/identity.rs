@@ -6,7 +6,7 @@ use std::rc::Rc;
 use driftwood_crdt::{Dot, ReplicaId};
 use driftwood_sync::DocumentName;
 
-use super::io::{Content as _, Shell};
+use super::io::{Content as _, HostEvent, Shell};
 use super::{Document, Driver};
 use crate::identity::{salted, Verdict};
 
@@ -121,7 +121,7 @@ impl<S: Shell> Driver<S> {
         self.spawn(async move {
             client.retire(lease.replica).await;
             client.renew_lease(None).await;
-            client.on_lease_replaced(forked);
+            client.on(HostEvent::LeaseReplaced(forked));
         });
     }
 
@@ -222,7 +222,7 @@ impl<S: Shell> Document<S> {
     pub fn pin_id(&self) {
         let (client, content) = (&self.client, self.content());
         let fresh = || client.random_id();
-        let has_changed = self.is_open()
+        let has_changed = (self.is_open() || self.is_draft())
             && (self.ids.borrow_mut()).pin(client.leased_id(), &content.version(), &fresh);
         if has_changed {
             self.announce();

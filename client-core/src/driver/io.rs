@@ -18,7 +18,7 @@ use driftwood_sync::{
     WorkspaceEntry,
 };
 
-use super::{Document, Driver, Error, Lease, Login, Owner};
+use super::{Document, Driver, Error, Lease, Login, Owner, Workspace};
 use crate::account::Destination;
 use crate::command::Notice;
 use crate::comparison_state::ComparisonState;
@@ -32,8 +32,8 @@ pub trait Shell: Network + Storage + Deref<Target = Driver<Self>> {
     type Content: Content<Self>;
     /// The app's end of a document that it has opened.
     type Handle;
-    /// The receiver of a workspace's events.
-    type Listener: Listener<Self::Error>;
+    /// The app's end of a workspace.
+    type Index: Index<Self>;
 
     /// Builds an open document around the driver's state. It must not call the driver.
     fn create(
@@ -75,23 +75,26 @@ pub trait Host: Sized + 'static {
     /// Calls that function. `None` means that its answer is reported elsewhere.
     async fn request_login(&self) -> Result<Option<Login>, Self::Error>;
 
-    /// Receives each notice of the core, after the driver has acted on it.
-    fn on_notice(&self, notice: Notice);
+    /// Notifies the shell.
+    fn on(&self, event: HostEvent<'_>);
+}
 
-    /// Called when the client retries its uploads, so that those of attachments are retried too.
-    fn on_upload_round(&self) {}
-
-    /// Called when the stored copy of a document has changed.
-    fn on_written(&self, name: &DocumentName) {}
-
-    /// Called after each change while the client is suspended.
-    fn on_suspended_change(&self) {}
-
-    /// Called when all documents have moved to another replica ID. `forked` is the document that showed a fork.
-    fn on_lease_replaced(&self, forked: Option<DocumentName>) {}
-
-    /// Called when the client has shut down.
-    fn on_end(&self) {}
+/// A notification for the shell.
+pub enum HostEvent<'a> {
+    /// A notice of the core, after the driver has acted on it.
+    Notice(Notice),
+    /// The client retries its uploads, so those of attachments are due too.
+    UploadRound,
+    /// The stored copy of a document has changed.
+    Written(&'a DocumentName),
+    /// A closed document was edited, so a sibling tab that has it open must reread it.
+    EditedClosed(&'a DocumentName),
+    /// Something has changed while the client is suspended.
+    SuspendedChange,
+    /// All documents have moved to another replica ID. The name is that of the document that showed a fork.
+    LeaseReplaced(Option<DocumentName>),
+    /// The client has shut down.
+    End,
 }
 
 /// The links to relays and sibling tabs. A relay is identified by its index in [`Setup::relays`](super::Setup::relays).
@@ -135,12 +138,55 @@ pub struct StoredCopy<R> {
     pub exists: bool,
     /// The acknowledgements and the salt, unless they are missing or damaged.
     pub metadata: Option<(Acks, u64)>,
-    /// The outbox entries, with their keys.
+    /// The digest in the last write, if that was a [`Write::Receipt`].
+    pub receipt: Option<u64>,
+    /// The size of the records.
+    pub bytes: usize,
+    /// The outbox entries with their keys, including the [batches](Record::Batch) that list the document.
     pub outbox: Vec<(Rc<str>, Destination)>,
     /// The relays that the copy was last synced with.
     pub origin: Option<Destination>,
     /// The content, for [`Storage::decode`].
     pub records: R,
+}
+
+impl<R> StoredCopy<R> {
+    /// Returns the acknowledgements of a copy that has this version.
+    pub fn acks(&self, version: &VersionVector) -> Acks {
+        let mut acks = self.metadata.clone().unwrap_or_default().0;
+        if self.outbox.is_empty() && self.receipt.is_some_and(|it| it == version.digest()) {
+            acks.relay.merge(version);
+        }
+        acks
+    }
+
+    /// Returns whether every unacknowledged change has come from a relay. Once a copy has an origin, each other change is stored with
+    /// an outbox entry, or by a client without a relay that marks the origin.
+    pub(super) fn is_received(&self) -> bool {
+        let is_unmarked = |it: &Destination| !it.is_local() && it.grants.is_empty();
+        self.outbox.is_empty() && self.origin.as_ref().is_some_and(is_unmarked)
+    }
+}
+
+/// A document that the stored outbox lists.
+pub struct OutboxRow {
+    /// The document.
+    pub name: DocumentName,
+    /// Where its changes go.
+    pub destination: Destination,
+    /// The owner and the key of the [batch](Record::Batch) that lists it, unless it has an entry of its own.
+    pub batch: Option<(Owner, Rc<str>)>,
+}
+
+/// A write that needs no open document.
+pub enum Record<'a> {
+    /// The state of the comparison with the current user's relays.
+    Comparison(ComparisonState),
+    /// An outbox entry with its key.
+    Outbox(&'a DocumentName, &'a Rc<str>, &'a Destination),
+    /// One outbox entry for many documents, or with `None` its deletion. Released versions do not see it, so it should last only as long
+    /// as an upload.
+    Batch(&'a Rc<str>, Option<(&'a [DocumentName], &'a Destination)>),
 }
 
 /// The result of [`Storage::find`].
@@ -162,6 +208,8 @@ pub struct Decoded<D> {
     pub version: VersionVector,
     /// Whether some records could not be read.
     pub is_damaged: bool,
+    /// Whether the copy needs no repair or compaction, which only an open document does.
+    pub is_plain: bool,
 }
 
 /// The stored documents. Writes are queued with [`Content::store`], and become durable in order.
@@ -241,6 +289,15 @@ pub trait Storage: Host {
         Ok(self.find(name, owner).await?.own)
     }
 
+    /// Reads many copies of an owner in one transaction, after the queued writes. Few other copies lie between those of one run.
+    async fn read_all(
+        &self,
+        runs: &[Vec<DocumentName>],
+        owner: Owner,
+    ) -> Result<Vec<(DocumentName, StoredCopy<Self::Records>)>, Self::Error> {
+        Ok(Vec::new())
+    }
+
     /// Returns the copy that a workspace without storage keeps in memory.
     fn read_memory(&self, name: &DocumentName) -> StoredCopy<Self::Records> {
         StoredCopy::default()
@@ -288,10 +345,7 @@ pub trait Storage: Host {
     }
 
     /// Reads the outbox entries of a user and of the guest.
-    async fn read_outbox(
-        &self,
-        user: Owner,
-    ) -> Result<Vec<(DocumentName, Destination)>, Self::Error> {
+    async fn read_outbox(&self, user: Owner) -> Result<Vec<OutboxRow>, Self::Error> {
         Ok(Vec::new())
     }
 
@@ -303,8 +357,8 @@ pub trait Storage: Host {
     /// Reads the state of the comparison with the current user's relays.
     async fn read_comparison(&self) -> Result<Option<ComparisonState>, Self::Error>;
 
-    /// Queues that state.
-    fn store_comparison(&self, state: ComparisonState);
+    /// Queues a record for an owner.
+    fn store_record(&self, owner: Owner, record: Record<'_>);
 
     /// Lists the copies to compare; see [`Command::ListCopies`](crate::Command::ListCopies).
     async fn list_copies(
@@ -373,6 +427,9 @@ pub enum Write<'a> {
     },
     /// Writes the outbox entry with this key, or with `None` deletes it.
     Outbox(&'a Rc<str>, Option<&'a Destination>),
+    /// Follows the deltas of a copy that has just been read. A relay has the version with this digest once the outbox no longer lists
+    /// the document, so the acknowledgement needs no write of its own.
+    Receipt(u64),
     /// Writes [`StoredCopy::origin`].
     Origin(&'a Destination),
     /// Directs all further writes to the copy of the document's current owner.
@@ -396,6 +453,27 @@ pub enum Event<E> {
     Resetting,
     /// The token was replaced by one with this [`Login::identity`].
     Identity(String),
+}
+
+/// A point in the life of a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// It is about to sync, so other tabs must learn whose copy it is.
+    Syncing,
+    /// It has been opened, or has been connected to its stored copy.
+    Opened,
+    /// More changes are durable.
+    Stored,
+    /// It has a relay's changes.
+    Synced,
+    /// It is about to be closed in the ordinary way.
+    Closing,
+    /// It is about to be closed with changes that may not be stored.
+    ClosingUnstored,
+    /// It was edited without being opened, and the edits are durable.
+    DraftStored,
+    /// It has stopped syncing.
+    Detached,
 }
 
 /// Computes a change from a document's content. It is called once.
@@ -476,42 +554,67 @@ pub trait Content<S: Shell>: Deref<Target = Document<S>> + 'static {
     /// Notifies the app.
     fn emit(&self, event: Event<S::Error>);
 
-    /// Tells other tabs whose copy this is, before it syncs with them.
-    fn declare_owner(&self) {}
-
-    /// Called when the document has been opened, or has been connected to its stored copy.
-    fn on_opened(&self) {}
-
-    /// Called when more changes are durable.
-    fn on_stored(&self) {}
-
-    /// Called when the document has a relay's changes.
-    fn on_synced(&self) {}
-
-    /// Called before the document is closed in the ordinary way.
-    fn on_closing(&self) {}
-
-    /// Called before the document is closed with changes that may not be stored.
-    fn on_closing_unstored(&self) {}
-
-    /// Called when the document stops syncing.
-    fn on_detached(&self) {}
+    /// Notifies the shell.
+    fn on(&self, stage: Stage) {}
 }
 
-/// The receiver of a workspace's events. It must not call the driver.
-pub trait Listener<E>: 'static {
+/// A notification for the app's end of a workspace.
+pub enum WorkspaceEvent<'a, E> {
     /// The listing or the status may have changed.
-    fn wake(&self) {}
-
+    Status,
     /// An entry of the listing has changed.
-    fn entry(&self, entry: &WorkspaceEntry, change: Option<ChangeKind>);
+    Entry(&'a WorkspaceEntry, Option<ChangeKind>),
+    /// A local copy has changed, in this client or another. With `None`, any copy may have appeared or disappeared.
+    Written(Option<&'a str>),
+    /// An error has occurred.
+    Error(E),
+    /// An error has ended the workspace, which must now be closed.
+    Ended(E),
+}
 
-    /// The local copy of a document has changed, in this client or another.
-    fn written(&self, name: &str) {}
+/// A request about the lock of the tab that downloads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Candidacy {
+    /// Releases the lock, or stops waiting for it.
+    Withdraw,
+    /// Waits for the lock.
+    Queue,
+    /// Takes the lock from its holder, which then waits for it again.
+    Steal,
+}
 
-    /// Any local copy may have appeared or disappeared.
-    fn rescan(&self) {}
+/// The app's end of a workspace, with the rows that it derives from the local copies. [`Workspace::run_loop`] runs one of the
+/// asynchronous methods at a time, except for [`Self::store_caches`].
+pub trait Index<S: Shell>: 'static {
+    /// Notifies the app. It must not call the driver.
+    fn tell(&self, event: WorkspaceEvent<'_, S::Error>);
 
-    /// An error has occurred. After a fatal one the workspace must be closed.
-    fn error(&self, error: E, is_fatal: bool) {}
+    /// Updates the rows of some documents, or with `None` of all. It reports each version to [`Workspace::set_stored`].
+    async fn update(
+        &self,
+        workspace: &Workspace<S>,
+        names: Option<&[DocumentName]>,
+    ) -> Result<(), S::Error> {
+        Ok(())
+    }
+
+    /// Stores some of the waiting downloads, and returns whether there were any.
+    async fn store_downloads(&self, workspace: &Workspace<S>) -> Result<bool, S::Error> {
+        Ok(false)
+    }
+
+    /// Stores the shell's own caches, and the listing if that is asked for. Returns whether the listing was stored.
+    async fn store_caches(&self, workspace: &Workspace<S>, with_listing: bool) -> bool {
+        false
+    }
+
+    /// Replaces the previous request, and later reports to [`Workspace::on_lock`]. Returns `false` if there are no locks.
+    fn compete(&self, candidacy: Candidacy) -> bool {
+        false
+    }
+
+    /// Returns whether attachments are being transferred.
+    fn has_transfers(&self) -> bool {
+        false
+    }
 }

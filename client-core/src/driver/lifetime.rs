@@ -11,7 +11,7 @@ use std::time::Duration;
 use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::DocumentName;
 
-use super::io::{Content as _, Shell};
+use super::io::{Content as _, HostEvent, Shell};
 use super::{Driver, Lease};
 use crate::client::Core;
 
@@ -125,7 +125,7 @@ impl<S: Shell> Driver<S> {
         self.lifetime.has_ended.set(true);
         self.return_ids();
         self.disconnect_relays();
-        self.shell().on_end();
+        self.shell().on(HostEvent::End);
         self.process.end_scope(&self.setup.borrow());
         self.lifetime.is_suspended.set(true);
         self.schedule_timer();
@@ -135,6 +135,7 @@ impl<S: Shell> Driver<S> {
     /// Starts to store everything, stops writing under the leased ID, and disconnects from the relays.
     pub fn suspend(&self) {
         let (shell, lifetime) = (self.shell(), &self.lifetime);
+        self.open_drafts();
         for document in self.documents() {
             document.commit();
             document.store_journal();
@@ -144,7 +145,7 @@ impl<S: Shell> Driver<S> {
         shell.commit_now();
         lifetime.is_suspended.set(true);
         lifetime.suspensions.set(lifetime.suspensions.get() + 1);
-        shell.on_suspended_change();
+        shell.on(HostEvent::SuspendedChange);
         if let Some(lease) = self.storage.lease.take() {
             self.storage.expired_lease.replace(Some(lease));
         }

@@ -98,6 +98,7 @@ impl<S: Shell> Driver<S> {
             return;
         }
         if before.user() != login.user.as_deref() && !before.awaits_login {
+            self.open_drafts();
             self.documents().iter().for_each(|it| it.commit());
             self.disconnect_relays();
             self.core_mut().reset_comparison();

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use driftwood_sync::{DocumentName, Input, Level};
 
-use super::io::{Content as _, Event, Shell, StoredCopy, Write};
+use super::drafts::Draft;
+use super::io::{Content as _, Event, Shell, Stage, StoredCopy, Write};
 use super::{Document, Driver, Error};
 use crate::identity::{salted, Identity, Opening, Trust};
 use crate::progress::LocalCopy;
@@ -22,13 +23,24 @@ impl<S: Shell> Driver<S> {
         handle: Option<S::Handle>,
     ) -> Result<Rc<S::Content>, S::Error> {
         let (copy, failure) = self.find_copy(&name).await?;
+        self.open_found(name, (copy, failure), handle)
+    }
+
+    pub(super) fn open_found(
+        &self,
+        name: DocumentName,
+        (copy, failure): (StoredCopy<S::Records>, Option<S::Error>),
+        handle: Option<S::Handle>,
+    ) -> Result<Rc<S::Content>, S::Error> {
+        self.open_draft(&name);
         let replaced = self.document(&name);
         match &replaced {
-            Some(open) if open.is_background && handle.is_some() => open.close_background(),
+            Some(open) if open.is_background() && handle.is_some() => open.close_background(),
             Some(_) => return Err(Error::AlreadyOpen.into()),
             None => {}
         }
-        let document = self.open_copy(name, copy, failure, handle)?;
+        let document = self.load(name, copy, failure.is_some(), handle)?;
+        document.activate(failure);
         // The background document may have changed since the read began.
         if let Some(newer) = replaced.filter(|it| !document.version().includes(&it.version())) {
             // After a failure, the changes still arrive with their write.
@@ -39,7 +51,7 @@ impl<S: Shell> Driver<S> {
     }
 
     /// Returns the current user's stored copy, and the failure that keeps the document in memory, if there is one.
-    async fn find_copy(
+    pub(super) async fn find_copy(
         &self,
         name: &DocumentName,
     ) -> Result<(StoredCopy<S::Records>, Option<S::Error>), S::Error> {
@@ -69,20 +81,20 @@ impl<S: Shell> Driver<S> {
         }
     }
 
-    fn open_copy(
+    /// Builds a [draft](super::drafts) from a stored copy. With `has_failed`, it exists only in memory.
+    pub(super) fn load(
         &self,
         name: DocumentName,
-        copy: StoredCopy<S::Records>,
-        failure: Option<S::Error>,
+        mut copy: StoredCopy<S::Records>,
+        has_failed: bool,
         handle: Option<S::Handle>,
     ) -> Result<Rc<S::Content>, S::Error> {
         let (shell, lease) = (self.shell(), self.leased_id());
-        let persistent = shell.is_connected() && failure.is_none();
+        let persistent = shell.is_connected() && !has_failed;
         let has_metadata = copy.metadata.is_some();
-        let (acks, salt) =
-            (copy.metadata).unwrap_or_else(|| (crate::progress::Acks::default(), shell.random()));
+        let salt = (copy.metadata.as_ref()).map_or_else(|| shell.random(), |it| it.1);
         let replica = lease.map_or_else(|| self.random_id(), |it| salted(it, salt));
-        let decoded = shell.decode(replica, copy.records)?;
+        let decoded = shell.decode(replica, std::mem::take(&mut copy.records))?;
 
         let setup = self.setup.borrow();
         let previous = self.process.take_ids(&setup, copy.owner.as_deref(), &name);
@@ -114,30 +126,27 @@ impl<S: Shell> Driver<S> {
         document.persistent.set(persistent);
         document.remembers_ids.set(remembers_ids);
         document.has_metadata.set(has_metadata);
-        document.owner.replace(copy.owner);
-        let local = LocalCopy {
-            version: decoded.version,
-            acks,
-            is_volatile: !persistent,
+        let acks = copy.acks(&decoded.version);
+        let draft = Draft {
+            has_receipt: (copy.metadata.as_ref()).is_some_and(|it| it.0 != acks),
+            is_received: copy.is_received(),
+            is_plain: decoded.is_plain,
+            deltas: Vec::new(),
+            copy: LocalCopy {
+                version: decoded.version,
+                acks,
+                is_volatile: !persistent,
+            },
         };
-        document.attach(&local);
+        let has_upload = self.options.settings.has_relay && !draft.is_received;
+        (document.last_progress.borrow_mut()).include(&draft.copy, has_upload);
+        document.draft.replace(Some(draft));
+        document.owner.replace(copy.owner);
         if persistent {
             document.store(Write::Owner);
-            document.inherit_outbox(copy.outbox, &local.version);
+            document.inherit_outbox(copy.outbox);
             document.origin.replace(copy.origin);
         }
-        self.follow_if_selected(&document.name, &local);
-        document.declare_owner();
-        self.pump();
-        document.restore_retained();
-        if let Some(failure) = failure {
-            document.emit(Event::Storage(failure));
-            self.schedule_recovery();
-        }
-        if let Some(refusal) = self.refusal() {
-            document.emit(Event::Error(refusal));
-        }
-        document.on_opened();
         Ok(document)
     }
 
@@ -159,10 +168,20 @@ impl<S: Shell> Driver<S> {
         &self,
         name: &DocumentName,
     ) -> Result<(Rc<S::Content>, bool), S::Error> {
+        self.open_draft(name);
         if let Some(document) = self.document(name) {
             return Ok((document, false));
         }
-        match self.open(name.clone(), None).await {
+        self.or_open(name, self.open(name.clone(), None).await)
+    }
+
+    /// Completes [`Self::find_or_open`].
+    pub(super) fn or_open(
+        &self,
+        name: &DocumentName,
+        opened: Result<Rc<S::Content>, S::Error>,
+    ) -> Result<(Rc<S::Content>, bool), S::Error> {
+        match opened {
             Ok(document) => Ok((document, true)),
             // Other code may have opened the document during the read.
             Err(error) => self.document(name).map(|it| (it, false)).ok_or(error),
@@ -186,11 +205,43 @@ impl<S: Shell> Driver<S> {
 }
 
 impl<S: Shell> Document<S> {
-    /// Starts syncing the document with the next pump.
-    pub(super) fn attach(&self, copy: &LocalCopy) {
+    /// Turns a draft into an open document. `failure` is what keeps it in memory.
+    pub(super) fn activate(&self, failure: Option<S::Error>) {
+        let (client, content) = (&self.client, self.content());
+        let Some(draft) = self.draft.take() else {
+            return;
+        };
+        self.attach(&draft.copy, draft.is_received);
+        if self.persistent.get() && !draft.is_received {
+            self.mark_stored_unsent(&draft.copy.version);
+        }
+        if draft.has_receipt {
+            // The next write replaces the receipt.
+            self.on_acks_changed();
+        }
+        client.follow_if_selected(&self.name, &draft.copy);
+        content.on(Stage::Syncing);
+        client.pump();
+        for delta in draft.deltas {
+            self.submit_local(delta);
+        }
+        self.restore_retained();
+        if let Some(failure) = failure {
+            content.emit(Event::Storage(failure));
+            client.schedule_recovery();
+        }
+        if let Some(refusal) = client.refusal() {
+            content.emit(Event::Error(refusal));
+        }
+        content.on(Stage::Opened);
+    }
+
+    /// Starts syncing the document with the next pump. See [`StoredCopy::is_received`] for the flag.
+    pub(super) fn attach(&self, copy: &LocalCopy, is_received: bool) {
         self.register();
-        self.open_in_core(copy);
-        if !self.is_background {
+        let replica = Some(self.ids.borrow().current());
+        (self.client.core_mut()).open_with(&self.name, (copy, is_received), replica);
+        if !self.is_background() {
             self.client.core_mut().acquire(&self.name, Goal::Upload);
         }
     }
@@ -219,18 +270,13 @@ impl<S: Shell> Document<S> {
             self.wait_for_upload().await;
         }
         if self.is_open() {
-            // The background document of a bulk edit stores them later.
-            let defers_acks = !is_unstored && client.has_bulk_edit() && self.has_outbox_entry();
-            if !defers_acks {
-                self.store_acks();
-            }
+            self.store_acks();
             self.remember_ids();
-            content.on_closing();
+            content.on(Stage::Closing);
             if is_unstored {
                 self.keep_in_memory();
             }
-            if is_unstored || !self.continue_in_background(defers_acks) {
-                self.store_acks();
+            if is_unstored || !self.continue_in_background() {
                 self.detach();
             }
         }
@@ -241,14 +287,13 @@ impl<S: Shell> Document<S> {
     /// Leaves the upload of a stored document that the app is closing to a background document, if the core agrees.
     ///
     /// This instance keeps its own content, because the app can still read a closed document, which must not change.
-    /// With `defers_acks`, a document continues even if its upload has ended.
-    fn continue_in_background(&self, defers_acks: bool) -> bool {
+    fn continue_in_background(&self) -> bool {
         let (client, name, content) = (&self.client, &self.name, self.content());
-        let continues = client.core_mut().keep_open(name, defers_acks);
+        let continues = client.core_mut().continue_upload(name);
         let Some(decoded) = continues.then(|| content.copy_for_upload()).flatten() else {
             return false;
         };
-        content.on_detached();
+        content.on(Stage::Detached);
         let progress = self.progress().clone();
         self.last_progress.replace(progress);
         self.is_open.set(false);
@@ -294,7 +339,7 @@ impl<S: Shell> Document<S> {
     /// Stops syncing the document, if it is still open.
     pub fn detach(&self) {
         let (client, content) = (&self.client, self.content());
-        content.on_detached();
+        content.on(Stage::Detached);
         if !self.is_open.take() {
             return;
         }
@@ -309,7 +354,7 @@ impl<S: Shell> Document<S> {
             }
             self.last_progress
                 .replace(core.close(&self.name).unwrap_or_default());
-            if !self.is_background {
+            if !self.is_background() {
                 core.release(&self.name);
             }
         });

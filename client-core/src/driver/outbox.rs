@@ -23,14 +23,12 @@ impl<S: Shell> Driver<S> {
         self.shell().commit();
     }
 
-    /// As [`Self::store_acks`], but leaves out the documents that will store theirs as their bulk edit closes them.
-    pub(super) fn store_due_acks(&self) {
-        for document in self.documents() {
-            if !self.core().closes_in_bulk(&document.name) {
-                document.store_acks();
-            }
+    /// Returns the origin of a copy that has synced with this client's relays.
+    pub(super) fn origin(&self) -> Destination {
+        Destination {
+            grants: String::new(),
+            ..self.setup.borrow().destination()
         }
-        self.shell().commit();
     }
 }
 
@@ -40,6 +38,20 @@ impl<S: Shell> Document<S> {
         self.content().store(record);
         if !self.has_metadata.get() {
             self.store_metadata();
+        } else if !self.client.options.settings.has_relay {
+            self.mark_origin();
+        } else if self.origin.borrow().is_none() {
+            self.store_origin();
+        }
+    }
+
+    /// Shows a later client with a relay that the copy has changes without an outbox entry; see [`StoredCopy::is_received`].
+    ///
+    /// [`StoredCopy::is_received`]: super::io::StoredCopy::is_received
+    fn mark_origin(&self) {
+        if let Some(mut origin) = self.origin.take().filter(|it| it.grants.is_empty()) {
+            origin.grants.push_str("edited");
+            self.content().store(Write::Origin(&origin));
         }
     }
 
@@ -110,7 +122,7 @@ impl<S: Shell> Document<S> {
     pub(super) fn has_unverifiable_acks(&self) -> bool {
         let progress = self.progress();
         self.client.options.has_outbox()
-            && !self.is_background
+            && !self.is_background()
             && !self.has_synced.get()
             && progress.access == Access::None
             && !progress.acks.relay.is_empty()
@@ -127,7 +139,7 @@ impl<S: Shell> Document<S> {
         }
     }
 
-    fn delete_outbox_entries(&self) {
+    pub(super) fn delete_outbox_entries(&self) {
         for key in self.outbox.take() {
             self.content().store(Write::Outbox(&key, None));
         }
@@ -167,13 +179,8 @@ impl<S: Shell> Document<S> {
         }
     }
 
-    /// Takes responsibility for the outbox entries that were read with a stored copy at `version`, so that this client deletes them
-    /// after the upload.
-    pub(super) fn inherit_outbox(
-        &self,
-        entries: Vec<(Rc<str>, Destination)>,
-        version: &VersionVector,
-    ) {
+    /// Takes responsibility for the outbox entries that were read with a stored copy, so that this client deletes them after the upload.
+    pub(super) fn inherit_outbox(&self, entries: Vec<(Rc<str>, Destination)>) {
         for (key, entry) in entries {
             let connection = self.client.setup.borrow().destination();
             let mut keys = self.outbox.borrow_mut();
@@ -181,19 +188,14 @@ impl<S: Shell> Document<S> {
                 keys.insert(0, key);
             }
         }
-        let is_unsent = self.client.core_mut().mark_unsent(&self.name, version);
-        if is_unsent && !self.has_outbox_entry() {
-            // The changes were stored without a relay, or by a release that had no outbox.
-            self.store_outbox_entry();
-        }
     }
 
-    /// As [`Self::store_origin`]. During a bulk edit, the first origin of an edited copy waits for its acknowledgements.
-    pub(super) fn store_origin_soon(&self) {
-        let may_wait =
-            self.origin.borrow().is_none() && (self.has_outbox_entry() || !self.is_background);
-        if !(may_wait && self.client.has_bulk_edit()) {
-            self.store_origin();
+    /// Records that a stored copy at `version` needs uploading, unless a relay has acknowledged it.
+    pub(super) fn mark_stored_unsent(&self, version: &VersionVector) {
+        let is_unsent = self.client.core_mut().mark_unsent(&self.name, version);
+        if is_unsent && !self.has_outbox_entry() {
+            // The changes were stored in a batch, without a relay, or by a release that had no outbox.
+            self.store_outbox_entry();
         }
     }
 
@@ -211,13 +213,14 @@ impl<S: Shell> Document<S> {
                 Destination::default()
             }
             _ if node.is_synced(name) || !node.saved(name, Level::Relay).is_empty() => {
-                Destination {
-                    grants: String::new(),
-                    ..client.setup.borrow().destination()
-                }
+                client.origin()
             }
             _ => return,
         };
+        self.set_origin(origin);
+    }
+
+    pub(super) fn set_origin(&self, origin: Destination) {
         if self.origin.borrow().as_ref() != Some(&origin) {
             self.content().store(Write::Origin(&origin));
             self.origin.replace(Some(origin));

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use super::io::{Content as _, Event, Shell, Write};
+use super::io::{Content as _, Event, Shell, Stage, Write};
 use super::{Document, Driver};
 use crate::client::Core;
-use crate::progress::{Acks, LocalCopy};
+use crate::progress::LocalCopy;
 
 const RETRY_MIN: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
@@ -103,9 +103,10 @@ impl<S: Shell> Document<S> {
             return Ok(());
         }
         let replica = self.ids.borrow().current();
-        let decoded = client.decode(replica, copy.records)?;
+        let decoded = client.decode(replica, std::mem::take(&mut copy.records))?;
         content.merge_decoded(decoded.content)?;
-        let (acks, salt) = (copy.metadata).unwrap_or_else(|| (Acks::default(), client.random()));
+        let acks = copy.acks(&decoded.version);
+        let salt = copy.metadata.map_or_else(|| client.random(), |it| it.1);
         let local = LocalCopy {
             version: decoded.version,
             acks,
@@ -117,15 +118,16 @@ impl<S: Shell> Document<S> {
         self.persistent.set(true);
         content.store(Write::Owner);
         self.store_snapshot();
-        self.inherit_outbox(copy.outbox, &local.version);
+        self.inherit_outbox(copy.outbox);
+        self.mark_stored_unsent(&local.version);
         self.mark_all_unsent();
         // A relay may have acknowledged everything while the document was in memory.
         self.store_acks();
         content.store_journal();
-        content.declare_owner();
+        content.on(Stage::Syncing);
         client.flushed(&self.name, &local.version);
         content.emit(Event::StorageRecovered(true));
-        content.on_opened();
+        content.on(Stage::Opened);
         Ok(())
     }
 }

@@ -42,6 +42,10 @@ impl<S: Shell> Driver<S> {
 
     /// Applies a removal to the stored documents, or to those that exist only in memory.
     pub(super) fn apply_removal(&self, removal: &dyn Removal, persistent: bool) {
+        if persistent {
+            self.storage.removals.set(self.storage.removals.get() + 1);
+            self.remove_drafts(removal);
+        }
         self.remove_from_workspaces(removal.kind(), persistent);
         let mut documents = self.documents_under(removal);
         documents.retain(|document| document.persistent.get() == persistent);
@@ -133,7 +137,7 @@ impl<S: Shell> Document<S> {
             copy.version = content.version().clone();
             copy.acks.relay = copy.version.clone();
         }
-        self.attach(&copy);
+        self.attach(&copy, false);
         if is_replaced {
             client.core_mut().mark_loaded(&self.name);
         }

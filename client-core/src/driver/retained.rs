@@ -11,7 +11,7 @@ use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::Dot;
 use driftwood_sync::{DocumentName, Level};
 
-use super::io::{Content as _, Event, Shell};
+use super::io::{Content as _, Event, Shell, Stage};
 use super::{fingerprint, Document, Owner, Removal, Setup};
 use crate::account::Destination;
 use crate::identity::PreviousIds;
@@ -111,6 +111,10 @@ impl Process {
         self.unsent_where(&|it| it.setup.database == database && is_visible(it.owner.as_deref()))
     }
 
+    pub(super) fn has_retained(&self, name: &DocumentName) -> bool {
+        self.retained.borrow().iter().any(|it| it.name == *name)
+    }
+
     fn drop_where(&self, is_dropped: &dyn Fn(&Retained) -> bool) {
         self.retained.borrow_mut().retain(|it| !is_dropped(it));
     }
@@ -134,7 +138,7 @@ impl<S: Shell> Document<S> {
     /// Keeps a closing document in memory if it has unsent changes, or if reopening it would otherwise add a replica ID.
     pub(super) fn keep_in_memory(&self) {
         let (content, setup) = (self.content(), self.client.setup.borrow().clone());
-        content.on_closing_unstored();
+        content.on(Stage::ClosingUnstored);
         let (is_unsent, is_cached) = if setup.relays.is_empty() {
             // The storage has not answered yet. The next `open` stores these changes.
             (
@@ -185,7 +189,7 @@ impl<S: Shell> Document<S> {
             }
             content.commit();
             self.ids.borrow_mut().writes_before_sync = it.is_cached;
-            self.is_background
+            self.is_background()
         });
         // The commits can have closed other documents.
         all.append(&mut retained.take());

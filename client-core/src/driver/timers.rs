@@ -19,6 +19,8 @@ pub(super) struct Timers {
     pub(super) recovery: Deadline,
     /// When a failed write is repeated.
     pub(super) write_retry: Deadline,
+    /// When a workspace has something to do.
+    workspaces: Deadline,
     /// The first timeout of a waiting task.
     timeout: Deadline,
     /// When the shell's timer fires.
@@ -39,7 +41,10 @@ impl<S: Shell> Driver<S> {
         timers.set_for.set(None);
         fires(&timers.timeout);
         if fires(&timers.acks) {
-            self.store_due_acks();
+            self.store_acks();
+        }
+        if fires(&timers.workspaces) {
+            self.wake_workspaces();
         }
         if fires(&timers.recovery) {
             self.recover();
@@ -75,6 +80,15 @@ impl<S: Shell> Driver<S> {
         self.schedule_timer();
     }
 
+    /// Wakes all workspaces at a time or earlier. Each wake ends the request.
+    pub(super) fn wake_workspaces_at(&self, due: Time) {
+        let deadline = &self.timers.workspaces;
+        if deadline.get().is_none_or(|it| due < it) {
+            deadline.set(Some(due));
+            self.schedule_timer();
+        }
+    }
+
     /// Waits for the next event, or until a time.
     pub(super) async fn next_event_until(&self, due: Time) {
         let timeout = &self.timers.timeout;
@@ -95,7 +109,12 @@ impl<S: Shell> Driver<S> {
         let mut next = timers.write_retry.get();
         if !self.has_ended() {
             next = earliest(next, self.core().next_deadline());
-            for deadline in [&timers.acks, &timers.recovery, &timers.timeout] {
+            for deadline in [
+                &timers.acks,
+                &timers.recovery,
+                &timers.workspaces,
+                &timers.timeout,
+            ] {
                 next = earliest(next, deadline.get());
             }
         }

@@ -1,12 +1,17 @@
-//! Connects the core's workspaces to the shell, which keeps the index of the local copies.
+//! Runs a workspace: its index of the local copies, its downloads and the app's calls.
 //!
 //! Every client subscribes to the listing itself. Of several clients on one storage only the leading one downloads, and the others
 //! learn of the stored documents through [`Driver::on_copy_written`].
 
 mod actions;
+mod bulk;
 mod downloads;
+mod election;
+mod index;
+mod listing;
 mod status;
 mod updates;
+mod waiting;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -16,9 +21,15 @@ use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Keep, WorkspaceEntry};
 
 pub use self::actions::Task;
+pub use self::bulk::{Editor, LoadDraft};
 pub use self::downloads::{Download, DownloadResult};
+use self::election::Election;
+use self::index::Indexing;
+use self::listing::StoredListing;
 pub use self::status::{Backlog, SyncState};
-use super::io::{Event, Listener as _, Shell};
+pub use self::waiting::SyncWait;
+use super::io::{Event, HostEvent, Index as _, Shell, WorkspaceEvent};
+use super::tasks::Activity;
 use super::{Driver, Error, Owner, RemovalKind};
 
 /// The app's subscription to the documents under a prefix. Those of one client with the same prefix share one listing.
@@ -27,8 +38,8 @@ pub struct Workspace<S: Shell> {
     pub client: Rc<S>,
     /// The prefix.
     pub prefix: String,
-    /// The receiver of the events.
-    pub listener: S::Listener,
+    /// The app's end.
+    pub index: S::Index,
     /// The user whose stored copies the workspace lists, in addition to the guest copies.
     pub user: RefCell<Owner>,
     persistent: Cell<bool>,
@@ -40,18 +51,25 @@ pub struct Workspace<S: Shell> {
     staged: RefCell<Option<BTreeMap<DocumentName, WorkspaceEntry>>>,
     /// Which documents this client downloads, if it leads.
     leads: Cell<Option<Keep>>,
-    /// The number of running bulk edits.
-    bulk_edits: Cell<usize>,
+    /// The number of the app's calls that have not ended.
+    pub(super) calls: Cell<usize>,
+    election: Election,
+    indexing: Indexing<S::Error>,
+    listing: StoredListing,
+    /// Resumes the loop.
+    work: Activity,
+    /// Resumes the tasks that watch the status.
+    progress: Activity,
 }
 
 impl<S: Shell> Workspace<S> {
     /// Registers a workspace. It takes over one [hold](Driver::retain) on the client.
-    pub fn new(client: Rc<S>, prefix: String, listener: S::Listener) -> Rc<Self> {
+    pub fn new(client: Rc<S>, prefix: String, index: S::Index) -> Rc<Self> {
         let user = RefCell::new(client.setup.borrow().owner());
         let workspace = Rc::new(Self {
             client,
             prefix,
-            listener,
+            index,
             user,
             persistent: Cell::new(false),
             has_ended: Cell::new(false),
@@ -59,7 +77,12 @@ impl<S: Shell> Workspace<S> {
             has_late_copies: Cell::new(false),
             staged: RefCell::new(Some(BTreeMap::new())),
             leads: Cell::new(None),
-            bulk_edits: Cell::new(0),
+            calls: Cell::new(0),
+            election: Election::default(),
+            indexing: Indexing::default(),
+            listing: StoredListing::default(),
+            work: Activity::default(),
+            progress: Activity::default(),
         });
         let open = &workspace.client.workspaces;
         open.borrow_mut().push(workspace.clone());
@@ -122,6 +145,7 @@ impl<S: Shell> Workspace<S> {
             return Ok(false);
         };
         staged.clear();
+        self.listing.exists.set(true);
         for mut entry in entries {
             // The copy may have been removed since.
             entry.set_stored(&VersionVector::new());
@@ -175,6 +199,7 @@ impl<S: Shell> Workspace<S> {
     pub fn start(&self) {
         let staged = self.staged.take().unwrap_or_default();
         self.configure(staged.into_values().collect());
+        self.note_stored_listing();
     }
 
     /// Starts or stops downloading documents in this client.
@@ -185,18 +210,10 @@ impl<S: Shell> Workspace<S> {
         }
     }
 
-    /// Reports how many bulk edits are running. Their documents store their acknowledgements in large groups.
-    pub fn set_bulk_edits(&self, count: usize) {
-        let count = if self.has_ended.get() { 0 } else { count };
-        if (self.bulk_edits.replace(count) > 0) != (count > 0) {
-            self.client.update(|core| core.count_bulk_edit(count > 0));
-        }
-    }
-
-    /// Passes every entry of the listing to the listener.
+    /// Passes every entry of the listing to the app.
     pub fn emit_entries(&self) {
         for entry in self.client.node().workspace_entries(&self.prefix) {
-            self.listener.entry(entry, None);
+            self.index.tell(WorkspaceEvent::Entry(entry, None));
         }
     }
 
@@ -205,8 +222,9 @@ impl<S: Shell> Workspace<S> {
         let changes = self.client.core_mut().take_workspace_changes(&self.prefix);
         for workspace in self.sharing_listing() {
             for change in &changes {
-                workspace.listener.entry(&change.entry, change.kind);
+                (workspace.index).tell(WorkspaceEvent::Entry(&change.entry, change.kind));
             }
+            workspace.note_changes(&changes);
         }
         if !changes.is_empty() {
             // A deletion may have made room for a refused upload, which the core retries when it next advances.
@@ -242,7 +260,36 @@ impl<S: Shell> Workspace<S> {
 
     fn evict(&self, reason: Error<S::Error>) {
         self.has_ended.set(true);
-        self.listener.error(reason.into(), true);
+        self.index.tell(WorkspaceEvent::Ended(reason.into()));
+        self.wake();
+    }
+
+    /// Reports that the listing or the status may have changed.
+    pub fn wake(&self) {
+        self.work.wake();
+        self.on_progress();
+    }
+
+    fn on_progress(&self) {
+        self.progress.wake();
+        self.index.tell(WorkspaceEvent::Status);
+    }
+
+    /// Returns whether a running function of the app could be waiting for [`Self::finish`], which would then never end.
+    pub fn is_in_function(&self) -> bool {
+        self.client.calls.is_in_function()
+    }
+
+    /// Waits for the calls that have been made, stores the caches, and [closes](Self::close) the workspace.
+    pub async fn finish(&self) {
+        self.resign();
+        while self.calls.get() > 0 {
+            self.client.next_event().await;
+        }
+        if !self.has_ended() && self.staged.borrow().is_none() {
+            self.store_caches(true).await;
+        }
+        self.close();
     }
 
     /// Unsubscribes, and releases the client. Call it once.
@@ -251,18 +298,15 @@ impl<S: Shell> Workspace<S> {
         open.borrow_mut()
             .retain(|it| !std::ptr::eq(&raw const **it, self));
         self.has_ended.set(true);
-        self.set_bulk_edits(0);
+        self.resign();
         self.configure(Vec::new());
+        self.wake();
+        self.client.activity.wake();
         self.client.release();
     }
 }
 
 impl<S: Shell> Driver<S> {
-    /// Returns whether a workspace has a running bulk edit; see [`Workspace::set_bulk_edits`].
-    pub fn has_bulk_edit(&self) -> bool {
-        self.core().has_bulk_edit()
-    }
-
     /// Returns the open workspaces.
     pub fn workspaces(&self) -> Vec<Rc<Workspace<S>>> {
         self.workspaces.borrow().clone()
@@ -281,20 +325,20 @@ impl<S: Shell> Driver<S> {
 
     pub(super) fn wake_workspaces(&self) {
         for workspace in &*self.workspaces.borrow() {
-            workspace.listener.wake();
+            workspace.wake();
         }
     }
 
     pub(super) fn rescan_workspaces(&self) {
         for workspace in self.workspaces() {
-            workspace.listener.rescan();
+            workspace.rescan();
         }
     }
 
     pub(super) fn emit_on_workspaces(&self, event: &Event<S::Error>) {
         if let Event::Error(error) | Event::Storage(error) = event {
             for workspace in self.workspaces() {
-                workspace.listener.error(error.clone(), false);
+                workspace.index.tell(WorkspaceEvent::Error(error.clone()));
             }
         }
         self.wake_workspaces();
@@ -303,16 +347,22 @@ impl<S: Shell> Driver<S> {
     pub(super) fn download_failed(&self, name: &DocumentName, cause: S::Error) {
         if let Some(workspace) = self.workspace_for(name) {
             let error = Error::DownloadFailed(name.clone(), cause);
-            workspace.listener.error(error.into(), false);
+            workspace.index.tell(WorkspaceEvent::Error(error.into()));
         }
     }
 
     /// Tells this client's workspaces that a local copy has changed.
     pub fn on_copy_written(&self, name: &str) {
-        for workspace in &*self.workspaces.borrow() {
-            if self.node().workspace_covers(&workspace.prefix, name) {
-                workspace.listener.written(name);
-            }
+        let Ok(name) = DocumentName::new(name) else {
+            return;
+        };
+        for workspace in self
+            .workspaces
+            .borrow()
+            .iter()
+            .filter(|it| it.covers(&name))
+        {
+            workspace.mark_dirty(&name);
         }
     }
 
@@ -324,7 +374,7 @@ impl<S: Shell> Driver<S> {
         }
         for workspace in &*self.workspaces.borrow() {
             if workspace.is_stored() && workspace.covers(name) {
-                workspace.listener.written(name.as_str());
+                workspace.mark_dirty(name);
             }
         }
     }
@@ -332,7 +382,7 @@ impl<S: Shell> Driver<S> {
     /// As [`Self::on_copy_written`], for a change by this client, which other clients must hear of too.
     pub fn note_written(&self, name: &DocumentName) {
         self.on_copy_written(name.as_str());
-        self.shell().on_written(name);
+        self.shell().on(HostEvent::Written(name));
     }
 
     pub(super) fn remove_from_workspaces(&self, kind: RemovalKind, persistent: bool) {
@@ -340,7 +390,7 @@ impl<S: Shell> Driver<S> {
             match kind {
                 RemovalKind::Wipe if workspace.persistent.get() != persistent => {}
                 RemovalKind::Wipe => workspace.evict(Error::Wiped),
-                RemovalKind::Destroy | RemovalKind::DiscardUnsent => workspace.listener.rescan(),
+                RemovalKind::Destroy | RemovalKind::DiscardUnsent => workspace.rescan(),
             }
         }
     }

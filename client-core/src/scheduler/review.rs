@@ -66,11 +66,27 @@ impl Scheduler {
         }
     }
 
+    /// Records that a closed document was uploaded without being opened.
+    pub(crate) fn uploaded_closed(&mut self, session: &mut Session, name: &DocumentName) {
+        self.outbox.closed.remove(name);
+        self.queued.remove(name);
+        self.in_flight.remove(name);
+        self.has_wide_window = true;
+        if let Some(job) = self.jobs.get_mut(name) {
+            job.awaited = None;
+            job.status = Status {
+                synced: true,
+                ..Status::default()
+            };
+            job.end_refresh(session, name);
+            session.changed.insert(name.clone());
+        }
+    }
+
     /// Reacts to a change of a document's status.
     pub(super) fn review(&mut self, session: &mut Session, name: &DocumentName, now: Time) {
         let is_subscribed = self.is_subscribed(session, name);
         self.uploaded.remove(name);
-        self.bulk.uploaded.remove(name);
         let Some(job) = self.jobs.get_mut(name) else {
             return;
         };
@@ -118,11 +134,7 @@ impl Scheduler {
         };
         let is_uploaded = job.goal == Goal::Upload && is_settled && job.status.fault.is_none();
         if is_uploaded && !job.is_followed && self.capacity.is_none() {
-            if job.is_of_bulk_edit && job.handles == 0 {
-                self.bulk.uploaded.insert(name.clone());
-            } else {
-                self.uploaded.insert(name.clone());
-            }
+            self.uploaded.insert(name.clone());
         } else if must_close {
             self.unload(session, name);
         } else if job.goal == Goal::Upload {
@@ -177,7 +189,6 @@ impl Scheduler {
         };
         session.changed.insert(name.clone());
         (job.status, job.awaited, job.stall) = (status, None, None);
-        job.is_of_bulk_edit = false;
         let is_settled = status.is_settled(job.goal);
         if is_settled {
             job.end_refresh(session, name);

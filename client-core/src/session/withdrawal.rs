@@ -22,6 +22,17 @@ impl Session {
         document.is_some_and(|it| !theirs.includes(&it.expected))
     }
 
+    /// Makes the changes that counted as received unsent, if the version in a relay's `Open` message lacks some.
+    pub(crate) fn check_received(&mut self, name: &DocumentName, theirs: &VersionVector) {
+        let received = self
+            .documents
+            .get_mut(name)
+            .map(|it| take(&mut it.received));
+        if received.is_some_and(|it| !theirs.includes(&it) && self.mark_unsent(name, &it)) {
+            self.report_withdrawal(name);
+        }
+    }
+
     /// Returns whether a document has synced in memory, and the relay has acknowledged less than its stored copy records.
     pub(crate) fn contradicts_late_copy(&self, name: &DocumentName, copy: &LocalCopy) -> bool {
         self.progress(name).is_some_and(|it| {

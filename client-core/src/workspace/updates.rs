@@ -24,6 +24,10 @@ impl Updates {
         names
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn take(&mut self, name: &DocumentName) -> Option<FetchedDocument> {
         Some(self.0.remove(name)?.0)
     }

@@ -67,6 +67,7 @@ impl Workspace {
         mut on_progress: impl FnMut(UpdateProgress),
     ) -> UpdateResult {
         let (names, mut result) = (distinct(names), UpdateResult::default());
+        let _turn = self.turn(&names).await;
         for group in names.chunks(OPEN_DOCUMENTS_MAX) {
             let mut opening = Vec::new();
             for name in group {

@@ -1,10 +1,11 @@
 //! The handle of a collection of documents.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use driftwood_client_core::driver::Task;
+use driftwood_client_core::driver::{SyncWait, Task};
 use driftwood_client_core::{Action, Purpose};
 use driftwood_sync::deletion::Content;
 use driftwood_sync::encryption::is_reserved;
@@ -13,6 +14,7 @@ use futures_util::{stream, StreamExt as _};
 
 use super::Document;
 use crate::engine::worker::Worker;
+use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::event::{Subscribers, Subscription, WorkspaceChange};
 use crate::status::WorkspaceStatus;
@@ -24,6 +26,8 @@ const DOWNLOAD_WAIT: Duration = Duration::from_secs(5);
 const CONCURRENT_RESEALS: usize = 8;
 
 /// All documents whose names start with a prefix. Every method takes and returns full names.
+///
+/// Calls that change one document take effect in the order in which their futures are first polled.
 ///
 /// The relay pushes the names that the user may read. The subscription ends when the last clone is dropped.
 #[derive(Clone)]
@@ -42,7 +46,37 @@ impl Drop for Handle {
     }
 }
 
+/// A call's turn for some documents. Later calls that change them wait until it is dropped.
+pub(super) struct Turn {
+    id: u64,
+    worker: Arc<Worker>,
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let id = self.id;
+        self.worker.send(move |engine| engine.end_call(id));
+    }
+}
+
 impl Workspace {
+    /// Waits for the earlier calls that change these documents. An invalid name fails later.
+    pub(super) async fn turn(&self, names: &[impl AsRef<str>]) -> Turn {
+        static LAST_ID: AtomicU64 = AtomicU64::new(0);
+        let (id, worker) = (LAST_ID.fetch_add(1, Ordering::Relaxed), &self.0.worker);
+        let valid = names
+            .iter()
+            .filter_map(|it| DocumentName::new(it.as_ref()).ok());
+        let (prefix, names) = (Arc::clone(&self.0.prefix), valid.collect());
+        worker.send(move |engine| engine.begin_call(id, &prefix, names));
+        let turn = Turn {
+            id,
+            worker: Arc::clone(worker),
+        };
+        let _fails_later = worker.wait_until(move |it| Ok(it.has_turn(id))).await;
+        turn
+    }
+
     pub(super) async fn subscribe(worker: &Arc<Worker>, prefix: &str, keep: Keep) -> Result<Self> {
         if !prefix.is_empty() {
             DocumentName::new(prefix)?;
@@ -154,7 +188,7 @@ impl Workspace {
     /// Undoes a deletion.
     ///
     /// # Errors
-    /// As for [`delete`](Self::delete).
+    /// As for [`delete`](Self::delete), and [`Error::Discarded`].
     pub async fn restore(&self, name: impl AsRef<str>) -> Result<()> {
         self.apply(name, Action::Restore, Content::Kept).await
     }
@@ -191,6 +225,7 @@ impl Workspace {
     /// # Errors
     /// If the document is read-only or purged, or the copy is damaged.
     pub async fn recover(&self, name: impl AsRef<str>) -> Result<bool> {
+        let _turn = self.turn(&[name.as_ref()]).await;
         let document = self.open(name).await?;
         let name = document.name().clone();
         // The task also reports a purge.
@@ -201,6 +236,7 @@ impl Workspace {
     }
 
     async fn apply(&self, name: impl AsRef<str>, action: Action, content: Content) -> Result<()> {
+        let _turn = self.turn(&[name.as_ref()]).await;
         let document = self.open(name).await?;
         let (result, name) = (
             self.run(&document, Task::Mark(action, content)).await,
@@ -291,7 +327,7 @@ impl Workspace {
     }
 
     /// Waits until the listing is current, all downloads are stored and all local changes and attachments are on the
-    /// relay. It stays pending while offline.
+    /// relay. Later changes do not prolong the wait. It stays pending while offline.
     ///
     /// # Errors
     /// As for [`Repo::synced`](crate::Repo::synced), and if the relay refuses the prefix or is too old for workspaces.
@@ -300,10 +336,12 @@ impl Workspace {
         self.0
             .worker
             .send(|engine| engine.attachments.retry_prefetches());
-        self.0
-            .worker
-            .wait_until(move |engine| engine.is_workspace_synced(&prefix))
-            .await
+        let wait = Mutex::new(SyncWait::default());
+        let is_synced = move |engine: &Engine| {
+            let wait = &mut wait.lock().unwrap_or_else(PoisonError::into_inner);
+            Ok(engine.is_workspace_synced(&prefix)? || engine.has_caught_up(&prefix, wait)?)
+        };
+        self.0.worker.wait_until(is_synced).await
     }
 }
 

@@ -159,17 +159,19 @@ impl Engine {
         match self.shell.sync_state(prefix, &nested, backlog) {
             SyncState::Synced => files,
             SyncState::Refused(error) => Err(error),
-            SyncState::Failed(name) => self
-                .document_status(&name)?
-                .error
-                .clone()
-                .map_or(Ok(false), Err),
+            SyncState::Failed(name) => self.failure_of(&name),
             // Failed downloads are retried.
             SyncState::Pending
             | SyncState::Unconfirmed
             | SyncState::Unreadable
             | SyncState::DownloadsFailed(_) => Ok(false),
         }
+    }
+
+    /// Returns the error of a document that cannot sync, or `false` while it has none.
+    pub(super) fn failure_of(&self, name: &DocumentName) -> Result<bool> {
+        let error = self.document_status(name)?.error.clone();
+        error.map_or(Ok(false), Err)
     }
 
     pub(crate) fn workspace_status(&self, prefix: &str) -> Option<WorkspaceStatus> {

@@ -13,14 +13,13 @@ use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use driftwood_client_core::driver::io::{HostEvent, WorkspaceEvent};
 use driftwood_client_core::driver::{self, io, Driver, Follow, Login, Options, Setup, Tasks};
-use driftwood_client_core::Notice;
 use driftwood_crdt::VersionVector;
 use driftwood_net::connection::{token_expiry, TokenSource};
 use driftwood_net::{clock, random};
 use driftwood_sync::{
-    ChangeKind, Channel, Config, DocumentName, ErrorCode, Frame, LinkId, NodeId, Role, Scope, Time,
-    WorkspaceEntry,
+    Channel, Config, DocumentName, ErrorCode, Frame, LinkId, NodeId, Role, Scope, Time,
 };
 use tokio::task::JoinHandle;
 
@@ -120,15 +119,12 @@ impl Deref for Shell {
 /// The receiver of a workspace's changes.
 #[derive(Default)]
 pub(super) struct Listener {
-    /// Whether the listing has changed since it was stored.
-    pub(super) is_dirty: Cell<bool>,
     pub(super) subscribers: RefCell<Subscribers<WorkspaceChange>>,
 }
 
-impl io::Listener<Error> for Listener {
-    fn entry(&self, entry: &WorkspaceEntry, change: Option<ChangeKind>) {
-        self.is_dirty.set(true);
-        if let Some(kind) = change {
+impl io::Index<Shell> for Listener {
+    fn tell(&self, event: WorkspaceEvent<'_, Error>) {
+        if let WorkspaceEvent::Entry(entry, Some(kind)) = event {
             let document = entry.name().clone();
             (self.subscribers.borrow_mut()).send(&WorkspaceChange { document, kind });
         }
@@ -139,7 +135,7 @@ impl io::Shell for Shell {
     type Content = Content;
     /// The app's handles [share](Driver::share) a document.
     type Handle = std::convert::Infallible;
-    type Listener = Listener;
+    type Index = Listener;
 
     fn create(
         &self,
@@ -193,16 +189,13 @@ impl io::Host for Shell {
         Ok(None)
     }
 
-    fn on_notice(&self, notice: Notice) {
-        self.report(Report::Notice(notice));
-    }
-
-    fn on_upload_round(&self) {
-        self.report(Report::UploadRound);
-    }
-
-    fn on_lease_replaced(&self, forked: Option<DocumentName>) {
-        self.report(Report::ReplicaChanged(forked));
+    fn on(&self, event: HostEvent<'_>) {
+        match event {
+            HostEvent::Notice(notice) => self.report(Report::Notice(notice)),
+            HostEvent::UploadRound => self.report(Report::UploadRound),
+            HostEvent::LeaseReplaced(forked) => self.report(Report::ReplicaChanged(forked)),
+            _ => {}
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use driftwood_client_core::driver::{DownloadResult, Task, Workspace};
+use driftwood_client_core::driver::{Call, DownloadResult, SyncState, SyncWait, Task, Workspace};
 use driftwood_sync::{DocumentName, Keep};
 
 use super::shell::{Listener, Shell};
@@ -24,6 +24,8 @@ pub(super) struct OpenWorkspace {
 #[derive(Default)]
 pub(super) struct Workspaces {
     pub(super) open: BTreeMap<Arc<str>, OpenWorkspace>,
+    /// The running calls that change documents.
+    calls: BTreeMap<u64, Call<Shell>>,
 }
 
 impl Workspaces {
@@ -78,7 +80,7 @@ impl Engine {
         open.handles -= 1;
         if open.handles == 0 {
             let driver = Rc::clone(&open.driver);
-            self.store_listings();
+            self.store_listings(true);
             self.workspaces.open.remove(prefix);
             driver.close();
         }
@@ -91,7 +93,7 @@ impl Engine {
     ) {
         if let Some(open) = self.workspaces.open.get(prefix) {
             open.driver
-                .listener
+                .index
                 .subscribers
                 .borrow_mut()
                 .extend(subscriber);
@@ -119,9 +121,38 @@ impl Engine {
         ))
     }
 
-    pub(super) fn store_listings(&mut self) {
+    /// Takes the next turn for some documents of a workspace, until [`Self::end_call`].
+    pub(crate) fn begin_call(&mut self, id: u64, prefix: &str, names: Vec<DocumentName>) {
+        if let Some(open) = self.workspaces.open.get(prefix) {
+            let call = Call::new(Rc::clone(&open.driver), names, true);
+            self.workspaces.calls.insert(id, call);
+        }
+    }
+
+    pub(crate) fn has_turn(&self, id: u64) -> bool {
+        let call = self.workspaces.calls.get(&id);
+        call.is_none_or(|call| call.names.iter().all(|it| call.has_turn(it)))
+    }
+
+    pub(crate) fn end_call(&mut self, id: u64) {
+        self.workspaces.calls.remove(&id);
+    }
+
+    /// Returns whether a workspace has synced what existed when a wait began, although it has further work.
+    pub(crate) fn has_caught_up(&self, prefix: &str, wait: &mut SyncWait) -> Result<bool> {
+        let open = self.workspaces.open.get(prefix).ok_or(Error::Closed)?;
+        match open.driver.has_caught_up(wait) {
+            Some(SyncState::Synced) => {
+                (self.attachments).is_synced(&|name| self.node().workspace_covers(prefix, name))
+            }
+            Some(SyncState::Failed(name)) => self.failure_of(&name),
+            _ => Ok(false),
+        }
+    }
+
+    pub(super) fn store_listings(&mut self, is_closing: bool) {
         for (prefix, open) in &self.workspaces.open {
-            if open.driver.listener.is_dirty.take() {
+            if open.driver.take_listing_due(is_closing) {
                 let (node, cache) = (self.shell.node(), self.shell.cache.borrow());
                 let entries: Vec<_> = node.workspace_entries(prefix).collect();
                 if let Err(error) = cache.disk.storage.write_index(prefix, &entries) {

@@ -19,6 +19,7 @@ impl World {
             Effect::Changed(user, name, change) => {
                 self.log(format_args!("Device({device}) changes {name}: {change:?}"));
                 self.monitor.on_changed(&name, &change);
+                self.monitor.allow_unsent(device);
                 self.monitor.tally.guest_edits += usize::from(user == User::Guest);
                 let entry = Entry {
                     user: Some(user),
@@ -46,6 +47,8 @@ impl World {
             }
             Effect::Updated { name, was_hidden } => self.check_update(device, &name, was_hidden),
             Effect::OpenedBehind(name) => self.report_on(Kind::OpenedBehind, device, &name),
+            Effect::OutOfOrder(name) => self.report_on(Kind::OutOfOrder, device, &name),
+            Effect::EditedInBatch => self.monitor.tally.drafts += 1,
             Effect::MergedInBatch => self.monitor.tally.batches += 1,
             Effect::Reattached => self.monitor.tally.reattachments += 1,
             Effect::KeyMissing => self.monitor.tally.missing_keys += 1,

@@ -15,7 +15,7 @@ use crate::violation::{Kind, Violation};
 use crate::world::World;
 
 /// The time that the system gets to settle. It covers a workspace's longest delay between two retries.
-const SETTLE_MAX_MS: u64 = 400_000;
+pub(super) const SETTLE_MAX_MS: u64 = 400_000;
 
 /// How long refusals are watched. It covers a dead connection's timeout, the longest backoff, and two
 /// rounds of the outbox.
@@ -97,6 +97,7 @@ impl World {
                 .into_iter()
                 .for_each(|it| self.report(it));
         }
+        self.check_busy_wait();
         self.check_downloads();
         self.check_copies();
         self.check_recoveries();
@@ -106,7 +107,7 @@ impl World {
     }
 
     /// Waits until no work remains, or the time is up. Returns what remains.
-    fn settle(&mut self, max_ms: u64) -> Vec<Violation> {
+    pub(super) fn settle(&mut self, max_ms: u64) -> Vec<Violation> {
         let (start, mut pause) = (self.now, 500);
         let (mut watched_since, mut freed) = (start, self.freed_count());
         loop {

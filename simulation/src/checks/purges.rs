@@ -102,6 +102,7 @@ impl World {
 
     /// Records that a relay is about to lose its purge records. With `is_emptied`, it loses all documents too.
     pub(crate) fn before_loss(&mut self, is_emptied: bool) {
+        self.monitor.has_loss = true;
         for (name, mut purge) in std::mem::take(&mut self.monitor.purges) {
             purge.is_upheld = purge.is_binding()
                 && is_emptied

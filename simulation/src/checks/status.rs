@@ -46,6 +46,16 @@ impl World {
             let kinds = self.false_claims(index, shell, name, claims);
             found.extend(kinds.into_iter().map(|kind| (kind, name)));
         }
+        let is_confirming =
+            self.now < self.monitor.watches[index].connected_at + ACKNOWLEDGEMENT_MAX_MS;
+        if !is_confirming
+            && !self.monitor.has_loss
+            && !self.monitor.may_have_unsent.contains(&index)
+        {
+            let shown = shell.shown_as_unsent(&device.host);
+            let listed = names.iter().filter(|it| shown.contains(it));
+            found.extend(listed.map(|name| (Kind::UnsentWithoutEdit, name)));
+        }
         for (kind, name) in found {
             self.report_on(kind, index, name);
         }

@@ -1,27 +1,28 @@
 //! An app on the driver: what it does when a story tells it to, and what it sees of the client's state.
 
-mod index;
+mod calls;
+mod handles;
 mod page;
-mod updates;
 
 use std::cell::{Cell, Ref};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 
-use driftwood_client_core::driver::io::{Content as _, Listener as _, Storage as _};
-use driftwood_client_core::driver::{State, SyncState, Task, Workspace};
-use driftwood_client_core::{Action, Core, Fault, LocalCopy};
+use driftwood_client_core::driver::io::{Content as _, Storage as _};
+use driftwood_client_core::driver::{Backlog, State, SyncState, Workspace};
+use driftwood_client_core::{Core, Fault, LocalCopy};
 use driftwood_crdt::{Doc, Journal, ReplicaId, VersionVector};
-use driftwood_sync::deletion::Content as Kept;
 use driftwood_sync::{DocumentName, ErrorCode, Input, Keep, Level, LinkId, Time};
 
-use self::updates::Update;
-use super::client::{login, Client, Content, Failure, Listener};
+use super::client::{login, Client, Content, Failure, Index};
 use super::disk::StoredCopy;
 use super::Host;
 use crate::content::Edit;
-use crate::story::{DiskFault, Profile};
+use crate::story::Profile;
+
+/// The delay before the app opens a document again that the disk has failed.
+const RETRY_MS: u64 = 5_000;
 
 /// A running app.
 pub(crate) struct Shell {
@@ -29,12 +30,6 @@ pub(crate) struct Shell {
     /// The documents that the app has open.
     handles: BTreeMap<DocumentName, Rc<Content>>,
     workspace: Option<Rc<Workspace<Client>>>,
-    /// Whether [`index::update`] is running.
-    is_indexing: Rc<Cell<bool>>,
-    /// The lock of the tab that downloads, if this one has it.
-    leadership: Option<Rc<()>>,
-    /// The documents that a bulk edit is working on.
-    updates: BTreeMap<DocumentName, Update>,
     /// Whether the app has wiped its storage. It then opens nothing.
     pub(super) is_signed_out: bool,
 }
@@ -44,14 +39,6 @@ impl Drop for Shell {
         self.client.tasks.clear();
         self.client.abandon();
     }
-}
-
-/// Opens a document for a browser's app.
-async fn open_in_browser(client: Rc<Client>, name: DocumentName) -> Result<Rc<Content>, Failure> {
-    let result = client.retain().open(name, Some(())).await;
-    let document = result.inspect_err(|_| client.release())?;
-    client.check_replacement(&document);
-    Ok(document)
 }
 
 /// Opens the copies of the first release that no relay has acknowledged, as the manual tells an app to. They may have been meant
@@ -69,11 +56,11 @@ async fn open_first_release_copies(client: Rc<Client>) {
     };
     while client.user() == user && !client.has_ended() && !find().is_empty() {
         for name in find() {
-            if let Ok(document) = open_in_browser(client.clone(), name).await {
-                let _repeated_below = document.close().await;
+            if let Ok(document) = client.acquire(&name).await {
+                document.give_up().await;
             }
         }
-        let due = client.host().now + index::RETRY_MS;
+        let due = client.host().now + RETRY_MS;
         client.sleep_until(due, false).await;
     }
 }
@@ -84,9 +71,6 @@ impl Shell {
             client: Client::new(host),
             handles: BTreeMap::new(),
             workspace: None,
-            is_indexing: Rc::default(),
-            leadership: None,
-            updates: BTreeMap::new(),
             is_signed_out: false,
         };
         shell.call(host, |shell| {
@@ -112,9 +96,9 @@ impl Shell {
                     client.update(|core| core.fail(&name));
                 }
                 self.close_evicted();
-                self.continue_updates();
-                self.elect();
-                self.start_indexing();
+                if let Some(workspace) = &self.workspace {
+                    workspace.index.serve(workspace);
+                }
                 if !client.tasks.has_due() {
                     client.run_tasks();
                     return result;
@@ -129,7 +113,7 @@ impl Shell {
         for name in evicted.map(|it| it.0.clone()).collect::<Vec<_>>() {
             self.close_document(&name);
         }
-        if let Some(workspace) = self.workspace.take_if(|it| it.listener.is_evicted.get()) {
+        if let Some(workspace) = self.workspace.take_if(|it| it.index.is_evicted.get()) {
             workspace.close();
         }
     }
@@ -172,23 +156,7 @@ impl Shell {
         let copies: Vec<_> = names.map(copy).collect();
         drop(host);
         if has_workspace {
-            let listener = Listener {
-                errors: client.errors.clone(),
-                ..Listener::default()
-            };
-            let workspace = Workspace::new(client.retain(), prefix.to_owned(), listener);
-            self.workspace = Some(workspace.clone());
-            let scanned = workspace.clone();
-            let scan = self.hurry(async move { index::scan(&scanned).await });
-            if scan.is_none_or(|it| it.is_err()) {
-                workspace.listener.rescan();
-            }
-            workspace.start();
-            let is_alone = !client.host().has_sibling;
-            workspace.set_leading(is_alone.then_some(Keep::All));
-            if !client.unsent(prefix).is_empty() {
-                client.update(Core::upload);
-            }
+            self.open_workspace();
         } else if client.profile == Profile::Browser {
             self.open_document(&DocumentName::new(&format!("{prefix}home")).expect("a valid name"));
         }
@@ -205,6 +173,23 @@ impl Shell {
                 .tasks
                 .spawn(Box::pin(open_first_release_copies(client.clone())));
         }
+    }
+
+    fn open_workspace(&mut self) {
+        let (client, prefix) = (&self.client, self.client.host().notebook().prefix);
+        let workspace = Workspace::new(client.retain(), prefix.to_owned(), Index::new(client));
+        self.workspace = Some(workspace.clone());
+        // A read that began earlier ends first.
+        client.finish_commit();
+        let started = self.hurry(async move {
+            workspace.load(false).await;
+            workspace.start();
+            match workspace.client.profile {
+                Profile::Browser => workspace.run_loop(Keep::All),
+                Profile::Native => workspace.set_leading(Some(Keep::All)),
+            }
+        });
+        started.expect("starting waits only for the disk");
     }
 
     pub(crate) fn core(&self) -> Ref<'_, Core> {
@@ -283,11 +268,12 @@ impl Shell {
                 let client = shell.client.clone();
                 let login = login(&mut client.host());
                 client.set_login(login);
-                shell.updates.values_mut().for_each(Update::cancel);
+                client.calls.forget_changes();
                 for name in shell.handles.keys().cloned().collect::<Vec<_>>() {
                     shell.close_document(&name);
                 }
                 if let Some(workspace) = shell.workspace.take() {
+                    workspace.index.is_evicted.set(true);
                     workspace.close();
                 }
                 client.errors.0.take();
@@ -301,6 +287,7 @@ impl Shell {
         self.call(host, |Self { client, .. }| {
             let login = login(&mut client.host());
             client.has_token_source.set(true);
+            client.calls.forget_changes();
             client.set_login(login);
         });
     }
@@ -310,53 +297,33 @@ impl Shell {
         if self.handles.contains_key(name) || self.is_signed_out {
             return;
         }
-        let document = if client.profile == Profile::Native {
-            let host = client.host();
-            let is_broken = host.disk.fault(host.now) == Some(DiskFault::Broken);
-            drop(host);
-            let is_in_memory = client
-                .document(name)
-                .is_some_and(|it| it.unsaved(Level::Local) > 0);
-            if is_broken && !is_in_memory {
-                return;
-            }
-            client.hold(name);
-            self.hurry(async move { client.share(&opened).await })
-        } else {
+        if client.profile == Profile::Browser {
             // The app's `open()` waits for its own `close()`.
             client.finish_commit();
             client.run_tasks();
-            self.hurry(open_in_browser(client, opened))
-        };
+        }
+        if client.is_changing_hands(name) {
+            return;
+        }
+        let document = self.hurry(async move { client.acquire(&opened).await });
         if let Ok(document) = document.expect("opening waits only for the disk") {
             self.handles.insert(name.clone(), document);
         }
     }
 
     fn close_document(&mut self, name: &DocumentName) {
-        match self.handles.remove(name) {
-            Some(document) if self.client.profile == Profile::Browser => {
-                self.client
-                    .tasks
-                    .spawn(Box::pin(async move { _ = document.close().await }));
-            }
-            Some(_) => self.client.update(|core| core.release(name)),
-            None => {}
+        if let Some(document) = self.handles.remove(name) {
+            self.spawn(document.give_up());
         }
     }
 
-    /// Opens a document for the app, unless it is open or still closing.
+    /// Opens a document for the app, unless it is being opened or closed.
     pub(crate) fn open(&mut self, host: &mut Host, name: &DocumentName) {
-        if self.updates.get(name).is_none_or(Update::is_open) {
-            self.call(host, |it| it.open_document(name));
-        }
+        self.call(host, |it| it.open_document(name));
     }
 
     pub(crate) fn close(&mut self, host: &mut Host, name: &DocumentName) {
-        match self.updates.get_mut(name) {
-            Some(update) => update.closes = true,
-            None => self.call(host, |it| it.close_document(name)),
-        }
+        self.call(host, |it| it.close_document(name));
     }
 
     /// Returns the replica ID that an open document shows to the app.
@@ -396,42 +363,6 @@ impl Shell {
             if let Some(document) = shell.handles.get(name).cloned() {
                 shell.spawn(async move { document.reseal().await });
             }
-        });
-    }
-
-    /// Deletes or restores a document of the workspace, unless such a call is running.
-    pub(crate) fn act(&mut self, host: &mut Host, name: &DocumentName, action: Action, kept: Kept) {
-        self.call(host, |shell| {
-            let (client, name) = (shell.client.clone(), name.clone());
-            let Some(workspace) = shell.workspace.clone().filter(|_| !shell.is_signed_out) else {
-                return;
-            };
-            if client.profile == Profile::Native && !shell.handles.contains_key(&name) {
-                let host = client.host();
-                if host.disk.fault(host.now) == Some(DiskFault::Broken) {
-                    return;
-                }
-            }
-            if client.marks.borrow().contains_key(&name) {
-                return;
-            }
-            client
-                .marks
-                .borrow_mut()
-                .insert(name.clone(), Edit::Mark(action, kept));
-            shell.client.tasks.spawn(Box::pin(async move {
-                let is_native = client.profile == Profile::Native;
-                if is_native {
-                    client.hold(&name);
-                }
-                let _ = workspace
-                    .run(&name, Task::Mark(action, kept), &|| false)
-                    .await;
-                if is_native {
-                    client.update(|core| core.release(&name));
-                }
-                client.marks.borrow_mut().remove(&name);
-            }));
         });
     }
 
@@ -496,7 +427,7 @@ impl Shell {
             names = disk.copies_for(user, &client.setup.borrow().destination(), false);
             names.retain(|name| state.is_pending(name));
         }
-        names.extend(disk.outbox(user).into_iter().map(|it| it.0));
+        names.extend(disk.outbox(user).into_iter().map(|it| it.name));
         let is_old = |name: &_| {
             disk.copy(user, name)
                 .is_some_and(StoredCopy::has_unsent_of_first_release)
@@ -514,10 +445,24 @@ impl Shell {
             return None;
         }
         client.read_clocks(host);
-        let backlog = self.workspace.as_ref().map(|it| self.backlog(host, it));
-        let backlog = backlog.unwrap_or_default();
-        let state = client.sync_state(host.notebook().prefix, &[], backlog);
+        let state = match &self.workspace {
+            Some(workspace) if is_browser => workspace.sync_state(),
+            _ => client.sync_state(host.notebook().prefix, &[], Backlog::default()),
+        };
         Some(matches!(state, SyncState::Synced) && (is_browser || client.write_failure().is_none()))
+    }
+
+    /// Returns the documents that `unsent()` or the status counts as unsent, except during a device's first comparison.
+    pub(crate) fn shown_as_unsent(&self, host: &Host) -> Vec<DocumentName> {
+        let comparison = host.disk.comparisons.get(&host.user);
+        if comparison.is_none_or(|it| it.resume_at.is_some()) {
+            return Vec::new();
+        }
+        [
+            self.unsent(host),
+            self.client.unsent(host.notebook().prefix),
+        ]
+        .concat()
     }
 
     /// Returns whether the client reports a refused login to the app.

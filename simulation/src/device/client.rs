@@ -1,6 +1,8 @@
 //! Implements the driver's traits in memory: the clock, the token function and the connection.
 
 mod content;
+mod index;
+mod order;
 mod storage;
 
 use std::cell::{Cell, RefCell, RefMut};
@@ -11,18 +13,19 @@ use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::{Poll, Waker};
 
+use driftwood_client_core::driver::io::HostEvent;
 use driftwood_client_core::driver::{self, io, Driver, Login, Options, Setup, Tasks};
 use driftwood_client_core::{Impact, Notice};
 use driftwood_crdt::{EditError, MergeError, VersionVector};
 use driftwood_sync::{
-    encryption, ChangeKind, Channel, DocumentName, ErrorCode, Event, Frame, LinkId, ProtocolError,
-    Time, WorkspaceEntry,
+    encryption, Channel, DocumentName, ErrorCode, Event, Frame, LinkId, ProtocolError, Time,
 };
 
 pub(super) use self::content::Content;
+pub(super) use self::index::Index;
+use self::order::CallOrder;
 use super::disk::StoredCopy;
 use super::{Effect, Host, TabNotice};
-use crate::content::Edit;
 use crate::rng::Rng;
 use crate::story::Profile;
 use crate::vault;
@@ -84,43 +87,12 @@ impl Errors {
     }
 }
 
-/// Collects a workspace's events for the app's index.
-#[derive(Default)]
-pub(super) struct Listener {
-    /// The documents whose entry in the index is out of date.
-    pub(super) written: RefCell<BTreeSet<DocumentName>>,
-    pub(super) is_awake: Cell<bool>,
-    pub(super) needs_scan: Cell<bool>,
-    pub(super) has_new_listing: Cell<bool>,
-    /// Whether the driver has ended the workspace.
-    pub(super) is_evicted: Cell<bool>,
-    pub(super) errors: Rc<Errors>,
-}
-
-impl io::Listener<Failure> for Listener {
-    fn wake(&self) {
-        self.is_awake.set(true);
-    }
-
-    fn entry(&self, _: &WorkspaceEntry, _: Option<ChangeKind>) {
-        self.has_new_listing.set(true);
-    }
-
-    fn written(&self, name: &str) {
-        let name = DocumentName::new(name).expect("a valid name");
-        self.written.borrow_mut().insert(name);
-        self.wake();
-    }
-
-    fn rescan(&self) {
-        self.needs_scan.set(true);
-        self.wake();
-    }
-
-    fn error(&self, error: Failure, is_fatal: bool) {
-        self.is_evicted.set(self.is_evicted.get() || is_fatal);
-        self.errors.tell(&error);
-    }
+/// What the app loads a document for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Handle {
+    Open,
+    /// A bulk edit, which may not have to open it.
+    Draft,
 }
 
 /// A running client: the driver and its environment.
@@ -154,8 +126,9 @@ pub(super) struct Client {
     pub(super) errors: Rc<Errors>,
     /// The documents whose content could not be read for the protocol.
     pub(super) unreadable: RefCell<Vec<DocumentName>>,
-    /// The running deletions and restorations, for the ledger.
-    pub(super) marks: RefCell<BTreeMap<DocumentName, Edit>>,
+    /// The documents that the app is opening.
+    pub(super) opening: RefCell<BTreeSet<DocumentName>>,
+    pub(super) calls: CallOrder,
 }
 
 impl Client {
@@ -193,7 +166,8 @@ impl Client {
             is_first_attempt: Cell::new(true),
             errors: Rc::default(),
             unreadable: RefCell::default(),
-            marks: RefCell::default(),
+            opening: RefCell::default(),
+            calls: CallOrder::default(),
         })
     }
 
@@ -347,17 +321,17 @@ impl Deref for Client {
 
 impl io::Shell for Client {
     type Content = Content;
-    type Handle = ();
-    type Listener = Listener;
+    type Handle = Handle;
+    type Index = Index;
 
     fn create(
         &self,
         _: &Weak<Content>,
         state: driver::Document<Self>,
         copy: StoredCopy,
-        handle: Option<()>,
+        handle: Option<Handle>,
     ) -> Content {
-        Content::new(state, &copy, handle.is_some())
+        Content::new(state, &copy, handle)
     }
 }
 
@@ -393,6 +367,19 @@ impl io::Host for Client {
         Ok(Some(login(&mut self.host())))
     }
 
+    fn on(&self, event: HostEvent<'_>) {
+        match event {
+            HostEvent::Notice(notice) => self.on_notice(notice),
+            HostEvent::UploadRound => self.host().retries_files = true,
+            HostEvent::Written(name) => self.notify(TabNotice::Written(name.clone())),
+            HostEvent::EditedClosed(name) => self.notify(TabNotice::Stored(name.clone())),
+            HostEvent::End => self.leave_tabs(),
+            HostEvent::SuspendedChange | HostEvent::LeaseReplaced(_) => {}
+        }
+    }
+}
+
+impl Client {
     fn on_notice(&self, notice: Notice) {
         let mut errors = self.errors.0.borrow_mut();
         match notice {
@@ -433,18 +420,6 @@ impl io::Host for Client {
             Notice::RelayLostData => self.host().has_lost_data = true,
             _ => {}
         }
-    }
-
-    fn on_written(&self, name: &DocumentName) {
-        self.notify(TabNotice::Written(name.clone()));
-    }
-
-    fn on_end(&self) {
-        self.leave_tabs();
-    }
-
-    fn on_upload_round(&self) {
-        self.host().retries_files = true;
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::attachments::FileId;
+use driftwood_client_core::driver::io::OutboxRow;
 use driftwood_client_core::driver::{self, RemovalKind};
 use driftwood_client_core::gc::Scan;
 use driftwood_client_core::{journal, Acks, ComparisonState};
@@ -32,6 +33,8 @@ pub(crate) struct StoredCopy {
     /// The salt of the replica IDs. Only the browser stores one.
     pub(super) salt: Option<u64>,
     pub(super) outbox: BTreeMap<String, Destination>,
+    /// The digest that a batch has written with the last content.
+    pub(super) receipt: Option<u64>,
     /// The relays that the copy was last synced with.
     pub(super) origin: Option<Destination>,
     /// Whether the first release has stored changes, and no later one has opened the copy since.
@@ -58,13 +61,18 @@ impl StoredCopy {
         self.deltas.iter().rev().map(|it| &**it).collect()
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        let deltas = self.deltas.iter().map(|it| it.len());
+        deltas.chain(self.snapshot.as_ref().map(Vec::len)).sum()
+    }
+
     /// Replaces the records with a snapshot, after adding them to the journal.
     fn compact(&mut self, snapshot: Vec<u8>) {
         if let Some(stored) = &self.journal {
             let extended = journal::load(stored, &self.log(), &self.load(ReplicaId::new(0)));
             self.journal = Some(extended.expect("the journal is intact").to_bytes());
         }
-        (self.snapshot, self.deltas) = (Some(snapshot), Vec::new());
+        (self.snapshot, self.deltas, self.receipt) = (Some(snapshot), Vec::new(), None);
     }
 
     pub(crate) fn has_unsent_of_first_release(&self) -> bool {
@@ -113,11 +121,15 @@ pub(super) enum Write {
     Acks(Acks),
     Salt(u64),
     Outbox(String, Option<Destination>),
+    Receipt(u64),
     Origin(Destination),
     Journal(Vec<u8>),
     Scan(Scan),
     Expired(Option<Vec<u8>>),
 }
+
+/// One outbox entry for many documents.
+pub(super) type Batch = (Vec<DocumentName>, Destination);
 
 /// The changes that a commit has made durable.
 pub(super) type Flushed = BTreeMap<(User, DocumentName), VersionVector>;
@@ -175,6 +187,7 @@ pub(crate) struct Shared {
     pub(super) leader: Lock,
     pub(crate) listings: BTreeMap<User, Vec<WorkspaceEntry>>,
     pub(super) comparisons: BTreeMap<User, ComparisonState>,
+    batches: BTreeMap<(User, Rc<str>), Batch>,
     pub(super) key_history: Vec<KeyUse>,
     /// The attachments. Each write to them is a transaction of its own.
     pub(crate) files: BTreeMap<(User, FileId), LocalFile>,
@@ -191,6 +204,7 @@ impl Shared {
         };
         if let Some(own) = self.copies.get_mut(&(heir, name.clone())) {
             own.combine(&guest);
+            own.receipt = None;
             own.outbox.append(&mut guest.outbox);
         } else {
             guest.salt = Some(salt);
@@ -199,14 +213,20 @@ impl Shared {
     }
 }
 
+/// The writes that belong to no document. They become durable together with the queue.
+#[derive(Default)]
+pub(super) struct Records {
+    pub(super) comparisons: BTreeMap<User, ComparisonState>,
+    pub(super) batches: BTreeMap<(User, Rc<str>), Option<Batch>>,
+}
+
 /// One tab's view of the disk, and its write queue.
 #[derive(Default)]
 pub(crate) struct Disk {
     /// A write makes a new value, which the world hands to the sibling tab before that tab runs.
     pub(crate) shared: Rc<Shared>,
     queue: Vec<(User, DocumentName, Write)>,
-    /// The comparison states that become durable together with `queue`.
-    pub(super) queued_comparisons: BTreeMap<User, ComparisonState>,
+    pub(super) records: Records,
     /// The number of removals that the client has applied.
     removals_seen: usize,
     /// The changes that were stored when the client started, or that it has stored itself.
@@ -295,11 +315,31 @@ impl Disk {
         filled.map(|(name, _)| name.clone()).collect()
     }
 
-    pub(super) fn outbox(&self, user: User) -> Vec<(DocumentName, Destination)> {
-        let entries = self
-            .visible_to(user)
-            .flat_map(|(name, copy)| copy.outbox.values().map(|it| (name.clone(), it.clone())));
-        entries.collect()
+    pub(super) fn outbox(&self, user: User) -> Vec<OutboxRow> {
+        let mut rows = self.batch_rows(user);
+        for (name, copy) in self.visible_to(user) {
+            rows.extend(copy.outbox.values().map(|it| OutboxRow {
+                name: name.clone(),
+                destination: it.clone(),
+                batch: None,
+            }));
+        }
+        rows
+    }
+
+    /// Returns the documents that the batches of a user and of the guest list.
+    pub(super) fn batch_rows(&self, user: User) -> Vec<OutboxRow> {
+        let mut rows = Vec::new();
+        for ((owner, key), (names, destination)) in &self.batches {
+            let signed_in = (*owner != User::Guest).then(|| owner.name().into());
+            let names = names.iter().filter(|_| [user, User::Guest].contains(owner));
+            rows.extend(names.map(|name| OutboxRow {
+                name: name.clone(),
+                destination: destination.clone(),
+                batch: Some((signed_in.clone(), key.clone())),
+            }));
+        }
+        rows
     }
 
     /// Returns whether a user's stored listing shows a purge.
@@ -340,6 +380,7 @@ impl Disk {
         if let Removal::Wipe = removal {
             self.listings.clear();
             self.comparisons.clear();
+            self.batches.clear();
             self.key_history.clear();
             self.pool.clear();
         }
@@ -357,7 +398,7 @@ impl Disk {
         self.queue
             .retain(|(owner, name, _)| !removal.removes(*owner, name));
         if let Removal::Wipe = removal {
-            self.queued_comparisons.clear();
+            self.records = Records::default();
         }
         Some(removal)
     }
@@ -384,7 +425,9 @@ impl Disk {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.queued_comparisons.is_empty()
+        self.queue.is_empty()
+            && self.records.comparisons.is_empty()
+            && self.records.batches.is_empty()
     }
 
     /// Makes the queued writes durable. After a failure they stay queued.
@@ -397,7 +440,11 @@ impl Disk {
         while self.next_removal().is_some() {}
         let shared = Rc::make_mut(&mut self.shared);
         shared.fault.take_if(|(_, until)| *until <= now);
-        shared.comparisons.append(&mut self.queued_comparisons);
+        shared.comparisons.append(&mut self.records.comparisons);
+        for (key, batch) in std::mem::take(&mut self.records.batches) {
+            shared.batches.remove(&key);
+            shared.batches.extend(batch.map(|it| (key, it)));
+        }
         let mut flushed = Flushed::new();
         for (user, name, write) in self.queue.drain(..) {
             let copy = shared.copies.entry((user, name.clone())).or_default();
@@ -405,6 +452,7 @@ impl Disk {
             match write {
                 Write::Delta(delta, to) => {
                     copy.deltas.push(delta);
+                    copy.receipt = None;
                     copy.version.merge(&to);
                     let key = (user, name);
                     self.known.entry(key.clone()).or_default().merge(&to);
@@ -420,6 +468,9 @@ impl Disk {
                     copy.is_from_first_release = false;
                     copy.outbox.remove(&key);
                     copy.outbox.extend(entry.map(|it| (key, it)));
+                }
+                Write::Receipt(digest) => {
+                    (copy.receipt, copy.is_from_first_release) = (Some(digest), false);
                 }
                 Write::Origin(origin) => copy.origin = Some(origin),
                 Write::Journal(journal) => copy.journal = Some(journal),
@@ -440,9 +491,9 @@ impl Disk {
             return false;
         }
         let queued = std::mem::replace(&mut self.queue, writes);
-        let comparisons = std::mem::take(&mut self.queued_comparisons);
+        let records = std::mem::take(&mut self.records);
         let is_written = self.commit(now).is_some();
-        (self.queue, self.queued_comparisons) = (queued, comparisons);
+        (self.queue, self.records) = (queued, records);
         is_written
     }
 
@@ -457,6 +508,6 @@ impl Disk {
     /// Loses the queued writes.
     pub(super) fn cut_power(&mut self) {
         self.queue.clear();
-        self.queued_comparisons.clear();
+        self.records = Records::default();
     }
 }

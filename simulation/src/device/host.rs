@@ -25,7 +25,7 @@ const DISK_LATENCY_MAX_MS: u64 = 50;
 pub(crate) enum TabNotice {
     /// A stored copy has changed.
     Written(DocumentName),
-    /// A closing page has stored changes that it has not sent.
+    /// A closing page or a bulk edit has stored changes that it has not sent to the other tab.
     Stored(DocumentName),
     Removed(Removal),
 }
@@ -43,6 +43,10 @@ pub(crate) enum Effect {
         /// Whether the edit saw it as empty, although the workspace listed it or the device had a copy.
         was_hidden: bool,
     },
+    /// A bulk edit has stored a document without opening it.
+    EditedInBatch,
+    /// A call has taken effect after a later one, has missed the change of an earlier one, or was ended by `close()`.
+    OutOfOrder(DocumentName),
     /// A closed copy has got the relay's changes in a batch.
     MergedInBatch,
     /// The app has opened a document, and lacks changes that the client had just before.

@@ -46,8 +46,11 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
             story.add_purge();
         }
     }
-    if rng.one_in(4) {
+    if rng.one_in(3) {
         story.add_updates();
+    }
+    if rng.one_in(5) {
+        story.add_calls();
     }
     if rng.one_in(5) {
         story.add_navigation();
@@ -76,10 +79,8 @@ impl Additions<'_> {
 
     /// Returns the steps of one bulk edit.
     fn update(&self, device: usize) -> Run {
-        let edit = |note| (Op::Note(device, note, Use::Update), 0);
-        let mut run: Run = (0..self.notes).map(edit).collect();
-        run[self.notes - 1].1 = self.pause();
-        run
+        let last = self.notes - 1;
+        vec![(Op::Note(device, last, Use::UpdateUpTo), self.pause())]
     }
 
     /// Gives a browser a second tab, and half of its steps. Both keep their user, and neither has a journal.
@@ -214,7 +215,7 @@ impl Additions<'_> {
         for step in self.steps.iter_mut() {
             if let Op::Note(device, _, usage @ Use::Write(0)) = &mut step.op {
                 if self.setup.devices[*device].has_workspace && self.rng.one_in(2) {
-                    *usage = Use::Update;
+                    *usage = self.rng.pick(&[Use::Update, Use::UpdateUpTo]);
                 }
             }
         }
@@ -224,6 +225,27 @@ impl Additions<'_> {
             run.extend(self.update(device));
             self.runs.push(run);
         }
+    }
+
+    /// Makes several calls on one name without waiting for them, and may close the workspace between two.
+    fn add_calls(&mut self) {
+        let Some(device) = self.device(|it| it.has_workspace) else {
+            return;
+        };
+        let (rng, note) = (self.rng, self.rng.below(self.notes));
+        let calls = [Use::Update, Use::UpdateUpTo, Use::Delete, Use::Restore];
+        let mut run = Run::new();
+        for _ in 0..rng.within(2..=5) {
+            run.push((
+                Op::Note(device, note, rng.pick(&calls)),
+                rng.pick(&[0, 0, 20]),
+            ));
+            run.extend(
+                rng.one_in(3)
+                    .then_some((Op::Device(device, DeviceEvent::ReopenWorkspace), 0)),
+            );
+        }
+        self.runs.push(run);
     }
 
     /// Reloads and caches pages, often right after an edit.

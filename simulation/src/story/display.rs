@@ -92,6 +92,7 @@ impl Display for Use {
             Self::Write(0) => "writes in",
             Self::Write(bytes) => return write!(f, "writes {bytes} bytes in"),
             Self::Update => "updates",
+            Self::UpdateUpTo => "updates all up to",
             Self::Destroy => "destroys",
             Self::Purge => "has its relay purge",
             Self::Attach => "attaches a file to",
@@ -120,6 +121,7 @@ impl Display for DeviceEvent {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         let (what, ms) = match *self {
             Self::SwitchUser => return f.write_str("switches to the other user"),
+            Self::ReopenWorkspace => return f.write_str("reopens the workspace"),
             Self::Reload => return f.write_str("reloads the page"),
             Self::RotateKey => return f.write_str("rotates the key"),
             Self::LearnKeys => return f.write_str("gets all keys"),

@@ -74,8 +74,11 @@ impl World {
             }
             Use::Close => return device.with(|shell, host| shell.close(host, name)),
             Use::Write(bytes) => return self.edit(index, name, Edit::Insert(letter, bytes)),
-            Use::Update => {
-                return device.with(|shell, host| shell.update(host, name, Edit::Insert(letter, 0)))
+            Use::Update | Use::UpdateUpTo => {
+                let mut names = device.host.notebook().notes.to_vec();
+                names.retain(|it| it == name || usage == Use::UpdateUpTo && it < name);
+                let edit = Edit::Insert(letter, 0);
+                return device.with(|shell, host| shell.update(host, &names, edit));
             }
             Use::Destroy => {
                 let removal = Removal::Destroy(device.host.owner(), name.clone());
@@ -202,6 +205,10 @@ impl World {
                     newest.unwrap_or(0) + u8::from(event == DeviceEvent::RotateKey);
                 device.with(Shell::set_keys);
             }
+            DeviceEvent::ReopenWorkspace => {
+                device.show_page();
+                device.with(Shell::reopen_workspace);
+            }
             DeviceEvent::Reload => self.leave_page(index, None),
             DeviceEvent::Cached(ms) => self.leave_page(index, Some(ms)),
             DeviceEvent::Offline(ms) | DeviceEvent::SilentlyOffline(ms) => {
@@ -214,10 +221,15 @@ impl World {
                 device.cut_power();
                 device.down_until = now + ms;
                 self.monitor.killed(index);
+                if device.host.setup.profile == Profile::Native {
+                    // A data folder stores acknowledgements later than content.
+                    self.monitor.allow_unsent(index);
+                }
             }
             DeviceEvent::Disk(fault, ms) => {
                 device.host.disk.fault = Some((fault, now + ms));
                 self.monitor.interrupted(index);
+                self.monitor.allow_unsent(index);
             }
             DeviceEvent::StaleTokens(ms) => device.host.stale_tokens_until = now + ms,
             DeviceEvent::Clock(skew_ms) => {
@@ -286,6 +298,7 @@ impl World {
     /// Purges a document, if the relay runs and can store that.
     fn purge(&mut self, index: usize, name: &DocumentName) {
         if self.servers[index].purge(self.now, name) {
+            self.monitor.has_loss = true;
             self.on_purged(name);
             self.after_server(index);
         }

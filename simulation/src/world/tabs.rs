@@ -13,7 +13,11 @@ impl World {
         };
         self.share_disk(index, other);
         let sibling = &mut self.devices[other];
-        if !notices.is_empty() || sibling.shell().is_some_and(|it| it.can_lead(&sibling.host)) {
+        if !notices.is_empty()
+            || sibling
+                .shell()
+                .is_some_and(|it| it.has_lock_news(&sibling.host))
+        {
             sibling.with(|shell, host| shell.hear(host, notices));
             self.after_device(other);
         }

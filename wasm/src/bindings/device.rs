@@ -93,7 +93,8 @@ pub fn list_unsent(setup: JsValue) -> Promise {
         if has_backend(&setup) {
             let database;
             (database, user) = connect(&setup).await?;
-            entries = layout::outbox(&database, user.as_deref()).await?;
+            let rows = layout::outbox(&database, user.as_deref()).await?;
+            entries.extend(rows.into_iter().map(|it| (it.name, it.destination)));
             unsent = layout::unsent_attachments(&database, user.as_deref()).await?;
             let unconfirmed = unconfirmed(&setup, &database, user.as_deref()).await?;
             unsent.extend(unconfirmed.iter().map(|name| name.as_str().to_owned()));

@@ -1,28 +1,35 @@
 //! The primitives on which `ts/workspace/` builds. `ts/core.d.ts` has their exact types.
 
-use driftwood_client_core::driver::{self, Backlog, DownloadResult, State, SyncState, Task};
-use driftwood_client_core::{Action, Core, Purpose};
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use driftwood_client_core::driver::{self, Call, DownloadResult, State, SyncState, Task};
+use driftwood_client_core::{Action, Purpose};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::deletion::Content;
 use driftwood_sync::{DocumentName, Keep};
-use js_sys::{Array, Function, Promise, Uint8Array};
+use js_sys::{Array, Function, Promise};
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::client::configured_client;
-use crate::bindings::document::document_name;
+use crate::bindings::document::{document_name, RawDocument};
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host};
-use crate::runtime::client::tokens;
+use crate::runtime::client::{tokens, Client};
 use crate::runtime::status;
-use crate::runtime::workspace::{Workspace, WorkspaceSink};
+use crate::runtime::workspace::editor::{BulkEditor, RawEditor};
+use crate::runtime::workspace::{Index, Workspace, WorkspaceSink};
 use crate::setup::Selection;
 use crate::storage::database::FENCED;
 
 #[derive(serde::Serialize)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Status {
     state: &'static str,
     refusal: Option<Failure>,
     listed: bool,
+    loaded: bool,
+    leader: bool,
     pending: u32,
     persistent: bool,
     unreadable: bool,
@@ -40,7 +47,12 @@ struct RawOutcome<'a> {
 pub fn open_workspace(prefix: String, setup: JsValue, sink: WorkspaceSink) -> Promise {
     host::promise(async move {
         let client = configured_client(Selection::read(&setup)?).await?;
-        Ok(RawWorkspace(Workspace(driver::Workspace::new(client, prefix, sink))).into())
+        Ok(RawWorkspace(Workspace(driver::Workspace::new(
+            client,
+            prefix,
+            Index::new(sink),
+        )))
+        .into())
     })
 }
 
@@ -50,10 +62,13 @@ pub struct RawWorkspace(pub(crate) Workspace);
 
 #[wasm_bindgen]
 impl RawWorkspace {
-    /// Connects to storage, and resolves to whether a stored listing was loaded. A failure is retried in the background.
-    pub fn attach(&self) -> Promise {
+    /// Reads the local state. A failure is reported and retried in the background.
+    pub fn load(&self, expects_memory: bool) -> Promise {
         let workspace = self.0.clone();
-        host::promise(async move { Ok(workspace.attach().await?.into()) })
+        host::promise(async move {
+            workspace.load(expects_memory).await;
+            Ok(JsValue::UNDEFINED)
+        })
     }
 
     /// Resolves to the names of all local copies.
@@ -90,7 +105,7 @@ impl RawWorkspace {
         self.0.client.is_storing(&self.0.prefix)
     }
 
-    /// See [`Core::is_read_only`].
+    /// Whether the user may not change a document.
     #[wasm_bindgen(js_name = isReadOnly)]
     pub fn is_read_only(&self, name: &str) -> bool {
         let core = self.0.client.core();
@@ -122,17 +137,25 @@ impl RawWorkspace {
         Some(host::promise(async move { Ok(batch.await.into()) }))
     }
 
-    /// Reports how many bulk edits are running.
-    #[wasm_bindgen(js_name = setBulkEdits)]
-    pub fn set_bulk_edits(&self, count: usize) {
-        self.0.set_bulk_edits(count);
+    /// Records that a local copy may differ from its index row.
+    #[wasm_bindgen(js_name = markDirty)]
+    pub fn mark_dirty(&self, name: &str) {
+        if let Ok(name) = document_name(name) {
+            self.0.mark_dirty(&name);
+        }
     }
 
-    /// The database `[key, value]` pair that stores the workspace's current list of documents.
-    #[wasm_bindgen(js_name = listingRecord)]
-    pub fn listing_record(&self) -> Array {
-        let (key, bytes) = self.0.listing_record();
-        Array::of2(&key, &Uint8Array::from(&*bytes))
+    /// Whether a local copy may differ from its index row.
+    #[wasm_bindgen(js_name = isDirty)]
+    pub fn is_dirty(&self, name: &str) -> bool {
+        document_name(name).is_ok_and(|it| self.0.is_dirty(&it))
+    }
+
+    /// Takes the next turn for each valid name.
+    pub fn call(&self, names: Vec<String>, is_write: bool) -> RawCall {
+        let valid = names.into_iter().filter_map(|it| document_name(&it).ok());
+        let call = Call::new(self.0 .0.clone(), valid.collect(), is_write);
+        RawCall(RefCell::new(Some(Rc::new(call))))
     }
 
     /// The current position in the log of deleted local copies. Pass it to [`Self::write`], which fails if the log has grown
@@ -167,7 +190,7 @@ impl RawWorkspace {
         let name = document_name(name)?;
         self.0.set_stored(&name, &VersionVector::decode(version)?);
         if is_new {
-            self.0.client.note_written(&name);
+            self.0.announce(&name);
         }
         Ok(())
     }
@@ -202,6 +225,7 @@ impl RawWorkspace {
             "open" => Task::Prepare(Purpose::Open),
             "read" => Task::Prepare(Purpose::Read),
             "edit" => Task::Prepare(Purpose::Edit),
+            "create" => Task::Create,
             "recover" => Task::Recover,
             _ => Task::Store,
         };
@@ -235,11 +259,21 @@ impl RawWorkspace {
         }
     }
 
-    /// Starts or stops downloading documents in this tab. Only the elected tab of a workspace downloads.
-    #[wasm_bindgen(js_name = setLeading)]
-    pub fn set_leading(&self, is_leading: bool, keeps_all: bool) {
-        self.0
-            .set_leading(is_leading.then_some(if keeps_all { Keep::All } else { Keep::Opened }));
+    /// Starts the election, the downloads and the updates of the index.
+    #[wasm_bindgen(js_name = runLoop)]
+    pub fn run_loop(&self, keeps_all: bool) {
+        (self.0 .0).run_loop(if keeps_all { Keep::All } else { Keep::Opened });
+    }
+
+    /// Reports whether this tab holds the leader's lock.
+    #[wasm_bindgen(js_name = onLock)]
+    pub fn on_lock(&self, is_held: bool) {
+        self.0.on_lock(is_held);
+    }
+
+    /// Reports that the transfers of attachments have changed.
+    pub fn wake(&self) {
+        self.0.wake();
     }
 
     /// The state of the connection, of the document list and of the pending downloads.
@@ -258,19 +292,11 @@ impl RawWorkspace {
             }),
             refusal,
             listed: listing.listed,
-            pending: listing.pending as u32,
+            loaded: self.0.is_loaded(),
+            leader: self.0.is_leader(),
+            pending: self.0.pending_downloads() as u32,
             persistent: self.0.store().is_some(),
             unreadable: self.0.is_unreadable(),
-        })
-    }
-
-    /// Reads the stored outbox, which other tabs change too, for [`Self::outcome`].
-    #[wasm_bindgen(js_name = observeOutbox)]
-    pub fn observe_outbox(&self) -> Promise {
-        let client = self.0.client.clone();
-        host::promise(async move {
-            client.observe_outbox().await;
-            Ok(JsValue::UNDEFINED)
         })
     }
 
@@ -287,36 +313,22 @@ impl RawWorkspace {
         })
     }
 
-    /// Whether the workspace is synced, given the wrapper's own work; see `SyncState` in `ts/core.d.ts`.
+    /// Whether the workspace is synced now; see `SyncState` in `ts/core.d.ts`.
     #[wasm_bindgen(js_name = syncState)]
-    pub fn sync_state(&self, is_indexing: bool, has_transfers: bool) -> Array {
-        let backlog = Backlog {
-            is_indexing,
-            has_transfers,
-            is_unreadable: self.0.is_unreadable(),
-        };
-        let none = JsValue::UNDEFINED;
-        let (state, detail) = match self.0.client.sync_state(&self.0.prefix, &[], backlog) {
-            SyncState::Pending => ("pending", none),
-            SyncState::Synced => ("synced", none),
-            SyncState::Unconfirmed => ("unconfirmed", none),
-            SyncState::Refused(failure) => ("refused", failure.into()),
-            SyncState::Unreadable => ("unreadable", none),
-            SyncState::Failed(name) => ("uploadFailed", name.as_str().into()),
-            SyncState::DownloadsFailed(count) => ("downloadsFailed", count.into()),
-        };
-        Array::of2(&state.into(), &detail)
+    pub fn current_sync_state(&self) -> Array {
+        describe_state(self.0.sync_state())
+    }
+
+    /// Resolves to the result of the app's wait, in the same form.
+    pub fn synced(&self) -> Promise {
+        let workspace = self.0 .0.clone();
+        host::promise(async move { Ok(describe_state(workspace.synced().await?).into()) })
     }
 
     /// The number of documents with unsent changes. It is cheaper than [`Self::outcome`].
     #[wasm_bindgen(js_name = unsentCount)]
     pub fn unsent_count(&self) -> usize {
         self.0.client.unsent(&self.0.prefix).len()
-    }
-
-    /// Starts uploading the stored documents that have unsent changes, if a relay is reachable.
-    pub fn upload(&self) {
-        self.0.client.update(Core::upload);
     }
 
     /// The client's current token.
@@ -348,8 +360,87 @@ impl RawWorkspace {
         self.0.client.set_offline(off);
     }
 
-    /// Unsubscribes and releases the client. Call it once.
-    pub fn close(&self) {
-        self.0.close();
+    /// Whether a function of the app is running, which could be the one that closes the workspace.
+    #[wasm_bindgen(js_name = isInFunction)]
+    pub fn is_in_function(&self) -> bool {
+        self.0.is_in_function()
+    }
+
+    /// Waits for the running calls, unsubscribes and releases the client. Call it once.
+    pub fn finish(&self) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move {
+            workspace.finish().await;
+            workspace.free();
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+}
+
+pub(crate) fn describe_state(state: SyncState<Failure>) -> Array {
+    let none = JsValue::UNDEFINED;
+    let (state, detail) = match state {
+        SyncState::Pending => ("pending", none),
+        SyncState::Synced => ("synced", none),
+        SyncState::Unconfirmed => ("unconfirmed", none),
+        SyncState::Refused(failure) => ("refused", failure.into()),
+        SyncState::Unreadable => ("unreadable", none),
+        SyncState::Failed(name) => ("uploadFailed", name.as_str().into()),
+        SyncState::DownloadsFailed(count) => ("downloadsFailed", count.into()),
+    };
+    Array::of2(&state.into(), &detail)
+}
+
+/// A call of the app on some documents, until it has ended.
+#[doc(hidden)]
+#[wasm_bindgen]
+pub struct RawCall(RefCell<Option<Rc<Call<Client>>>>);
+
+#[wasm_bindgen]
+impl RawCall {
+    /// Resolves once the earlier calls are done with the documents. Returns `undefined` if they are.
+    pub fn turn(&self) -> Option<Promise> {
+        let call = self.0.borrow().clone()?;
+        call.names.iter().find(|it| !call.has_turn(it))?;
+        Some(host::promise(async move {
+            call.turn().await;
+            Ok(JsValue::UNDEFINED)
+        }))
+    }
+
+    /// Edits the documents, and resolves when all have ended.
+    pub fn update(&self, editor: RawEditor) -> Option<Promise> {
+        let call = self.0.borrow().clone()?;
+        let editor = BulkEditor(editor, |draft| RawDocument(draft).into());
+        Some(host::promise(async move {
+            driver::Workspace::update(call, editor).await;
+            Ok(JsValue::UNDEFINED)
+        }))
+    }
+
+    /// Reports that a function of the app has begun or ended.
+    #[wasm_bindgen(js_name = countFunction)]
+    pub fn count_function(&self, has_begun: bool) {
+        (self.0.borrow().iter()).for_each(|it| it.count_function(has_begun));
+    }
+
+    /// Lets later calls use the documents.
+    pub fn end(&self) {
+        self.0.take();
+    }
+}
+
+#[wasm_bindgen]
+impl RawDocument {
+    /// Commits the edits of a draft, and returns whether it can do without being opened.
+    #[wasm_bindgen(js_name = staysDraft)]
+    pub fn stays_draft(&self) -> bool {
+        self.0.stays_draft()
+    }
+
+    /// Opens a draft, which must then be closed.
+    #[wasm_bindgen(js_name = keepOpen)]
+    pub fn keep_open(&self) {
+        self.0.keep_open();
     }
 }

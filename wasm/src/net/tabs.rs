@@ -280,6 +280,18 @@ impl Tabs {
         self.channel.close();
     }
 
+    /// As [`broadcast_stored`], for a tab that stays.
+    pub(crate) fn announce_stored(&self, document: &str) {
+        post(
+            &self.channel,
+            &self.version,
+            STORED,
+            "",
+            None,
+            &document.into(),
+        );
+    }
+
     fn post(&self, kind: f64, to: Option<&str>) {
         self.post_with(kind, to, &JsValue::NULL);
     }

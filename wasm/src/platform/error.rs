@@ -189,6 +189,14 @@ impl From<driver::Error<Self>> for Failure {
                 let message = format!("\"{name}\" must be downloaded first, and no relay is connected");
                 return Self::new("OFFLINE", message);
             }
+            E::NoAnswer(name) => {
+                let message = format!("\"{name}\" must be downloaded first, and the relay does not answer");
+                return Self::new("OFFLINE", message);
+            }
+            E::Discarded(name) => {
+                let message = format!("\"{name}\" was discarded or has expired, so there is nothing to restore; edit it to start a new document");
+                return Self::new("DISCARDED", message);
+            }
             E::Forbidden(name) => {
                 let message = format!("this user has no write access to \"{name}\"");
                 return Self::new("FORBIDDEN", message);

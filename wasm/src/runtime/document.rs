@@ -432,7 +432,7 @@ impl Document {
             }
         }
         // Using the edits' timestamp avoids a second call of the clock.
-        if edited_at == 0 || edited_at >= self.collector.due_ms.get() {
+        if (edited_at == 0 || edited_at >= self.collector.due_ms.get()) && !self.is_draft() {
             self.collect_garbage_if_due();
         }
     }
@@ -480,7 +480,9 @@ impl Document {
             written.note(&delta);
             !written.is_empty()
         });
-        early_changes::send_early(&self.client, &self.name, self.format, &delta);
+        if !self.is_draft() {
+            early_changes::send_early(&self.client, &self.name, self.format, &delta);
+        }
         self.submit_local(delta);
         if self.client.is_suspended() {
             self.hand_over_to_tabs();

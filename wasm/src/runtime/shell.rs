@@ -12,12 +12,12 @@ use driftwood_client_core::driver::{self, io};
 use crate::runtime::client::Client;
 use crate::runtime::document::sink::Sink;
 use crate::runtime::document::{Decoded, Document};
-use crate::runtime::workspace::WorkspaceSink;
+use crate::runtime::workspace::Index;
 
 impl io::Shell for Client {
     type Content = Document;
     type Handle = Sink;
-    type Listener = WorkspaceSink;
+    type Index = Index;
 
     fn create(
         &self,

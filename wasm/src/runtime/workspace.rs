@@ -1,14 +1,19 @@
-//! Connects the driver's workspaces to `ts/workspace/`, which keeps the index and elects the leading tab.
+//! Connects the driver's workspaces to `ts/workspace/`, which derives the summaries and publishes the changes.
 
 pub(crate) mod copies;
+pub(crate) mod editor;
 mod updates;
 
+use std::cell::RefCell;
 use std::ops::Deref;
 use std::rc::Rc;
 
-use driftwood_client_core::driver::{self, io};
-use driftwood_sync::{ChangeKind, WorkspaceEntry};
+use driftwood_client_core::driver;
+use driftwood_client_core::driver::io::{self, Candidacy, WorkspaceEvent};
+use driftwood_sync::{ChangeKind, DocumentName};
+use js_sys::{Array, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::JsFuture;
 
 use crate::platform::error::Failure;
 use crate::runtime::client::Client;
@@ -17,54 +22,129 @@ use crate::storage::{layout, listing};
 
 #[wasm_bindgen]
 extern "C" {
-    /// The receiver of a workspace's events; see `WorkspaceSink` in `ts/core.d.ts`.
+    /// The app's end of a workspace; see `WorkspaceSink` in `ts/core.d.ts`.
     pub type WorkspaceSink;
-    #[wasm_bindgen(method, js_name = wake)]
-    fn on_wake(this: &WorkspaceSink);
-    #[wasm_bindgen(method, js_name = entry)]
-    fn on_entry(this: &WorkspaceSink, name: &str, state: &str, change: Option<&str>);
-    #[wasm_bindgen(method, js_name = written)]
-    fn on_written(this: &WorkspaceSink, name: &str);
-    #[wasm_bindgen(method, js_name = needsCopy)]
-    pub(crate) fn needs_copy(this: &WorkspaceSink, name: &str) -> Option<bool>;
+    #[wasm_bindgen(method, js_name = statusChanged)]
+    fn status_changed(this: &WorkspaceSink);
     #[wasm_bindgen(method)]
-    pub(crate) fn closing(this: &WorkspaceSink, copy: js_sys::Array);
+    fn entry(this: &WorkspaceSink, name: &str, state: &str, change: Option<&str>);
+    #[wasm_bindgen(method)]
+    fn written(this: &WorkspaceSink, name: Option<&str>);
+    #[wasm_bindgen(method, getter, js_name = needsContent)]
+    pub(crate) fn needs_content(this: &WorkspaceSink) -> bool;
+    #[wasm_bindgen(method)]
+    pub(crate) fn closing(this: &WorkspaceSink, copy: Array, is_draft: bool);
     #[wasm_bindgen(method)]
     pub(crate) fn expired(this: &WorkspaceSink, name: &str);
     #[wasm_bindgen(method)]
     pub(crate) fn content(this: &WorkspaceSink, len: usize) -> JsValue;
-    #[wasm_bindgen(method, js_name = rescan)]
-    fn on_rescan(this: &WorkspaceSink);
-    #[wasm_bindgen(method, js_name = error)]
-    fn on_error(this: &WorkspaceSink, error: JsValue, is_fatal: bool);
+    #[wasm_bindgen(method)]
+    pub(crate) fn error(this: &WorkspaceSink, error: JsValue, is_fatal: bool);
+    #[wasm_bindgen(method)]
+    fn update(this: &WorkspaceSink, names: Option<Array>) -> Promise;
+    #[wasm_bindgen(method, js_name = storeDownloads)]
+    fn store_downloads(this: &WorkspaceSink) -> Promise;
+    #[wasm_bindgen(method, js_name = storeCaches)]
+    fn store_caches(this: &WorkspaceSink, with_listing: bool) -> Promise;
+    #[wasm_bindgen(method)]
+    fn compete(this: &WorkspaceSink, candidacy: u8) -> bool;
+    #[wasm_bindgen(method, getter, js_name = hasTransfers)]
+    fn has_transfers(this: &WorkspaceSink) -> bool;
 }
 
-impl io::Listener<Failure> for WorkspaceSink {
-    fn wake(&self) {
-        self.on_wake();
+/// The sink, until the workspace closes. The sink refers to the workspace, so neither could be collected otherwise.
+pub(crate) struct Index(RefCell<Option<WorkspaceSink>>);
+
+impl Index {
+    pub(crate) fn new(sink: WorkspaceSink) -> Self {
+        Self(RefCell::new(Some(sink)))
     }
 
-    fn entry(&self, entry: &WorkspaceEntry, change: Option<ChangeKind>) {
-        // The wrapper lists a discarded document neither as live nor as deleted.
-        let state = if entry.is_discarded() {
-            "discarded"
-        } else {
-            entry.state().as_str()
+    pub(crate) fn with<T>(&self, call: impl FnOnce(&WorkspaceSink) -> T) -> Option<T> {
+        self.0.borrow().as_ref().map(call)
+    }
+
+    pub(crate) fn release(&self) {
+        self.0.take();
+    }
+}
+
+/// Waits for a promise of the TypeScript side.
+pub(crate) async fn result_of(promise: Option<Promise>) -> Result<JsValue, Failure> {
+    let Some(promise) = promise else {
+        return Ok(JsValue::UNDEFINED);
+    };
+    (JsFuture::from(promise).await).map_err(|it| Failure::from_js(&it))
+}
+
+impl io::Index<Client> for Index {
+    fn tell(&self, event: WorkspaceEvent<'_, Failure>) {
+        self.with(|sink| match event {
+            WorkspaceEvent::Status => sink.status_changed(),
+            WorkspaceEvent::Entry(entry, change) => {
+                // The wrapper lists a discarded document neither as live nor as deleted.
+                let state = if entry.is_discarded() {
+                    "discarded"
+                } else {
+                    entry.state().as_str()
+                };
+                sink.entry(entry.name().as_str(), state, change.map(ChangeKind::as_str));
+            }
+            WorkspaceEvent::Written(name) => sink.written(name),
+            WorkspaceEvent::Error(error) => sink.error(error.into(), false),
+            WorkspaceEvent::Ended(error) => sink.error(error.into(), true),
+        });
+    }
+
+    async fn update(
+        &self,
+        _: &driver::Workspace<Client>,
+        names: Option<&[DocumentName]>,
+    ) -> Result<(), Failure> {
+        let names = names.map(|all| all.iter().map(|it| JsValue::from(it.as_str())).collect());
+        result_of(self.with(|it| it.update(names))).await.map(drop)
+    }
+
+    async fn store_downloads(&self, _: &driver::Workspace<Client>) -> Result<bool, Failure> {
+        let result = result_of(self.with(WorkspaceSink::store_downloads)).await;
+        result.map(|it| it.is_truthy())
+    }
+
+    async fn store_caches(
+        &self,
+        workspace: &driver::Workspace<Client>,
+        with_listing: bool,
+    ) -> bool {
+        let Some(store) = workspace.client.store().filter(|_| workspace.is_stored()) else {
+            return false;
         };
-        self.on_entry(entry.name().as_str(), state, change.map(ChangeKind::as_str));
+        let mut is_stored = false;
+        if with_listing {
+            let (key, bytes) = listing_record(workspace);
+            let write = [(key, Some(Uint8Array::from(&*bytes).into()))];
+            is_stored = store.write_unqueued(&write, &store.fence()).await.is_ok();
+        }
+        let _only_caches = result_of(self.with(|it| it.store_caches(with_listing))).await;
+        is_stored
     }
 
-    fn written(&self, name: &str) {
-        self.on_written(name);
+    fn compete(&self, candidacy: Candidacy) -> bool {
+        self.with(|it| it.compete(candidacy as u8)) == Some(true)
     }
 
-    fn rescan(&self) {
-        self.on_rescan();
+    fn has_transfers(&self) -> bool {
+        self.with(WorkspaceSink::has_transfers) == Some(true)
     }
+}
 
-    fn error(&self, error: Failure, is_fatal: bool) {
-        self.on_error(error.into(), is_fatal);
-    }
+/// The database key and value that store a workspace's current list of documents.
+pub(crate) fn listing_record(workspace: &driver::Workspace<Client>) -> (JsValue, Vec<u8>) {
+    let (client, prefix) = (&workspace.client, &workspace.prefix);
+    let (user, setup) = (workspace.user.borrow(), client.setup.borrow());
+    (
+        layout::listing_key(user.as_deref(), prefix, &setup.relays),
+        listing::encode(client.node().workspace_entries(prefix)),
+    )
 }
 
 /// The state of one `workspace()` call.
@@ -84,18 +164,9 @@ impl Workspace {
         self.client.store().filter(|_| self.is_stored())
     }
 
-    /// The database key and value that store the workspace's current list of documents.
-    pub(crate) fn listing_record(&self) -> (JsValue, Vec<u8>) {
-        let (user, setup) = (self.user.borrow(), self.client.setup.borrow());
-        (
-            layout::listing_key(user.as_deref(), &self.prefix, &setup.relays),
-            listing::encode(self.client.node().workspace_entries(&self.prefix)),
-        )
-    }
-
-    /// Unsubscribes and releases the client.
-    pub(crate) fn close(&self) {
-        self.0.close();
+    /// Frees what a closed workspace has kept in memory.
+    pub(crate) fn free(&self) {
+        self.index.release();
         let mut copies = self.client.memory_copies.borrow_mut();
         copies.retain(|name, _| self.client.workspace_for(name).is_some());
     }

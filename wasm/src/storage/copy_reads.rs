@@ -15,6 +15,7 @@ use crate::setup::Owner;
 use crate::storage::database::Rows;
 use crate::storage::layout::{self, part, StoredCopy, USERS};
 use crate::storage::store::Store;
+use crate::util::sorted_map::SortedMap;
 
 /// The most documents in one transaction. They are all decoded in the task in which it completes.
 const DOCUMENTS_MAX: usize = 32;
@@ -42,7 +43,7 @@ pub(super) struct CopyReads {
     wasted_rows: Cell<usize>,
 }
 
-/// Reads an owner's copy after its queued writes. The content of the guest copy and the rows of [`layout::users_range`] are added,
+/// Reads an owner's copy after its queued writes. The content of the guest copy and the rows of [`layout::users_range`] and of the batches are added,
 /// and for a reserved name the key history.
 pub(crate) async fn read(
     store: &Rc<Store>,
@@ -111,15 +112,12 @@ async fn read_group(store: &Rc<Store>, group: &[Request]) -> Result<Vec<Rows>, F
     let (owner, wasted) = (group[0].owner.as_deref(), &store.copy_reads.wasted_rows);
     // The outbox is usually almost empty, so one range for the whole group is cheaper than one for each document.
     let reads_span = wasted.get() == 0;
-    let mut ranges = vec![layout::users_range()?];
+    let mut ranges = layout::batch_ranges(owner)?;
+    ranges.push(layout::users_range()?);
     if group.iter().any(|it| is_reserved(it.name.as_str())) {
         ranges.push(layout::key_history_range()?);
     }
     let (mut first, mut last) = (&group[0].name, &group[0].name);
-    // IndexedDB orders names by their UTF-16 code units.
-    let precedes = |a: &DocumentName, b: &DocumentName| {
-        a.as_str().encode_utf16().lt(b.as_str().encode_utf16())
-    };
     for Request { name, .. } in group {
         ranges.append(&mut StoredCopy::ranges_without_outbox(owner, name)?);
         if owner.is_some() {
@@ -142,7 +140,7 @@ async fn read_group(store: &Rc<Store>, group: &[Request]) -> Result<Vec<Rows>, F
     let (mut rows, mut unwanted) = (vec![Rows::new(); group.len()], 0);
     for row in store.read_rows(ranges).await? {
         let (section, name) = (part(&row.0, 0), part(&row.0, 1));
-        if section == USERS || section == layout::KEY_HISTORY {
+        if section == USERS || section == layout::KEY_HISTORY || layout::is_batch(&section) {
             for own in &mut rows {
                 own.push(row.clone());
             }
@@ -154,4 +152,41 @@ async fn read_group(store: &Rc<Store>, group: &[Request]) -> Result<Vec<Rows>, F
     }
     wasted.set((wasted.get() + unwanted).saturating_sub(ROWS_PER_REQUEST * group.len()));
     Ok(rows)
+}
+
+/// IndexedDB orders names by their UTF-16 code units.
+fn precedes(a: &DocumentName, b: &DocumentName) -> bool {
+    a.as_str().encode_utf16().lt(b.as_str().encode_utf16())
+}
+
+/// Reads an owner's copies after the queued writes, with one range of keys for each run of names.
+pub(crate) async fn read_all(
+    store: &Rc<Store>,
+    runs: &[Vec<DocumentName>],
+    owner: Owner,
+) -> Result<Vec<(DocumentName, StoredCopy)>, Failure> {
+    let mut ranges = layout::batch_ranges(owner.as_deref())?;
+    let mut found = SortedMap::<String, (&DocumentName, Rows)>::new();
+    for run in runs {
+        let (mut first, mut last) = (&run[0], &run[0]);
+        for name in run {
+            found.insert(name.as_str().to_owned(), (name, Rows::new()));
+            first = if precedes(name, first) { name } else { first };
+            last = if precedes(last, name) { name } else { last };
+        }
+        ranges.append(&mut StoredCopy::span_ranges(owner.as_deref(), first, last)?);
+    }
+    store.commit_before_reading();
+    let rows = store.read_rows(ranges).await?;
+    let batches = layout::batches(&rows);
+    for row in rows {
+        if let Some((_, own)) = found.get_mut(&part(&row.0, 1)) {
+            own.push(row);
+        }
+    }
+    let copy = |(_, (name, rows)): (_, (&DocumentName, Rows))| {
+        let copy = StoredCopy::from_rows(owner.clone(), &rows);
+        (name.clone(), copy.with_batches(name, &batches))
+    };
+    Ok(found.into_iter().map(copy).collect())
 }

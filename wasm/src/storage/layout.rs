@@ -7,6 +7,7 @@
 //! ["gc", name]             the progress of garbage collection                   (layout 2)
 //! ["id", replica]          the replica ID pool ("worker-id" in workers)
 //! ["out", name, key]       an outbox entry                                      (layout 2)
+//! ["batch", user, key]     one outbox entry for the documents of a running upload (optional)
 //! ["att…", name, hash, …]  attachments; see `ts/attachments/store.ts`           (layout 2)
 //! ["att-lost", user, relays]  these relays have lost data; see `ts/attachment-hooks.ts` (layout 2)
 //! ["rev", name]            the revision marker, replaced by every write         (layout 2)
@@ -32,6 +33,7 @@
 use std::rc::Rc;
 
 use driftwood_client_core::account::Destination;
+use driftwood_client_core::driver::io::OutboxRow;
 use driftwood_sync::DocumentName;
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -51,6 +53,7 @@ pub(super) const LISTINGS: &str = "ws";
 pub(super) const RECORDS: &str = "rec";
 const JOURNALS: &str = "log";
 const OUTBOX: &str = "out";
+const BATCHES: &str = "batch";
 const TOMBSTONES: &str = "gc";
 pub(super) const ORIGINS: &str = "rel";
 pub(super) const COMPARISONS: &str = "cmp";
@@ -63,6 +66,7 @@ pub(crate) const KEY_HISTORY: &str = "keys";
 const ATTACHMENTS: &str = "att";
 const ATTACHMENT_PARTS: &str = "att-part";
 const ATTACHMENT_OUTBOX: &str = "att-out";
+const COPY_SECTIONS: [&str; 5] = [DOCUMENTS, RECORDS, OUTBOX, REVISIONS, ORIGINS];
 const ALL_SECTIONS: [&str; 14] = [
     ERASED,
     VIEWS,
@@ -82,6 +86,9 @@ const ALL_SECTIONS: [&str; 14] = [
 
 /// The prefix of the revision marker of an adopted copy that had none; see [`crate::storage::first_release`].
 pub(super) const FIRST_RELEASE: &str = "0.1.0 ";
+
+/// The prefix of a revision marker that is a [receipt](driftwood_client_core::driver::io::Write::Receipt). The digest follows.
+pub(crate) const RECEIPT: &str = "=";
 
 /// Identifies a record within its owner's data.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,6 +115,8 @@ pub(crate) enum Key {
     View(DocumentName),
     /// The state of a comparison. It belongs to no document, so a fingerprint of the user takes the place of the name.
     Comparison(DocumentName, Rc<str>),
+    /// The outbox entry of many documents, under a fingerprint of the user too.
+    Batch(DocumentName, Rc<str>),
     /// An entry of the key history, whose text takes the place of the name.
     History(DocumentName),
 }
@@ -126,6 +135,7 @@ impl Key {
             Self::Erased(name) => (ERASED, name, None),
             Self::View(name) => (VIEWS, name, None),
             Self::Comparison(user, relays) => (COMPARISONS, user, Some(relays)),
+            Self::Batch(user, key) => (BATCHES, user, Some(key)),
             Self::History(entry) => (KEY_HISTORY, entry, None),
         }
     }
@@ -208,11 +218,17 @@ impl StoredCopy {
         owner: Option<&str>,
         name: &DocumentName,
     ) -> Result<Vec<IdbKeyRange>, Failure> {
-        ranges(
-            &[DOCUMENTS, RECORDS, OUTBOX, REVISIONS, ORIGINS],
-            owner,
-            name,
-        )
+        ranges(&COPY_SECTIONS, owner, name)
+    }
+
+    /// As [`Self::ranges`], for all documents from `first` to `last`.
+    pub(crate) fn span_ranges(
+        owner: Option<&str>,
+        first: &DocumentName,
+        last: &DocumentName,
+    ) -> Result<Vec<IdbKeyRange>, Failure> {
+        let range = |kind: &&str| span(kind, owner, first, last);
+        COPY_SECTIONS.iter().map(range).collect()
     }
 
     /// As [`Self::ranges`], without the outbox entries.
@@ -234,8 +250,7 @@ impl StoredCopy {
     /// Collects the rows that belong to `owner`.
     pub(crate) fn from_rows(owner: Owner, rows: &[(JsValue, JsValue)]) -> Self {
         let [metadata, records, outbox, revision, origin] =
-            [DOCUMENTS, RECORDS, OUTBOX, REVISIONS, ORIGINS]
-                .map(|kind| section(kind, owner.as_deref()));
+            COPY_SECTIONS.map(|kind| section(kind, owner.as_deref()));
         let mut copy = Self {
             owner,
             ..Self::default()
@@ -262,6 +277,16 @@ impl StoredCopy {
         copy
     }
 
+    /// Adds the batches that list this document to its outbox entries.
+    pub(crate) fn with_batches(mut self, name: &DocumentName, batches: &[OutboxRow]) -> Self {
+        for row in batches.iter().filter(|it| it.name == *name) {
+            let key = row.batch.iter().map(|(_, key)| key.clone());
+            self.outbox
+                .extend(key.map(|it| (it, row.destination.clone())));
+        }
+        self
+    }
+
     pub(crate) fn exists(&self) -> bool {
         self.metadata.is_some() || !self.records.is_empty()
     }
@@ -273,7 +298,16 @@ pub(crate) fn outbox_range(
     first: &DocumentName,
     last: &DocumentName,
 ) -> Result<IdbKeyRange, Failure> {
-    let section = section(OUTBOX, owner).into();
+    span(OUTBOX, owner, first, last)
+}
+
+fn span(
+    kind: &str,
+    owner: Option<&str>,
+    first: &DocumentName,
+    last: &DocumentName,
+) -> Result<IdbKeyRange, Failure> {
+    let section = section(kind, owner).into();
     let lower = Array::of2(&section, &first.as_str().into());
     between(
         &lower,
@@ -475,17 +509,51 @@ async fn names_in(
 pub(crate) async fn outbox(
     database: &Database,
     user: Option<&str>,
-) -> Result<Vec<(DocumentName, Destination)>, Failure> {
-    let ranges = visible_to(user).map(|owner| prefix(&[&section(OUTBOX, owner)]));
-    let ranges = ranges.collect::<Result<Vec<_>, _>>()?;
+) -> Result<Vec<OutboxRow>, Failure> {
+    let mut ranges = batch_ranges(user)?;
+    for owner in visible_to(user) {
+        ranges.push(prefix(&[&section(OUTBOX, owner)])?);
+    }
     let rows = database.read(&ranges).await?;
     let entry = |(key, value): &(JsValue, JsValue)| {
-        Some((
-            DocumentName::new(&part(key, 1)).ok()?,
-            outbox_entry::decode(value)?,
-        ))
+        Some(OutboxRow {
+            destination: outbox_entry::decode(value)?,
+            name: DocumentName::new(&part(key, 1)).ok()?,
+            batch: None,
+        })
     };
-    Ok(rows.iter().filter_map(entry).collect())
+    let mut entries = batches(&rows);
+    entries.extend(rows.iter().filter_map(entry));
+    Ok(entries)
+}
+
+/// The key ranges to read for [`batches`].
+pub(crate) fn batch_ranges(user: Option<&str>) -> Result<Vec<IdbKeyRange>, Failure> {
+    let range = |owner| prefix(&[&section(BATCHES, owner)]);
+    visible_to(user).map(range).collect()
+}
+
+pub(crate) fn is_batch(section: &str) -> bool {
+    section.starts_with(BATCHES)
+}
+
+/// The documents that the batches among some rows list.
+pub(crate) fn batches(rows: &[(JsValue, JsValue)]) -> Vec<OutboxRow> {
+    let mut entries = Vec::new();
+    for (key, value) in rows {
+        let section = part(key, 0);
+        let batch = is_batch(&section).then(|| outbox_entry::decode_batch(value));
+        if let Some((names, destination)) = batch.flatten() {
+            let owner = section.get(BATCHES.len() + 1..).map(Rc::from);
+            let batch = Some((owner, part(key, 2).into()));
+            entries.extend(names.into_iter().map(|name| OutboxRow {
+                name,
+                destination: destination.clone(),
+                batch: batch.clone(),
+            }));
+        }
+    }
+    entries
 }
 
 /// The owners whose copies `user` may open.

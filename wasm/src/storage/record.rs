@@ -69,6 +69,8 @@ pub(crate) enum Kind {
     Comparison = 8,
     /// The unstored changes of a closed page.
     Stash = 9,
+    /// The outbox entry of many documents.
+    Batch = 10,
 }
 
 /// Why a record cannot be used.
@@ -106,6 +108,7 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
         7 => Kind::Listing,
         8 => Kind::Comparison,
         9 => Kind::Stash,
+        10 => Kind::Batch,
         _ => return Err(Unreadable::Damaged),
     };
     Ok((kind, &record[HEADER..]))

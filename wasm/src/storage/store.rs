@@ -20,7 +20,7 @@ use crate::setup::Owner;
 use crate::storage::copy_reads::CopyReads;
 use crate::storage::database::{only, Database, Loss, Operation, Rows, FENCED};
 use crate::storage::fence::Fence;
-use crate::storage::layout::{bytes_of, Key, StoredCopy};
+use crate::storage::layout::{self, bytes_of, Key, StoredCopy};
 use crate::storage::removal::{self, Removal};
 use crate::util::sorted_map::SortedMap;
 
@@ -218,6 +218,13 @@ impl Store {
             self.next.borrow_mut().records.insert((key, owner), bytes);
             self.queued.set(self.queued.get() + 1);
         }
+    }
+
+    /// Queues a record of an owner, or its deletion, whoever has its document open.
+    pub(crate) fn queue_for(&self, owner: Owner, key: Key, bytes: Option<Vec<u8>>) {
+        let bytes = bytes.map(Rc::from);
+        self.next.borrow_mut().records.insert((key, owner), bytes);
+        self.queued.set(self.queued.get() + 1);
     }
 
     /// Whether the next transaction writes this record.
@@ -609,10 +616,10 @@ impl Store {
         name: &DocumentName,
         owner: Owner,
     ) -> Result<StoredCopy, Failure> {
-        let rows = self
-            .read_rows(StoredCopy::ranges(owner.as_deref(), name)?)
-            .await?;
-        Ok(StoredCopy::from_rows(owner, &rows))
+        let mut ranges = StoredCopy::ranges(owner.as_deref(), name)?;
+        ranges.append(&mut layout::batch_ranges(owner.as_deref())?);
+        let rows = self.read_rows(ranges).await?;
+        Ok(StoredCopy::from_rows(owner, &rows).with_batches(name, &layout::batches(&rows)))
     }
 
     /// Reads the metadata and the content records of an open document.

@@ -52,6 +52,11 @@ impl<K: Ord, V> SortedMap<K, V> {
         Some(&self.0[self.find(key).ok()?].1)
     }
 
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        let index = self.find(key).ok()?;
+        Some(&mut self.0[index].1)
+    }
+
     pub(crate) fn contains(&self, key: &K) -> bool {
         self.find(key).is_ok()
     }

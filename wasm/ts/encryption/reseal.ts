@@ -5,7 +5,7 @@ import { guardedAsync } from "../load.js";
 import type { Doc } from "../types.js";
 import { internals } from "../workspace/internals.js";
 import { forEachLimited } from "../workspace/scheduling.js";
-import type { Synchronizer } from "../workspace/synchronizer.js";
+import type { Publisher } from "../workspace/publisher.js";
 import type { Workspace } from "../workspace/types.js";
 
 const CONCURRENT_RESEALS = 8;
@@ -22,7 +22,7 @@ const LISTING_POLL_MS = 100;
  */
 export async function reseal<S, P, T>(target: Doc<S, P> | Workspace<S, T>): Promise<void> {
   const workspace = internals.get(target);
-  if (workspace?.isEncrypted) return resealWorkspace(target as Workspace<S, T>, workspace.synchronizer);
+  if (workspace?.isEncrypted) return resealWorkspace(target as Workspace<S, T>, workspace.publisher);
   const session = target instanceof DocumentFace ? DocumentFace.sessionOf(target) : undefined;
   if (!session?.isEncrypted)
     throw new DriftwoodError(
@@ -34,11 +34,11 @@ export async function reseal<S, P, T>(target: Doc<S, P> | Workspace<S, T>): Prom
   await guardedAsync(() => session.demand((raw) => raw.reseal()));
 }
 
-async function resealWorkspace<S, T>(workspace: Workspace<S, T>, synchronizer: Synchronizer): Promise<void> {
+async function resealWorkspace<S, T>(workspace: Workspace<S, T>, publisher: Publisher): Promise<void> {
   // No event tells of an unchanged listing, and `synced()` rejects as soon as one document fails.
-  while (!isListed(synchronizer)) await new Promise((resolve) => setTimeout(resolve, LISTING_POLL_MS));
-  synchronizer.publish();
-  const { live, deleted } = synchronizer.catalog;
+  while (!isListed(publisher)) await new Promise((resolve) => setTimeout(resolve, LISTING_POLL_MS));
+  publisher.publish();
+  const { live, deleted } = publisher.catalog;
   await forEachLimited([...live, ...deleted], CONCURRENT_RESEALS, async (name) => {
     try {
       const doc = await workspace.open(name);
@@ -51,9 +51,9 @@ async function resealWorkspace<S, T>(workspace: Workspace<S, T>, synchronizer: S
 }
 
 /** Throws if no listing can arrive. A document that cannot be decrypted does not prevent one. */
-function isListed(synchronizer: Synchronizer): boolean {
-  synchronizer.checkOpen();
-  const { state, refusal, listed } = synchronizer.raw.status();
+function isListed(publisher: Publisher): boolean {
+  publisher.checkOpen();
+  const { state, refusal, listed } = publisher.raw.status();
   if (state === "local") throw new DriftwoodError("NO_RELAY", "this workspace was opened without a relay");
   if (refusal && refusal.code !== "KEY_MISSING" && refusal.code !== "DECRYPTION_FAILED")
     throw new DriftwoodError(refusal.code, refusal.message);

@@ -16,22 +16,19 @@ const PACK_COUNT = 256;
 const PACKS_PER_TASK = 32;
 /** A smaller workspace reads its rows fast enough. */
 const DOCUMENTS_MIN = 1_000;
-/** How long changed rows wait, so that a series of edits shares one write. */
-const DELAY_MS = 2_000;
-/** During a download, each write covers all packs. The wait is then this multiple of its duration. */
-const PAUSE_FACTOR = 20;
+/** Changed rows wait until they are one in this many, so that an edit costs the same in a workspace of any size. */
+const CHANGED_SHARE = 16;
 
 type Pack = [tag: string, rows: [name: string, row: Row][]];
 
 export class IndexPacks {
-  /** When {@link store} is due. */
-  dueMs = Infinity;
   /** The rows that differ from the stored packs, for each pack. `undefined` removes a row. */
   readonly #changes = new Map<number, Map<string, Row | undefined>>();
   /** The tag at the last {@link read}. */
   #tag: string | undefined;
   #exist = false;
-  #delayMs = DELAY_MS;
+  /** Whether a pack may hold content that has been removed since. */
+  #isUrgent = false;
 
   constructor(
     private readonly raw: RawWorkspace,
@@ -44,7 +41,7 @@ export class IndexPacks {
   async read(): Promise<Map<string, Row>> {
     const rows = new Map<string, Row>();
     this.#changes.clear();
-    [this.#tag, this.dueMs] = [this.#currentTag(), Infinity];
+    [this.#tag, this.#isUrgent] = [this.#currentTag(), false];
     if (this.#tag === undefined) return rows;
     const packs = await this.#readRows([[PACKS, this.prefix]]);
     this.#exist = packs.length > 0;
@@ -59,9 +56,10 @@ export class IndexPacks {
         const entries = this.#parse(text);
         // An invalid pack must be replaced, because it may hold erased content.
         if (entries === undefined) this.#changesOf(number as number);
+        this.#isUrgent ||= entries === undefined;
         for (const [name, row] of entries ?? []) {
           if (row[1] === (markers.get(name) ?? "")) rows.set(name, row);
-          else this.set(name, undefined);
+          else this.#changesOf(packOf(name)).set(name, undefined);
         }
       }
       await nextTask();
@@ -70,14 +68,18 @@ export class IndexPacks {
   }
 
   set(name: string, row: Row | undefined): void {
-    if (this.#tag !== undefined) this.#changesOf(packOf(name)).set(name, row);
+    if (this.#tag === undefined) return;
+    this.#changesOf(packOf(name)).set(name, row);
+    this.#isUrgent ||= row === undefined || row[6] === true;
   }
 
-  /** Writes the changed packs. Rows that cannot be written are read from the index on the next visit. */
+  /** Writes the changed packs if that is due. The other rows are read from the index on the next visit. */
   async store(): Promise<void> {
-    this.dueMs = Infinity;
-    this.#exist = true;
-    const [all, startMs] = [[...this.#changes], performance.now()];
+    const all = [...this.#changes];
+    const changed = all.reduce((sum, [, rows]) => sum + rows.size, 0);
+    const isDue = this.#isUrgent || changed * CHANGED_SHARE >= this.copies.size;
+    if (!isDue || !(this.#exist || this.copies.size >= DOCUMENTS_MIN)) return;
+    [this.#exist, this.#isUrgent] = [true, false];
     this.#changes.clear();
     for (const batch of batches(all, PACKS_PER_TASK)) {
       // After a removal or a change of the owner, a scan follows.
@@ -88,7 +90,6 @@ export class IndexPacks {
         .update(keys, (stored) => this.#merge(stored, batch))
         .catch(() => undefined);
     }
-    this.#delayMs = Math.max(DELAY_MS, PAUSE_FACTOR * (performance.now() - startMs));
   }
 
   /** The module adds the entries of the removal log that are new to this tab. */
@@ -109,8 +110,6 @@ export class IndexPacks {
   }
 
   #changesOf(number: number): Map<string, Row | undefined> {
-    if (this.dueMs === Infinity && (this.#exist || this.copies.size >= DOCUMENTS_MIN))
-      this.dueMs = performance.now() + this.#delayMs;
     let changes = this.#changes.get(number);
     if (changes === undefined) this.#changes.set(number, (changes = new Map()));
     return changes;

@@ -23,11 +23,6 @@ const DOCUMENTS_PER_TRANSACTION = 48;
 const PARALLEL_TRANSACTIONS = 8;
 /** An open document of up to this size is summarized faster than a task is scheduled. */
 const SMALL_BYTES = 4_096;
-/** How long rows may wait during a bulk edit, on this device or another. The documents already show their summaries. */
-export const BULK_INTERVAL_MS = 5_000;
-/** A batch of this many remote changes is part of a bulk edit, which has ended when no such batch follows within `BULK_GAP_MS`. */
-const BULK_DOCUMENTS = 8;
-const BULK_GAP_MS = 400;
 /** How many outdated summaries are recomputed before the others are shown. */
 const SAMPLES = 8;
 /** The errors that concern one copy, and not the storage. */
@@ -40,6 +35,8 @@ export type Row = [
   bytes: number,
   summarizer: number,
   summary?: unknown,
+  /** Whether an earlier summary may show erased or deleted content. */
+  hasRemovals?: true,
 ];
 
 type StoredRows = Awaited<ReturnType<RawWorkspace["readIndex"]>>;
@@ -49,18 +46,13 @@ export type IndexOptions = Pick<WorkspaceOptions<unknown, unknown>, "summarize" 
 };
 
 export class LocalIndex {
-  /** The documents whose copy may differ from the catalog. */
-  readonly dirty = new Set<string>();
   /** The documents that this tab has edited since their last update. Their stored rows are outdated, and not worth reading. */
   readonly #edited = new Set<string>();
   /** The rows of dirty documents that were built as the documents closed. They save reading the documents again. */
-  readonly #prepared = new Map<string, { row?: Row; readonly writes: StorageWrite[]; readonly isFromBatch?: true }>();
+  readonly #prepared = new Map<string, { row?: Row; readonly writes: StorageWrite[] }>();
   /** The rows of documents that are not stored. */
   readonly #transient = new WeakSet<Row>();
   readonly packs: IndexPacks;
-  /** Until when {@link update} should wait, because another device's bulk edit is arriving. */
-  restsUntilMs = 0;
-  #restsSinceMs = Infinity;
   /** Identifies the function that made a summary. */
   readonly summarizer: number;
   /** For each other function that made stored summaries, whether they have the same shape as this function's. */
@@ -72,7 +64,7 @@ export class LocalIndex {
     private readonly options: IndexOptions,
     private readonly catalog: Catalog,
     private readonly signal: AbortSignal,
-    private readonly sink: Pick<WorkspaceSink, "error" | "wake">,
+    private readonly sink: Pick<WorkspaceSink, "error">,
   ) {
     this.packs = new IndexPacks(raw, prefix, catalog.copies, signal);
     this.summarizer = hash(new TextEncoder().encode(`${options.summaryVersion} ${String(options.summarize)}`));
@@ -120,7 +112,7 @@ export class LocalIndex {
         if (row === undefined) missing.push(name);
         else if (row === packed.get(name)) this.#show(name, row, false);
         else this.#accept(name, row);
-        if (row !== undefined && this.#lacksSummary(row)) this.dirty.add(name);
+        if (row !== undefined && this.#lacksSummary(row)) this.raw.markDirty(name);
       }
       await this.#rebuild(missing);
     }
@@ -160,50 +152,41 @@ export class LocalIndex {
     this.catalog.setCopy(name, copy);
   }
 
-  /** Records that a local copy has changed. */
-  written(name: string): void {
-    this.dirty.add(name);
-    this.#prepared.delete(name);
+  /** Records that a local copy has changed, or without a name that any may have. */
+  written(name: string | undefined): void {
+    if (name === undefined) this.#prepared.clear();
+    else this.#prepared.delete(name);
   }
 
-  /** Builds the row of a dirty document that is closing, for the next {@link update}. */
-  prepare(copy: CopyInfo): void {
+  /** Builds the row of a changed document that is closing, for the next {@link update}. That of a draft is shown at once. */
+  prepare(copy: CopyInfo, isDraft: boolean): void {
+    const [name] = copy;
     const prepared: { row?: Row; writes: StorageWrite[] } = { writes: [] };
-    this.#prepared.set(copy[0], prepared);
+    this.#prepared.set(name, prepared);
     // The app's functions must not run inside a call from the module.
     queueMicrotask(() => {
       prepared.row = this.#makeRow(copy, prepared.writes);
+      if (isDraft && !this.signal.aborted) this.#list(name, prepared.row);
     });
   }
 
-  /** Call it when stored copies may have been removed. */
-  dropPrepared(): void {
-    this.#prepared.clear();
-  }
-
-  /** Updates the catalog for the dirty documents, reusing the rows that another tab has written. */
-  async update(): Promise<void> {
-    this.#restsSinceMs = Infinity;
-    for (const batch of batches([...this.dirty], DOCUMENTS_PER_TRANSACTION)) {
-      for (const name of batch) this.dirty.delete(name);
-      const closed = batch.filter(
-        (name) => !this.#edited.delete(name) && !this.#prepared.has(name) && !this.raw.isOpen(name),
-      );
-      const rows = this.#validRows(await this.#readIndex(closed.flatMap((name) => [name, name])));
-      const [missing, writes] = [[] as string[], [] as StorageWrite[]];
-      for (const name of batch) {
-        const [row, prepared] = [rows.get(name), this.#prepared.get(name)];
-        this.#prepared.delete(name);
-        if (prepared?.row !== undefined) {
-          this.#accept(name, prepared.row);
-          writes.push(...prepared.writes);
-        } else if (row === undefined || this.#lacksSummary(row) || this.raw.isOpen(name)) missing.push(name);
-        else this.#accept(name, row);
-      }
-      await this.#rebuild(missing, writes);
-      // A long update publishes its results as it goes.
-      if (this.dirty.size > 0) this.sink.wake();
+  /** Updates the catalog for some changed documents, reusing the rows that another tab has written. */
+  async update(names: string[]): Promise<void> {
+    const closed = names.filter(
+      (name) => !this.#edited.delete(name) && !this.#prepared.has(name) && !this.raw.isOpen(name),
+    );
+    const rows = this.#validRows(await this.#readIndex(closed.flatMap((name) => [name, name])));
+    const [missing, writes] = [[] as string[], [] as StorageWrite[]];
+    for (const name of names) {
+      const [row, prepared] = [rows.get(name), this.#prepared.get(name)];
+      this.#prepared.delete(name);
+      if (prepared?.row !== undefined) {
+        this.#accept(name, prepared.row);
+        writes.push(...prepared.writes);
+      } else if (row === undefined || this.#lacksSummary(row) || this.raw.isOpen(name)) missing.push(name);
+      else this.#accept(name, row);
     }
+    await this.#rebuild(missing, writes);
   }
 
   /** Stores some downloads: changes to closed copies, and new copies together with their rows. Returns whether there were any. */
@@ -230,26 +213,20 @@ export class LocalIndex {
     return transactions.length > 0;
   }
 
-  /** Shows the copies that a batch has changed. The next {@link update} stores their rows. */
-  #acceptUpdates(copies: CopyInfo[]): void {
-    if (copies.length >= BULK_DOCUMENTS) {
-      this.#restsSinceMs = Math.min(this.#restsSinceMs, performance.now());
-      this.restsUntilMs = Math.min(performance.now() + BULK_GAP_MS, this.#restsSinceMs + BULK_INTERVAL_MS);
-    }
+  /** Shows the copies that a batch has changed, and stores their rows. */
+  async #acceptUpdates(copies: CopyInfo[]): Promise<void> {
+    const writes: StorageWrite[] = [];
     for (const copy of copies) {
       const [name, , , version] = copy;
       if (this.signal.aborted) return;
       // The app may have edited the document since the transaction.
-      if ((this.dirty.has(name) && !this.#prepared.get(name)?.isFromBatch) || this.raw.isOpen(name))
+      if (this.raw.isDirty(name) || this.raw.isOpen(name)) {
         this.raw.setStored(name, version, true);
-      else {
-        const writes: StorageWrite[] = [];
-        const row = this.#makeRow(copy, writes);
-        this.#accept(name, row, true);
-        this.#prepared.set(name, { row, writes, isFromBatch: true });
-      }
+        this.raw.markDirty(name);
+      } else this.#accept(name, this.#makeRow(copy, writes), true);
       this.raw.downloadEnded(name, version, undefined);
     }
+    await this.#rebuild([], writes);
   }
 
   async #commitDownloads(writes: StorageWrite[], rows: Map<string, Row>): Promise<void> {
@@ -257,10 +234,7 @@ export class LocalIndex {
     // FENCED means that a concurrent destroy() has aborted the write.
     if (error !== undefined && error.code !== "FENCED") this.sink.error(error);
     for (const [name, row] of rows) {
-      const wasDirty = this.dirty.has(name);
       if (error === undefined) this.#accept(name, row, true);
-      // The announcement of the new copy comes back to this workspace too.
-      if (!wasDirty) this.dirty.delete(name);
       this.raw.downloadEnded(name, new Uint8Array(row[2]), error?.code);
     }
   }
@@ -307,13 +281,14 @@ export class LocalIndex {
     return rows;
   }
 
-  #makeRow([name, key, marker, version, bytes, content]: CopyInfo, writes: StorageWrite[]): Row {
+  #makeRow([name, key, marker, version, bytes, content, hasRemovals]: CopyInfo, writes: StorageWrite[]): Row {
     const row: Row = [ROW_FORMAT, marker, [...version], bytes, this.summarizer];
     const violation = this.options.schema?.review(name, content);
     if (violation !== undefined) this.sink.error(violation);
     try {
       const summary = this.#summarize(content, name);
       if (summary !== undefined) row.push(summary);
+      if (summary !== undefined && hasRemovals) row.push(true);
     } catch (cause) {
       row[4] = 0;
       this.sink.error(
@@ -342,13 +317,24 @@ export class LocalIndex {
 
   #accept(name: string, row: Row | undefined, isNew = false): void {
     this.#show(name, row, isNew);
+    this.#pack(name, row);
+  }
+
+  #pack(name: string, row: Row | undefined): void {
+    // A row without a summary cannot say whether its content was erased.
+    if (row?.[5] === undefined && this.options.summarize !== undefined) this.packs.set(name, undefined);
     this.packs.set(name, row && !this.#transient.has(row) ? row : undefined);
   }
 
   #show(name: string, row: Row | undefined, isNew: boolean): void {
     if (this.signal.aborted) return;
     // One zero byte encodes the empty version.
-    const [, , version = [0], bytes = 0, summarizer = 0, stored] = row ?? [];
+    this.raw.setStored(name, new Uint8Array(row?.[2] ?? [0]), isNew);
+    this.#list(name, row);
+  }
+
+  #list(name: string, row: Row | undefined): void {
+    const [, , version = [], bytes = 0, summarizer = 0, stored] = row ?? [];
     let summary = stored;
     if (summarizer !== this.summarizer) {
       summary =
@@ -356,7 +342,6 @@ export class LocalIndex {
           ? undefined
           : (this.catalog.copies.get(name)?.summary ?? (this.#compatible.get(summarizer) ? stored : undefined));
     }
-    this.raw.setStored(name, new Uint8Array(version), isNew);
     this.catalog.setCopy(name, row && { revision: hash(version), bytes, summary });
   }
 }

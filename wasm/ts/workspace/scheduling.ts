@@ -57,32 +57,3 @@ export class Alarm {
     this.#dueMs = Infinity;
   }
 }
-
-/** How long free places wait for the rest of their group. */
-const GROUP_WAIT_MS = 250;
-
-/** Runs `job` for each item, at most `limit` at a time. Jobs start `group` at a time, so that they share their transactions. `job` must not reject. */
-export function forEachInGroups<T>(
-  items: readonly T[],
-  limit: number,
-  group: number,
-  job: (item: T) => Promise<void>,
-): Promise<void> {
-  return new Promise((resolve) => {
-    let [started, running] = [0, 0];
-    const alarm = new Alarm(start);
-    function start(): void {
-      alarm.cancel();
-      const next = items.slice(started, started + limit - running);
-      [started, running] = [started + next.length, running + next.length];
-      for (const item of next) void job(item).finally(onEnded);
-      if (running === 0) resolve();
-    }
-    function onEnded(): void {
-      running -= 1;
-      if (limit - running >= group) start();
-      else alarm.within(GROUP_WAIT_MS);
-    }
-    start();
-  });
-}

@@ -50,6 +50,8 @@ export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "per
   readonly progress: { readonly done: number; readonly total: number } | undefined;
   /** Whether this tab downloads on behalf of all tabs. Only a connected tab can lead. */
   readonly leader: boolean;
+  /** Present once the workspace is closed. Its state is then `"offline"`. */
+  readonly closed?: true;
 }
 
 export interface WorkspaceEvents {
@@ -76,7 +78,7 @@ export interface UpdateResult {
   readonly failed: { readonly name: string; readonly error: Error; readonly edited?: true }[];
 }
 
-/** All documents whose names start with a prefix. Every name in this interface includes the prefix. */
+/** All documents whose names start with a prefix. Every name in this interface includes the prefix. Calls on one name take effect in order. */
 export interface Workspace<S = DocSnapshot, T = never> {
   readonly prefix: string;
   /** The same frozen object until a field changes. */
@@ -88,7 +90,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
   has(name: string): boolean;
   /** The summaries of the listed documents that are on this device, including this tab's latest edits. Returns the same map until one changes. */
   summaries(): ReadonlyMap<string, T>;
-  /** The content of the local copy, without opening it. A deleted document is downloaded first, and so is an unknown one until `status.loaded` is true. `undefined` if there is no copy. */
+  /** The content of the local copy, without opening it. A deleted document is downloaded first, and so is an unknown one until `status.loaded` is true; without an answer, that rejects with `OFFLINE`. `undefined` if there is no copy. */
   read(name: string): Promise<Partial<S> | undefined>;
   /** An opaque string that changes with the local copy and survives reloads. `undefined` if there is no copy. */
   revision(name: string): string | undefined;
@@ -118,7 +120,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
    * Rejects with `FORBIDDEN` or `PURGED`, with a storage error, or with `OFFLINE` if the document has to be downloaded first.
    */
   delete(name: string, options?: { readonly discard?: boolean }): Promise<void>;
-  /** Reverses {@link delete}, and rejects for the same reasons. */
+  /** Reverses {@link delete}. It rejects for the same reasons, and with `DISCARDED` if the document was discarded or has expired. */
   restore(name: string): Promise<void>;
   /** The sorted names of the documents for which this device has a copy that {@link recover} can use. */
   expiredNames(): Promise<string[]>;
@@ -128,12 +130,12 @@ export interface Workspace<S = DocSnapshot, T = never> {
    */
   recover(name: string): Promise<boolean>;
   on<E extends keyof WorkspaceEvents>(event: E, listener: (event: WorkspaceEvents[E]) => void): Unsubscribe;
-  /** Waits for `status.synced`. Stays pending while offline. Rejects if the relay refuses, or if a document cannot be synced. */
+  /** Waits until the changes that exist now are downloaded and uploaded. Stays pending while offline. Rejects if the relay refuses, or if a document cannot be synced. */
   synced(): Promise<void>;
   /** As {@link Doc.offline}. The workspace shares its connection with its documents. */
   offline(off: boolean): void;
   /** As {@link Doc.setToken}. */
   setToken(token: string): void;
-  /** Stops listing and downloading. Open documents stay open. */
+  /** Stops listing and downloading, and waits for the calls that have been made. Open documents stay open. */
   close(): Promise<void>;
 }

@@ -1,30 +1,38 @@
-/** `workspace.update()`: edits many documents, of which only a few are in memory at a time. */
+/** `workspace.update()`: runs the app's function for the driver's bulk edit. */
+import { attachmentHooks } from "../attachment-hooks.js";
 import { checkedFunction, checkOptions } from "../check.js";
+import type { RawCall, RawDocument, RawEditor, Sink } from "../core.js";
 import { DocumentFace } from "../document.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
+import type { Draft } from "../open.js";
+import { callBack, untilPoisoned } from "../trap.js";
 import type { Doc } from "../types.js";
-import { forEachInGroups, nextTask, SLICE_MS } from "./scheduling.js";
+import { nextTask, SLICE_MS } from "./scheduling.js";
 import type { UpdateOptions, UpdateResult } from "./types.js";
-
-/** The most documents that one call has open. They form two groups, so that the page edits one while the database serves the other. */
-const OPEN_DOCUMENTS_MAX = 64;
 
 /** What an update needs from its workspace. */
 export interface UpdateHost {
+  /** Takes the next turn for the names that belong to the workspace. */
+  call(names: string[]): RawCall;
+  /** Whether a document is small, and has no unsent files. */
+  isLight(name: string): boolean;
+  beginDraft(name: string): Draft | undefined;
+  /** Gives a draft the workspace's schema. */
+  guard(document: DocumentFace): void;
   /** Opens a document with its content, or rejects if it cannot be edited. Once `aborted` resolves, it no longer waits for the content. */
   open(name: string, aborted: Promise<unknown>): Promise<Doc>;
   /** Closes a document, and waits until it is stored even if the app still has it open. */
   close(document: Doc): Promise<void>;
-  /** Runs an edit of more documents than are open at a time. */
-  inBulk(edit: () => Promise<void>): Promise<void>;
   /** Emits the workspace's `error` event, or logs the error if that has no listener. */
   report(error: DriftwoodError): void;
 }
 
+type Edit = (document: Doc, name: string) => unknown;
+
 export async function update(
   host: UpdateHost,
   names: Iterable<string>,
-  edit: (document: Doc, name: string) => unknown,
+  edit: Edit,
   options?: UpdateOptions,
 ): Promise<UpdateResult> {
   if (typeof names !== "object" || typeof names?.[Symbol.iterator] !== "function") {
@@ -35,80 +43,174 @@ export async function update(
   }
   checkedFunction(edit, "the edit callback");
   checkOptions("workspace.update", options, ["onProgress", "signal"]);
-  const { onProgress, signal } = options ?? {};
-  if (onProgress !== undefined) checkedFunction(onProgress, "onProgress");
+  if (options?.onProgress !== undefined) checkedFunction(options.onProgress, "onProgress");
+  return new Update(host, [...new Set(names)], edit, options ?? {}).run();
+}
 
-  const [all, errors] = [[...new Set(names)], new Map<string, Error>()];
-  const unstored = new Set<string>();
-  let [done, busyMs, hasReported] = [0, 0, false];
-  let nextSlice: Promise<void> | undefined;
-  const checkSignal = (): void => {
+class Update implements RawEditor {
+  readonly #call: RawCall;
+  readonly #unfinished: Set<string>;
+  readonly #errors = new Map<string, Error>();
+  /** The documents of which only the storing has failed. */
+  readonly #unstored = new Set<string>();
+  /** The drafts that have been opened, each with the result of the app's function. */
+  readonly #opened = new Map<string, [DocumentFace, Promise<unknown>]>();
+  readonly #aborted: Promise<void>;
+  #onAbort = (): void => undefined;
+  #draft: Draft | undefined;
+  #closed: DriftwoodError | undefined;
+  #done = 0;
+  #busyMs = 0;
+  #nextSlice: Promise<void> | undefined;
+  #hasReported = false;
+
+  constructor(
+    private readonly host: UpdateHost,
+    private readonly names: string[],
+    private readonly change: Edit,
+    private readonly options: UpdateOptions,
+  ) {
+    this.#unfinished = new Set(names);
+    this.#aborted = new Promise((resolve) => {
+      this.#onAbort = resolve;
+    });
+    this.#call = host.call(names);
+  }
+
+  async run(): Promise<UpdateResult> {
+    const [{ signal }, errors] = [this.options, this.#errors];
+    signal?.addEventListener?.("abort", this.#onAbort);
+    await untilPoisoned(Promise.resolve(this.#call.update(this))).catch(() => undefined);
+    // These names are invalid, or the module has crashed. Opening each gives its error.
+    for (const name of this.#unfinished) await this.editOpen(name).then(() => this.ended(name, undefined));
+    callBack(() => this.#call.end());
+    signal?.removeEventListener?.("abort", this.#onAbort);
+    return {
+      updated: this.names.filter((name) => !errors.has(name)),
+      failed: this.names
+        .filter((name) => errors.has(name))
+        .map((name) => ({
+          name,
+          error: errors.get(name) as Error,
+          ...(this.#unstored.has(name) && { edited: true as const }),
+        })),
+    };
+  }
+
+  wants(name: string): boolean {
+    return !this.options.signal?.aborted && this.host.isLight(name);
+  }
+
+  /** Many documents are ready in the same task, so slow functions would add up to one long task. */
+  pause(): Promise<void> | undefined {
+    if (this.#busyMs <= 2 * SLICE_MS) return undefined;
+    return (this.#nextSlice ??= nextTask().then(() => {
+      [this.#busyMs, this.#nextSlice] = [0, undefined];
+    }));
+  }
+
+  begin(name: string): Sink | undefined {
+    this.#draft = this.options.signal?.aborted ? undefined : this.host.beginDraft(name);
+    return this.#draft?.sink;
+  }
+
+  edit(raw: RawDocument): void {
+    const draft = this.#draft as Draft;
+    const document = draft.load(raw);
+    const session = DocumentFace.sessionOf(document);
+    if (attachmentHooks.forDocument) raw.hasWrittenHashes(false);
+    let result: Promise<unknown> | undefined;
+    try {
+      this.host.guard(document);
+      result = this.#apply(document);
+    } catch (error) {
+      this.#fail(document.name, error);
+    }
+    const isDone = result === undefined && !session.isAwaited && session.attachments === undefined;
+    if (isDone && raw.staysDraft() && draft.drop())
+      return document.endDraft((this.#closed ??= new DriftwoodError("CLOSED", "the document was closed")));
+    raw.keepOpen();
+    document.opened();
+    if (document.presence.self !== undefined) document.presence.set(document.presence.self);
+    // `editOpen` awaits it in a later microtask.
+    result?.catch(() => undefined);
+    this.#opened.set(document.name, [document, result ?? Promise.resolve()]);
+  }
+
+  async editOpen(name: string): Promise<void> {
+    await this.#editOpen(name).catch((error: unknown) => this.#fail(name, error));
+  }
+
+  async #editOpen(name: string): Promise<void> {
+    const [opened, result] = this.#opened.get(name) ?? [];
+    this.#opened.delete(name);
+    if (opened === undefined) this.#checkSignal();
+    const document = opened ?? ((await this.host.open(name, this.#aborted)) as DocumentFace);
+    let isEdited = false;
+    try {
+      if (opened === undefined) {
+        for (let pause; (pause = this.pause()) !== undefined;) await pause;
+        this.#checkSignal();
+        await this.#apply(document);
+      } else await Promise.all([result, attachmentHooks.forDocument && opened.loadAttachments()]);
+      isEdited = !this.#errors.has(name);
+    } finally {
+      await this.host.close(document).catch((error: unknown) => {
+        if (isEdited) this.#unstored.add(name);
+        throw error;
+      });
+    }
+    if (DocumentFace.sessionOf(document).isDestroyed) throw destroyedError(name);
+  }
+
+  /** Runs the app's function. Returns a promise only if the function does. */
+  #apply(document: DocumentFace): Promise<unknown> | undefined {
+    const [startMs, run] = [performance.now(), (): unknown => this.change(document, document.name)];
+    const onEnd = (): unknown => callBack(() => this.#call.countFunction(false));
+    let pending: Promise<unknown> | undefined;
+    this.#call.countFunction(true);
+    try {
+      // A schema checks a transaction as a whole. Without one, it refuses only the invalid write and keeps those before it.
+      const result = DocumentFace.sessionOf(document).guard?.hasSchema ? run() : document.transact(run);
+      if (typeof (result as Partial<Promise<unknown>> | undefined)?.then === "function")
+        pending = Promise.resolve(result).finally(onEnd);
+      return pending;
+    } finally {
+      if (pending === undefined) onEnd();
+      this.#busyMs += performance.now() - startMs;
+    }
+  }
+
+  ended(name: string, failure: unknown): void {
+    if (!this.#unfinished.delete(name)) return;
+    if (failure !== undefined) {
+      const error = asDriftwoodError(failure);
+      if (error.code !== "DESTROYED" && !this.#errors.has(name)) this.#unstored.add(name);
+      this.#fail(name, error.code === "DESTROYED" ? destroyedError(name) : error);
+    }
+    if (this.options.signal?.aborted && this.#errors.has(name)) return;
+    this.#done += 1;
+    try {
+      this.options.onProgress?.({ done: this.#done, total: this.names.length });
+    } catch (cause) {
+      const message = `onProgress failed, and the update continues: ${String(cause)}`;
+      if (!this.#hasReported) this.host.report(new DriftwoodError("PROGRESS_FAILED", message, { cause }));
+      this.#hasReported = true;
+    }
+  }
+
+  #fail(name: string, error: unknown): void {
+    this.#errors.set(name, error instanceof Error ? error : asDriftwoodError(error));
+  }
+
+  #checkSignal(): void {
+    const { signal } = this.options;
     if (signal?.aborted)
       throw new DriftwoodError("ABORTED", "the update was aborted before it reached this document", {
         cause: signal.reason,
       });
-  };
-  let onAbort = (): void => undefined;
-  const aborted = new Promise<void>((resolve) => {
-    onAbort = resolve;
-  });
-  signal?.addEventListener?.("abort", onAbort);
-  const updateOne = async (name: string): Promise<void> => {
-    checkSignal();
-    const document = await host.open(name, aborted);
-    const session = DocumentFace.sessionOf(document as DocumentFace);
-    let isEdited = false;
-    try {
-      // Many documents open in the same task, so slow callbacks would add up to one long task.
-      while (busyMs > SLICE_MS) await nextSlice;
-      nextSlice ??= nextTask().then(() => {
-        [busyMs, nextSlice] = [0, undefined];
-      });
-      checkSignal();
-      const startMs = performance.now();
-      // A schema checks a transaction as a whole. Without one, it refuses only the invalid write and keeps those before it.
-      const result = session.guard?.hasSchema ? edit(document, name) : document.transact(() => edit(document, name));
-      busyMs += performance.now() - startMs;
-      await result;
-      isEdited = true;
-    } finally {
-      await host.close(document).catch((error: unknown) => {
-        if (isEdited) unstored.add(name);
-        throw error;
-      });
-    }
-    if (session.isDestroyed)
-      throw new DriftwoodError("DESTROYED", `"${name}" was removed from this device during its edit`);
-  };
-  const updateAll = (): Promise<void> =>
-    forEachInGroups(all, OPEN_DOCUMENTS_MAX, OPEN_DOCUMENTS_MAX / 2, async (name) => {
-      await updateOne(name).catch((error: unknown) =>
-        errors.set(name, error instanceof Error ? error : asDriftwoodError(error)),
-      );
-      if (signal?.aborted && errors.has(name)) return;
-      done += 1;
-      try {
-        onProgress?.({ done, total: all.length });
-      } catch (cause) {
-        if (!hasReported)
-          host.report(
-            new DriftwoodError("PROGRESS_FAILED", `onProgress failed, and the update continues: ${String(cause)}`, {
-              cause,
-            }),
-          );
-        hasReported = true;
-      }
-    });
-  await (all.length > OPEN_DOCUMENTS_MAX ? host.inBulk(updateAll) : updateAll());
-  signal?.removeEventListener?.("abort", onAbort);
-  return {
-    updated: all.filter((name) => !errors.has(name)),
-    failed: all
-      .filter((name) => errors.has(name))
-      .map((name) => ({
-        name,
-        error: errors.get(name) as Error,
-        ...(unstored.has(name) && { edited: true as const }),
-      })),
-  };
+  }
 }
+
+const destroyedError = (name: string): DriftwoodError =>
+  new DriftwoodError("DESTROYED", `"${name}" was removed from this device during its edit`);

@@ -4,25 +4,29 @@ import { checkedCharacters, checkedFunction, checkedName, checkedNamespace, chec
 import type { WorkspaceAction } from "../core.js";
 import { DocumentFace } from "../document.js";
 import { missingVaultError, prepareEncryption } from "../encryption-hooks.js";
-import { DriftwoodError } from "../error.js";
+import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { guardedAsync, load, type Locate } from "../load.js";
 import { firstLogin, fixedLogin, parseToken, requestLogin } from "../login.js";
-import { afterRemovals, openAt, relayAddresses } from "../open.js";
+import { afterRemovals, drafts, openAt, relayAddresses } from "../open.js";
+import { isMadeUp } from "../random-id.js";
 import { checkTransactions, prepareSchema } from "../schema-hooks.js";
 import type { SchemaOptions } from "../schema-types.js";
 import { storageSetup } from "../storage/setup.js";
 import { warmUpStorage } from "../storage/warm-up.js";
+import { callBack } from "../trap.js";
 import type { Doc, OpenOptions } from "../types.js";
 import { newScope } from "../workerd.js";
 import { internals } from "./internals.js";
 import type { IndexOptions } from "./local-index.js";
-import { Synchronizer, unreadableError } from "./synchronizer.js";
+import { Publisher, unreadableError } from "./publisher.js";
 import type { Workspace, WorkspaceOptions } from "./types.js";
 import { update, type UpdateHost } from "./update.js";
 
 const PREFIX_BYTES_MAX = 256;
-/** How long `read` and `open` wait for the download of a deleted document. */
-const DOWNLOAD_WAIT_MS = 5_000;
+/** `update` opens a larger document. */
+const DRAFT_BYTES_MAX = 32 * 1024;
+/** How long `open` waits for earlier calls, which may be waiting for a relay. The document shows their edits when they are made. */
+const OPEN_PATIENCE_MS = 1_000;
 
 /** `isNode` says that a host without IndexedDB is normal, so that keeping the documents in memory is no error. */
 export async function workspaceAt<S, T>(
@@ -80,46 +84,70 @@ export async function workspaceAt<S, T>(
   await load(locate, connection.wasm);
   await afterRemovals({ namespace, ...storage });
   const scope = newScope(relays);
-  const synchronizer = new Synchronizer(
-    prefix,
-    { namespace, relays, scope, configure, ...login, ...storage },
-    keep === "all",
+  const setup = { namespace, relays, scope, configure, ...login, ...storage };
+  const publisher = new Publisher(prefix, setup, keep === "all");
+  const expectsMemory = isNode && connection.storage == null && !("indexedDB" in globalThis);
+  for (const error of errors) publisher.error(error);
+  void failure?.then((error) => error && publisher.error(error));
+  await guardedAsync(() =>
+    publisher.start({ summarize, summaryVersion, schema } as IndexOptions, keepAttachments, expectsMemory),
   );
-  synchronizer.expectsMemory = isNode && connection.storage == null && !("indexedDB" in globalThis);
-  for (const error of errors) synchronizer.error(error);
-  void failure?.then((error) => error && synchronizer.error(error));
-  await guardedAsync(() => synchronizer.start({ summarize, summaryVersion, schema } as IndexOptions, keepAttachments));
-  if (typeof token === "function") synchronizer.raw.setTokenProvider(requestLogin.bind(undefined, token));
-  const workspace = facade<S, T>(prefix, synchronizer, (name, extra) => {
+  if (typeof token === "function") publisher.raw.setTokenProvider(requestLogin.bind(undefined, token));
+  const beginDraft = drafts(setup);
+  let known = { token: undefined as string | undefined, identity: login.provider === undefined ? "" : undefined };
+  const draftHost: DraftHost = {
+    beginDraft(name) {
+      const current = publisher.raw.token();
+      if (current !== undefined && current !== known.token)
+        known = { token: current, identity: parseToken(current).identity };
+      return beginDraft(name, known.identity);
+    },
+    guard: (document) => schema?.attach(document),
+  };
+  const workspace = facade<S, T>(prefix, publisher, draftHost, (name, extra) => {
     // The current token, or else the token function, selects the workspace's own connection.
-    const current = synchronizer.raw.token();
+    const current = publisher.raw.token();
     // Another call may have declared the name plain on this connection, and the workspace then lists it.
     const plain =
-      connection.vault === undefined && (connection.plain === true || !synchronizer.raw.client().isEncrypted(name));
+      connection.vault === undefined && (connection.plain === true || !publisher.raw.client().isEncrypted(name));
     return openAt(
       locate,
       name,
       { ...connection, ...extra, plain, ...(current !== undefined && { token: current }) },
-      { provider: login.provider, scope, checkAccount: () => synchronizer.checkAccount() },
+      { provider: login.provider, scope, checkAccount: () => publisher.checkAccount() },
     );
   });
   internals.set(workspace, {
-    synchronizer,
+    publisher,
     isEncrypted: connection.vault !== undefined,
     summarize,
-    summary: (name) => synchronizer.currentCatalog.summary(name),
+    summary: (name) => publisher.currentCatalog.summary(name),
+    isLive(name) {
+      publisher.raw.emitEntries(false);
+      return publisher.catalog.live.has(name);
+    },
   });
   return workspace;
 }
 
+function withinPatience(turn: Promise<unknown>): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(resolve, OPEN_PATIENCE_MS);
+    turn.finally(() => clearTimeout(timer)).then(resolve, reject);
+  });
+}
+
+type DraftHost = Pick<UpdateHost, "beginDraft" | "guard">;
+
 function facade<S, T>(
   prefix: string,
-  synchronizer: Synchronizer,
+  publisher: Publisher,
+  draftHost: DraftHost,
   open: (name: string, options?: OpenOptions) => Promise<Doc>,
 ): Workspace<S, T> {
-  const { raw, catalog, events } = synchronizer;
+  const { raw, catalog, events } = publisher;
   const check = (name: string): void => {
-    synchronizer.checkOpen();
+    publisher.checkAccount();
     if (!checkedCharacters(name, "the document name").startsWith(prefix)) {
       throw new DriftwoodError(
         "INVALID_ARGUMENT",
@@ -128,39 +156,42 @@ function facade<S, T>(
     }
     if (!raw.covers(name)) throw missingVaultError(name);
   };
-  const run = async (name: string, action: WorkspaceAction): Promise<boolean> => {
+  /** Runs a call once the earlier ones are done with its document. */
+  const inTurn = async <R>(name: string, kind: "write" | "read" | "open", work: () => Promise<R>): Promise<R> => {
+    publisher.checkOpen();
     check(name);
-    const hasChanged = await guardedAsync(() => raw.run(name, action));
-    if (action === "discard") await synchronizer.discarded(name);
-    if (action === "recover" && hasChanged) await synchronizer.recovered(name);
-    synchronizer.publish();
-    return hasChanged;
+    const call = raw.call([name], kind === "write");
+    try {
+      const turn = call.turn();
+      if (turn !== undefined) {
+        await (kind === "open" ? withinPatience(turn) : turn);
+        publisher.checkAccount();
+      }
+      return await work();
+    } finally {
+      callBack(() => call.end());
+    }
   };
-  /** Downloads a document if the use needs that. The core decides, and rejects if the use must not proceed. */
-  const prepare = (name: string, purpose: "open" | "read" | "edit"): Promise<unknown> =>
-    guardedAsync(() => raw.run(name, purpose));
-  const prepareInTime = (name: string, purpose: "open" | "read"): Promise<unknown> =>
-    new Promise((resolve, reject) => {
-      const timer = setTimeout(
-        () =>
-          reject(new DriftwoodError("OFFLINE", `"${name}" must be downloaded first, and the relay does not answer`)),
-        DOWNLOAD_WAIT_MS,
-      );
-      const wasDeleted = catalog.deleted.has(name);
-      // A deleted document is listed while its content is stored and its deletion is not yet.
-      const unlist = (): void => {
-        if (wasDeleted && catalog.live.has(name)) synchronizer.publish();
-      };
-      prepare(name, purpose)
-        .then(unlist)
-        .then(resolve, reject)
-        .finally(() => clearTimeout(timer));
+  const run = (name: string, action: WorkspaceAction): Promise<boolean> =>
+    inTurn(name, "write", async () => {
+      const hasChanged = await guardedAsync(() => raw.run(name, action));
+      if (action === "discard") await publisher.attachments?.discarded(name);
+      if (action === "recover" && hasChanged) await publisher.attachments?.recovered(name);
+      publisher.publish();
+      return hasChanged;
     });
+  /** Downloads a document if the use needs that. The driver decides, and rejects if the use must not proceed. */
+  const prepare = async (name: string, purpose: "open" | "read" | "edit" | "create"): Promise<void> => {
+    const wasDeleted = catalog.deleted.has(name);
+    await guardedAsync(() => raw.run(name, purpose));
+    // A deleted document is listed while its content is stored and its deletion is not yet.
+    if (wasDeleted && catalog.live.has(name)) publisher.publish();
+  };
   /** Opens a document, and closes it again if `finish` fails or the account has gone meanwhile. After a `wipe` it would otherwise be stored again. */
   const openChecked = async (name: string, options?: OpenOptions, finish?: () => Promise<void>): Promise<Doc> => {
     const document = await open(name, options);
     try {
-      synchronizer.checkAccount();
+      publisher.checkAccount();
       await finish?.();
       return document;
     } catch (error) {
@@ -168,16 +199,27 @@ function facade<S, T>(
       throw error;
     }
   };
+  const isMember = (name: string): boolean => {
+    try {
+      check(name);
+      return true;
+    } catch {
+      return false;
+    }
+  };
   const updateHost: UpdateHost = {
+    ...draftHost,
+    call: (names) => raw.call(names.filter(isMember), true),
+    isLight: (name) =>
+      (catalog.copies.get(name)?.bytes ?? 0) <= DRAFT_BYTES_MAX && !publisher.attachments?.unsent.includes(name),
     async open(name, aborted) {
       check(name);
       return openChecked(name, undefined, async () => {
-        await Promise.race([prepare(name, "edit"), aborted]);
-        synchronizer.checkAccount();
+        await Promise.race([prepare(name, isMadeUp(name) ? "create" : "edit"), aborted]);
+        publisher.checkAccount();
       });
     },
-    inBulk: (edit) => synchronizer.duringBulkEdit(edit),
-    report: (error) => (events.error.size > 0 ? synchronizer.error(error) : console.error(error)),
+    report: (error) => (events.error.size > 0 ? publisher.error(error) : console.error(error)),
     async close(document) {
       await document.close();
       if (!DocumentFace.sessionOf(document as DocumentFace).closed)
@@ -187,38 +229,40 @@ function facade<S, T>(
   return {
     prefix,
     get status() {
-      return synchronizer.currentStatus;
+      return publisher.currentStatus;
     },
     names: () => catalog.names(),
     deletedNames: () => [...catalog.deleted].filter((name) => !catalog.discarded.has(name)).sort(),
     has: (name) => catalog.live.has(name),
-    summaries: () => synchronizer.currentCatalog.summaries() as ReadonlyMap<string, T>,
+    summaries: () => publisher.currentCatalog.summaries() as ReadonlyMap<string, T>,
     revision: (name) => catalog.copies.get(name)?.revision.toString(36),
-    async read(name) {
-      check(name);
-      if (catalog.live.has(name) || catalog.deleted.has(name)) await prepareInTime(name, "read");
-      // Before the first listing, the relay may have a document that this device has never heard of.
-      else if (!synchronizer.status.loaded) await prepareInTime(name, "read").catch(() => undefined);
-      const { unreadable } = raw.status();
-      const copy = await guardedAsync(() => raw.inspect(name, true));
-      synchronizer.checkAccount();
-      // A closed workspace sees no copy.
-      if (copy === undefined) synchronizer.checkOpen();
-      if (copy === undefined && unreadable) throw unreadableError();
-      return copy?.[5] as Partial<S> | undefined;
-    },
-    async open<D, P>(name: string, options?: OpenOptions<P>) {
-      check(name);
-      checkOptions("workspace.open", options, ["presence", "journal", "view"]);
-      // The document's status shows a download that is slow or fails.
-      await prepareInTime(name, "open").catch(() => undefined);
-      synchronizer.checkAccount();
-      return (await openChecked(name, options)) as unknown as Doc<D, P>;
-    },
+    read: (name) =>
+      inTurn(name, "read", async () => {
+        const isListed = catalog.live.has(name) || catalog.deleted.has(name);
+        // Before the first listing, the relay may have a document that this device has never heard of. A refusal is an answer.
+        if (isListed || !publisher.status.loaded) {
+          await prepare(name, "read").catch((error: unknown) => {
+            if (isListed || asDriftwoodError(error).code === "OFFLINE") throw error;
+          });
+        }
+        const { unreadable } = raw.status();
+        const copy = await guardedAsync(() => raw.inspect(name, true));
+        publisher.checkAccount();
+        if (copy === undefined && unreadable) throw unreadableError();
+        return copy?.[5] as Partial<S> | undefined;
+      }),
+    open: <D, P>(name: string, options?: OpenOptions<P>) =>
+      inTurn(name, "open", async () => {
+        checkOptions("workspace.open", options, ["presence", "journal", "view"]);
+        // The document's status shows a download that is slow or fails.
+        await prepare(name, "open").catch(() => undefined);
+        publisher.checkAccount();
+        return (await openChecked(name, options)) as unknown as Doc<D, P>;
+      }),
     async update(names, edit, options) {
-      synchronizer.checkOpen();
+      publisher.checkOpen();
       const result = await update(updateHost, names, edit as (document: unknown, name: string) => void, options);
-      synchronizer.publish();
+      publisher.publish();
       return result;
     },
     async delete(name, options) {
@@ -229,7 +273,7 @@ function facade<S, T>(
       await run(name, "restore");
     },
     async expiredNames() {
-      synchronizer.checkOpen();
+      publisher.checkOpen();
       const names = new Set(await guardedAsync(() => raw.expiredNames()));
       return [...names].filter((name) => raw.covers(name) && !catalog.blocked.has(name)).sort();
     },
@@ -238,17 +282,17 @@ function facade<S, T>(
       checkedName(event, Object.keys(events), "the event");
       return events[event].add(listener);
     },
-    synced: () => synchronizer.synced(),
+    synced: () => publisher.synced(),
     offline(off) {
-      synchronizer.checkOpen();
+      publisher.checkOpen();
       checkTransactions();
       raw.setOffline(off);
     },
     setToken(token) {
-      synchronizer.checkOpen();
+      publisher.checkOpen();
       checkTransactions();
       raw.setLogin(parseToken(token));
     },
-    close: () => synchronizer.close(),
+    close: () => publisher.close(),
   };
 }

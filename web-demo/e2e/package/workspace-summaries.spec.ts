@@ -42,6 +42,8 @@ test("a summary follows a change that is stored after a background upload has cl
   await tab.write("Trip", "relay");
   await tab.run(() => doc.offline(true));
   await tab.write("!");
+  // A small upload would travel in a batch, which opens no document.
+  await tab.run(() => void doc.map("data").set("noise", crypto.getRandomValues(new Uint8Array(8_192))));
   await tab.close();
   await remote.open("notes/a", options);
   await remote.synced();

@@ -4,14 +4,21 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use driftwood_crdt::Doc;
-use driftwood_sync::deletion::Content as Kept;
-use driftwood_sync::{expiry, DocumentName, ErrorCode};
+use driftwood_sync::deletion::{self, Content as Kept};
+use driftwood_sync::{expiry, DocumentName, ErrorCode, Time};
 
 use super::Workspace;
 use crate::driver::io::{Content as _, Shell};
 use crate::driver::{Document, Error, State};
 use crate::status::Goal;
 use crate::workspace::{Action, Deletion, Knowledge, Purpose, Readiness};
+
+/// How long a relay may stay silent before a task that needs its answer fails.
+const ANSWER_TIME: Duration = Duration::from_secs(20);
+/// The same for opening and reading.
+const BRIEF_ANSWER_TIME: Duration = Duration::from_secs(5);
+/// How long after the start of a connection attempt an edit waits to learn whether a name that is probably new exists.
+const NEW_NAME_TIME: Duration = Duration::from_secs(2);
 
 /// A task of [`Workspace::run`].
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +27,12 @@ pub enum Task {
     Store,
     /// Stores the relay's copy if the use needs it. Fails if the use must not proceed.
     Prepare(Purpose),
+    /// As `Prepare(Purpose::Edit)`, for a name that the app has just made up.
+    Create,
+    /// Stores the relay's current changes.
+    Exchange,
+    /// Waits until a relay has the changes that the copy has now.
+    Upload,
     /// Deletes or restores the document.
     Mark(Action, Kept),
     /// Brings back the content from before an expiry.
@@ -38,15 +51,18 @@ impl<S: Shell> Workspace<S> {
         task: Task,
         is_cancelled: IsCancelled<'_>,
     ) -> Result<bool, S::Error> {
-        let Task::Prepare(purpose) = task else {
-            return self.run_on_document(name, task, is_cancelled).await;
+        let (purpose, is_new) = match task {
+            Task::Prepare(purpose) => (purpose, false),
+            Task::Create => (Purpose::Edit, self.is_unknown_name(name)),
+            _ => return self.run_on_document(name, task, is_cancelled).await,
         };
         if purpose == Purpose::Edit {
             self.reread_if_empty(name).await;
             self.check_open(is_cancelled)?;
         }
-        if self.wait_before(name, purpose).is_some() {
-            self.run_on_document(name, task, is_cancelled).await?;
+        if !is_new && self.wait_before(name, purpose).is_some() {
+            self.run_on_document(name, Task::Prepare(purpose), is_cancelled)
+                .await?;
         }
         let refusal = self.client.core().edit_refusal(&self.prefix, name);
         match refusal.filter(|_| purpose == Purpose::Edit) {
@@ -93,8 +109,42 @@ impl<S: Shell> Workspace<S> {
             && self.client.document(name).is_some_and(lacks_copy)
     }
 
-    fn wait_before(&self, name: &DocumentName, purpose: Purpose) -> Option<Deletion> {
+    fn is_unknown_name(&self, name: &DocumentName) -> bool {
+        self.client.core().knowledge(&self.prefix, name) == Knowledge::Unknown
+    }
+
+    /// Returns from when an edit takes an unknown name for a new one, while no relay has answered. That needs some evidence: an
+    /// earlier listing that lacks the name, or a random ID in it.
+    fn counts_as_new_from(&self, name: &DocumentName) -> Option<Time> {
+        let client = &self.client;
+        let is_probably_new = || self.has_listing() || has_random_id(name.as_str());
+        let is_due = self.is_unknown_name(name) && is_probably_new();
+        match client.connectivity().0 {
+            State::Connecting if is_due => {
+                Some(client.connection.connecting_since.get() + NEW_NAME_TIME)
+            }
+            State::Offline
+                if self.is_unknown_name(name) && client.login_retry_deadline().is_none() =>
+            {
+                Some(Time::default())
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn wait_before(&self, name: &DocumentName, purpose: Purpose) -> Option<Deletion> {
         let is_volatile = !self.is_stored();
+        let is_new = || {
+            self.counts_as_new_from(name)
+                .is_some_and(|it| self.client.now() >= it)
+        };
+        match purpose {
+            Purpose::Edit if is_new() => return None,
+            Purpose::Read if self.is_unknown_name(name) && !self.has_listing() => {
+                return Some(Deletion::after_download(name.clone()))
+            }
+            _ => {}
+        }
         (self.client.core()).wait_before((&self.prefix, name), purpose, is_volatile)
     }
 
@@ -153,20 +203,15 @@ impl<S: Shell> Workspace<S> {
         self.check_open(is_cancelled)?;
         let name = &document.name;
         let wait = match task {
-            Task::Store => None,
+            Task::Store | Task::Create | Task::Upload => None,
+            Task::Exchange => Some(Deletion::after_download(name.clone())),
             Task::Mark(action, _) => Some(Deletion::new(name.clone(), action, &document.version())),
             Task::Prepare(purpose) => self.wait_before(name, purpose),
             Task::Recover => Some(Deletion::after_sync(name.clone())),
         };
         let mut has_changed = false;
         if let Some(wait) = wait {
-            // An edit of an empty copy could overwrite the relay's content, so it waits even for a slow token function.
-            let needs_content =
-                matches!(task, Task::Prepare(Purpose::Edit)) && document.version().is_empty();
-            let client = &self.client;
-            let patience = (client.options.token_patience)
-                .filter(|_| client.has_token_source() && !needs_content);
-            self.wait_until_ready(document, &wait, patience, is_cancelled)
+            self.wait_until_ready(document, (task, &wait), is_cancelled)
                 .await?;
             let mut copy = None;
             if matches!(task, Task::Recover) && document.is_open() {
@@ -175,12 +220,15 @@ impl<S: Shell> Workspace<S> {
             if !document.is_open() {
                 return Ok(None);
             }
-            if !matches!(task, Task::Prepare(_)) {
+            if matches!(task, Task::Mark(..) | Task::Recover) {
                 if self.client.core().is_read_only(&self.prefix, name) {
                     return Err(Error::Forbidden(name.clone()).into());
                 }
                 has_changed = document.edit(task, copy)?;
             }
+        }
+        if matches!(task, Task::Upload) {
+            self.wait_for_ack(document, is_cancelled).await?;
         }
         if matches!(task, Task::Recover) {
             document.settle_recoveries().await?;
@@ -191,16 +239,47 @@ impl<S: Shell> Workspace<S> {
         Ok(Some(has_changed))
     }
 
+    /// Waits until a relay has the changes that a document has now.
+    async fn wait_for_ack(
+        &self,
+        document: &S::Content,
+        is_cancelled: IsCancelled<'_>,
+    ) -> Result<(), S::Error> {
+        document.commit();
+        let version = document.version().clone();
+        while document.has_unsent() && !document.progress().acks.relay.includes(&version) {
+            self.check_open(is_cancelled)?;
+            if !(document.is_open() && self.client.may_reach_relay())
+                || document.refusal().is_some()
+            {
+                return Err(Error::NoAnswer(document.name.clone()).into());
+            }
+            self.client.next_event().await;
+        }
+        Ok(())
+    }
+
     /// Waits until an action can be applied to the document, or the document is closed.
     async fn wait_until_ready(
         &self,
         document: &S::Content,
-        wait: &Deletion,
-        patience: Option<Duration>,
+        (task, wait): (Task, &Deletion),
         is_cancelled: IsCancelled<'_>,
     ) -> Result<(), S::Error> {
-        let client = &self.client;
+        let (client, name) = (&self.client, &document.name);
+        // An edit of an empty copy could overwrite the relay's content, so it waits even for a slow token function.
+        let needs_content =
+            matches!(task, Task::Prepare(Purpose::Edit)) && document.version().is_empty();
+        let patience =
+            (client.options.token_patience).filter(|_| client.has_token_source() && !needs_content);
         let mut deadline = patience.map(|it| client.now() + it);
+        let is_brief = matches!(task, Task::Prepare(Purpose::Open | Purpose::Read));
+        let answer_time = if is_brief {
+            BRIEF_ANSWER_TIME
+        } else {
+            ANSWER_TIME
+        };
+        let mut answer = (client.now() + answer_time, None);
         loop {
             self.check_open(is_cancelled)?;
             if !document.is_open() {
@@ -215,17 +294,37 @@ impl<S: Shell> Workspace<S> {
             let may_connect =
                 retry.is_some() || client.may_reach_relay() && !(is_late && is_ready_offline);
             let readiness = client.core().readiness(wait, may_connect);
-            match (readiness, retry.or(deadline)) {
-                (Readiness::Ready, _) => return Ok(()),
-                (Readiness::Waiting, Some(deadline)) => client.next_event_until(deadline).await,
-                (Readiness::Waiting, None) => client.next_event().await,
-                (Readiness::Failed(error), _) => return Err(error.into()),
-                (Readiness::Offline, _) => {
-                    return Err(Error::NotDownloaded(document.name.clone()).into())
-                }
+            match readiness {
+                Readiness::Ready => return Ok(()),
+                Readiness::Waiting => {}
+                Readiness::Failed(error) => return Err(error.into()),
+                Readiness::Offline => return Err(Error::NotDownloaded(name.clone()).into()),
             }
+            let (now, progress) = (client.now(), client.node().download_progress(name));
+            // The app shows the progress of a document that it opens.
+            if progress != answer.1 && !matches!(task, Task::Prepare(Purpose::Open)) {
+                answer = (now + answer_time, progress);
+            }
+            let new_from = self.counts_as_new_from(name).filter(|_| needs_content);
+            if new_from.is_some_and(|it| now >= it) {
+                return Ok(());
+            }
+            if now >= answer.0 {
+                let can_do_without = is_ready_offline && !needs_content;
+                return can_do_without
+                    .then_some(())
+                    .ok_or_else(|| Error::NoAnswer(name.clone()).into());
+            }
+            let due = [retry.or(deadline), new_from].into_iter().flatten();
+            client.next_event_until(due.fold(answer.0, Time::min)).await;
         }
     }
+}
+
+/// Returns whether a name has 32 hexadecimal digits in a row, apart from the hyphens of a UUID.
+fn has_random_id(name: &str) -> bool {
+    let mut runs = name.split(|it: char| !it.is_ascii_hexdigit() && it != '-');
+    runs.any(|run| run.bytes().filter(u8::is_ascii_hexdigit).count() >= 32)
 }
 
 impl<S: Shell> Document<S> {
@@ -233,6 +332,11 @@ impl<S: Shell> Document<S> {
     fn edit(&self, task: Task, mut copy: Option<Doc>) -> Result<bool, S::Error> {
         let (content, client) = (self.content(), &self.client);
         content.commit();
+        if matches!(task, Task::Mark(Action::Restore, _))
+            && deletion::is_discarded(&content.version())
+        {
+            return Err(Error::Discarded(self.name.clone()).into());
+        }
         if copy.is_some() || matches!(task, Task::Mark(_, Kept::Discarded)) {
             self.remembers_ids.set(true);
             self.choose_id(&content);

@@ -1,5 +1,7 @@
 //! Decides whether the documents under a prefix are synced.
 
+use std::rc::Rc;
+
 use driftwood_sync::{DocumentName, Level, Liveness};
 
 use crate::driver::io::Shell;
@@ -47,12 +49,13 @@ impl<S: Shell> Driver<S> {
 
     /// Returns whether an edit under a prefix is still being written, and storage is working. O(open documents).
     pub fn is_storing(&self, prefix: &str) -> bool {
+        let covers = |name: &DocumentName| self.core().covers(prefix, name);
+        let is_storing = |it: &Rc<S::Content>| {
+            covers(&it.name) && it.is_stored() && it.unsaved(Level::Local) > 0
+        };
         self.shell().write_failure().is_none()
-            && self.documents.borrow().values().any(|it| {
-                self.core().covers(prefix, &it.name)
-                    && it.is_stored()
-                    && it.unsaved(Level::Local) > 0
-            })
+            && (self.batches.is_busy(&covers, false)
+                || self.documents.borrow().values().any(is_storing))
     }
 
     /// Returns the open documents under a prefix whose only unsent changes are edits that the core has not seen yet.
@@ -71,7 +74,20 @@ impl<S: Shell> Driver<S> {
     pub fn unsent(&self, prefix: &str) -> Vec<DocumentName> {
         let mut names = self.core().unsent(prefix);
         names.append(&mut self.with_new_edits(prefix));
+        let core = self.core();
+        let is_new = |name: &DocumentName| core.covers(prefix, name) && !core.is_in_outbox(name);
+        let edited = self.batches.edited().into_iter();
+        names.extend(edited.filter(|it| self.options.settings.has_relay && is_new(it)));
         names
+    }
+
+    /// Returns whether a failed read may hide unsent changes under a prefix.
+    pub(super) fn hides_copies(&self, prefix: &str) -> bool {
+        let is_unread =
+            |it: &Rc<S::Content>| self.core().covers(prefix, &it.name) && it.is_unread();
+        self.storage.hides_unsent.get()
+            || self.core().has_comparison_failed()
+            || self.documents.borrow().values().any(is_unread)
     }
 
     /// Returns whether the documents under a prefix are synced, and with them the workspaces in `nested`. O(documents).
@@ -93,17 +109,16 @@ impl<S: Shell> Driver<S> {
             let core = self.core();
             outcome =
                 (nested.iter()).fold(core.outcome(prefix), |all, it| all.and(core.outcome(it)));
-            let has_work = backlog.has_transfers || !self.with_new_edits(prefix).is_empty();
+            let has_work = backlog.has_transfers
+                || self
+                    .batches
+                    .is_busy(&|name| core.covers(prefix, name), true)
+                || !self.with_new_edits(prefix).is_empty();
             if has_work || state != State::Online || liveness == Liveness::Stale {
                 outcome = outcome.and(Outcome::Pending);
             }
         }
-        let documents = self.documents.borrow();
-        let is_unreadable = backlog.is_unreadable
-            || self.storage.hides_unsent.get()
-            || self.core().has_comparison_failed()
-            || (documents.values())
-                .any(|it| self.core().covers(prefix, &it.name) && it.is_unread());
+        let is_unreadable = backlog.is_unreadable || self.hides_copies(prefix);
         match outcome {
             Outcome::Refused(error) => SyncState::Refused(error.into()),
             Outcome::Pending => SyncState::Pending,

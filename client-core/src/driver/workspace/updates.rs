@@ -46,12 +46,13 @@ impl<S: Shell> Workspace<S> {
     ) -> Option<Vec<Arc<[u8]>>> {
         let client = &self.client;
         let fetched = client.core_mut().take_update(name)?;
-        let is_closed = client.document(name).is_none() && !client.core().is_tracked(name);
+        let is_closed = client.is_at_rest(name) && !client.core().is_tracked(name);
         // The workspace also knows of changes that wait in memory or in a guest copy.
         let is_whole = (client.node().workspace_entry(&self.prefix, name))
             .is_some_and(|it| it.is_stored() && it.digest() == doc.version().digest());
-        // The second condition fails if the relay has lost data.
-        let is_behind = acks.relay.includes(doc.version()) && fetched.version.includes(&acks.relay);
+        // That fails if the copy has unsent changes, or the relay has lost data.
+        let is_behind =
+            [doc.version(), &acks.relay].map(|it| fetched.version.includes(it)) == [true; 2];
         let is_own = *owner == client.setup.borrow().owner();
         if !(is_closed && is_whole && is_behind && is_own && self.can_update()) {
             return None;

@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use driftwood_client_core::driver::io::{self, Decoded, Found, StoredCopy};
+use driftwood_client_core::driver::io::{self, Decoded, Found, Record, StoredCopy};
 use driftwood_client_core::driver::{self, Owner, StorageEvent};
 use driftwood_client_core::{Acks, ComparisonState};
 use driftwood_crdt::{ReplicaId, VersionVector};
@@ -122,6 +122,7 @@ impl io::Storage for Shell {
             content,
             version,
             is_damaged: false,
+            is_plain: false,
         })
     }
 
@@ -129,8 +130,11 @@ impl io::Storage for Shell {
         Ok(self.cache.borrow_mut().disk.open()?.sync_state.comparison())
     }
 
-    fn store_comparison(&self, state: ComparisonState) {
-        self.cache.borrow_mut().comparison = Some(state);
+    /// A data folder has no outbox.
+    fn store_record(&self, _: Owner, record: Record<'_>) {
+        if let Record::Comparison(state) = record {
+            self.cache.borrow_mut().comparison = Some(state);
+        }
     }
 
     /// A selective repo syncs its other documents only on request, so this drops their acknowledgements. They count as unsent

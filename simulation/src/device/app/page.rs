@@ -13,6 +13,11 @@ impl Shell {
         self.client.has_joined.get() && self.client.tab_link.get().is_none()
     }
 
+    /// Returns whether the tab is about to get the lock of the leader, or has lost it.
+    pub(crate) fn has_lock_news(&self, host: &Host) -> bool {
+        (self.workspace.as_ref()).is_some_and(|it| it.index.has_lock_news(&host.disk.leader))
+    }
+
     pub(in crate::device) fn tab_link(&self) -> Option<LinkId> {
         self.client.tab_link.get()
     }
@@ -66,6 +71,7 @@ impl Shell {
             let notice = TabNotice::Removed(removal.clone());
             host.effects.push(Effect::Notify(notice));
             drop(host);
+            client.calls.forget_changes();
             client.on_removal_announced(removal);
         });
     }

@@ -1,17 +1,17 @@
 //! An open document of a simulated client.
 
-use std::cell::{Ref, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use driftwood_client_core::driver::io::{self, Event, MakeChange, Write as DriverWrite};
+use driftwood_client_core::driver::io::{self, Event, MakeChange, Stage, Write as DriverWrite};
 use driftwood_client_core::driver::Document;
 use driftwood_client_core::{journal, MergeRefusal};
 use driftwood_crdt::{Delta, Doc, Dot, ImportError, Journal, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::deletion;
 use driftwood_sync::{ErrorCode, Level};
 
-use super::{Client, Failure};
+use super::{Client, Failure, Handle};
 use crate::content::Edit;
 use crate::device::disk::{StoredCopy, Write};
 use crate::device::Effect;
@@ -21,17 +21,20 @@ pub(in crate::device) struct Content {
     state: Document<Client>,
     pub(in crate::device) doc: RefCell<Doc>,
     pub(in crate::device) journal: RefCell<Option<Journal>>,
+    /// How many parts of the app have the document open.
+    pub(in crate::device) users: Cell<usize>,
 }
 
 impl Content {
-    pub(super) fn new(state: Document<Client>, copy: &StoredCopy, is_held: bool) -> Self {
+    pub(super) fn new(state: Document<Client>, copy: &StoredCopy, handle: Option<Handle>) -> Self {
         let (mut doc, mut host) = (copy.load(ReplicaId::new(0)), state.client.host());
         // The copy may have grown since it was read.
-        if host.disk.version(host.owner(), &state.name) == copy.version {
+        let is_current = host.disk.version(host.owner(), &state.name) == copy.version;
+        if is_current && handle != Some(Handle::Draft) {
             host.collect_garbage(&state.name, &mut doc);
         }
         // Only the app's `open()` has the option that keeps a journal.
-        let journal = (is_held && host.setup.has_journal).then(|| {
+        let journal = (handle == Some(Handle::Open) && host.setup.has_journal).then(|| {
             let resumed = journal::resume(copy.journal.as_deref(), &copy.log(), &doc);
             resumed.expect("a known format").0
         });
@@ -40,6 +43,7 @@ impl Content {
             state,
             doc: RefCell::new(doc),
             journal: RefCell::new(journal),
+            users: Cell::new(0),
         }
     }
 
@@ -165,7 +169,7 @@ impl io::Content<Client> for Content {
         let mark = if deletion::reseals(delta.to()) && state(&after) == state(&self.version()) {
             Edit::Reseal
         } else {
-            self.client.marks.borrow()[&self.name]
+            self.client.calls.mark(self)
         };
         self.prepare_for_expiry(&delta);
         self.client
@@ -210,6 +214,7 @@ impl io::Content<Client> for Content {
             DriverWrite::Outbox(key, entry) => {
                 self.put(Write::Outbox(key.to_string(), entry.cloned()));
             }
+            DriverWrite::Receipt(digest) => self.put(Write::Receipt(digest)),
             DriverWrite::Origin(origin) => self.put(Write::Origin(origin.clone())),
             DriverWrite::Owner => {}
         }
@@ -235,20 +240,25 @@ impl io::Content<Client> for Content {
         }
     }
 
-    fn on_closing(&self) {
+    fn on(&self, stage: Stage) {
         let client = &self.client;
-        let version = (self.name.clone(), self.doc.borrow().version().clone());
-        client
-            .replaced
-            .replace(self.is_background().then_some(version));
-    }
-
-    fn on_opened(&self) {
-        let user = self.user();
-        let is_stored =
-            (self.client.host().disk.copy(user, &self.name)).is_some_and(|it| it.journal.is_some());
-        if !is_stored {
-            self.store_journal();
+        match stage {
+            Stage::Closing => {
+                let version = (self.name.clone(), self.doc.borrow().version().clone());
+                client
+                    .replaced
+                    .replace(self.is_background().then_some(version));
+            }
+            Stage::Opened => {
+                let user = self.user();
+                let is_stored = (client.host().disk.copy(user, &self.name))
+                    .is_some_and(|it| it.journal.is_some());
+                if !is_stored {
+                    self.store_journal();
+                }
+            }
+            Stage::DraftStored => client.host().effects.push(Effect::EditedInBatch),
+            _ => {}
         }
     }
 }

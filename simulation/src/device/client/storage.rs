@@ -4,8 +4,7 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use driftwood_client_core::account::Destination;
-use driftwood_client_core::driver::io::{self, Decoded, Found};
+use driftwood_client_core::driver::io::{self, Decoded, Found, OutboxRow, Record};
 use driftwood_client_core::driver::{Lease, Owner, StorageEvent};
 use driftwood_client_core::ComparisonState;
 use driftwood_crdt::ReplicaId;
@@ -62,6 +61,7 @@ impl Client {
             let Some(removal) = self.host().disk.next_removal() else {
                 return;
             };
+            self.calls.forget_changes();
             self.on_storage_event(StorageEvent::Removed(&removal));
         }
     }
@@ -79,6 +79,7 @@ impl Client {
         drop(host);
         let Some(flushed) = flushed else {
             self.is_failing.set(true);
+            self.calls.forget_changes();
             return self.on_storage_event(StorageEvent::Failed(Failure::Disk));
         };
         if self.is_failing.take() {
@@ -88,6 +89,36 @@ impl Client {
             (flushed.into_iter()).filter(|((owner, _), _)| [user, User::Guest].contains(owner));
         let versions = own.map(|((_, name), version)| (name, version));
         self.on_storage_event(StorageEvent::Flushed(versions.collect()));
+    }
+
+    fn stored_copy(&self, name: &DocumentName, owner: Owner) -> io::StoredCopy<StoredCopy> {
+        let (user, host) = (self.user_of(&owner), self.host());
+        let stored = host.disk.own_copy(user, name);
+        let copy = stored.cloned().unwrap_or_default();
+        let metadata = match self.profile {
+            Profile::Browser => copy.salt.map(|salt| (copy.acks.clone(), salt)),
+            // The native client's cache has the acknowledgements that are not written yet.
+            Profile::Native => Some((
+                host.disk
+                    .queued_acks(user, name)
+                    .unwrap_or(&copy.acks)
+                    .clone(),
+                0,
+            )),
+        };
+        let own = (copy.outbox.iter()).map(|(key, it)| (Rc::from(&**key), it.clone()));
+        let batches = (host.disk.batch_rows(user).into_iter()).filter(|it| it.name == *name);
+        let batches = batches.filter_map(|it| Some((it.batch?.1, it.destination)));
+        io::StoredCopy {
+            owner,
+            exists: stored.is_some(),
+            metadata,
+            receipt: copy.receipt,
+            bytes: copy.bytes(),
+            outbox: own.chain(batches).collect(),
+            origin: copy.origin.clone(),
+            records: copy,
+        }
     }
 
     fn begin_commit(&self) {
@@ -143,38 +174,28 @@ impl io::Storage for Client {
         self.end_read()?;
         self.replaced.take();
         self.exchange_key_history();
-        let (user, host) = (self.user_of(&owner), self.host());
-        let stored = host.disk.own_copy(user, name);
-        let has_guest_copy = user != User::Guest && host.disk.own_copy(User::Guest, name).is_some();
-        let copy = stored.cloned().unwrap_or_default();
-        let metadata = match self.profile {
-            Profile::Browser => copy.salt.map(|salt| (copy.acks.clone(), salt)),
-            // The native client's cache has the acknowledgements that are not written yet.
-            Profile::Native => Some((
-                host.disk
-                    .queued_acks(user, name)
-                    .unwrap_or(&copy.acks)
-                    .clone(),
-                0,
-            )),
-        };
-        let outbox = copy
-            .outbox
-            .iter()
-            .map(|(key, it)| (Rc::from(&**key), it.clone()));
-        let own = io::StoredCopy {
-            owner,
-            exists: stored.is_some(),
-            metadata,
-            outbox: outbox.collect(),
-            origin: copy.origin.clone(),
-            records: copy,
-        };
+        let is_user = self.user_of(&owner) != User::Guest;
+        let has_guest_copy = is_user && self.host().disk.own_copy(User::Guest, name).is_some();
         Ok(Found {
-            own,
+            own: self.stored_copy(name, owner),
             has_guest_copy,
             last_user: None,
         })
+    }
+
+    async fn read_all(
+        &self,
+        runs: &[Vec<DocumentName>],
+        owner: Owner,
+    ) -> Result<Vec<(DocumentName, io::StoredCopy<StoredCopy>)>, Failure> {
+        self.commit();
+        self.wait_for_read().await?;
+        let read = |name: &DocumentName| (name.clone(), self.stored_copy(name, owner.clone()));
+        let copies = runs.iter().flatten().map(read).collect();
+        // The copies can change while the result is on its way.
+        let due = self.host().after_disk_latency();
+        self.sleep_until(due, true).await;
+        Ok(copies)
     }
 
     fn combine(records: &mut StoredCopy, other: StoredCopy) {
@@ -202,10 +223,11 @@ impl io::Storage for Client {
             version: content.version.clone(),
             content,
             is_damaged: false,
+            is_plain: true,
         })
     }
 
-    async fn read_outbox(&self, user: Owner) -> Result<Vec<(DocumentName, Destination)>, Failure> {
+    async fn read_outbox(&self, user: Owner) -> Result<Vec<OutboxRow>, Failure> {
         self.wait_for_read().await?;
         let user = self.user_of(&user);
         Ok(self.host().disk.outbox(user))
@@ -217,9 +239,23 @@ impl io::Storage for Client {
         Ok(self.host().disk.comparisons.get(&user).cloned())
     }
 
-    fn store_comparison(&self, state: ComparisonState) {
-        let user = self.user();
-        self.host().disk.queued_comparisons.insert(user, state);
+    fn store_record(&self, owner: Owner, record: Record<'_>) {
+        let user = self.user_of(&owner);
+        let disk = &mut self.host().disk;
+        match record {
+            Record::Comparison(state) => drop(disk.records.comparisons.insert(user, state)),
+            Record::Outbox(name, key, entry) => {
+                disk.put(
+                    user,
+                    name,
+                    Write::Outbox(key.to_string(), Some(entry.clone())),
+                );
+            }
+            Record::Batch(key, batch) => {
+                let batch = batch.map(|(names, entry)| (names.to_vec(), entry.clone()));
+                disk.records.batches.insert((user, key.clone()), batch);
+            }
+        }
     }
 
     async fn list_copies(

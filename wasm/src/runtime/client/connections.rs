@@ -34,10 +34,6 @@ pub(super) fn on_socket_event(client: &Client, index: usize, event: socket::Even
         socket::Event::Failed => client.input(Input::Tick),
         socket::Event::Explained(refusal) => client.set_refusal(index, refusal),
         socket::Event::Dialling => client.dialling(index),
-        // The uploads of a bulk edit wait for the relay's answers, and the inbox would take the edit's work for its own and rest.
-        socket::Event::Message(bytes) if client.has_bulk_edit() => {
-            client.inbox.push_urgent(endpoint, Message::Binary(bytes));
-        }
         socket::Event::Message(bytes) => client.inbox.push(endpoint, Message::Binary(bytes)),
         socket::Event::Text => client.inbox.push(endpoint, Message::Text),
         socket::Event::Congested => {

@@ -61,12 +61,6 @@ impl Inbox {
         }
     }
 
-    /// Processes a message and those before it without a pause.
-    pub(super) fn push_urgent(&self, from: Endpoint, message: Message) {
-        self.waiting.borrow_mut().push_back((from, message));
-        self.drain();
-    }
-
     /// Runs after a batch of messages and the app's change listeners. Starts the next batch, after a pause if this one took too
     /// long.
     pub(super) fn turn(&self) {

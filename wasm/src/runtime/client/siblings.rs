@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::driver::Removal as _;
 use driftwood_sync::{DocumentName, KeyUse};
 use js_sys::Uint8Array;

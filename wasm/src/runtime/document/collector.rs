@@ -26,13 +26,12 @@ pub(crate) struct Collector {
     pub(super) is_new: Cell<bool>,
     pub(super) has_custom_transport: Cell<bool>,
     pub(super) running: RefCell<Option<Promise>>,
-    _start: Option<Timer>,
+    start: Option<Timer>,
 }
 
 impl Collector {
     /// The timer must start a collection if one is due. A background document closes too soon to need one.
     pub(super) fn new(backups: Backups, is_new: bool, timer: Option<Timer>) -> Self {
-        let start = (timer.filter(|_| !is_new)).inspect(|it| it.set(START_DELAY_MS));
         Self {
             due_ms: Cell::new(0),
             verified_ms: Cell::new(if backups.are_needed {
@@ -44,8 +43,13 @@ impl Collector {
             is_new: Cell::new(is_new),
             has_custom_transport: Cell::new(false),
             running: RefCell::default(),
-            _start: start,
+            start: timer.filter(|_| !is_new),
         }
+    }
+
+    /// Plans the first collection of a document that has been opened.
+    pub(crate) fn start(&self) {
+        self.start.iter().for_each(|it| it.set(START_DELAY_MS));
     }
 
     /// Records that the app exchanges deltas itself. It cannot fetch missing tombstones, so without a relay none are collected.

@@ -37,7 +37,7 @@ const RECORDS_LOCKED_MAX: usize = 2 * RECORDS_PATIENT_MAX;
 const AGAIN_MS: f64 = 300_000.0;
 
 /// Whether the records with these keys and sizes are due for compaction.
-pub(crate) fn are_too_many(records: &SortedMap<Rc<str>, usize>) -> bool {
+fn are_too_many(records: &SortedMap<Rc<str>, usize>) -> bool {
     let is_snapshot = |key: &str| key.starts_with(record::SNAPSHOT);
     let size = |snapshots: bool| -> usize {
         (records.iter())
@@ -48,6 +48,15 @@ pub(crate) fn are_too_many(records: &SortedMap<Rc<str>, usize>) -> bool {
     let snapshot = size(true);
     let records_max = (snapshot / BYTES_PER_RECORD).clamp(RECORDS_MAX, RECORDS_PATIENT_MAX);
     records.len() > records_max || size(false) > snapshot.max(BYTES_MAX)
+}
+
+/// Whether a copy needs no repair or compaction, which only an open document does.
+pub(crate) fn is_plain(loaded: &crate::storage::loading::Loaded) -> bool {
+    let needs_repair = !loaded.damaged.is_empty() || !loaded.deleted_copies.is_empty();
+    !(needs_repair
+        || loaded.has_erased
+        || loaded.backups.are_needed
+        || are_too_many(&loaded.merged))
 }
 
 impl Document {

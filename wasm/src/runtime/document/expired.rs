@@ -46,7 +46,7 @@ impl Document {
                 .insert(name.clone(), Box::new(copy));
         }
         for workspace in client.workspaces().iter().filter(|it| it.covers(name)) {
-            workspace.listener.expired(name.as_str());
+            workspace.index.with(|it| it.expired(name.as_str()));
         }
     }
 

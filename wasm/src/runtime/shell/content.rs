@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::Written;
-use driftwood_client_core::driver::io::{Content, Event as DriverEvent, MakeChange, Write};
+use driftwood_client_core::driver::io::{Content, Event as DriverEvent, MakeChange, Stage, Write};
 use driftwood_client_core::MergeRefusal;
 use driftwood_crdt::{Doc, Dot, DotSet, Journal, ReplicaId, VersionVector};
 
@@ -15,7 +15,7 @@ use crate::runtime::client::{encryption, stashing, Client};
 use crate::runtime::document::sink::Event;
 use crate::runtime::document::{Decoded, Document};
 use crate::runtime::workspace::copies;
-use crate::storage::layout::Key;
+use crate::storage::layout::{Key, RECEIPT};
 use crate::storage::loading::{corrupt, Backups, Loaded};
 use crate::storage::{outbox_entry, record};
 
@@ -158,6 +158,13 @@ impl Content<Client> for Document {
                 store.put(Key::Outbox(name, key.clone()), outbox_entry::encode(entry));
             }
             Write::Outbox(key, None) => store.delete(Key::Outbox(name, key.clone())),
+            Write::Receipt(digest) => {
+                let marker = RECEIPT.to_owned() + &digest.to_string();
+                // The copy has just been read, so the transaction need not check that it exists.
+                store.note_whole(&name);
+                store.put(Key::Revision(name), marker.clone().into_bytes());
+                self.stored.borrow_mut().revision = marker;
+            }
             Write::Origin(origin) => store.put(Key::Origin(name), outbox_entry::encode(origin)),
             Write::Owner => store.set_owner(&name, self.owner.borrow().clone()),
         }
@@ -221,9 +228,24 @@ impl Content<Client> for Document {
         });
     }
 
+    fn on(&self, stage: Stage) {
+        match stage {
+            Stage::Syncing => self.declare_owner(),
+            Stage::Opened => self.on_opened(),
+            Stage::Stored => self.schedule_compaction(),
+            Stage::Synced => self.content().repair(),
+            Stage::Closing => self.on_closing(),
+            Stage::ClosingUnstored => stashing::on_closing(self),
+            Stage::DraftStored => copies::describe_to_workspaces(self),
+            Stage::Detached => self.compaction.cancel(),
+        }
+    }
+}
+
+impl Document {
     /// Tabs without a token are all linked, but may hold copies of different users, which must not merge. If the copy was not read
     /// from storage, this asks the other tabs for its owner instead.
-    fn declare_owner(&self) {
+    pub(crate) fn declare_owner(&self) {
         encryption::declare(self);
         let setup = self.client.setup.borrow();
         let tabs = self.client.tabs().filter(|it| it.has_links());
@@ -241,6 +263,7 @@ impl Content<Client> for Document {
     }
 
     fn on_opened(&self) {
+        self.collector.start();
         stashing::restore(self);
         let damage = corrupt(&self.stored.borrow().damaged);
         if let Some(failure) = damage {
@@ -252,27 +275,11 @@ impl Content<Client> for Document {
         self.schedule_compaction();
     }
 
-    fn on_stored(&self) {
-        self.schedule_compaction();
-    }
-
-    fn on_synced(&self) {
-        self.content().repair();
-    }
-
     fn on_closing(&self) {
         // A client that opens the document next must read the remote changes and acknowledgements that arrived meanwhile.
         if !self.is_background() && self.own_store().is_some_and(|it| it.has_queued(&self.name)) {
             self.client.commit_unless_failing();
         }
         copies::on_closing(self);
-    }
-
-    fn on_closing_unstored(&self) {
-        stashing::on_closing(self);
-    }
-
-    fn on_detached(&self) {
-        self.compaction.cancel();
     }
 }

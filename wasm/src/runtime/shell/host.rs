@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
 
-use driftwood_client_core::driver::io::Host;
+use driftwood_client_core::driver::io::{Host, HostEvent};
 use driftwood_client_core::Notice;
 use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Time};
 use js_sys::Uint8Array;
@@ -76,6 +76,23 @@ impl Host for Client {
         tokens::answer(&promise.unwrap_or_default()).await
     }
 
+    fn on(&self, event: HostEvent<'_>) {
+        match event {
+            HostEvent::Notice(notice) => self.on_notice(notice),
+            HostEvent::UploadRound => upload_attachments(self, false, None),
+            HostEvent::Written(name) => siblings::note_written(self, name),
+            HostEvent::EditedClosed(name) => self
+                .tabs()
+                .iter()
+                .for_each(|it| it.announce_stored(name.as_str())),
+            HostEvent::SuspendedChange if !self.has_ended() => stashing::save(self),
+            HostEvent::End => registry::remove(self),
+            HostEvent::SuspendedChange | HostEvent::LeaseReplaced(_) => {}
+        }
+    }
+}
+
+impl Client {
     fn on_notice(&self, notice: Notice) {
         let emit = |name: &DocumentName, event| {
             if let Some(document) = self.document(name) {
@@ -115,23 +132,5 @@ impl Host for Client {
             }
             _ => {}
         }
-    }
-
-    fn on_upload_round(&self) {
-        upload_attachments(self, false, None);
-    }
-
-    fn on_written(&self, name: &DocumentName) {
-        siblings::note_written(self, name);
-    }
-
-    fn on_suspended_change(&self) {
-        if !self.has_ended() {
-            stashing::save(self);
-        }
-    }
-
-    fn on_end(&self) {
-        registry::remove(self);
     }
 }

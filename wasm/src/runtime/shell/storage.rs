@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use driftwood_client_core::account::Destination;
-use driftwood_client_core::driver::io::{self, Found, Storage};
+use driftwood_client_core::driver::io::{self, Found, OutboxRow, Record, Storage};
 use driftwood_client_core::driver::StorageEvent;
 use driftwood_client_core::identity::Trust;
 use driftwood_client_core::ComparisonState;
@@ -14,13 +14,14 @@ use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
 use crate::platform::error::Failure;
-use crate::platform::local_storage;
 use crate::platform::locks::Lock;
+use crate::platform::{host, local_storage};
 use crate::runtime::client::{encryption, key_history, stashing, Client};
+use crate::runtime::document::compaction::is_plain;
 use crate::runtime::document::{Decoded, Records, Stored};
 use crate::setup::Owner;
 use crate::storage::database::{has_backend, Database};
-use crate::storage::layout::{self, Key, StoredCopy};
+use crate::storage::layout::{self, Key, StoredCopy, RECEIPT};
 use crate::storage::loading::{self, Metadata};
 use crate::storage::replica_pool::{self, Lease};
 use crate::storage::store::{Store, StoreEvent};
@@ -32,6 +33,8 @@ fn for_driver(name: &DocumentName, copy: StoredCopy) -> Copy {
     Copy {
         exists: copy.exists(),
         metadata: Metadata::decode(copy.metadata.as_deref()),
+        receipt: (copy.revision.strip_prefix(RECEIPT)).and_then(|it| it.parse().ok()),
+        bytes: copy.records.iter().map(|(_, bytes)| bytes.len()).sum(),
         owner: copy.owner,
         outbox: copy.outbox,
         origin: copy.origin,
@@ -154,7 +157,10 @@ impl Storage for Client {
         Ok(Found {
             has_guest_copy: owner.is_some() && StoredCopy::from_rows(None, &rows).exists(),
             last_user: layout::last_user(&rows, &self.setup.borrow().relays),
-            own: for_driver(name, StoredCopy::from_rows(owner, &rows)),
+            own: for_driver(
+                name,
+                StoredCopy::from_rows(owner, &rows).with_batches(name, &layout::batches(&rows)),
+            ),
         })
     }
 
@@ -163,6 +169,21 @@ impl Storage for Client {
             name,
             self.connected_store()?.read_copy(name, owner).await?,
         ))
+    }
+
+    async fn read_all(
+        &self,
+        runs: &[Vec<DocumentName>],
+        owner: Owner,
+    ) -> Result<Vec<(DocumentName, Copy)>, Failure> {
+        let copies = copy_reads::read_all(&self.connected_store()?, runs, owner.clone()).await?;
+        // Only opening a document merges its stashed changes.
+        let stashed = stashing::visible(self, owner.as_deref());
+        let whole =
+            (copies.into_iter()).filter(|(name, _)| stashed.iter().all(|it| it.name != *name));
+        Ok(whole
+            .map(|(name, copy)| (name.clone(), for_driver(&name, copy)))
+            .collect())
     }
 
     fn read_memory(&self, name: &DocumentName) -> Copy {
@@ -209,6 +230,7 @@ impl Storage for Client {
         Ok(io::Decoded {
             version: loaded.doc.version().clone(),
             is_damaged: !loaded.damaged.is_empty(),
+            is_plain: is_plain(&loaded),
             content: Box::new(Decoded {
                 loaded,
                 stored: Stored {
@@ -241,7 +263,7 @@ impl Storage for Client {
         }
     }
 
-    async fn read_outbox(&self, user: Owner) -> Result<Vec<(DocumentName, Destination)>, Failure> {
+    async fn read_outbox(&self, user: Owner) -> Result<Vec<OutboxRow>, Failure> {
         layout::outbox(&*self.connected_database()?, user.as_deref()).await
     }
 
@@ -256,9 +278,25 @@ impl Storage for Client {
         comparison::read(&database, setup.owner().as_deref(), &setup.destination()).await
     }
 
-    fn store_comparison(&self, state: ComparisonState) {
-        if let (Some(store), setup) = (self.store(), self.setup.borrow()) {
-            comparison::put(&store, setup.owner(), &setup.destination(), &state);
+    fn store_record(&self, owner: Owner, record: Record<'_>) {
+        let Some(store) = self.store() else {
+            return;
+        };
+        match record {
+            Record::Comparison(state) => {
+                comparison::put(&store, owner, &self.setup.borrow().destination(), &state);
+            }
+            Record::Outbox(name, key, entry) => {
+                let bytes = outbox_entry::encode(entry);
+                store.queue_for(owner, Key::Outbox(name.clone(), key.clone()), Some(bytes));
+            }
+            Record::Batch(key, entry) => {
+                let bytes = entry.map(|(names, it)| outbox_entry::encode_batch(names, it));
+                let user = host::fingerprint(&[owner.as_deref().unwrap_or_default()]);
+                if let Ok(user) = DocumentName::new(&user) {
+                    store.queue_for(owner, Key::Batch(user, key.clone()), bytes);
+                }
+            }
         }
     }
 

@@ -1,11 +1,11 @@
 //! Lists, reads and creates the local copies of a workspace's documents without opening them.
 
 use driftwood_client_core::driver::io::Content as _;
-use driftwood_client_core::driver::io::{Listener as _, Storage as _};
+use driftwood_client_core::driver::io::Storage as _;
 use driftwood_client_core::driver::Download;
 use driftwood_client_core::Acks;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, Level};
+use driftwood_sync::{deletion, DocumentName, Level};
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::JsValue;
 
@@ -119,7 +119,7 @@ impl Workspace {
         encryption::check(&self.client, name, loaded.format)?;
         if let Some(mut failure) = corrupt(&loaded.damaged) {
             failure.message = format!("\"{name}\": {}", failure.message);
-            self.listener.error(failure, false);
+            self.index.with(|it| it.error(failure.into(), false));
         }
         Ok(self.describe(
             name,
@@ -162,14 +162,15 @@ impl Workspace {
         if doc.version().is_empty() {
             return None;
         }
-        let content = with_content.then(|| self.listener.content(write_document(doc)));
-        let fields: [JsValue; 6] = [
+        let content = with_content.then(|| self.index.with(|it| it.content(write_document(doc))));
+        let fields: [JsValue; 7] = [
             name.as_str().into(),
             layout::index_key(copy.owner.as_deref(), name, &self.prefix),
             copy.revision.as_str().into(),
             Uint8Array::from(&*doc.version().encode()).into(),
             bytes.into(),
-            content.unwrap_or_default(),
+            content.flatten().unwrap_or_default(),
+            (doc.has_erasures() || deletion::is_deleted(doc.version())).into(),
         ];
         Some(fields.iter().collect())
     }
@@ -222,20 +223,21 @@ pub(crate) fn on_closing(document: &Document) {
             client.on_copy_written(name.as_str());
         }
     } else if document.unsaved(Level::Local) == 0 {
-        // The upload of a bulk edit continues in a background document, which closes later.
-        if !document.is_background()
-            && client.has_bulk_edit()
-            && document.has_unsent()
-            && client.is_reachable()
-        {
-            return;
-        }
-        for workspace in client.workspaces().into_iter().map(Workspace) {
-            let needs = workspace.listener.needs_copy(name.as_str());
-            if let Some(copy) = needs.and_then(|it| workspace.describe_open(document, it)) {
-                workspace.listener.closing(copy);
-            }
-        }
+        describe_to_workspaces(document);
+    }
+}
+
+/// Describes a stored document to each workspace whose index it has outdated.
+pub(crate) fn describe_to_workspaces(document: &Document) {
+    let workspaces = document.client.workspaces().into_iter();
+    for workspace in workspaces
+        .filter(|it| it.is_dirty(&document.name))
+        .map(Workspace)
+    {
+        workspace.index.with(|sink| {
+            let copy = workspace.describe_open(document, sink.needs_content());
+            copy.map(|it| sink.closing(it, document.is_draft()))
+        });
     }
 }
 

@@ -14,7 +14,7 @@ use js_sys::{Array, Uint8Array};
 use super::copies::READER;
 use super::Workspace;
 use crate::platform::error::Failure;
-use crate::runtime::document::compaction::are_too_many;
+use crate::runtime::document::compaction::is_plain;
 use crate::setup::Owner;
 use crate::storage::database::{Operation, Queued, Rows};
 use crate::storage::layout::{part, Key, StoredCopy};
@@ -101,9 +101,7 @@ impl Workspace {
         let format = loaded
             .format
             .filter(|it| *it == self.client.format_of(name))?;
-        // Only an open document repairs and compacts its records.
-        let needs_care = !loaded.damaged.is_empty() || loaded.has_erased;
-        if needs_care || loaded.backups.are_needed || are_too_many(&loaded.merged) {
+        if !is_plain(&loaded) {
             return None;
         }
         let deltas = self.merge_update((name, &copy.owner), &mut loaded.doc, &mut acks)?;

@@ -1,0 +1,412 @@
+//! Stores and uploads [drafts](super::drafts) in batches.
+//!
+//! A batch of edits is one transaction with one outbox entry, and then one message. A document that the relay declines, or does not
+//! acknowledge in time, is opened in the background and gets an entry of its own.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use driftwood_crdt::ordered::BTreeMap;
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, DocumentUpload};
+
+use super::drafts::DRAFT_BYTES_MAX;
+use super::io::{Content as _, HostEvent, OutboxRow, Record, Shell, Stage};
+use super::{Driver, Error, Owner, Removal};
+use crate::status::Goal;
+
+/// The most drafts in memory. Further edits are left to the outbox.
+const DRAFTS_MAX: usize = 512;
+/// The most documents in one message.
+const UPLOAD_DOCUMENTS_MAX: usize = 64;
+/// How long a batch of edits waits for the relay. Meanwhile released versions do not see it in the outbox.
+const EDITS_PATIENCE: Duration = Duration::from_secs(1);
+/// How long documents with outbox entries of their own wait.
+const OUTBOX_PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Storing,
+    Uploading,
+    Ended,
+    Removed,
+}
+
+/// A document of a batch. It may have been opened since.
+pub(super) struct Member<S: Shell> {
+    document: Rc<S::Content>,
+    /// The version that is stored and uploaded.
+    version: VersionVector,
+    upload: Option<DocumentUpload>,
+    is_edited: bool,
+    phase: Cell<Phase>,
+    /// Whether it was opened before its edits were durable, and is held until they are.
+    is_held: Cell<bool>,
+}
+
+pub(super) type Members<S> = Vec<Rc<Member<S>>>;
+type Answer = Option<Vec<(DocumentName, u64)>>;
+
+pub(super) struct Batches<S: Shell> {
+    members: RefCell<BTreeMap<DocumentName, Rc<Member<S>>>>,
+    /// The documents from the outbox that the next message carries.
+    collected: RefCell<Members<S>>,
+    answers: RefCell<BTreeMap<u64, Answer>>,
+    last_ticket: Cell<u64>,
+    /// The start of the keys of this client's batches.
+    key_prefix: RefCell<Option<String>>,
+}
+
+impl<S: Shell> Default for Batches<S> {
+    fn default() -> Self {
+        Self {
+            members: RefCell::default(),
+            collected: RefCell::default(),
+            answers: RefCell::default(),
+            last_ticket: Cell::default(),
+            key_prefix: RefCell::default(),
+        }
+    }
+}
+
+impl<S: Shell> Batches<S> {
+    pub(super) fn has(&self, name: &DocumentName) -> bool {
+        self.members.borrow().contains_key(name)
+    }
+
+    /// Returns the closed documents whose edits are being stored or uploaded.
+    pub(super) fn edited(&self) -> Vec<DocumentName> {
+        let members = self.members.borrow();
+        let edited = members
+            .iter()
+            .filter(|(_, it)| it.is_edited && it.document.is_draft());
+        edited.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns whether a selected document is being stored, or with `or_uploaded` is in a batch at all.
+    pub(super) fn is_busy(
+        &self,
+        selects: &dyn Fn(&DocumentName) -> bool,
+        or_uploaded: bool,
+    ) -> bool {
+        let is_busy = |it: &Member<S>| or_uploaded || it.phase.get() == Phase::Storing;
+        (self.members.borrow().iter()).any(|(name, it)| is_busy(it) && selects(name))
+    }
+
+    pub(super) fn is_own(&self, row: &OutboxRow) -> bool {
+        let prefix = self.key_prefix.borrow();
+        (row.batch.as_ref().zip(prefix.as_ref())).is_some_and(|((_, key), it)| key.starts_with(it))
+    }
+
+    pub(super) fn on_answer(&self, ticket: u64, documents: &[(DocumentName, u64)]) {
+        if let Some(answer) = self.answers.borrow_mut().get_mut(&ticket) {
+            *answer = Some(documents.to_vec());
+        }
+    }
+
+    pub(super) fn abandon(&self) {
+        drop((self.members.take(), self.collected.take()));
+    }
+
+    fn next_ticket(&self) -> u64 {
+        self.last_ticket.set(self.last_ticket.get() + 1);
+        self.last_ticket.get()
+    }
+
+    fn add(&self, document: Rc<S::Content>, upload: Option<DocumentUpload>) -> Rc<Member<S>> {
+        let (is_edited, version) = (document.has_draft_edits(), document.version().clone());
+        let member = Rc::new(Member::<S> {
+            document,
+            version,
+            upload,
+            is_edited,
+            phase: Cell::new(if is_edited {
+                Phase::Storing
+            } else {
+                Phase::Uploading
+            }),
+            is_held: Cell::new(false),
+        });
+        let name = member.document.name.clone();
+        self.members.borrow_mut().insert(name, member.clone());
+        member
+    }
+
+    fn get(&self, name: &DocumentName) -> Option<Rc<Member<S>>> {
+        self.members.borrow().get(name).cloned()
+    }
+
+    fn all(&self) -> Members<S> {
+        self.members.borrow().values().cloned().collect()
+    }
+
+    fn end(&self, member: &Member<S>, phase: Phase) {
+        member.phase.set(phase);
+        self.members.borrow_mut().remove(&member.document.name);
+        member.document.discard_draft();
+    }
+}
+
+/// Receives the result of storing each document of a batch.
+pub(super) type OnStored<S> = Rc<dyn Fn(&DocumentName, Result<(), <S as super::io::Host>::Error>)>;
+
+impl<S: Shell> Driver<S> {
+    /// Returns whether drafts can be stored now.
+    pub(super) fn may_draft(&self) -> bool {
+        let shell = self.shell();
+        self.options.has_outbox()
+            && !self.is_suspended()
+            && self.leased_id().is_some()
+            && shell.is_connected()
+            && shell.is_intact()
+            && shell.write_failure().is_none()
+    }
+
+    /// Returns whether a document's stored copy is all that this client has of it.
+    pub(super) fn is_at_rest(&self, name: &DocumentName) -> bool {
+        self.document(name).is_none() && !self.batches.has(name) && !self.process.has_retained(name)
+    }
+
+    fn may_upload_draft(&self) -> bool {
+        self.is_reachable()
+            && self.node().can_upload()
+            && self.batches.members.borrow().len() < DRAFTS_MAX
+    }
+
+    /// Makes a draft that the app has edited a member of the next batch. The caller passes that to [`Self::store_batch`] before it waits.
+    pub(super) fn add_to_batch(&self, document: &Rc<S::Content>) -> Rc<Member<S>> {
+        document.is_background.set(true);
+        let upload = self.may_upload_draft().then(|| document.draft_upload());
+        self.batches.add(document.clone(), upload.flatten())
+    }
+
+    /// Stores the edits of some drafts in one transaction, and then uploads them.
+    pub(super) fn store_batch(&self, members: Members<S>, on_stored: OnStored<S>) {
+        let (client, has_relay) = (self.retain(), self.options.settings.has_relay);
+        let mut listed = Vec::new();
+        for member in members.iter().filter(|it| it.document.is_draft()) {
+            member.document.store_draft();
+            if member.upload.is_some() {
+                listed.push(member.document.name.clone());
+            } else if has_relay {
+                member.document.store_outbox_entry();
+            }
+        }
+        let entry = (!listed.is_empty()).then(|| self.store_batch_entry(&listed));
+        client.commit();
+        let failures = self.storage.failures.get();
+        self.spawn(async move {
+            client.wait_for_batch(&members, failures, &on_stored).await;
+            if let Some((owner, key)) = entry {
+                client.upload_batch(members, EDITS_PATIENCE).await;
+                client.store_record(owner, Record::Batch(&key, None));
+                client.commit_unless_failing();
+            }
+            client.release();
+        });
+    }
+
+    fn store_batch_entry(&self, names: &[DocumentName]) -> (Owner, Rc<str>) {
+        let (shell, setup) = (self.shell(), self.setup.borrow());
+        let mut prefix = self.batches.key_prefix.borrow_mut();
+        let prefix = prefix.get_or_insert_with(|| shell.random().to_string() + " ");
+        let key = (prefix.clone() + &self.batches.next_ticket().to_string()).into();
+        let record = Record::Batch(&key, Some((names, &setup.destination())));
+        shell.store_record(setup.owner(), record);
+        (setup.owner(), key)
+    }
+
+    async fn wait_for_batch(&self, members: &Members<S>, failures: u32, on_stored: &OnStored<S>) {
+        let shell = self.shell();
+        let is_storing = || members.iter().any(|it| it.phase.get() == Phase::Storing);
+        let mut failure = None;
+        // Storage does not report the writes of a user who has signed out.
+        while is_storing() && failure.is_none() && !(shell.is_idle() && shell.is_intact()) {
+            self.next_event().await;
+            failure = (shell.write_failure()).filter(|_| self.storage.failures.get() > failures);
+        }
+        self.pump();
+        for member in members {
+            let name = &member.document.name;
+            let result = match member.phase.get() {
+                Phase::Storing => {
+                    self.open_member(member);
+                    self.batches.end(member, Phase::Ended);
+                    failure.clone().map_or(Ok(()), Err)
+                }
+                Phase::Removed => Err(Error::Destroyed.into()),
+                Phase::Uploading | Phase::Ended => Ok(()),
+            };
+            if member.is_held.take() {
+                self.update(|core| core.release(name));
+            }
+            on_stored(name, result);
+        }
+        self.activity.wake();
+    }
+
+    /// Continues with a batch's document if its edits are durable now.
+    pub(super) fn on_draft_flushed(&self, name: &DocumentName, version: &VersionVector) {
+        let Some(member) = self.batches.get(name) else {
+            return;
+        };
+        let document = &member.document;
+        // A flush has only the version entries that it has raised.
+        let mut stored = document.progress().local.clone();
+        stored.merge(version);
+        if member.phase.get() != Phase::Storing || !stored.includes(&member.version) {
+            return;
+        }
+        if !document.is_draft() {
+            return self.batches.end(&member, Phase::Ended);
+        }
+        document.on_draft_stored();
+        self.core_mut().edited_closed(name, &member.version);
+        document.on(Stage::DraftStored);
+        if self.has_tab_link() {
+            self.shell().on(HostEvent::EditedClosed(name));
+        }
+        if member.upload.is_some() {
+            return member.phase.set(Phase::Uploading);
+        }
+        self.batches.end(&member, Phase::Ended);
+        if self.options.settings.has_relay {
+            self.core_mut().mark_closed_unsent(name);
+        }
+    }
+
+    async fn upload_batch(&self, mut members: Members<S>, patience: Duration) {
+        let is_waiting = |it: &Rc<Member<S>>| it.phase.get() == Phase::Uploading;
+        let (ticket, answers) = (self.batches.next_ticket(), &self.batches.answers);
+        let (shell, uploads) = (self.shell(), members.iter().filter(|it| is_waiting(it)));
+        let uploads = uploads.filter_map(|it| it.upload.clone()).collect();
+        answers.borrow_mut().insert(ticket, None);
+        self.update(|core| core.upload_closed(ticket, uploads));
+        let due = shell.now() + patience;
+        let is_unanswered = || answers.borrow().get(&ticket) == Some(&None);
+        while is_unanswered() && members.iter().any(is_waiting) && shell.now() < due {
+            self.next_event_until(due).await;
+        }
+        let answer = answers.borrow_mut().remove(&ticket).flatten();
+        members.retain(is_waiting);
+        for member in &members {
+            let name = &member.document.name;
+            let digest = answer.iter().flatten().find(|it| it.0 == *name);
+            // A workspace that waits for a download needs the relay's other changes too.
+            let is_enough =
+                |digest| digest == member.version.digest() || !self.core().is_refreshing(name);
+            if is_waiting(member) && digest.is_some_and(|it| is_enough(it.1)) {
+                member.document.on_draft_uploaded(member.is_edited);
+                self.batches.end(member, Phase::Ended);
+            } else if is_waiting(member) {
+                self.open_member(member);
+            }
+        }
+        self.wake_workspaces();
+        self.pump();
+    }
+
+    /// Uploads a closed document together with others, or else opens it. Returns the document if this call has opened it at once.
+    pub(super) async fn upload_or_open(
+        &self,
+        name: &DocumentName,
+    ) -> Result<Option<Rc<S::Content>>, S::Error> {
+        let is_possible = || self.may_draft() && self.may_upload_draft() && self.is_at_rest(name);
+        let opened = |(document, is_new): (_, bool)| is_new.then_some(document);
+        if !is_possible() {
+            return self.find_or_open(name).await.map(opened);
+        }
+        let (copy, failure) = self.find_copy(name).await?;
+        let has_upload = !copy.outbox.is_empty() || self.core().doubts(name);
+        if !(has_upload && copy.bytes <= DRAFT_BYTES_MAX && failure.is_none() && is_possible()) {
+            let result = self.open_found(name.clone(), (copy, failure), None);
+            return self.or_open(name, result).map(opened);
+        }
+        let document = self.load(name.clone(), copy, false, None)?;
+        let Some(upload) = document.draft_upload() else {
+            document.activate(None);
+            return Ok(Some(document));
+        };
+        let member = self.batches.add(document, Some(upload));
+        self.collect(member.clone());
+        while member.phase.get() == Phase::Uploading {
+            self.next_event().await;
+        }
+        Ok(None)
+    }
+
+    /// Documents that were read in one transaction arrive here before the spawned task runs.
+    fn collect(&self, member: Rc<Member<S>>) {
+        let mut collected = self.batches.collected.borrow_mut();
+        collected.push(member);
+        if collected.len() % UPLOAD_DOCUMENTS_MAX == 1 {
+            let client = self.retain();
+            self.spawn(async move {
+                let mut members = client.batches.collected.take();
+                let rest = members.split_off(members.len().min(UPLOAD_DOCUMENTS_MAX));
+                client.batches.collected.replace(rest);
+                client.upload_batch(members, OUTBOX_PATIENCE).await;
+                client.release();
+            });
+        }
+    }
+
+    /// Opens a batch's document in the background.
+    fn open_member(&self, member: &Member<S>) {
+        let document = &member.document;
+        if !document.is_draft() {
+            return;
+        }
+        let is_storing = member.phase.get() == Phase::Storing;
+        member.is_held.set(is_storing);
+        self.core_mut().acquire(&document.name, Goal::Upload);
+        document.activate(None);
+        if !is_storing {
+            self.batches.end(member, Phase::Ended);
+            self.update(|core| core.release(&document.name));
+        }
+    }
+
+    /// Opens a document in the background if it is a draft of a batch.
+    pub(super) fn open_draft(&self, name: &DocumentName) {
+        if let Some(member) = self.batches.get(name) {
+            self.open_member(&member);
+        }
+    }
+
+    /// Does that for all drafts, because the storage, the page or the user is changing.
+    pub(super) fn open_drafts(&self) {
+        for member in self.batches.all() {
+            self.open_member(&member);
+        }
+    }
+
+    pub(super) fn remove_drafts(&self, removal: &dyn Removal) {
+        for member in self.batches.all() {
+            let document = &member.document;
+            if removal.covers(&document.name, document.owner.borrow().as_deref()) {
+                if document.is_draft() {
+                    // Nothing is left to upload.
+                    self.core_mut().uploaded_closed(&document.name);
+                }
+                self.batches.end(&member, Phase::Removed);
+            }
+        }
+    }
+
+    /// Gives each document of other clients' batches an entry of its own, because those clients may have ended.
+    pub(super) fn split_batches(&self, rows: &[OutboxRow]) {
+        let (shell, owner) = (self.shell(), self.setup.borrow().owner());
+        for row in rows {
+            if let Some((batch_owner, key)) = &row.batch {
+                // A guest's copy passes to the user before it is uploaded.
+                shell.store_record(
+                    owner.clone(),
+                    Record::Outbox(&row.name, key, &row.destination),
+                );
+                shell.store_record(batch_owner.clone(), Record::Batch(key, None));
+            }
+        }
+    }
+}

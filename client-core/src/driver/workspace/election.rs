@@ -1,0 +1,146 @@
+//! Elects the tab that downloads a workspace. Downloads are idempotent, so a second leader only wastes work.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use driftwood_sync::{ErrorCode, Keep, Time};
+
+use super::{SyncState, Workspace};
+use crate::driver::io::{Candidacy, Index as _, Shell};
+use crate::driver::State;
+
+/// How long a tab waits for a leader that stores nothing, such as a frozen tab.
+const TAKEOVER_TIME: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Default, PartialEq, Eq)]
+enum Stand {
+    #[default]
+    Out,
+    /// It downloads without the lock.
+    Alone,
+    /// It competes with the tabs whose token has this identity.
+    Among(String),
+}
+
+#[derive(Default)]
+pub(super) struct Election {
+    /// Which documents the workspace stores. `None` before the election starts, and once the workspace is closing.
+    keep: Cell<Option<Keep>>,
+    stand: RefCell<Stand>,
+    /// Whether a document could not be decrypted since the workspace was last synced.
+    has_lacked_key: Cell<bool>,
+    /// When the lock is stolen, and the number of downloads that were pending at the last look.
+    takeover: Cell<Option<(Time, usize)>>,
+}
+
+impl<S: Shell> Workspace<S> {
+    pub(super) fn run_election(self: &Rc<Self>, keep: Keep) {
+        self.election.keep.set(Some(keep));
+        let workspace = self.clone();
+        self.client.spawn(async move {
+            while !workspace.has_ended() && workspace.election.keep.get().is_some() {
+                let woken = workspace.progress.next();
+                workspace.elect();
+                workspace.watch_leader();
+                woken.await;
+            }
+        });
+    }
+
+    /// Returns whether this tab downloads on behalf of all tabs.
+    pub fn is_leader(&self) -> bool {
+        self.leads.get().is_some()
+    }
+
+    /// Reports whether this tab holds the lock.
+    pub fn on_lock(&self, is_held: bool) {
+        if matches!(*self.election.stand.borrow(), Stand::Among(_)) {
+            self.lead(is_held);
+        }
+    }
+
+    /// Returns which documents the workspace stores.
+    pub(super) fn keep(&self) -> Keep {
+        (self.election.keep.get().or(self.leads.get())).unwrap_or(Keep::Opened)
+    }
+
+    /// Returns the number of documents that this tab or the leader has yet to download.
+    pub fn pending_downloads(&self) -> usize {
+        let status = self.listing_status();
+        if self.client.connectivity().0 != State::Online || status.error.is_some() {
+            return 0;
+        }
+        let is_left_to_leader = self.keep() == Keep::All && !self.is_leader();
+        status.pending + usize::from(is_left_to_leader) * (status.documents - status.stored)
+    }
+
+    /// Leaves the election for good.
+    pub(super) fn resign(&self) {
+        if self.election.keep.take().is_some() {
+            self.take_stand(&Stand::Out);
+        }
+    }
+
+    fn lead(&self, leads: bool) {
+        let keep = self.election.keep.get().filter(|_| leads);
+        if self.leads.get() != keep {
+            self.set_leading(keep);
+            self.wake();
+        }
+    }
+
+    /// Only a connected tab competes, so that one which is offline, refused or suspended holds up no other.
+    fn elect(&self) {
+        let (client, has_lacked_key) = (&self.client, &self.election.has_lacked_key);
+        let refusal = self.listing_status().error.map(|it| it.code);
+        let lacks_key = refusal
+            .is_some_and(|it| it == ErrorCode::KEY_MISSING || it == ErrorCode::DECRYPTION_FAILED);
+        if client.connectivity().0 != State::Online || refusal.is_some() && !lacks_key {
+            return self.take_stand(&Stand::Out);
+        }
+        if lacks_key || has_lacked_key.get() {
+            has_lacked_key.set(!matches!(self.sync_state(), SyncState::Synced));
+        }
+        // A tab that lacks a key frees the lock. Another tab may have the key, and must otherwise find the refusal itself.
+        if has_lacked_key.get() || !self.is_stored() {
+            return self.take_stand(&Stand::Alone);
+        }
+        let identity = client.setup.borrow().identity().to_owned();
+        self.take_stand(&Stand::Among(identity));
+    }
+
+    fn take_stand(&self, stand: &Stand) {
+        if *self.election.stand.borrow() == *stand {
+            return;
+        }
+        self.election.stand.replace(stand.clone());
+        let leads = match stand {
+            Stand::Among(_) => !self.index.compete(Candidacy::Queue),
+            Stand::Out | Stand::Alone => {
+                self.index.compete(Candidacy::Withdraw);
+                *stand == Stand::Alone
+            }
+        };
+        self.lead(leads);
+    }
+
+    fn watch_leader(&self) {
+        let takeover = &self.election.takeover;
+        let pending = if self.is_leader() {
+            0
+        } else {
+            self.pending_downloads()
+        };
+        let due = match takeover.take() {
+            _ if pending == 0 => return,
+            Some((due, before)) if pending >= before => due,
+            _ => self.client.now() + TAKEOVER_TIME,
+        };
+        if self.is_due(due) {
+            self.index.compete(Candidacy::Steal);
+        } else {
+            takeover.set(Some((due, pending)));
+        }
+    }
+}

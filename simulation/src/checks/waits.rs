@@ -1,0 +1,104 @@
+//! Checks that `synced()` settles while users keep writing, and that it has then done what was due when it was called.
+
+use driftwood_crdt::VersionVector;
+
+use super::ending::SETTLE_MAX_MS;
+use crate::network::End;
+use crate::story::{Op, Profile, Use};
+use crate::violation::{Claim, Kind};
+use crate::world::World;
+
+/// The pause between two keystrokes. It is shorter than most round trips.
+const KEYSTROKE_MS: u64 = 40;
+/// The wait must end within this many keystrokes on a working connection.
+const KEYSTROKES_MAX: u32 = 150;
+/// No step of a story has a later letter.
+const FIRST_LETTER: u32 = 0x1000;
+
+impl World {
+    /// Plays this at the end of one story in eight, if it has a browser with a workspace and another device on the same documents.
+    pub(super) fn check_busy_wait(&mut self) {
+        let hosts: Vec<_> = self.devices.iter().map(|it| &it.host).collect();
+        let waits = |&it: &usize| {
+            hosts[it].setup.has_workspace && hosts[it].setup.profile == Profile::Browser
+        };
+        let Some(waiter) = (0..hosts.len()).find(waits) else {
+            return;
+        };
+        let mut notes = hosts[waiter].notebook().notes.to_vec();
+        let is_colleague = |&it: &usize| it != waiter && hosts[it].notebook().notes[..] == notes;
+        let writer = (0..hosts.len()).rfind(is_colleague);
+        let is_plain = self.monitor.violations.is_empty() && self.monitor.purges.is_empty();
+        let Some(writer) = writer.filter(|_| is_plain && self.rng.one_in(8)) else {
+            return;
+        };
+        self.log(format_args!(
+            "END: device {waiter} waits while device {writer} writes"
+        ));
+        let mut letters = (FIRST_LETTER..).filter_map(char::from_u32);
+        let mut write = |world: &mut Self, device, note, usage| {
+            let letter = letters.next().expect("there are enough");
+            world.apply(Op::Note(device, note, usage), letter);
+        };
+        write(self, writer, 0, Use::Open);
+        write(self, writer, 1, Use::Write(0));
+        write(self, waiter, 2, Use::Update);
+        self.wait(self.rng.within(0..=200));
+        // A relay tells a connected client of a change only after a moment, so the wait begins with a new connection.
+        self.cut_links(End::Device(waiter), false);
+        let due: Vec<_> = notes
+            .iter()
+            .map(|it| self.both_versions(waiter, it))
+            .collect();
+        let link = self.devices[waiter].link();
+        while self.devices[waiter]
+            .link()
+            .is_none_or(|it| Some(it) == link)
+        {
+            self.wait(KEYSTROKE_MS);
+        }
+        let mut result = None;
+        self.devices[waiter].with(|shell, host| result = shell.wait_until_synced(host));
+        let (result, types_too) = (result.expect("it has a workspace"), self.rng.one_in(2));
+        for _ in (0..KEYSTROKES_MAX).take_while(|_| result().is_none()) {
+            write(self, writer, 0, Use::Write(0));
+            if types_too {
+                write(self, waiter, 3, Use::Write(0));
+            }
+            self.wait(KEYSTROKE_MS);
+        }
+        if result().is_none() {
+            self.report(self.violation(Kind::EndlessWait, Some(waiter), None));
+        }
+        notes.retain(|_| result() == Some(true));
+        let device = &self.devices[waiter];
+        let is_busy = device.shell().and_then(|it| it.is_synced(&device.host)) == Some(false);
+        self.monitor.tally.busy_waits += usize::from(is_busy && !notes.is_empty());
+        for (name, (stored, held)) in notes.iter().zip(due) {
+            let (stored_now, held_now) = self.both_versions(waiter, name);
+            let is_hidden = stored_now.is_empty() && self.monitor.ledger.is_deleted(name, &held);
+            if !held_now.includes(&stored) && !self.is_abandoned(waiter, name) {
+                let kind = Kind::FalseClaim(Claim::Synced, self.lack(waiter, name, &stored));
+                self.report_on(kind, waiter, name);
+            } else if !stored_now.includes(&held) && !is_hidden {
+                self.report_on(Kind::SyncedTooEarly, waiter, name);
+            }
+        }
+        for violation in self.settle(SETTLE_MAX_MS) {
+            self.report(violation);
+        }
+    }
+
+    /// Returns a document's versions on a device's disk and on its relay.
+    fn both_versions(
+        &self,
+        index: usize,
+        name: &driftwood_sync::DocumentName,
+    ) -> (VersionVector, VersionVector) {
+        let host = &self.devices[index].host;
+        (
+            host.disk.version(host.user, name),
+            self.server_of(index).holds.of(name),
+        )
+    }
+}

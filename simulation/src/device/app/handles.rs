@@ -1,0 +1,69 @@
+//! Shares an open document between the parts of an app, as `open()` does in both real clients.
+
+use std::rc::Rc;
+
+use driftwood_sync::{DocumentName, Level};
+
+use crate::device::client::{Client, Content, Failure, Handle};
+use crate::story::Profile;
+
+impl Client {
+    /// Returns whether a browser's app is opening or closing a document.
+    pub(super) fn is_changing_hands(&self, name: &DocumentName) -> bool {
+        let is_closing = |it: Rc<Content>| !it.is_background() && it.users.get() == 0;
+        self.opening.borrow().contains(name) || self.document(name).is_some_and(is_closing)
+    }
+
+    /// Opens a document for the app, or adds a user to it.
+    pub(super) async fn acquire(&self, name: &DocumentName) -> Result<Rc<Content>, Failure> {
+        if self.profile == Profile::Native {
+            return self.acquire_native(name).await;
+        }
+        while self.is_changing_hands(name) {
+            self.next_event().await;
+        }
+        let mut document = self.document(name).filter(|it| !it.is_background());
+        if document.is_none() {
+            self.opening.borrow_mut().insert(name.clone());
+            let result = self.retain().open(name.clone(), Some(Handle::Open)).await;
+            self.opening.borrow_mut().remove(name);
+            self.pump();
+            let opened = result.inspect_err(|_| self.release())?;
+            self.check_replacement(&opened);
+            document = Some(opened);
+        }
+        let document = document.expect("it has been opened");
+        document.users.set(document.users.get() + 1);
+        Ok(document)
+    }
+
+    async fn acquire_native(&self, name: &DocumentName) -> Result<Rc<Content>, Failure> {
+        let now = self.host().now;
+        let is_broken = self.host().disk.is_broken(now);
+        let is_in_memory = |it: Rc<Content>| it.users.get() > 0 || it.unsaved(Level::Local) > 0;
+        if is_broken && !self.document(name).is_some_and(is_in_memory) {
+            return Err(Failure::Disk);
+        }
+        self.hold(name);
+        let document = self.share(name).await?;
+        document.users.set(document.users.get() + 1);
+        Ok(document)
+    }
+}
+
+impl Content {
+    /// Removes a user. The future closes a browser's document if that was the last one.
+    pub(super) fn give_up(self: Rc<Self>) -> impl std::future::Future<Output = ()> {
+        let is_browser = self.client.profile == Profile::Browser;
+        self.users.set(self.users.get() - 1);
+        if !is_browser {
+            self.client.update(|core| core.release(&self.name));
+        }
+        let closes = is_browser && self.users.get() == 0;
+        async move {
+            if closes {
+                let _an_event_reports_it = self.close().await;
+            }
+        }
+    }
+}
