@@ -1,6 +1,6 @@
 // The behaviour that the npm package and the Rust client share. Every test runs on both, against a relay process.
 import assert from "node:assert/strict";
-import { cpSync, rmSync } from "node:fs";
+import { cpSync, lstatSync, rmSync } from "node:fs";
 import { describe, it } from "node:test";
 import { FULL_SCALE, installed, missing, scratch, until } from "../support.mjs";
 import { becomes, namesOf, noise, referenceTo, startSite, tokenFor } from "./support.mjs";
@@ -77,6 +77,11 @@ async function authorOf(site, names, options) {
   await author.call("writeNames", { names });
   await author.synced();
   return author;
+}
+
+/** A killed process may leave the socket of a lock behind, which cannot be copied. */
+function copyFolder(from, to) {
+  cpSync(from, to, { recursive: true, preserveTimestamps: true, filter: (path) => !lstatSync(path).isSocket() });
 }
 
 // Tokens and logins. The renewal comes first because it takes longest.
@@ -282,7 +287,7 @@ contract("fork: a folder and its copy both edit offline, and lose nothing", asyn
   const [original, copy] = [await authorOf(site, [A]), await site.newDevice()];
   await original.call("stop");
   await original.kill();
-  cpSync(original.folder, copy.folder, { recursive: true, preserveTimestamps: true });
+  copyFolder(original.folder, copy.folder);
   for (const [app, text] of [
     [original, "original "],
     [copy, "copy "],
@@ -299,13 +304,13 @@ contract("fork: a folder that is restored from a backup edits offline, and gets 
   const [app, backup] = [await authorOf(site, [A]), scratch()];
   await app.call("stop");
   await app.kill();
-  cpSync(app.folder, backup, { recursive: true, preserveTimestamps: true });
+  copyFolder(app.folder, backup);
   await app.start();
   await app.write(A, "before ");
   await app.synced();
   await app.kill();
   rmSync(app.folder, { recursive: true });
-  cpSync(backup, app.folder, { recursive: true, preserveTimestamps: true });
+  copyFolder(backup, app.folder);
 
   app.goOffline();
   await app.start();

@@ -90,7 +90,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
   has(name: string): boolean;
   /** The summaries of the listed documents that are on this device, including this tab's latest edits. Returns the same map until one changes. */
   summaries(): ReadonlyMap<string, T>;
-  /** The content of the local copy, without opening it. A deleted document is downloaded first, and so is an unknown one until `status.loaded` is true; without an answer, that rejects with `OFFLINE`. `undefined` if there is no copy. */
+  /** The content of the local copy, without opening it. A deleted document is downloaded first, and so is an unknown one until `status.loaded` is true; if the relay stays silent, that rejects with `OFFLINE`. `undefined` if there is no copy. */
   read(name: string): Promise<Partial<S> | undefined>;
   /** An opaque string that changes with the local copy and survives reloads. `undefined` if there is no copy. */
   revision(name: string): string | undefined;

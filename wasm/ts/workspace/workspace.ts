@@ -27,6 +27,8 @@ const PREFIX_BYTES_MAX = 256;
 const DRAFT_BYTES_MAX = 32 * 1024;
 /** How long `open` waits for earlier calls, which may be waiting for a relay. The document shows their edits when they are made. */
 const OPEN_PATIENCE_MS = 1_000;
+/** A connection that fails sooner shows that the device is offline, where `read` answers from the local copies alone. */
+const SILENCE_MS = 3_000;
 
 /** `isNode` says that a host without IndexedDB is normal, so that keeping the documents in memory is no error. */
 export async function workspaceAt<S, T>(
@@ -241,8 +243,10 @@ function facade<S, T>(
         const isListed = catalog.live.has(name) || catalog.deleted.has(name);
         // Before the first listing, the relay may have a document that this device has never heard of. A refusal is an answer.
         if (isListed || !publisher.status.loaded) {
+          const startMs = performance.now();
           await prepare(name, "read").catch((error: unknown) => {
-            if (isListed || asDriftwoodError(error).code === "OFFLINE") throw error;
+            const isSilent = asDriftwoodError(error).code === "OFFLINE" && performance.now() - startMs > SILENCE_MS;
+            if (isListed || isSilent) throw error;
           });
         }
         const { unreadable } = raw.status();
