@@ -137,6 +137,7 @@ fn relay_declines_a_change_under_the_replica_id_of_another_user() {
 fn relay_declines_a_gap_a_reused_dot_and_a_malformed_delta() {
     let (mut world, mut doc) = (connected("ada"), new_doc());
     upload(&mut world, ADA, vec![edit(&mut doc, "notes/fork", "one")]);
+    let first = doc.version().clone();
     edit(&mut doc, "notes/gap", "lost");
     let malformed = DocumentUpload {
         delta: b"hi"[..].into(),
@@ -153,12 +154,7 @@ fn relay_declines_a_gap_a_reused_dot_and_a_malformed_delta() {
         accepted.iter().map(|it| &*it.0).collect::<Vec<_>>(),
         ["notes/good"]
     );
-    assert_eq!(
-        world.hosts[RELAY]
-            .durable(&name("notes/fork"))
-            .get(doc.replica()),
-        3
-    );
+    assert_eq!(world.hosts[RELAY].durable(&name("notes/fork")), first);
 }
 
 #[test]
