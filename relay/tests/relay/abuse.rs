@@ -206,7 +206,7 @@ async fn malformed_messages(scene: &Scene) {
         (&open(1, "hostile", None).encode()[..], stranger.clone()),
         (&hello(None).encode(), stranger.clone()),
         (&hello(Some("sesame")).encode(), stranger),
-        (&[0x01, 8, 9, 1, 2, 3], unknown),
+        (&[0x01, 9, 10, 1, 2, 3], unknown),
         (&vec![1; 17 << 10], too_large()),
         (&[], bad_frame()),
     ] {

@@ -92,8 +92,8 @@ fn a_second_hello_closes_the_link() {
 #[test]
 fn an_unsupported_version_closes_the_link() {
     let mut relay = Relay::strict();
-    let outputs = relay.receive(&[0x01, 8, 9, 1, 2, 4]);
-    assert_closed(&outputs, 4406, ErrorCode::UnsupportedVersion, 7);
+    let outputs = relay.receive(&[0x01, 9, 10, 1, 2, 4]);
+    assert_closed(&outputs, 4406, ErrorCode::UnsupportedVersion, 8);
 }
 
 #[test]

@@ -365,9 +365,9 @@ fn unsorted_document_lists_fail_to_decode() {
 
 #[test]
 fn an_unsupported_hello_version_is_distinguished_from_garbage() {
-    // A `Hello` for versions 8 to 9. The bytes after the version range must not be parsed, because their layout is unknown.
-    let error = Message::decode(&[0x01, 8, 9, 0xaa, 0xbb]).unwrap_err();
-    assert_eq!(error, WireError::Version { min: 8, max: 9 });
+    // A `Hello` for versions 9 to 10. The bytes after the version range must not be parsed, because their layout is unknown.
+    let error = Message::decode(&[0x01, 9, 10, 0xaa, 0xbb]).unwrap_err();
+    assert_eq!(error, WireError::Version { min: 9, max: 10 });
     assert!(matches!(
         Message::decode(&[0x01, 2, 1]),
         Err(WireError::Decode(_))
