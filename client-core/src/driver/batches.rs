@@ -363,6 +363,10 @@ impl<S: Shell> Driver<S> {
         self.core_mut().acquire(&document.name, Goal::Upload);
         document.activate(None);
         if !is_storing {
+            if member.is_edited && document.has_unsent() {
+                // Another tab may have deleted the entries that were read with the copy.
+                document.store_outbox_entry();
+            }
             self.batches.end(member, Phase::Ended);
             self.update(|core| core.release(&document.name));
         }

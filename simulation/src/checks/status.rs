@@ -48,10 +48,9 @@ impl World {
         }
         let is_confirming =
             self.now < self.monitor.watches[index].connected_at + ACKNOWLEDGEMENT_MAX_MS;
-        if !is_confirming
-            && !self.monitor.has_loss
-            && !self.monitor.may_have_unsent.contains(&index)
-        {
+        // A change that arrives from a sibling tab may be that tab's own.
+        let is_exempt = is_confirming || device.host.has_sibling;
+        if !is_exempt && !self.monitor.has_loss && !self.monitor.may_have_unsent.contains(&index) {
             let shown = shell.shown_as_unsent(&device.host);
             let listed = names.iter().filter(|it| shown.contains(it));
             found.extend(listed.map(|name| (Kind::UnsentWithoutEdit, name)));

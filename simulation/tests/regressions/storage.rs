@@ -313,3 +313,17 @@ fn journal_keeps_the_versions_of_overlapping_downloads() {
         7. device 1 writes in note 3; wait 286 ms",
     );
 }
+
+#[test]
+fn declined_batch_stays_in_the_outbox_when_a_sibling_tab_deletes_its_own_entry() {
+    check(
+        "seed 714: a shared workspace, tokens for 3600 s, history, little memory
+        device 0: Native, ann, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Native, ann, relay 0
+        device 3: Browser, ann, relay 0, workspace, tab of device 1
+        0. relay 0 is wiped; wait 2360 ms
+        1. device 3 writes in note 3; wait 81 ms
+        2. device 1 updates note 3; wait 12 ms",
+    );
+}
