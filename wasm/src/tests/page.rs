@@ -44,6 +44,16 @@ async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id
     })
     .await;
     unlocked(leased).await;
+    // Earlier tests may have released IDs since, which the other page would lease first.
+    for _ in 0..20 {
+        use driftwood_client_core::driver::io::Storage;
+        let first = Storage::lease(&*document.client, None).await.replica;
+        if first == leased {
+            break;
+        }
+        Storage::retire(&*document.client, first).await;
+    }
+    unlocked(leased).await;
 
     let other = open(&name, setup(&[NOWHERE]), &Heard::default())
         .await
