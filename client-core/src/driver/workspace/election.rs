@@ -75,7 +75,7 @@ impl<S: Shell> Workspace<S> {
         status.pending + usize::from(is_left_to_leader) * (status.documents - status.stored)
     }
 
-    /// Leaves the election for good.
+    /// Leaves the election permanently.
     pub(super) fn resign(&self) {
         if self.election.keep.take().is_some() {
             self.take_stand(&Stand::Out);
