@@ -154,7 +154,7 @@ pub enum Error {
     #[error("`{0}` does not exist, or is not on this device while the relay is unreachable")]
     NotFound(DocumentName),
     /// A deleted document has no content to restore.
-    #[error("`{0}` was discarded or has expired, so there is nothing to restore; edit it to start a new document")]
+    #[error("`{0}` has expired, so there is nothing to restore; edit it to start a new document")]
     Discarded(DocumentName),
     /// The operation needs a relay.
     #[error("no relay is configured; call `Repo::connect` first")]
@@ -211,7 +211,7 @@ impl From<driver::Error<Self>> for Error {
         use driver::Error as E;
         match error {
             E::NotDownloaded(name) | E::NoAnswer(name) => Self::NotFound(name),
-            E::Discarded(name) => Self::Discarded(name),
+            E::Expired(name) => Self::Discarded(name),
             E::Forbidden(_) => Self::Protocol(ProtocolError {
                 code: ErrorCode::Forbidden,
                 value: 0,

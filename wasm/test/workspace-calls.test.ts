@@ -100,12 +100,12 @@ test("a silent network delays no new name, and an unknown name does not count as
   expect(await tablet.read("silent/profile")).toEqual({ meta: { budget: 5200 } });
 });
 
-test("a discarded document cannot be restored", async () => {
+test("a discarded document is restored without its content", async () => {
   const notes = await join("discarded/");
   await notes.update(["discarded/a"], append("Text"));
   await notes.delete("discarded/a", { discard: true });
-  await expect(notes.restore("discarded/a")).rejects.toMatchObject({ code: "DISCARDED" });
-  expect(notes.names()).toEqual([]);
+  await notes.restore("discarded/a");
+  expect([notes.names(), await notes.read("discarded/a")]).toEqual([["discarded/a"], {}]);
 });
 
 test("while colleagues type, a reader has nothing unsent and synced resolves", async () => {

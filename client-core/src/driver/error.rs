@@ -25,8 +25,8 @@ pub enum Error<E> {
     NotDownloaded(DocumentName),
     /// The document must be downloaded first, and the relay does not answer.
     NoAnswer(DocumentName),
-    /// The document cannot be restored, because it was discarded or has expired.
-    Discarded(DocumentName),
+    /// The document cannot be restored, because a relay has expired it.
+    Expired(DocumentName),
     /// The user may not change the document.
     Forbidden(DocumentName),
     /// The stored copy cannot be read.

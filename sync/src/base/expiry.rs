@@ -45,6 +45,16 @@ pub fn expire(mut doc: Doc) -> Result<Delta, EditError> {
     Ok(doc.delta_since(&before))
 }
 
+/// Whether a document at this version has expired, and has not changed since. O(expiries × replicas).
+pub fn is_expired(version: &VersionVector) -> bool {
+    let is_last_change = |&id: &ReplicaId| {
+        let before: VersionVector = version.iter().filter(|it| it.0 != id).collect();
+        deletion::tagged_id(EXPIRY_TAG, &before) == id
+    };
+    let expiries = recoveries::expiries(&VersionVector::new(), version);
+    deletion::is_discarded(version) && expiries.iter().any(is_last_change)
+}
+
 /// Returns what a client must do before it merges a delta that raises the entries in `to`.
 pub fn precaution(doc: &Doc, to: &VersionVector) -> Option<Precaution> {
     if !deletion::may_change_state(to) {

@@ -193,8 +193,8 @@ impl From<driver::Error<Self>> for Failure {
                 let message = format!("\"{name}\" must be downloaded first, and the relay does not answer");
                 return Self::new("OFFLINE", message);
             }
-            E::Discarded(name) => {
-                let message = format!("\"{name}\" was discarded or has expired, so there is nothing to restore; edit it to start a new document");
+            E::Expired(name) => {
+                let message = format!("\"{name}\" has expired, so there is nothing to restore; edit it to start a new document");
                 return Self::new("DISCARDED", message);
             }
             E::Forbidden(name) => {

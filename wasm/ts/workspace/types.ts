@@ -120,7 +120,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
    * Rejects with `FORBIDDEN` or `PURGED`, with a storage error, or with `OFFLINE` if the document has to be downloaded first.
    */
   delete(name: string, options?: { readonly discard?: boolean }): Promise<void>;
-  /** Reverses {@link delete}. It rejects for the same reasons, and with `DISCARDED` if the document was discarded or has expired. */
+  /** Reverses {@link delete}. It rejects for the same reasons, and with `DISCARDED` if the document has expired. */
   restore(name: string): Promise<void>;
   /** The sorted names of the documents for which this device has a copy that {@link recover} can use. */
   expiredNames(): Promise<string[]>;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use driftwood_crdt::Doc;
-use driftwood_sync::deletion::{self, Content as Kept};
+use driftwood_sync::deletion::Content as Kept;
 use driftwood_sync::{expiry, DocumentName, ErrorCode, Time};
 
 use super::Workspace;
@@ -332,10 +332,9 @@ impl<S: Shell> Document<S> {
     fn edit(&self, task: Task, mut copy: Option<Doc>) -> Result<bool, S::Error> {
         let (content, client) = (self.content(), &self.client);
         content.commit();
-        if matches!(task, Task::Mark(Action::Restore, _))
-            && deletion::is_discarded(&content.version())
+        if matches!(task, Task::Mark(Action::Restore, _)) && expiry::is_expired(&content.version())
         {
-            return Err(Error::Discarded(self.name.clone()).into());
+            return Err(Error::Expired(self.name.clone()).into());
         }
         if copy.is_some() || matches!(task, Task::Mark(_, Kept::Discarded)) {
             self.remembers_ids.set(true);
