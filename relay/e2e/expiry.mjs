@@ -81,6 +81,7 @@ export async function recoversAnOfflineEdit(t, first, second, storage) {
   await ada.notes.delete("notes/plan");
   for (const relay of [first, second]) await expired(relay, "notes/plan");
   await ada.shows("notes/plan", undefined);
+  await assert.rejects(ada.notes.restore("notes/plan"), { code: "DISCARDED" });
 
   bob.notes.offline(false);
   await ada.lists("notes/plan");

@@ -52,6 +52,36 @@ test("a function of update can await calls on its own document", async () => {
   expect([failed, await notes.read("nested/a"), notes.names()]).toEqual([[], { body: "12" }, []]);
 });
 
+test.each(["update", "delete", "close"])("%s waits for an asynchronous function that is running", async (call) => {
+  const [storage, name] = [fileStorage(temporaryFolder()), `running-${call}/a`];
+  const notes = await join(`running-${call}/`, { storage });
+  const [started, mayEnd] = [Promise.withResolvers(), Promise.withResolvers()];
+  const first = notes.update([name], async (doc) => {
+    started.resolve();
+    await mayEnd.promise;
+    append("1")(doc);
+  });
+  await started.promise;
+  const later = call === "update" ? notes.update([name], append("2")) : notes[call](name);
+  setTimeout(mayEnd.resolve, 50);
+  await later;
+  const next = await join(`running-${call}/`, { storage });
+  expect([next.has(name), await next.read(name)]).toEqual([call !== "delete", { body: call === "update" ? "12" : "1" }]);
+  expect((await first).failed).toEqual([]);
+});
+
+test.each(["delete", "close"])("%s waits for the queued mutations of a collection", async (call) => {
+  const [storage, prefix] = [fileStorage(temporaryFolder()), `queued-${call}/`];
+  const notes = await join(prefix, { storage });
+  const rows = createCollection(workspaceCollectionOptions({ workspace: notes, map: "meta" }));
+  await rows.preload();
+  await rows.insert(["a", "b"].map((id) => ({ id, done: false }))).when("settled");
+  const updates = ["a", "b"].map((id) => rows.update(id, (row) => void (row.done = true)).when("settled"));
+  await Promise.all([notes[call](`${prefix}b`), ...updates]);
+  const next = await join(prefix, { storage });
+  expect([next.has(`${prefix}b`), await next.read(`${prefix}b`)]).toEqual([call === "close", { meta: { done: true } }]);
+});
+
 test("close waits for earlier calls, and the next workspace's calls follow them", async () => {
   const [storage, names] = [fileStorage(temporaryFolder()), numbered("closing/", 100)];
   const first = await join("closing/", { storage });

@@ -295,7 +295,7 @@ export class RawWorkspace {
   setLogin(login: Login): void;
   setTokenProvider(provider: () => Promise<Login>): void;
   setOffline(off: boolean): void;
-  isInFunction(): boolean;
+  blocksFunction(): Promise<boolean>;
   finish(): Promise<void>;
 }
 
@@ -316,7 +316,8 @@ export class RawCall {
   private constructor();
   turn(): Promise<void> | undefined;
   update(editor: RawEditor): Promise<void> | undefined;
-  countFunction(hasBegun: boolean): void;
+  last(): number;
+  awaitFunction(before: number): (() => void) | undefined;
   end(): void;
 }
 

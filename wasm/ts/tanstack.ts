@@ -7,7 +7,7 @@ import { type Fields, own } from "./assign.js";
 import type { FieldKinds } from "./tanstack/fields.js";
 import { inRow, type Mutation, type RowOf, writeRecord, writeRecords } from "./tanstack/records.js";
 import type { AsMap, Doc, DocMap, DocSnapshot, KeyOf, Status } from "./types.js";
-import { internals } from "./workspace/internals.js";
+import { internals, type Reservation } from "./workspace/internals.js";
 import { forEachLimited } from "./workspace/scheduling.js";
 import type { Workspace } from "./workspace/types.js";
 
@@ -58,11 +58,13 @@ export function mapCollectionOptions<M, T = AsMap<M[keyof M]>>(
       ids: () => map.keys(),
       record: (id) => own(map.toJSON(), id),
       subscribe: (changed) => map.subscribe((_snapshot, { keys }) => changed(keys)),
-      write(mutations, written) {
-        checkAccess(map.session.status.current);
-        writeRecords(map, mutations, kinds, rowOf);
-        for (const mutation of mutations) written(mutation);
-      },
+      begin: () => ({
+        write(mutations, written) {
+          checkAccess(map.session.status.current);
+          writeRecords(map, mutations, kinds, rowOf);
+          for (const mutation of mutations) written(mutation);
+        },
+      }),
       enclosing: () => map.session.guard?.pending,
     },
     toRow,
@@ -95,6 +97,12 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
     summarize,
     summary = (name: string) => workspace.summaries().get(name),
     isLive = (name: string) => workspace.has(name),
+    reserve = (edited: string[]): Reservation => ({
+      update: (edit) => workspace.update<DocSnapshot>(edited, edit),
+      delete: (name) => workspace.delete(name),
+      restore: (name) => workspace.restore(name),
+      end: () => undefined,
+    }),
   } = internals.get(workspace) ?? {};
 
   const write = (doc: Doc, mutation: Mutation, wasRefused: boolean): void =>
@@ -110,7 +118,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
       writeRecord({ map: doc.map(root), isLive: isLive(doc.name), rowOf, hides }, mutation, kinds);
     });
 
-  const writeAll = async (mutations: readonly Mutation[], written: (mutation: Mutation) => void): Promise<void> => {
+  const writeAll = async (calls: Reservation, mutations: readonly Mutation[], written: (mutation: Mutation) => void): Promise<void> => {
     const edits = new Map(
       mutations.filter(({ type }) => type !== "delete").map((mutation) => [prefix + mutation.key, mutation]),
     );
@@ -123,7 +131,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
       doc.version().length === 1 &&
       doc.status.state !== "local" &&
       (deleted ??= new Set(workspace.deletedNames())).has(doc.name);
-    const updating = workspace.update<DocSnapshot>(edits.keys(), (doc, name) => {
+    const updating = calls.update((doc, name) => {
       const mutation = edits.get(name) as Mutation;
       const edit = (): void => {
         write(doc, mutation, forbidden.has(name));
@@ -135,7 +143,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
       mutations.filter(({ type }) => type === "delete"),
       OPEN_MAX,
       async (mutation) => {
-        await workspace.delete(prefix + mutation.key);
+        await calls.delete(prefix + mutation.key);
         written(mutation);
       },
     );
@@ -144,7 +152,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
     await forEachLimited(
       updated.filter((name) => edits.get(name)?.type === "insert" && !isLive(name)),
       OPEN_MAX,
-      (name) => workspace.restore(name),
+      (name) => calls.restore(name),
     );
     await deleting;
     if (failed[0] !== undefined) throw failed[0].error;
@@ -155,7 +163,12 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
     record: (id) => summary(prefix + id),
     subscribe: (refresh) =>
       workspace.on("change", ({ created, changed, deleted }) => refresh(idsOf([...created, ...changed, ...deleted]))),
-    write: writeAll,
+    begin(all) {
+      const namesOf = (isDeletion: boolean): string[] =>
+        all.filter(({ type }) => (type === "delete") === isDeletion).map(({ key }) => prefix + key);
+      const calls = reserve(namesOf(false), namesOf(true));
+      return { write: (mutations, written) => writeAll(calls, mutations, written), end: () => calls.end() };
+    },
   });
 }
 

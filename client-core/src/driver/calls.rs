@@ -1,34 +1,91 @@
 //! Makes the app's calls on one document take effect in the order in which they were made.
 //!
-//! A call that is made while a function of the app is running may come from that function, which may wait for it. It therefore does
-//! not wait for the calls from before that function began.
+//! An asynchronous function of the app may await a later call, which must then not wait for it. No host tells where a call comes from.
+//! A call therefore passes those from before such a function if the function has made it at once, if it only reads, or if the
+//! function still runs after [`PATIENCE`].
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::time::Duration;
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, Time};
 
 use super::io::Shell;
-use super::Workspace;
+use super::{Driver, Workspace};
+
+const PATIENCE: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy)]
-struct Turn {
+pub(super) struct Turn {
     call: u64,
     is_write: bool,
+    /// When the patience ends.
+    due: Time,
+}
+
+/// An asynchronous function of the app that has not ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Function {
+    /// The last call before it began, and before its first wait.
+    before: u64,
+    own: u64,
 }
 
 #[derive(Default)]
 pub(super) struct Calls {
     last: Cell<u64>,
     turns: RefCell<BTreeMap<DocumentName, Vec<Turn>>>,
-    /// Each call that is running functions of the app, and the last call that had been made when it began to.
-    in_functions: RefCell<Vec<(u64, u64)>>,
+    functions: RefCell<Vec<Function>>,
 }
 
-impl Calls {
-    pub(super) fn is_in_function(&self) -> bool {
-        !self.in_functions.borrow().is_empty()
+impl<S: Shell> Driver<S> {
+    /// Returns the number of the last call.
+    pub fn last_call(&self) -> u64 {
+        self.calls.last.get()
+    }
+
+    /// Reports that a function of the app, which began after the call `before`, is waiting. Call the result when it has ended.
+    pub fn await_function(&self, before: u64) -> impl FnOnce() + 'static {
+        let (client, own) = (self.shell(), self.last_call());
+        let function = Function { before, own };
+        self.calls.functions.borrow_mut().push(function);
+        self.activity.wake();
+        move || {
+            let mut functions = client.calls.functions.borrow_mut();
+            if let Some(index) = functions.iter().position(|it| *it == function) {
+                functions.remove(index);
+            }
+        }
+    }
+
+    pub(super) fn next_turn(&self, is_write: bool) -> Turn {
+        let call = self.last_call() + 1;
+        self.calls.last.set(call);
+        Turn {
+            call,
+            is_write,
+            due: self.shell().now() + PATIENCE,
+        }
+    }
+
+    /// Returns the last call that a turn passes, if a function may be waiting for it.
+    pub(super) fn passed_by(&self, turn: Turn) -> Option<u64> {
+        let may_wait = |it: &&Function| {
+            it.before < turn.call
+                && (!turn.is_write || turn.call <= it.own || turn.due <= self.shell().now())
+        };
+        let functions = self.calls.functions.borrow();
+        functions.iter().filter(may_wait).map(|it| it.before).max()
+    }
+
+    /// Waits until a turn may have come.
+    pub(super) async fn next_chance(&self, turn: Turn) {
+        if self.calls.functions.borrow().is_empty() || turn.due <= self.shell().now() {
+            self.next_event().await;
+        } else {
+            self.next_event_until(turn.due).await;
+        }
     }
 }
 
@@ -38,78 +95,55 @@ pub struct Call<S: Shell> {
     pub workspace: Rc<Workspace<S>>,
     /// The documents, each once.
     pub names: Vec<DocumentName>,
-    turn: Turn,
-    /// The last call that this one does not wait for.
-    skips: u64,
-    functions: Cell<usize>,
+    pub(super) turn: Turn,
 }
 
 impl<S: Shell> Call<S> {
     /// Takes the next turn for each document. Calls that only read do not wait for each other.
     pub fn new(workspace: Rc<Workspace<S>>, names: Vec<DocumentName>, is_write: bool) -> Self {
-        let calls = &workspace.client.calls;
-        let call = calls.last.get() + 1;
-        calls.last.set(call);
-        let turn = Turn { call, is_write };
+        let turn = workspace.client.next_turn(is_write);
         for name in &names {
-            let mut turns = calls.turns.borrow_mut();
+            let mut turns = workspace.client.calls.turns.borrow_mut();
             turns.entry(name.clone()).or_default().push(turn);
         }
-        let skips = calls.in_functions.borrow().last().map_or(0, |it| it.1);
         workspace.calls.set(workspace.calls.get() + 1);
         Self {
             workspace,
             names,
             turn,
-            skips,
-            functions: Cell::new(0),
         }
-    }
-
-    fn calls(&self) -> &Calls {
-        &self.workspace.client.calls
     }
 
     /// Returns whether the earlier calls are done with a document.
     pub fn has_turn(&self, name: &DocumentName) -> bool {
+        let client = &self.workspace.client;
         let precedes = |it: &Turn| {
-            (self.skips + 1..self.turn.call).contains(&it.call)
+            it.call < self.turn.call
                 && (it.is_write || self.turn.is_write)
+                && Some(it.call) > client.passed_by(self.turn)
         };
-        let turns = self.calls().turns.borrow();
+        let turns = client.calls.turns.borrow();
         !turns.get(name).is_some_and(|it| it.iter().any(precedes))
     }
 
     /// Waits until the earlier calls are done with all documents.
     pub async fn turn(&self) {
         while !self.names.iter().all(|it| self.has_turn(it)) {
-            self.workspace.client.next_event().await;
+            self.workspace.client.next_chance(self.turn).await;
         }
     }
 
     /// Lets later calls use a document.
     pub fn end_turn(&self, name: &DocumentName) {
-        let mut all = self.calls().turns.borrow_mut();
+        let client = &self.workspace.client;
+        let mut all = client.calls.turns.borrow_mut();
         if let Some(turns) = all.get_mut(name) {
             turns.retain(|it| it.call != self.turn.call);
             if turns.is_empty() {
                 all.remove(name);
             }
         }
-        self.workspace.client.activity.wake();
-    }
-
-    /// Reports that a function of the app has begun or ended.
-    pub fn count_function(&self, has_begun: bool) {
-        let (calls, before) = (self.calls(), self.functions.get());
-        self.functions
-            .set(if has_begun { before + 1 } else { before - 1 });
-        let mut in_functions = calls.in_functions.borrow_mut();
-        if before == 0 {
-            in_functions.push((self.turn.call, calls.last.get()));
-        } else if self.functions.get() == 0 {
-            in_functions.retain(|it| it.0 != self.turn.call);
-        }
+        client.activity.wake();
     }
 }
 
@@ -117,7 +151,6 @@ impl<S: Shell> Drop for Call<S> {
     fn drop(&mut self) {
         self.names.iter().for_each(|it| self.end_turn(it));
         let workspace = &self.workspace;
-        (self.calls().in_functions.borrow_mut()).retain(|it| it.0 != self.turn.call);
         workspace.calls.set(workspace.calls.get() - 1);
         workspace.client.activity.wake();
     }

@@ -14,6 +14,7 @@ mod updates;
 mod waiting;
 
 use std::cell::{Cell, RefCell};
+use std::future::Future;
 use std::rc::Rc;
 
 use driftwood_crdt::ordered::BTreeMap;
@@ -275,9 +276,15 @@ impl<S: Shell> Workspace<S> {
         self.index.tell(WorkspaceEvent::Status);
     }
 
-    /// Returns whether a running function of the app could be waiting for [`Self::finish`], which would then never end.
-    pub fn is_in_function(&self) -> bool {
-        self.client.calls.is_in_function()
+    /// Finds out whether a function of the app may be waiting for a [`Self::finish`] that begins now, which would then never end.
+    pub fn blocks_function(self: Rc<Self>) -> impl Future<Output = bool> {
+        let turn = self.client.next_turn(true);
+        async move {
+            while self.calls.get() > 0 && self.client.passed_by(turn).is_none() {
+                self.client.next_chance(turn).await;
+            }
+            self.calls.get() > 0
+        }
     }
 
     /// Waits for the calls that have been made, stores the caches, and [closes](Self::close) the workspace.

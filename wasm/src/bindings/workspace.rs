@@ -360,10 +360,11 @@ impl RawWorkspace {
         self.0.client.set_offline(off);
     }
 
-    /// Whether a function of the app is running, which could be the one that closes the workspace.
-    #[wasm_bindgen(js_name = isInFunction)]
-    pub fn is_in_function(&self) -> bool {
-        self.0.is_in_function()
+    /// Resolves to whether a function of the app may be waiting for a [`Self::finish`] that begins now.
+    #[wasm_bindgen(js_name = blocksFunction)]
+    pub fn blocks_function(&self) -> Promise {
+        let answer = self.0.clone().blocks_function();
+        host::promise(async move { Ok(answer.await.into()) })
     }
 
     /// Waits for the running calls, unsubscribes and releases the client. Call it once.
@@ -418,10 +419,20 @@ impl RawCall {
         }))
     }
 
-    /// Reports that a function of the app has begun or ended.
-    #[wasm_bindgen(js_name = countFunction)]
-    pub fn count_function(&self, has_begun: bool) {
-        (self.0.borrow().iter()).for_each(|it| it.count_function(has_begun));
+    /// The number of the client's last call.
+    pub fn last(&self) -> f64 {
+        let call = self.0.borrow();
+        (call.as_ref()).map_or(0.0, |it| it.workspace.client.last_call() as f64)
+    }
+
+    /// Reports a function of the app that began after the call `before`, and has returned a promise. Returns the function that
+    /// reports its end.
+    #[allow(clippy::cast_sign_loss, reason = "it is a result of `last`")]
+    #[wasm_bindgen(js_name = awaitFunction)]
+    pub fn await_function(&self, before: f64) -> Option<Function> {
+        let call = self.0.borrow().clone()?;
+        let end = call.workspace.client.await_function(before as u64);
+        Some(host::once(move |_| end()))
     }
 
     /// Lets later calls use the documents.

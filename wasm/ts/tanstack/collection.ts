@@ -32,13 +32,19 @@ export interface CollectionOptions<R extends object> {
   onDelete: Handler;
 }
 
+export interface Writer {
+  /** Reports each mutation that it has written. If it returns a promise, the next transaction is written after that has settled. */
+  write(mutations: readonly Mutation[], written: (mutation: Mutation) => void): void | Promise<void>;
+  end?(): void;
+}
+
 export interface Source {
   ids(): Iterable<string>;
   /** The same object until the record changes. */
   record(id: string): unknown;
   subscribe(changed: (ids: Iterable<string>) => void): Unsubscribe;
-  /** Reports each mutation that it has written. A source that returns a promise gets the next transaction only after it has settled. */
-  write(mutations: readonly Mutation[], written: (mutation: Mutation) => void): void | Promise<void>;
+  /** Takes a transaction's place among the source's other calls. */
+  begin(mutations: readonly Mutation[]): Writer;
   /** The document transaction around the last write, if a schema may still roll it back. */
   enclosing?(): { readonly refusal?: unknown } | undefined;
 }
@@ -100,8 +106,9 @@ export function collectionOptions<R extends object>(
     const ledger = (currentLedger = currentLedger.join(transaction));
     if (mutations.some(({ key }) => typeof key !== "string"))
       throw new DriftwoodError("INVALID_ARGUMENT", "the id of a row must be a string");
+    const writer = source.begin(mutations);
     const write = (): void | Promise<void> =>
-      source.write(ledger.correct(mutations, storedRow), (mutation) => ledger.record(mutation));
+      writer.write(ledger.correct(mutations, storedRow), (mutation) => ledger.record(mutation));
     let settled: Promise<unknown> | undefined;
     try {
       const written = previous === undefined ? write() : previous.then(write);
@@ -113,6 +120,7 @@ export function collectionOptions<R extends object>(
       if (previous === settled) previous = undefined;
       // TanStack DB drops its optimistic rows when the handler ends, so the real ones must have arrived by then.
       refresh?.(mutations.map(({ key }) => key));
+      writer.end?.();
     }
   };
 

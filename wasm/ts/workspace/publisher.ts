@@ -358,7 +358,7 @@ export class Publisher implements WorkspaceSink {
     const wasRunning = this.#isRunning;
     this.#stop(new DriftwoodError("CLOSED", "the workspace was closed"));
     // A function of the app that awaits this call would never end otherwise.
-    const isNested = this.raw.isInFunction();
+    const isNested = untilPoisoned(this.raw.blocksFunction());
     const finished = untilPoisoned(this.raw.finish()).finally(() => {
       this.#work.abort(this.#reason);
       this.#unwatchPanic();
@@ -368,6 +368,7 @@ export class Publisher implements WorkspaceSink {
       this.status = Object.freeze({ ...this.status, ...ENDED });
       queueMicrotask(() => this.events.status.call(this.status));
     }
-    await (isNested ? void finished.catch(() => undefined) : finished);
+    finished.catch(() => undefined);
+    if (!(await isNested)) await finished;
   }
 }

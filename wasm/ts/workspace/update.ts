@@ -166,17 +166,14 @@ class Update implements RawEditor {
   /** Runs the app's function. Returns a promise only if the function does. */
   #apply(document: DocumentFace): Promise<unknown> | undefined {
     const [startMs, run] = [performance.now(), (): unknown => this.change(document, document.name)];
-    const onEnd = (): unknown => callBack(() => this.#call.countFunction(false));
-    let pending: Promise<unknown> | undefined;
-    this.#call.countFunction(true);
+    const before = this.#call.last();
     try {
       // A schema checks a transaction as a whole. Without one, it refuses only the invalid write and keeps those before it.
       const result = DocumentFace.sessionOf(document).guard?.hasSchema ? run() : document.transact(run);
-      if (typeof (result as Partial<Promise<unknown>> | undefined)?.then === "function")
-        pending = Promise.resolve(result).finally(onEnd);
-      return pending;
+      if (typeof (result as Partial<Promise<unknown>> | undefined)?.then !== "function") return undefined;
+      const end = this.#call.awaitFunction(before);
+      return Promise.resolve(result).finally(() => callBack(() => end?.()));
     } finally {
-      if (pending === undefined) onEnd();
       this.#busyMs += performance.now() - startMs;
     }
   }

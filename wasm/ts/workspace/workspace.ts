@@ -1,7 +1,7 @@
 /** `workspace()`: checks its arguments and builds the public object. */
 import { attachmentHooks } from "../attachment-hooks.js";
 import { checkedCharacters, checkedFunction, checkedName, checkedNamespace, checkOptions } from "../check.js";
-import type { WorkspaceAction } from "../core.js";
+import type { RawCall, WorkspaceAction } from "../core.js";
 import { DocumentFace } from "../document.js";
 import { missingVaultError, prepareEncryption } from "../encryption-hooks.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
@@ -16,7 +16,7 @@ import { warmUpStorage } from "../storage/warm-up.js";
 import { callBack } from "../trap.js";
 import type { Doc, OpenOptions } from "../types.js";
 import { newScope } from "../workerd.js";
-import { internals } from "./internals.js";
+import { internals, type WorkspaceInternals } from "./internals.js";
 import type { IndexOptions } from "./local-index.js";
 import { Publisher, unreadableError } from "./publisher.js";
 import type { Workspace, WorkspaceOptions } from "./types.js";
@@ -106,7 +106,7 @@ export async function workspaceAt<S, T>(
     },
     guard: (document) => schema?.attach(document),
   };
-  const workspace = facade<S, T>(prefix, publisher, draftHost, (name, extra) => {
+  const { workspace, reserve } = facade<S, T>(prefix, publisher, draftHost, (name, extra) => {
     // The current token, or else the token function, selects the workspace's own connection.
     const current = publisher.raw.token();
     // Another call may have declared the name plain on this connection, and the workspace then lists it.
@@ -122,6 +122,7 @@ export async function workspaceAt<S, T>(
   internals.set(workspace, {
     publisher,
     isEncrypted: connection.vault !== undefined,
+    reserve,
     summarize,
     summary: (name) => publisher.currentCatalog.summary(name),
     isLive(name) {
@@ -146,7 +147,7 @@ function facade<S, T>(
   publisher: Publisher,
   draftHost: DraftHost,
   open: (name: string, options?: OpenOptions) => Promise<Doc>,
-): Workspace<S, T> {
+): { workspace: Workspace<S, T> } & Pick<WorkspaceInternals, "reserve"> {
   const { raw, catalog, events } = publisher;
   const check = (name: string): void => {
     publisher.checkAccount();
@@ -159,10 +160,15 @@ function facade<S, T>(
     if (!raw.covers(name)) throw missingVaultError(name);
   };
   /** Runs a call once the earlier ones are done with its document. */
-  const inTurn = async <R>(name: string, kind: "write" | "read" | "open", work: () => Promise<R>): Promise<R> => {
-    publisher.checkOpen();
+  const inTurn = async <R>(
+    name: string,
+    kind: "write" | "read" | "open",
+    work: () => Promise<R>,
+    reserved?: RawCall,
+  ): Promise<R> => {
+    if (reserved === undefined) publisher.checkOpen();
     check(name);
-    const call = raw.call([name], kind === "write");
+    const call = reserved ?? raw.call([name], kind === "write");
     try {
       const turn = call.turn();
       if (turn !== undefined) {
@@ -174,14 +180,14 @@ function facade<S, T>(
       callBack(() => call.end());
     }
   };
-  const run = (name: string, action: WorkspaceAction): Promise<boolean> =>
+  const run = (name: string, action: WorkspaceAction, reserved?: RawCall): Promise<boolean> =>
     inTurn(name, "write", async () => {
       const hasChanged = await guardedAsync(() => raw.run(name, action));
       if (action === "discard") await publisher.attachments?.discarded(name);
       if (action === "recover" && hasChanged) await publisher.attachments?.recovered(name);
       publisher.publish();
       return hasChanged;
-    });
+    }, reserved);
   /** Downloads a document if the use needs that. The driver decides, and rejects if the use must not proceed. */
   const prepare = async (name: string, purpose: "open" | "read" | "edit" | "create"): Promise<void> => {
     const wasDeleted = catalog.deleted.has(name);
@@ -228,7 +234,21 @@ function facade<S, T>(
         await guardedAsync(() => raw.run(document.name, "store"));
     },
   };
-  return {
+  const reserve: WorkspaceInternals["reserve"] = (edited, deleted) => {
+    publisher.checkOpen();
+    const [whole, editing] = [updateHost.call([]), updateHost.call(edited)];
+    const deleting = new Map(deleted.map((name) => [name, updateHost.call([name])]));
+    return {
+      update: (edit) => update({ ...updateHost, call: () => editing }, edited, edit).finally(() => publisher.publish()),
+      delete: (name) => run(name, "delete", deleting.get(name)),
+      // A turn could come after that of a reservation which waits for this one.
+      restore: (name) => run(name, "restore", updateHost.call([])),
+      end() {
+        for (const call of [editing, ...deleting.values(), whole]) callBack(() => call.end());
+      },
+    };
+  };
+  const workspace: Workspace<S, T> = {
     prefix,
     get status() {
       return publisher.currentStatus;
@@ -299,4 +319,5 @@ function facade<S, T>(
     },
     close: () => publisher.close(),
   };
+  return { workspace, reserve };
 }

@@ -148,7 +148,7 @@ impl<S: Shell> Workspace<S> {
         while !waiting.is_empty() || update.running.get() > 0 {
             let names = workspace.take_ready(&update.call, &mut waiting);
             if names.is_empty() {
-                workspace.client.next_event().await;
+                workspace.client.next_chance(update.call.turn).await;
             } else {
                 update.edit_all(names).await;
             }

@@ -17,6 +17,9 @@ use crate::device::client::{Client, Content, Failure, Handle};
 use crate::device::{Effect, Host};
 use crate::story::Profile;
 
+/// How long an asynchronous function of the app takes.
+const FUNCTION_MS: u64 = 100;
+
 /// A bulk edit.
 struct Update {
     workspace: Rc<Workspace<Client>>,
@@ -47,6 +50,11 @@ impl Update {
         client.calls.after_effect(document);
     }
 
+    /// Returns whether the app's function waits for something before it edits.
+    fn is_asynchronous(&self) -> bool {
+        self.workspace.client.profile == Profile::Browser && self.call % 5 == 4
+    }
+
     fn is_cancelled(&self) -> bool {
         self.workspace.index.is_evicted.get()
     }
@@ -54,7 +62,7 @@ impl Update {
 
 impl Editor<Client> for Update {
     fn wants_draft(&self, name: &DocumentName) -> bool {
-        !self.workspace.client.opening.borrow().contains(name)
+        !self.is_asynchronous() && !self.workspace.client.opening.borrow().contains(name)
     }
 
     fn pause(&self) -> Option<impl Future<Output = ()>> {
@@ -89,6 +97,15 @@ impl Editor<Client> for Update {
             return;
         };
         let is_ready = run(workspace, name, Task::Prepare(Purpose::Edit)).await;
+        if is_ready && self.is_asynchronous() {
+            let client = &workspace.client;
+            let (end, due) = (
+                client.await_function(client.last_call()),
+                client.host().now + FUNCTION_MS,
+            );
+            client.sleep_until(due, false).await;
+            end();
+        }
         if is_ready && document.is_open() && !self.is_cancelled() {
             self.apply(&document);
         }
