@@ -204,6 +204,20 @@ impl Core {
         self.session.call(Call::CheckLinks);
     }
 
+    /// Forgets the refusals for a lack of rights after [`Input::Token`], which makes the relays decide them again. The connections count as
+    /// unconfirmed until then. With `has_new_grants`, the listings of all workspaces are outdated too.
+    pub(crate) fn await_rights(&mut self, has_new_grants: bool) {
+        let session = &mut self.session;
+        for name in session.names() {
+            if let Some(progress) = session.update(&name) {
+                let is_lifted = |it: &mut _| matches!(it, Fault::Protocol(it) if it.code == ErrorCode::Forbidden);
+                progress.fault.take_if(is_lifted);
+            }
+        }
+        session.call(Call::Relist(has_new_grants));
+        session.call(Call::CheckLinks);
+    }
+
     /// Returns how far the connections could be relied on at the last [`Self::advance`]. The app's wait for "synced" must
     /// not end unless they are confirmed. A shell that answers the app without advancing first asks [`Node::liveness`].
     pub fn liveness(&self) -> Liveness {
@@ -535,6 +549,11 @@ impl Core {
     /// Returns the documents under a prefix whose changes a relay refuses, each with its error. O(documents).
     pub fn refusals(&self, prefix: &str) -> Vec<(DocumentName, ProtocolError)> {
         self.scheduler.refusals(&self.session, prefix)
+    }
+
+    /// Returns whether the outbox lists a closed document whose upload has not failed.
+    pub(crate) fn has_due_uploads(&self) -> bool {
+        (self.scheduler.outbox.closed.values()).any(|it| it.refusal.is_none())
     }
 
     pub(crate) fn is_in_outbox(&self, name: &DocumentName) -> bool {

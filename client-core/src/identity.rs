@@ -66,6 +66,11 @@ pub struct PreviousIds {
 }
 
 impl PreviousIds {
+    /// Returns whether the copy lacked earlier changes of this process when it was last opened.
+    pub(crate) fn has_missing_changes(&self) -> bool {
+        !self.missing.is_empty()
+    }
+
     /// Permanently gives up the private ID, and returns its last change. The shell passes that to
     /// [`Core::return_replica_id`](crate::Core::return_replica_id).
     pub fn surrender(&mut self) -> Option<Dot> {

@@ -46,6 +46,7 @@ pub(crate) enum Call {
     WithdrawAcks(DocumentName),
     StateTime(LinkId, Time),
     CheckLinks,
+    Relist(bool),
     BorrowIds,
     ReturnId(DocumentName, Dot),
     SetCipher(Arc<str>, Arc<dyn Cipher>),
@@ -191,6 +192,7 @@ impl Session {
             Call::StateTime(link, time) => keep(&mut node.state_time(now, link, time)),
             Call::SetCipher(scope, cipher) => keep(&mut node.set_cipher(now, &scope, cipher)),
             Call::CheckLinks => keep(&mut node.check_links(now)),
+            Call::Relist(all) => keep(&mut node.relist_workspaces(now, all)),
             Call::BorrowIds => keep(&mut node.borrow_replica_ids(now)),
             Call::ReturnId(name, last) => keep(&mut node.return_replica_id(now, name, last)),
         }

@@ -96,7 +96,7 @@ impl Team {
         if !name.as_str().ends_with("page") {
             client.forget(name);
         }
-        client.appended.clear();
+        client.take_appended();
         site.disconnect(client);
     }
 
@@ -167,7 +167,7 @@ impl Team {
     /// Writes the device's downloads to its data folder, and collects its tombstones.
     fn store(&mut self) -> Result<()> {
         let mut transaction = self.storage.transaction()?;
-        for (name, delta) in self.device.appended.drain(..) {
+        for (name, delta) in self.device.take_appended() {
             transaction.append(&name, &Delta::decode(&delta)?)?;
         }
         transaction.commit()?;

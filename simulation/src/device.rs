@@ -11,6 +11,7 @@ use driftwood_relay::simulation::{sha256, FileResponse};
 use driftwood_sync::{Backoff, DocumentName, Frame, Input, LinkId};
 
 pub(crate) use self::app::Shell;
+pub(crate) use self::client::Failure;
 pub(crate) use self::disk::Removal;
 use self::disk::Write;
 pub(crate) use self::files::{Code, Files, LocalFile, Request};
@@ -18,7 +19,7 @@ pub(crate) use self::host::{Effect, Host, TabNotice};
 use crate::content::{self, Edit};
 use crate::dialler::Dialler;
 use crate::rng::Rng;
-use crate::story::{DeviceSetup, Setup};
+use crate::story::{DeviceSetup, Profile, Setup};
 
 pub(crate) struct Process {
     pub(crate) shell: Shell,
@@ -165,6 +166,25 @@ impl Device {
         }
     }
 
+    /// Makes a browser's app close its documents and its workspace, and open nothing until a time.
+    pub(crate) fn close_everything(&mut self, until: u64) {
+        let is_running = self.shell().is_some_and(|it| !it.is_signed_out);
+        if is_running && self.host.setup.profile == Profile::Browser {
+            self.with(Shell::close_everything);
+            self.sign_out(until);
+        }
+    }
+
+    /// Gives the next page of a browser's app a new address for its relay, or none. Listings and comparisons belong to an address.
+    pub(crate) fn set_relay(&mut self, has_relay: bool) {
+        let host = &mut self.host;
+        if host.setup.profile == Profile::Browser {
+            (host.has_relay, host.address) = (has_relay, host.address + 1);
+            host.disk.listings.clear();
+            host.disk.comparisons.clear();
+        }
+    }
+
     pub(crate) fn switch_user(&mut self) {
         let was_guest = std::mem::take(&mut self.host.is_guest);
         let Some(process) = &mut self.process else {
@@ -231,6 +251,7 @@ impl Device {
             self.next_dial(),
             self.cached_until,
             self.signed_out_until,
+            shell.next_restart().filter(|_| self.cached_until.is_none()),
             files.next_wake(&self.host),
         ];
         all.into_iter().flatten().min()
@@ -255,5 +276,14 @@ impl Device {
             self.show_page();
         }
         self.with(Shell::run_timers);
+        let process = self
+            .process
+            .as_mut()
+            .filter(|_| self.cached_until.is_none());
+        if let Some(process) = process {
+            if process.shell.restart(&mut self.host) {
+                process.dialler = Dialler::new(Backoff::new(self.host.rng.next()), now);
+            }
+        }
     }
 }

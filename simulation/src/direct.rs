@@ -13,6 +13,7 @@ use driftwood_sync::{Config, DocumentName, LinkId, LinkKind, NodeId, Role, Time}
 use serde_json::json;
 
 pub use self::client::Client;
+use crate::light;
 use crate::rng::Rng;
 use crate::world::START_MS;
 
@@ -28,10 +29,10 @@ pub struct Site {
     links: u64,
 }
 
-fn token_of(user: &str) -> Vec<u8> {
+fn token_of(user: &str) -> String {
     let docs = json!([{ "prefix": "", "right": "write" }]);
     let claims = json!({ "sub": user, "exp": u32::MAX, "docs": docs });
-    token(claims).expect("the claims are valid").into_bytes()
+    token(claims).expect("the claims are valid")
 }
 
 impl Site {
@@ -82,9 +83,10 @@ impl Site {
         self.rng.below(limit)
     }
 
-    /// Creates a client of this user. One that `borrows` has no replica ID of its own.
+    /// Creates a client of this user. One that `borrows` has no storage, and thus no replica ID of its own.
     pub fn client(&self, user: &str, borrows: bool) -> Client {
-        Client::new(token_of(user), borrows, self.rng.fork())
+        let (token, rng) = (token_of(user), self.rng.fork());
+        Client::new(light::Client::start(token, !borrows, self.now, rng))
     }
 
     /// Advances the clock, and then does the relay's work that is due.
@@ -117,7 +119,9 @@ impl Site {
         if client.link.is_none() {
             self.links += 1;
             self.relay.connect(LinkId(self.links), LinkKind::Down);
-            client.connected(Some(LinkId(self.links)));
+            client.link = Some(LinkId(self.links));
+            client.inner.set_time(self.now);
+            client.inner.set_link(client.link);
         }
         for _ in 0..600 {
             while self.exchange(client) {}
@@ -144,15 +148,16 @@ impl Site {
         !(frames.is_empty() && written.is_empty())
     }
 
-    /// Ends a client's connection. A client that borrows replica IDs returns them first.
+    /// Ends a client's connection. A client that borrows replica IDs returns them, and ends.
     pub fn disconnect(&mut self, client: &mut Client) {
         if let Some(link) = client.link {
-            client.return_ids();
+            if client.inner.setup.borrow().memory {
+                client.inner.suspend();
+            }
             while self.exchange(client) {}
             self.relay.disconnect(link);
-            client.connected(None);
-            // The client must forget the link now, because another site may use its ID.
-            client.run(self.now);
+            client.link = None;
+            client.inner.set_link(None);
         }
     }
 
@@ -162,7 +167,9 @@ impl Site {
     /// If the relay refuses it.
     pub fn attach(&mut self, user: &str, name: &DocumentName, content: Vec<u8>) -> String {
         let (hash, body) = (sha256(&content), FileRequest::Send(content));
-        let response = self.relay.request(&token_of(user), name, &hash, body);
+        let response = self
+            .relay
+            .request(token_of(user).as_bytes(), name, &hash, body);
         assert!(
             matches!(response, FileResponse::Stored { .. }),
             "{response:?}"

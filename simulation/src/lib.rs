@@ -1,7 +1,7 @@
 //! A seeded simulation of the whole system: devices, relays, their disks and the network between them.
 //!
 //! A seed generates a [`Story`] of user actions and faults, and [`run`] plays it on one thread. The devices run the real
-//! client core, and the relays run the real event loop, committer and log. Every run checks the [`Promise`]s.
+//! client driver, and the relays run the real event loop, committer and log. Every run checks the [`Promise`]s.
 
 mod checks;
 mod content;
@@ -9,6 +9,7 @@ mod device;
 mod dialler;
 pub mod direct;
 mod ledger;
+mod light;
 mod network;
 mod rng;
 mod search;

@@ -59,6 +59,8 @@ pub struct Tally {
     pub closed_pages: usize,
     /// A document that had worked in memory was stored.
     pub reattachments: usize,
+    /// The clients that have started only to upload the outbox.
+    pub restarts: usize,
     /// A story ended with a user who has only shares.
     pub shares: usize,
     /// A relay lost a purge record that every device knew of.

@@ -194,6 +194,12 @@ pub(crate) enum DeviceEvent {
     Wipe(u64),
     /// A browser's app closes its workspace, and opens it again without waiting.
     ReopenWorkspace,
+    /// A browser's app closes its documents and its workspace, and loads its page again after this long.
+    Idle(u64),
+    /// A browser loads a release of the app that has no relay.
+    NoRelay,
+    /// A browser loads a release of the app that reaches its relay under a new address.
+    NewAddress,
     /// A browser closes the page and loads it again.
     Reload,
     /// A browser keeps the page in its back/forward cache, until the user returns to it.

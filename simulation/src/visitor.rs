@@ -1,14 +1,13 @@
-//! A short-lived process without storage, such as a serverless function. It calls the core as `wasm/src/runtime` does.
+//! A short-lived process without storage, such as a serverless function.
 
-use driftwood_client_core::identity::{Identity, Opening, PreviousIds, Trust};
-use driftwood_client_core::{Command, Core, LocalCopy, Notice, Settings};
+use std::rc::Rc;
+
 use driftwood_crdt::Doc;
-use driftwood_sync::{
-    Config, DocumentName, Event, Frame, Input, LinkId, LinkKind, NodeId, Role, Time,
-};
+use driftwood_sync::{DocumentName, Frame, LinkId};
 use serde_json::json;
 
 use crate::content::{self, Change, Edit};
+use crate::light::{Client, Content};
 use crate::rng::Rng;
 use crate::story::{User, Visit};
 
@@ -31,64 +30,49 @@ pub(crate) struct Visitor {
     visit: Visit,
     /// The letter that it has yet to insert.
     letter: Option<char>,
+    is_downloaded: bool,
     rng: Rng,
-    core: Core,
-    doc: Doc,
-    ids: Identity,
+    document: Rc<Content>,
+}
+
+impl Drop for Visitor {
+    fn drop(&mut self) {
+        self.document.client.kill();
+    }
 }
 
 impl Visitor {
-    pub(crate) fn new(
+    pub(crate) fn start(
         (user, name, letter): (User, DocumentName, char),
         (relay, link): (usize, LinkId),
-        visit: Visit,
+        (visit, now): (Visit, u64),
         rng: Rng,
     ) -> Self {
         let docs = json!([{ "prefix": name.as_str(), "right": "write" }]);
         let claims = json!({ "sub": user.name(), "exp": u32::MAX, "docs": docs });
         let token = driftwood_relay::simulation::token(claims).expect("the claims are valid");
-        let mut config = Config::new(Role::Client, NodeId(rng.next()));
-        config.token = Some(token.into_bytes());
-        let copy = LocalCopy {
-            is_volatile: true,
-            ..LocalCopy::default()
-        };
-        let opening = Opening {
-            lease: None,
-            trust: Trust::Always,
-            salt: 0,
-            version: &copy.version,
-            is_volatile: true,
-            is_damaged: false,
-        };
-        let ids = Identity::open(&opening, &PreviousIds::default(), &|| rng.replica());
-        let mut core = Core::new(config, Settings::BROWSER);
-        core.borrow_replica_ids();
-        core.open(&name, &copy, Some(ids.current()));
-        let kind = LinkKind::Up;
-        core.handle(Input::Connected { link, kind });
-        Self {
+        let client = Client::start(token, false, now, rng.fork());
+        let document = client.open_document(&name);
+        client.release();
+        client.set_link(Some(link));
+        let mut visitor = Self {
             user,
             name,
             relay,
             link,
-            deadline: None,
+            deadline: Some(now + visit.lifetime_ms),
             deeds: Vec::new(),
             visit,
             letter: Some(letter),
+            is_downloaded: false,
             rng,
-            core,
-            doc: Doc::new(ids.current()),
-            ids,
+            document,
+        };
+        if visit.is_hasty {
+            visitor.write(now);
         }
-    }
-
-    pub(crate) fn start(&mut self, now: u64) {
-        self.deadline = Some(now + self.visit.lifetime_ms);
-        if self.visit.is_hasty {
-            self.write(now);
-        }
-        self.run(now);
+        visitor.send();
+        visitor
     }
 
     /// Delivers a message, or with `None` the end of the connection.
@@ -96,31 +80,36 @@ impl Visitor {
         if self.deadline.is_none() {
             return;
         }
-        let link = self.link;
-        self.core
-            .handle(frame.map_or(Input::Disconnected { link }, |frame| {
-                let bytes = frame.to_vec();
-                Input::Received { link, bytes }
-            }));
-        self.run(now);
-        let is_saved = self
-            .core
-            .status(&self.name)
-            .is_some_and(|it| it.unsent == 0);
-        if self.letter.is_none() && is_saved {
+        let client = self.document.client.clone();
+        client.set_time(now);
+        match frame {
+            Some(frame) => client.receive(frame),
+            None => client.set_link(None),
+        }
+        if !self.is_downloaded && client.node().is_synced(&self.name) {
+            self.is_downloaded = true;
+            let doc = self.document.doc.borrow().clone();
+            self.deeds.push(Deed::Downloaded(Box::new(doc)));
+            self.write(now);
+        }
+        self.send();
+        if self.letter.is_none() && !self.document.has_unsent() {
             self.end(now);
         }
     }
 
     /// Ends the process. Unless it is killed, it returns its replica IDs first, whether or not its edit is saved.
     pub(crate) fn end(&mut self, now: u64) {
+        let (document, client) = (self.document.clone(), self.document.client.clone());
         self.deadline = None;
-        if !self.visit.is_killed && self.core.node().can_return_replica_ids() {
-            let own = self.ids.close(self.doc.version(), true).surrender();
-            for last in self.ids.take_loan().into_iter().chain(own) {
-                self.core.return_replica_id(&self.name, last);
+        if !self.visit.is_killed {
+            client.set_time(now);
+            if document.has_unsent() {
+                client.suspend();
+            } else {
+                client.complete(async move { document.close().await.is_ok() });
             }
-            self.run(now);
+            self.send();
         }
         self.deeds.push(Deed::Send(None));
     }
@@ -129,63 +118,16 @@ impl Visitor {
         let Some(letter) = self.letter.take() else {
             return;
         };
-        if self
-            .ids
-            .before_edit(None, self.doc.version(), &|| self.rng.replica())
-        {
-            let _nothing_uncommitted = self.doc.set_replica(self.ids.current());
-            self.core.set_replica(&self.name, self.ids.current());
-        }
-        let applied = content::apply(&mut self.doc, Edit::Insert(letter, 0), now, &self.rng);
-        let (delta, changes) = applied.expect("an insertion is a change");
-        self.deeds.extend(changes.into_iter().map(Deed::Changed));
-        let (document, delta) = (self.name.clone(), delta.encode().into());
-        self.core.handle(Input::Local { document, delta });
+        self.document.edit(|doc| {
+            let applied = content::apply(doc, Edit::Insert(letter, 0), now, &self.rng);
+            let (delta, changes) = applied.expect("an insertion is a change");
+            self.deeds.extend(changes.into_iter().map(Deed::Changed));
+            delta
+        });
     }
 
-    fn run(&mut self, now: u64) {
-        loop {
-            while let Some(command) = self.core.poll(Time::from_millis(now)) {
-                self.execute(now, command);
-            }
-            if !self.core.advance(Time::from_millis(now)) {
-                return;
-            }
-        }
-    }
-
-    fn execute(&mut self, now: u64, command: Command) {
-        match command {
-            Command::Send { frame, .. } => self.deeds.push(Deed::Send(Some(frame))),
-            Command::Disconnect { .. } => self.deeds.push(Deed::Send(None)),
-            Command::Merge { delta, .. } => {
-                if let Err(error) = self.doc.merge_without_events(&delta) {
-                    self.core.refuse(error.into(), None);
-                }
-            }
-            Command::Export {
-                link,
-                since,
-                anchors,
-                ..
-            } => {
-                let delta = self.doc.delta_with_anchors(&since, &anchors);
-                let deltas = Vec::from_iter((!delta.is_empty()).then(|| delta.encode().into()));
-                self.core
-                    .exported(&self.name, link, self.doc.version().clone(), deltas);
-            }
-            Command::Notify(Notice::Event(Event::Lent { last, .. })) => {
-                let is_needed = self.ids.borrow(last, self.doc.version());
-                if !is_needed {
-                    self.core.return_replica_id(&self.name, last);
-                }
-            }
-            Command::Notify(Notice::Synced { .. }) => {
-                self.deeds
-                    .push(Deed::Downloaded(Box::new(self.doc.clone())));
-                self.write(now);
-            }
-            _ => {}
-        }
+    fn send(&mut self) {
+        let outgoing = self.document.client.outgoing.take();
+        self.deeds.extend(outgoing.into_iter().map(Deed::Send));
     }
 }

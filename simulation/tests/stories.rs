@@ -65,7 +65,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 23] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 24] {
     let Tally {
         collections,
         loans,
@@ -86,6 +86,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 23] {
         removals,
         closed_pages,
         reattachments,
+        restarts,
         shares,
         upheld_purges,
         reseals,
@@ -110,6 +111,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 23] {
         ("a guest's edit", guest_edits > 0),
         ("a removal", removals > 0),
         ("a page that is left", closed_pages > 0),
+        ("an upload without an open document", restarts > 0),
         ("a recovery of the storage", reattachments > 0),
         ("a user with only shares", shares > 0),
         ("an upheld purge", upheld_purges > 0),

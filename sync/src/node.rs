@@ -685,6 +685,13 @@ impl Node {
         self.finish_call()
     }
 
+    /// Asks for the refused listings again after [`Input::Token`], and with `all` for the others too. They count as unknown until then.
+    pub fn relist_workspaces(&mut self, now: Time, all: bool) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.workspaces.relist(all);
+        self.finish_call()
+    }
+
     /// Reports which version of a closed workspace document is durably stored on this device. The empty version
     /// means that the copy was removed. The node tracks open documents itself.
     pub fn workspace_stored(

@@ -140,6 +140,10 @@ impl Workspaces {
         self.open.iter().any(|it| it.lists_as_purged(name))
     }
 
+    pub(crate) fn relist(&mut self, all: bool) {
+        self.open.iter_mut().for_each(|it| it.relist(all));
+    }
+
     pub(crate) fn on_new_keys(&mut self) {
         self.open.iter_mut().for_each(Workspace::on_new_keys);
     }

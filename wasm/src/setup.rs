@@ -71,7 +71,7 @@ impl Selection {
             awaits_login: !late_login.is_undefined(),
             memory: option::<Option<_>>(options, "memory")?.unwrap_or_default(),
             scope: option(options, "scope")?,
-            isolated: false,
+            ..Setup::default()
         };
         Ok(Self {
             setup,

@@ -177,11 +177,14 @@ describe.each(Object.entries(validators))("with %s", (_name, schema) => {
     expectRefusal(doc, () => doc.revert("invalid"));
   });
 
-  test("an invalid value leaves a transaction's earlier valid writes, as in 0.1.2", async () => {
+  test("an invalid value rolls its transaction back, unless the callback catches the error", async () => {
     const doc = await device({ schema });
-    expect(() =>
-      doc.transact(() => [doc.map("meta").set("title", "Trip"), doc.map("meta").set("notes", "Far too long")]),
-    ).toThrow("the schema refuses");
+    const [valid, invalid] = [
+      () => doc.map("meta").set("title", "Trip"),
+      () => doc.map("meta").set("notes", "Far too long"),
+    ];
+    expectRefusal(doc, () => doc.transact(() => [valid(), invalid()]));
+    doc.transact(() => [valid(), expect(invalid).toThrow("the schema refuses")]);
     expectRefusal(doc, () => doc.map("meta").assign({ title: "Tour", notes: "Far too long" }));
     expect(doc.toJSON()).toEqual({ meta: { title: "Trip" } });
   });

@@ -66,7 +66,10 @@ test.each(["update", "delete", "close"])("%s waits for an asynchronous function 
   setTimeout(mayEnd.resolve, 50);
   await later;
   const next = await join(`running-${call}/`, { storage });
-  expect([next.has(name), await next.read(name)]).toEqual([call !== "delete", { body: call === "update" ? "12" : "1" }]);
+  expect([next.has(name), await next.read(name)]).toEqual([
+    call !== "delete",
+    { body: call === "update" ? "12" : "1" },
+  ]);
   expect((await first).failed).toEqual([]);
 });
 

@@ -28,9 +28,10 @@ export function onPanic(report: (message: string) => void): void;
  * - `evicted`: the module has closed the document: code, message
  * - `resetting`: the document is about to be emptied; it may be read during this call
  * - `identity`: the connection's token has a new identity: the identity
+ * - `hashes`: a local change with the hash of a file is about to be stored
  */
 export interface Sink {
-  tell(event: "changes" | "status" | "presence" | "storage" | "error" | "delta" | "warning" | "evicted" | "resetting" | "identity", a: unknown, b: unknown): void;
+  tell(event: "changes" | "status" | "presence" | "storage" | "error" | "delta" | "warning" | "evicted" | "resetting" | "identity" | "hashes", a: unknown, b: unknown): void;
   /**
    * One change from elsewhere, of a container that was described. What it did is in the hatch: of a text where, how much is
    * deleted, and what is inserted; of a list the same in elements; of a map the key.
@@ -103,6 +104,7 @@ export function checkLinks(): void;
 export function setAdapterOpener(open: (database: string) => Promise<unknown>): void;
 export function setSharedSocketOpener(open: (url: string, database: string) => EventTarget | undefined): void;
 /** `listener` is called from inside the module. */
+export function onRestart(inherit: (client: RawClient, previous: RawClient | undefined) => void): void;
 export function onUpload(listener: (client: RawClient, hasLostData: boolean, late?: LateReferences) => void): void;
 /** The files that a relay may have freed before their references arrived. The hashes are concatenated. */
 export type LateReferences = [document: string, hashes: string];
@@ -138,6 +140,7 @@ export class RawClient {
   syncedDocuments(): Promise<string[]>;
   /** The joined hashes that a document refers to, or `undefined` if it has erased nothing. */
   unerasedHashes(document: string): Promise<string | undefined>;
+  noteUnsentFiles(): void;
   retain(): void;
   release(): void;
   read(prefixes: readonly RowKey[]): Promise<Row[]>;
@@ -510,5 +513,9 @@ export class RawDocument {
   setOffline(off: boolean): void;
   /** Keeps `close` from uploading a document from memory. */
   abandon(): void;
+  park(): Uint8Array | undefined;
+  unpark(saved: Uint8Array): void;
+  isInParent(handle: Handle): boolean;
+  releaseHandle(handle: Handle): void;
   close(): Promise<void>;
 }

@@ -120,6 +120,7 @@ export class DocumentFace implements Doc {
     else if (event === "warning") queueMicrotask(() => this.#events.warning.call(new DriftwoodError(a as string, b as string)));
     else if (event === "evicted") this.#evicted(new DriftwoodError(a as string, b as string));
     else if (event === "resetting") this.#resetting();
+    else if (event === "hashes") (this.#session.closed ? this.#session.attachments : this.attachments())?.review();
     else this.report(linkError(a as string, b as string));
   }
 
@@ -239,7 +240,7 @@ export class DocumentFace implements Doc {
     this.#session.ask((raw) => raw.tellDeltas(true));
     return () => {
       end();
-      if (this.#events.delta.size === 0) this.#session.ask((raw) => raw.tellDeltas(false));
+      if (this.#events.delta.size === 0) this.#session.askState((raw) => raw.tellDeltas(false));
     };
   }
 
@@ -330,7 +331,7 @@ export class DocumentFace implements Doc {
   }
 
   version(): Uint8Array {
-    return this.#session.ask((raw) => raw.version());
+    return this.#session.askState((raw) => raw.version());
   }
 
   get replica(): string {
@@ -481,6 +482,7 @@ export class DocumentFace implements Doc {
       this.#statusMoved();
       this.ended();
     }
+    this.#session.park();
   }
 }
 

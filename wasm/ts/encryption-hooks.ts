@@ -23,6 +23,14 @@ export const keyedHashes = new WeakMap<
 
 export const vaults = new WeakMap<object, VaultSupport>();
 
+/** The latest vault for each scope of a connection. */
+export const latestVaults = new WeakMap<RawClient, Map<string, VaultSupport>>();
+
+/** Gives a connection the vaults of the one whose outbox it uploads. */
+export function inheritVaults(client: RawClient, previous: RawClient | undefined): void {
+  for (const support of (previous && latestVaults.get(previous))?.values() ?? []) support.attach(client, true);
+}
+
 /** A `"member"` is a document that its workspace opens. */
 type Target = "document" | "workspace" | "member";
 

@@ -43,6 +43,7 @@ async function connect(folder: string): Promise<StorageConnection> {
       transact: (run) => locks.exclusively(() => store.transact(run)),
       // Two simultaneous attempts could otherwise both fail.
       tryLock: (name) => locks.exclusively(() => locks.tryLock(fileName(name))),
+      keepLock: (name) => locks.keep(fileName(name)),
       close: async () => locks.close(),
     };
   } catch (error) {

@@ -50,7 +50,7 @@ export const destroy: {
   (name: string): Promise<void>;
 } = (name: string, options?: StorageOptions) => destroyAt(locate, name, options);
 
-/** The names of the documents, open or closed, with changes that no relay has acknowledged. */
+/** The names of the documents, open or closed, with changes or files that no relay has acknowledged, even if none was configured. */
 export const unsent = (options?: StorageOptions): Promise<string[]> => unsentAt(locate, options);
 
 /**

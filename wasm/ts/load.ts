@@ -1,5 +1,6 @@
 import { startUploads } from "./attachment-hooks.js";
-import init, { checkLinks, initSync, onPanic, onUpload, setAdapterOpener, setSharedSocketOpener, type Source } from "./core.js";
+import init, { checkLinks, initSync, onPanic, onRestart, onUpload, setAdapterOpener, setSharedSocketOpener, type Source } from "./core.js";
+import { inheritVaults } from "./encryption-hooks.js";
 import { DriftwoodError } from "./error.js";
 import { openHatch } from "./hatch.js";
 import { openSharedSocket } from "./shared-socket/socket.js";
@@ -37,6 +38,7 @@ async function instantiate(found: Source, isLocated: boolean): Promise<void> {
   setAdapterOpener(openAdapter);
   setSharedSocketOpener(openSharedSocket);
   onUpload(startUploads);
+  onRestart(inheritVaults);
   // The check must start before the app's own listener calls `synced()`, so these listeners capture.
   for (const event of ["visibilitychange", "resume", "online"]) {
     globalThis.document?.defaultView?.addEventListener(event, checkLinks, true);

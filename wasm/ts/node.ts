@@ -58,11 +58,28 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
     isShown: boolean,
   ) {
     if (outer === undefined) return;
-    if (outer.#first === undefined) outer.#first = [this];
-    else if (!outer.#at(key)?.push(this)) (outer.#inside ??= new Map()).set(key, [this]);
+    this.link();
     if (!isShown || outer.#snapshot === undefined) return;
     this.#snapshot = outer.part(outer.#snapshot, this) as Snapshot | undefined;
     this.#stale = this.#snapshot === undefined;
+  }
+
+  /** Makes this a child of `outer`. */
+  link(): void {
+    const [outer, key] = [this.outer as AnyNode, this.key];
+    if (outer.#first === undefined) outer.#first = [this];
+    else if (!outer.#at(key)?.push(this)) (outer.#inside ??= new Map()).set(key, [this]);
+  }
+
+  /** Removes the descendants that have no children left and that `unlink` takes. Returns whether this has no children left. */
+  prune(unlink: (node: AnyNode) => boolean): boolean {
+    if (this.#first === undefined) return true;
+    // A stale snapshot keeps the keys and nodes that have changed. Reading the next one can add and link nodes, so that comes first.
+    this.catchUp();
+    const children = [this.#first, ...(this.#inside?.values() ?? [])].flat().filter((child) => !(child.prune(unlink) && unlink(child)));
+    this.#first = this.#inside = undefined;
+    for (const child of children) child.link();
+    return children.length === 0;
   }
 
   /** The nodes at a key, one of a kind, or those of a list, which have none; also of what was deleted, for it may come back. */
@@ -155,10 +172,12 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
   }
 
   subscribe(fn: (snapshot: Snapshot, change: C) => void): Unsubscribe {
+    this.session.nodes.keep(this);
     return (this.#subscribers ??= new Listeners(this.session.audience)).add(fn);
   }
 
   observe(observer: Observer): Unsubscribe {
+    this.session.nodes.keep(this);
     return this.session.observers.add(this.handle, observer);
   }
 

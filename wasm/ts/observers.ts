@@ -30,6 +30,10 @@ export class Observers {
     return this.#origin !== undefined || this.#calls.length > 0;
   }
 
+  has(target: Handle): boolean {
+    return this.#listeners.has(target);
+  }
+
   add(target: Handle | undefined, observer: Observer): Unsubscribe {
     checkedFunction(observer);
     // A new observer must not get the changes that came before it.
@@ -43,7 +47,7 @@ export class Observers {
       remove();
       if (listeners.size > 0 || this.#listeners.get(key) !== listeners) return;
       this.#listeners.delete(key);
-      this.session.ask((raw) => raw.observe(target, false));
+      this.session.askState((raw) => raw.observe(target, false));
     };
   }
 

@@ -90,7 +90,7 @@ export class Saving {
 
   async #waitForChanges(level: Level, writer: number, place: number, isSaved: (level: number) => boolean, rejectsOnRefusal: boolean): Promise<void> {
     const number = checkedName(level, LEVELS, "the level");
-    const ask = (): boolean => this.session.ask((raw) => {
+    const ask = (): boolean => this.session.askState((raw) => {
       if (isSaved(number)) return true;
       if (level === "replicated") raw.checkReplication();
       const refusal = rejectsOnRefusal ? refusalOf(this.session.status.ofChanges) : undefined;

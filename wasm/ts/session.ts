@@ -10,6 +10,7 @@ import { guarded } from "./load.js";
 import { MapNode } from "./map.js";
 import { microtask } from "./microtask.js";
 import { type AnyNode, type Detail, kindNumber, type Part } from "./node.js";
+import { NodeTable } from "./node-table.js";
 import { Observers } from "./observers.js";
 import { Saving } from "./saving.js";
 import type { Guard } from "./schema/guard.js";
@@ -58,7 +59,9 @@ export class Session {
   attachments: DocumentAttachments | undefined;
   /** Enforces the document's schema, if it has one. */
   guard: Guard | undefined;
-  #nodes = new Map<Handle, AnyNode>();
+  readonly nodes: NodeTable = new NodeTable(this);
+  /** The content of a closed document, while the module does not have it. */
+  #parked: Uint8Array | undefined;
   #batches: Batch[] = [];
   #depth = 0;
   #delivering = false;
@@ -80,8 +83,24 @@ export class Session {
 
   /** A call that reads. */
   ask<T>(call: (raw: RawDocument) => T): T {
+    if (this.#parked !== undefined) this.#unpark(this.#parked);
+    return this.askState(call);
+  }
+
+  /** A call that reads no content. */
+  askState<T>(call: (raw: RawDocument) => T): T {
     this.#checkHere();
     return guarded(call, this.raw);
+  }
+
+  /** Frees the module's memory of a closed document. */
+  park(): void {
+    this.#parked ??= guarded((raw) => raw.park(), this.raw);
+  }
+
+  #unpark(saved: Uint8Array): void {
+    guarded((raw) => raw.unpark(saved), this.raw);
+    this.#parked = undefined;
   }
 
   /** A call that writes. */
@@ -138,7 +157,7 @@ export class Session {
 
   /** The node of a handle; the same one every time. */
   node(handle: Handle): AnyNode {
-    let node = this.#nodes.get(handle);
+    let node = this.nodes.get(handle);
     if (node === undefined) {
       const [kind, parent, key, inside] = this.ask((raw) => raw.describe(handle));
       node = this.#add(handle, kind, parent < 0 ? undefined : this.node(parent), key, inside);
@@ -148,13 +167,15 @@ export class Session {
 
   /** The same, if there is one. */
   known(handle: Handle): AnyNode[] {
-    const node = this.#nodes.get(handle);
+    const node = this.nodes.get(handle);
+    // Only a node frees its handle again.
+    if (node === undefined) this.node(handle);
     return node === undefined ? [] : [node];
   }
 
   #add(handle: Handle, kind: RawKind, outer: AnyNode | undefined, key: string | undefined, isShown: boolean): AnyNode {
     const node = new NODES[kind](this, handle, outer, key, isShown) as AnyNode;
-    this.#nodes.set(handle, node);
+    this.nodes.add(node);
     return node;
   }
 
@@ -165,7 +186,7 @@ export class Session {
 
   /** The same of one that was just asked for by its place. The module is asked for more only if `outer` may show it already. */
   child<C extends Container>(handle: Handle, kind: Kind, outer: AnyNode, key?: string): C {
-    if (outer.isShown || this.#nodes.has(handle)) return this.container(handle);
+    if (outer.isShown || this.nodes.get(handle) !== undefined) return this.container(handle);
     return this.#add(handle, kindNumber(kind), outer, key, false) as unknown as C;
   }
 
@@ -270,7 +291,7 @@ export class Session {
       this.#batches.length = count;
       dropCalls();
       // Children come first, because a node reads its changed children when it forgets their changes.
-      for (const node of [...this.#nodes.values()].reverse()) node.reset();
+      for (const node of this.nodes.all().reverse()) node.reset();
       this.touched("remote");
       return true;
     };
@@ -286,7 +307,7 @@ export class Session {
   recordEmptying(): void {
     const roots = this.ask((raw) => raw.roots());
     for (let i = 1; i < roots.length; i += 2) this.node(roots[i] as Handle);
-    const emptied = [...this.#nodes.values()].filter((node) => node.outer === undefined).flatMap((root) => root.emptying());
+    const emptied = this.nodes.all().filter((node) => node.outer === undefined).flatMap((root) => root.emptying());
     for (const [node, detail] of emptied) this.record("remote", node, detail);
     this.#deliverLater();
   }
@@ -340,6 +361,7 @@ export class Session {
 
   /** Marks what changed, and remembers to tell it. */
   record(origin: Origin, node: AnyNode, detail: Detail): void {
+    this.nodes.keep(node);
     node.invalidate(detail);
     this.#touch(origin);
     if (this.audience.size === 0) return;

@@ -47,7 +47,7 @@ export class StatusTracker {
 
   /** The status without attachments. */
   get ofChanges(): RawStatus {
-    const changed = this.#session.ask((raw) => raw.changedStatus());
+    const changed = this.#session.askState((raw) => raw.changedStatus());
     if (changed !== undefined) [this.#ofChanges, this.#status] = [changed, undefined];
     return this.#ofChanges!;
   }
@@ -62,7 +62,7 @@ export class StatusTracker {
 
   synced(): Promise<void> {
     this.#session.isAwaited = true;
-    const isConfirmed = (): boolean => !this.#session.ask((raw) => raw.client().liveness());
+    const isConfirmed = (): boolean => !this.#session.askState((raw) => raw.client().liveness());
     return this.#until((status) => (status.synced && isConfirmed()) || (refusalOf(status) ?? false));
   }
 

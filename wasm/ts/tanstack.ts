@@ -118,7 +118,11 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
       writeRecord({ map: doc.map(root), isLive: isLive(doc.name), rowOf, hides }, mutation, kinds);
     });
 
-  const writeAll = async (calls: Reservation, mutations: readonly Mutation[], written: (mutation: Mutation) => void): Promise<void> => {
+  const writeAll = async (
+    calls: Reservation,
+    mutations: readonly Mutation[],
+    written: (mutation: Mutation) => void,
+  ): Promise<void> => {
     const edits = new Map(
       mutations.filter(({ type }) => type !== "delete").map((mutation) => [prefix + mutation.key, mutation]),
     );

@@ -388,7 +388,7 @@ export interface Doc<S = DocSnapshot, P = unknown> {
    * wrote in what was erased here: then their whole `export()` can be merged.
    */
   import(bytes: Uint8Array): Write;
-  /** Cuts (`true`) or restores (`false`) the link to the relays, for every document of this page that uses them. */
+  /** Cuts (`true`) or restores (`false`) the link to the relays, for every document of this page and namespace that uses them, now or later. */
   offline(off: boolean): void;
   /**
    * Shows the relays another token from now on, without a break where they are connected: before the old one expires, or

@@ -15,6 +15,7 @@ impl<S: Shell> Driver<S> {
     /// Answers [`Command::ReadOutbox`](crate::Command::ReadOutbox).
     pub(super) fn read_outbox(&self) {
         let client = self.retain();
+        self.lifetime.has_unsent_files.set(false);
         client.on(HostEvent::UploadRound);
         self.spawn(async move {
             let entries = client.outbox_entries(true).await;

@@ -128,6 +128,7 @@ impl<S: Shell> Driver<S> {
                     document.on(Stage::Synced);
                     document.verify_leased_id();
                     document.store_origin();
+                    document.mark_if_empty();
                 }
                 document.emit(Event::Status);
             }

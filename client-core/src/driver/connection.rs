@@ -152,9 +152,16 @@ impl<S: Shell> Driver<S> {
         self.connection.is_switched_off.get()
     }
 
-    /// Switches the connections to the relays off or on.
+    pub(super) fn inherit_switch(&self) {
+        if self.process.is_switched_off(&self.setup.borrow()) {
+            self.connection.is_switched_off.set(true);
+        }
+    }
+
+    /// Switches the connections to the relays off or on. Later clients of the [same account](super::Setup::is_same_account) start that way.
     pub fn set_offline(&self, is_offline: bool) {
         self.connection.is_switched_off.set(is_offline);
+        self.process.set_switch(&self.setup.borrow(), is_offline);
         if is_offline {
             self.disconnect_relays();
         } else {
@@ -287,6 +294,9 @@ impl<S: Shell> Driver<S> {
         if connectivity.0 == State::Connecting && before.is_none_or(|it| it.0 != State::Connecting)
         {
             self.connection.connecting_since.set(self.shell().now());
+        }
+        if connectivity.0 == State::Offline && before.is_none_or(|it| it.0 == State::Connecting) {
+            self.on_first_attempt_failed();
         }
         self.emit_all(&Event::Status);
         if connectivity.0 == State::Online && before.is_none_or(|it| it.0 != State::Online) {

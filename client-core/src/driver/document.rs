@@ -41,6 +41,8 @@ pub struct Document<S: Shell> {
     pub(super) can_borrow_id: Cell<bool>,
     /// Whether the document has synced with a relay since it was opened.
     pub(super) has_synced: Cell<bool>,
+    /// Whether the storage says that the document has synced while it was empty.
+    pub(super) has_synced_empty: Cell<bool>,
     /// Whether the copy's metadata is stored or queued.
     pub(super) has_metadata: Cell<bool>,
     /// Whether the acknowledgements have changed since they were queued.
@@ -105,6 +107,7 @@ impl<S: Shell> Document<S> {
             remembers_ids: Cell::new(true),
             can_borrow_id: Cell::new(false),
             has_synced: Cell::new(false),
+            has_synced_empty: Cell::new(false),
             has_metadata: Cell::new(false),
             acks_due: Cell::new(false),
             has_withdrawal: Cell::new(false),

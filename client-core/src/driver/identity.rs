@@ -4,7 +4,7 @@ use std::cell::Ref;
 use std::rc::Rc;
 
 use driftwood_crdt::{Dot, ReplicaId};
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, Level};
 
 use super::io::{Content as _, HostEvent, Shell};
 use super::{Document, Driver};
@@ -282,7 +282,10 @@ impl<S: Shell> Document<S> {
         let (setup, ids, version) = (client.setup.borrow(), self.ids.borrow(), content.version());
         let previous = ids.close(&version, !setup.relays.is_empty());
         let owner = self.owner.borrow();
-        (client.process).remember_ids(&setup, owner.as_deref(), &self.name, previous);
+        let lacks_changes = self.persistent.get() && self.unsaved(Level::Local) > 0
+            || client.locked_id().is_some() && previous.has_missing_changes();
+        let copy = (&*setup, owner.as_deref(), &self.name);
+        client.process.remember_ids(copy, previous, lacks_changes);
         if !self.persistent.get() && self.can_borrow_id.get() && version.get(ids.current()) > 0 {
             client.lifetime.add_closed_in_memory(self.name.clone());
         }

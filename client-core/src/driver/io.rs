@@ -18,7 +18,7 @@ use driftwood_sync::{
     WorkspaceEntry,
 };
 
-use super::{Document, Driver, Error, Lease, Login, Owner, Workspace};
+use super::{Document, Driver, Error, Lease, Login, Owner, Setup, Workspace};
 use crate::account::Destination;
 use crate::command::Notice;
 use crate::comparison_state::ComparisonState;
@@ -93,11 +93,14 @@ pub enum HostEvent<'a> {
     SuspendedChange,
     /// All documents have moved to another replica ID. The name is that of the document that showed a fork.
     LeaseReplaced(Option<DocumentName>),
-    /// The client has shut down.
-    End,
+    /// The client has shut down. If it leaves unsent changes, the shell starts one with this setup after [`Restart::delay`], unless
+    /// the app starts a client of the [same account](Setup::is_same_account) first.
+    ///
+    /// [`Restart::delay`]: super::Restart::delay
+    End(Option<Box<Setup>>),
 }
 
-/// The links to relays and sibling tabs. A relay is identified by its index in [`Setup::relays`](super::Setup::relays).
+/// The links to relays and sibling tabs. A relay is identified by its index in [`Setup::relays`].
 ///
 /// The shell reports their events to [`Driver::connected`], [`Driver::input`] and [`Driver::disconnected`].
 pub trait Network: Host {

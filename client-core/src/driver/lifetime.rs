@@ -12,6 +12,7 @@ use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::DocumentName;
 
 use super::io::{Content as _, HostEvent, Shell};
+use super::retained::RECENT_IDS;
 use super::{Driver, Lease};
 use crate::client::Core;
 
@@ -26,13 +27,19 @@ pub(super) struct Lifetime {
     /// How often the client has been suspended.
     pub(super) suspensions: Cell<u32>,
     has_ended: Cell<bool>,
+    /// See [`Driver::note_unsent_files`].
+    pub(super) has_unsent_files: Cell<bool>,
     /// The documents that were closed without being stored. Their replica IDs go back to the relay when the client ends.
     closed_in_memory: RefCell<BTreeSet<DocumentName>>,
 }
 
 impl Lifetime {
     pub(super) fn add_closed_in_memory(&self, name: DocumentName) {
-        self.closed_in_memory.borrow_mut().insert(name);
+        let mut names = self.closed_in_memory.borrow_mut();
+        if names.len() >= 2 * RECENT_IDS {
+            names.pop_first();
+        }
+        names.insert(name);
     }
 
     pub(super) fn pop_closed_in_memory(&self) -> Option<DocumentName> {
@@ -44,8 +51,13 @@ impl<S: Shell> Driver<S> {
     /// Dials the relays, opens the storage and leases a replica ID. After a failure, the client has shut down.
     pub async fn start(&self) -> Result<(), S::Error> {
         let shell = self.shell();
-        // Dial first, so that the relay's handshake runs while the storage is being opened.
-        self.dial_relays();
+        self.inherit_switch();
+        let restart = self.setup.borrow().restart;
+        match restart {
+            Some(restart) => self.lifetime.has_unsent_files.set(restart.has_unsent_files),
+            // Dial first, so that the relay's handshake runs while the storage is being opened.
+            None => self.dial_relays(),
+        }
         let is_stored = !self.setup.borrow().memory;
         if is_stored {
             match self.connect_storage(Duration::ZERO).await {
@@ -58,7 +70,10 @@ impl<S: Shell> Driver<S> {
                 Err(error) => drop(self.storage.open_failure.replace(Some(error))),
             }
         }
-        let lease = if shell.is_connected() {
+        let lease = if restart.is_some() {
+            // The app's next client should find its replica ID free.
+            Lease::for_session(self.random_id())
+        } else if shell.is_connected() {
             shell.lease(None).await
         } else {
             self.update(Core::borrow_replica_ids);
@@ -122,10 +137,11 @@ impl<S: Shell> Driver<S> {
     }
 
     fn end(&self) {
+        let next = self.next_setup().map(Box::new);
         self.lifetime.has_ended.set(true);
         self.return_ids();
         self.disconnect_relays();
-        self.shell().on(HostEvent::End);
+        self.shell().on(HostEvent::End(next));
         self.process.end_scope(&self.setup.borrow());
         self.lifetime.is_suspended.set(true);
         self.schedule_timer();

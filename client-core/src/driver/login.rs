@@ -84,7 +84,13 @@ impl<S: Shell> Driver<S> {
     /// Uses a token that the app has chosen from now on, for all documents of this client.
     pub fn set_login(&self, login: Login) {
         self.connection.tolerates_refusal.set(true);
+        let is_new = (self.setup.borrow().login.as_ref()).is_none_or(|it| it.token != login.token);
         self.use_login(login, true);
+        if is_new {
+            // The relay may ask the app's server for the rights, so equal grants say nothing.
+            self.update(|core| core.await_rights(false));
+            self.emit_all(&Event::Status);
+        }
     }
 
     fn use_login(&self, login: Login, ends_refusals: bool) {
@@ -119,6 +125,8 @@ impl<S: Shell> Driver<S> {
             self.emit_all(&Event::Identity(identity));
         }
         if owner != before.owner() {
+            self.process.set_switch(&before, false);
+            (self.process).set_switch(&self.setup.borrow(), self.is_switched_off());
             shell.rejoin_tabs();
             self.store_user();
             self.change_workspaces_user(&owner);
@@ -127,6 +135,12 @@ impl<S: Shell> Driver<S> {
             }
         }
         self.input(Input::Token { token });
+        if self.setup.borrow().identity() != before.identity()
+            && self.setup.borrow().user().is_some()
+        {
+            self.update(|core| core.await_rights(true));
+            self.emit_all(&Event::Status);
+        }
         if before.awaits_login {
             self.connect_all();
         } else if ends_refusals {
@@ -190,7 +204,9 @@ impl<S: Shell> Driver<S> {
     /// Stores who is signed in, so that a later client without a token finds this user's copies.
     pub(super) fn store_user(&self) {
         let (client, user) = (self.shell(), self.setup.borrow().owner());
-        if let Some(user) = user.filter(|_| client.is_connected()) {
+        // Another user may have signed in since the app closed its documents.
+        let is_for_app = self.setup.borrow().restart.is_none();
+        if let Some(user) = user.filter(|_| client.is_connected() && is_for_app) {
             let write = client.remember_user(&user);
             self.spawn(async move {
                 if !write.await {

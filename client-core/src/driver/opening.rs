@@ -7,6 +7,7 @@ use driftwood_sync::{DocumentName, Input, Level};
 
 use super::drafts::Draft;
 use super::io::{Content as _, Event, Shell, Stage, StoredCopy, Write};
+use super::outbox::marks_empty_copy;
 use super::{Document, Driver, Error};
 use crate::identity::{salted, Identity, Opening, Trust};
 use crate::progress::LocalCopy;
@@ -126,6 +127,8 @@ impl<S: Shell> Driver<S> {
         document.persistent.set(persistent);
         document.remembers_ids.set(remembers_ids);
         document.has_metadata.set(has_metadata);
+        let mark = copy.origin.take_if(|it| marks_empty_copy(it));
+        document.has_synced_empty.set(mark.is_some());
         let acks = copy.acks(&decoded.version);
         let draft = Draft {
             has_receipt: (copy.metadata.as_ref()).is_some_and(|it| it.0 != acks),
@@ -212,6 +215,9 @@ impl<S: Shell> Document<S> {
             return;
         };
         self.attach(&draft.copy, draft.is_received);
+        if self.has_synced_empty.get() && !client.is_listed_without_copy(&self.name) {
+            client.core_mut().mark_loaded(&self.name);
+        }
         if self.persistent.get() && !draft.is_received {
             self.mark_stored_unsent(&draft.copy.version);
         }

@@ -14,6 +14,22 @@ use super::{Document, Driver};
 use crate::account::Destination;
 use crate::progress::{Access, Acks, Fault};
 
+/// These take the place of the grants in a copy's origin. A client without a relay has changed the copy:
+const EDITED: &str = "edited";
+/// The document has synced while it was empty. Otherwise the copy counts as having no origin.
+const EMPTY: &str = "empty";
+
+/// Returns whether a stored origin only says that the document has once synced while it was empty.
+pub fn marks_empty_copy(origin: &Destination) -> bool {
+    origin.grants == EMPTY
+}
+
+/// Returns whether a stored copy has changes that were made without a relay, and thus without an outbox entry.
+pub fn has_local_changes(origin: Option<&Destination>, acks: &Acks) -> bool {
+    let origin = origin.filter(|it| !marks_empty_copy(it));
+    origin.map_or(acks.relay.is_empty(), |it| it.grants == EDITED)
+}
+
 impl<S: Shell> Driver<S> {
     /// Stores what relays have acknowledged of the open documents.
     pub fn store_acks(&self) {
@@ -49,9 +65,27 @@ impl<S: Shell> Document<S> {
     ///
     /// [`StoredCopy::is_received`]: super::io::StoredCopy::is_received
     fn mark_origin(&self) {
-        if let Some(mut origin) = self.origin.take().filter(|it| it.grants.is_empty()) {
-            origin.grants.push_str("edited");
-            self.content().store(Write::Origin(&origin));
+        let origin = self.origin.borrow().clone();
+        if !has_local_changes(origin.as_ref(), &self.progress().acks) {
+            self.set_origin(Destination {
+                grants: EDITED.to_owned(),
+                ..origin.unwrap_or_default()
+            });
+        }
+    }
+
+    /// Records that the app's document has synced, if it has no content whose acknowledgements would show that.
+    pub(super) fn mark_if_empty(&self) {
+        let content = self.content();
+        let is_due = self.client.options.has_outbox()
+            && self.is_stored()
+            && !(self.is_background() || self.has_metadata.get())
+            && content.version().is_empty();
+        if is_due && !self.has_synced_empty.replace(true) {
+            content.store(Write::Origin(&Destination {
+                grants: EMPTY.to_owned(),
+                ..self.client.origin()
+            }));
         }
     }
 
@@ -180,11 +214,11 @@ impl<S: Shell> Document<S> {
     }
 
     /// Takes responsibility for the outbox entries that were read with a stored copy, so that this client deletes them after the upload.
+    /// Any relay's acknowledgement ends an entry, whichever address that names.
     pub(super) fn inherit_outbox(&self, entries: Vec<(Rc<str>, Destination)>) {
-        for (key, entry) in entries {
-            let connection = self.client.setup.borrow().destination();
+        for (key, _) in entries {
             let mut keys = self.outbox.borrow_mut();
-            if entry.shares_relay_with(&connection) && !keys.contains(&key) {
+            if self.client.options.settings.has_relay && !keys.contains(&key) {
                 keys.insert(0, key);
             }
         }
@@ -215,6 +249,7 @@ impl<S: Shell> Document<S> {
             _ if node.is_synced(name) || !node.saved(name, Level::Relay).is_empty() => {
                 client.origin()
             }
+            _ if self.progress().abandoned.is_some() => client.origin(),
             _ => return,
         };
         self.set_origin(origin);

@@ -34,6 +34,10 @@ impl<S: Shell> Driver<S> {
     /// [`StorageEvent::Removed`](super::StorageEvent::Removed), which is ordered with their writes.
     pub fn on_removal_announced(&self, removal: &dyn Removal) {
         self.process.remove(&self.setup.borrow().database, removal);
+        if removal.kind() == RemovalKind::Wipe {
+            self.lifetime.has_unsent_files.set(false);
+            self.core_mut().outbox_observed(Vec::new());
+        }
         self.apply_removal(removal, false);
         if !self.documents_under(removal).is_empty() || !self.workspaces.borrow().is_empty() {
             self.shell().rejoin_tabs();

@@ -12,12 +12,16 @@ use driftwood_crdt::Dot;
 use driftwood_sync::{DocumentName, Level};
 
 use super::io::{Content as _, Event, Shell, Stage};
-use super::{fingerprint, Document, Owner, Removal, Setup};
+use super::{fingerprint, Document, Owner, Removal, RemovalKind, Setup};
 use crate::account::Destination;
 use crate::identity::PreviousIds;
 
 /// The total size of the kept documents that have no unsent changes. The oldest are dropped first.
 const CACHE_BYTES: usize = 32 << 20;
+
+/// The replica IDs of at least this many closed documents are remembered, and of at most twice as many. Forgetting them can cost a
+/// document one more ID, as a restart can.
+pub(super) const RECENT_IDS: usize = 2_048;
 
 struct Retained {
     setup: Setup,
@@ -50,8 +54,11 @@ impl Retained {
 /// The memory that all clients of a process or page share.
 #[derive(Default)]
 pub struct Process {
-    previous_ids: RefCell<BTreeMap<String, PreviousIds>>,
+    /// The IDs that must never be forgotten, the recent ones, and those before them.
+    previous_ids: RefCell<[BTreeMap<String, PreviousIds>; 3]>,
     retained: RefCell<Vec<Retained>>,
+    /// The accounts that the app has switched offline.
+    switched_off: RefCell<Vec<Setup>>,
 }
 
 fn key(setup: &Setup, owner: Option<&str>, name: &DocumentName) -> String {
@@ -68,27 +75,43 @@ impl Process {
         owner: Option<&str>,
         name: &DocumentName,
     ) -> Option<PreviousIds> {
-        self.previous_ids
-            .borrow_mut()
-            .remove(&key(setup, owner, name))
+        let (key, mut all) = (key(setup, owner, name), self.previous_ids.borrow_mut());
+        all.iter_mut().find_map(|it| it.remove(&key))
     }
 
+    /// `lacks_changes` is whether the stored copy may lack changes under these IDs, whose dots must not be used again.
     pub(super) fn remember_ids(
         &self,
-        setup: &Setup,
-        owner: Option<&str>,
-        name: &DocumentName,
+        (setup, owner, name): (&Setup, Option<&str>, &DocumentName),
         ids: PreviousIds,
+        lacks_changes: bool,
     ) {
-        self.previous_ids
-            .borrow_mut()
-            .insert(key(setup, owner, name), ids);
+        self.take_ids(setup, owner, name);
+        let [needed, recent, older] = &mut *self.previous_ids.borrow_mut();
+        if recent.len() >= RECENT_IDS {
+            *older = std::mem::take(recent);
+        }
+        (if lacks_changes { needed } else { recent }).insert(key(setup, owner, name), ids);
     }
 
     /// See [`PreviousIds::surrender`].
     pub(super) fn surrender_id(&self, setup: &Setup, name: &DocumentName) -> Option<Dot> {
         let key = key(setup, setup.owner().as_deref(), name);
-        self.previous_ids.borrow_mut().get_mut(&key)?.surrender()
+        let mut all = self.previous_ids.borrow_mut();
+        all.iter_mut().find_map(|it| it.get_mut(&key))?.surrender()
+    }
+
+    pub(super) fn is_switched_off(&self, setup: &Setup) -> bool {
+        let all = self.switched_off.borrow();
+        !setup.isolated && all.iter().any(|it| it.is_same_account(setup))
+    }
+
+    pub(super) fn set_switch(&self, setup: &Setup, is_off: bool) {
+        let mut all = self.switched_off.borrow_mut();
+        all.retain(|it| !it.is_same_account(setup));
+        if is_off && setup.scope.is_none() {
+            all.push(setup.clone());
+        }
     }
 
     fn unsent_where(&self, wanted: &dyn Fn(&Retained) -> bool) -> Vec<(DocumentName, Destination)> {
@@ -126,8 +149,11 @@ impl Process {
         }
     }
 
-    /// Drops the kept content of removed copies.
+    /// Drops the kept content of removed copies. A wipe also resets the offline switch.
     pub fn remove(&self, database: &str, removal: &dyn Removal) {
+        if removal.kind() == RemovalKind::Wipe {
+            (self.switched_off.borrow_mut()).retain(|it| it.database != database);
+        }
         self.drop_where(&|it| {
             it.setup.database == database && removal.covers(&it.name, it.owner.as_deref())
         });

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use driftwood_sync::Time;
 
+use super::Restart;
 use crate::account::Destination;
 
 /// The user that a stored copy belongs to: the `sub` of a token, or `None` for a guest.
@@ -60,6 +61,8 @@ pub struct Setup {
     pub scope: Option<String>,
     /// Whether the client is private to one caller, and does no background work.
     pub isolated: bool,
+    /// Set if the client only uploads what an earlier one has left. The app cannot use it.
+    pub restart: Option<Restart>,
 }
 
 impl Setup {

@@ -32,6 +32,7 @@ pub use self::waiting::SyncWait;
 use super::io::{Event, HostEvent, Index as _, Shell, WorkspaceEvent};
 use super::tasks::Activity;
 use super::{Driver, Error, Owner, RemovalKind};
+use crate::workspace::Knowledge;
 
 /// The app's subscription to the documents under a prefix. Those of one client with the same prefix share one listing.
 pub struct Workspace<S: Shell> {
@@ -328,6 +329,16 @@ impl<S: Shell> Driver<S> {
             (!it.has_ended(), it.leads.get().is_some(), has_started)
         };
         covering.max_by_key(rank).cloned()
+    }
+
+    /// Returns whether a workspace shows that the relay has a document, and that this device has none of it.
+    pub(super) fn is_listed_without_copy(&self, name: &DocumentName) -> bool {
+        self.workspace_for(name).is_some_and(|it| {
+            matches!(
+                self.core().knowledge(&it.prefix, name),
+                Knowledge::Listed | Knowledge::Deleted { is_stored: false }
+            )
+        })
     }
 
     pub(super) fn wake_workspaces(&self) {

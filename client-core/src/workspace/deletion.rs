@@ -113,6 +113,14 @@ impl Deletion {
         }
     }
 
+    /// Makes the action wait for a reachable relay, if `prefers_sync` holds.
+    pub(crate) fn preferring_sync(self, prefers_sync: bool) -> Self {
+        Self {
+            prefers_sync,
+            ..self
+        }
+    }
+
     pub(crate) fn document(&self) -> &DocumentName {
         &self.document
     }

@@ -50,6 +50,7 @@ impl World {
             Effect::OutOfOrder(name) => self.report_on(Kind::OutOfOrder, device, &name),
             Effect::EditedInBatch => self.monitor.tally.drafts += 1,
             Effect::MergedInBatch => self.monitor.tally.batches += 1,
+            Effect::Restarted => self.monitor.tally.restarts += 1,
             Effect::Reattached => self.monitor.tally.reattachments += 1,
             Effect::KeyMissing => self.monitor.tally.missing_keys += 1,
             Effect::DecryptionFailed(name, error) => {

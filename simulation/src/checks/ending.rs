@@ -98,6 +98,7 @@ impl World {
                 .for_each(|it| self.report(it));
         }
         self.check_busy_wait();
+        self.check_idle_upload();
         self.check_downloads();
         self.check_copies();
         self.check_recoveries();

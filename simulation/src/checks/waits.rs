@@ -1,10 +1,11 @@
-//! Checks that `synced()` settles while users keep writing, and that it has then done what was due when it was called.
+//! Checks that `synced()` settles while users keep writing, and that it has then done what was due when it was called. Also checks
+//! that an app which waits for nothing uploads its outbox.
 
 use driftwood_crdt::VersionVector;
 
 use super::ending::SETTLE_MAX_MS;
 use crate::network::End;
-use crate::story::{Op, Profile, Use};
+use crate::story::{DeviceEvent, Op, Profile, Use};
 use crate::violation::{Claim, Kind};
 use crate::world::World;
 
@@ -14,6 +15,9 @@ const KEYSTROKE_MS: u64 = 40;
 const KEYSTROKES_MAX: u32 = 150;
 /// No step of a story has a later letter.
 const FIRST_LETTER: u32 = 0x1000;
+const IDLE_LETTER: char = '\u{2100}';
+/// The longest time from the return of the network until an app without open documents has uploaded its outbox.
+const IDLE_UPLOAD_MS: u64 = 40_000;
 
 impl World {
     /// Plays this at the end of one story in eight, if it has a browser with a workspace and another device on the same documents.
@@ -84,6 +88,33 @@ impl World {
                 self.report_on(Kind::SyncedTooEarly, waiter, name);
             }
         }
+        for violation in self.settle(SETTLE_MAX_MS) {
+            self.report(violation);
+        }
+    }
+
+    /// Plays this at the end of one story in eight: a browser's app edits offline, closes everything, and stays that way.
+    pub(super) fn check_idle_upload(&mut self) {
+        let is_browser = |&it: &usize| self.monitor.setup(it).profile == Profile::Browser;
+        let is_plain = self.monitor.violations.is_empty() && self.monitor.purges.is_empty();
+        let index = (0..self.devices.len()).find(is_browser);
+        let Some(index) = index.filter(|_| is_plain && self.rng.one_in(8)) else {
+            return;
+        };
+        self.log(format_args!("END: device {index} closes everything"));
+        let offline_ms = self.rng.within(1_000..=90_000);
+        self.apply(Op::Device(index, DeviceEvent::Offline(offline_ms)), ' ');
+        self.wait(self.rng.within(0..=500));
+        self.apply(Op::Note(index, 0, Use::Write(0)), IDLE_LETTER);
+        self.apply(Op::Device(index, DeviceEvent::Idle(2 * SETTLE_MAX_MS)), ' ');
+        self.wait(offline_ms + IDLE_UPLOAD_MS);
+        let name = self.devices[index].host.notebook().notes[0].clone();
+        let (stored, held) = self.both_versions(index, &name);
+        if !held.includes(&stored) {
+            let kind = Kind::NotUploaded(self.lack(index, &name, &stored), None);
+            self.report_on(kind, index, &name);
+        }
+        self.heal();
         for violation in self.settle(SETTLE_MAX_MS) {
             self.report(violation);
         }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 
+use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::io::{Content as _, Storage as _};
 use driftwood_client_core::driver::{Backlog, State, SyncState, Workspace};
 use driftwood_client_core::{Core, Fault, LocalCopy};
@@ -16,8 +17,7 @@ use driftwood_crdt::{Doc, Journal, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, Input, Keep, Level, LinkId, Time};
 
 use super::client::{login, Client, Content, Failure, Index};
-use super::disk::StoredCopy;
-use super::Host;
+use super::{Effect, Host};
 use crate::content::Edit;
 use crate::story::Profile;
 
@@ -30,7 +30,7 @@ pub(crate) struct Shell {
     /// The documents that the app has open.
     handles: BTreeMap<DocumentName, Rc<Content>>,
     workspace: Option<Rc<Workspace<Client>>>,
-    /// Whether the app has wiped its storage. It then opens nothing.
+    /// Whether the app has wiped its storage, or has closed everything. It then opens nothing.
     pub(super) is_signed_out: bool,
 }
 
@@ -41,16 +41,21 @@ impl Drop for Shell {
     }
 }
 
-/// Opens the copies of the first release that no relay has acknowledged, as the manual tells an app to. They may have been meant
+/// Opens the unsent copies that do not belong to the client's relay, as the manual tells an app to. They may have been meant
 /// to stay on the device.
-async fn open_first_release_copies(client: Rc<Client>) {
-    let user = client.user();
+async fn open_foreign_copies(client: Rc<Client>) {
+    let (user, connection) = (client.user(), client.setup.borrow().destination());
+    let opens_all = !client.host().setup.has_workspace && !connection.is_local();
     let find = || {
         let disk = &client.host().disk;
         let mut names = disk.names(user);
         names.retain(|name| {
             let copy = disk.copy(user, name).expect("it is listed");
-            copy.is_from_first_release && copy.acks.relay.is_empty()
+            let is_own = |it: &Destination| it.shares_relay_with(&connection);
+            let is_foreign = copy.has_local_changes() && copy.outbox.is_empty()
+                || !copy.outbox.values().all(is_own);
+            copy.is_from_first_release && copy.acks.relay.is_empty() && !connection.is_local()
+                || opens_all && is_foreign
         });
         names
     };
@@ -83,6 +88,52 @@ impl Shell {
             shell.start_app();
         });
         shell
+    }
+
+    /// Closes the documents and the workspace, so that the client ends when its work does.
+    pub(super) fn close_everything(&mut self, host: &mut Host) {
+        self.call(host, |shell| {
+            for name in shell.handles.keys().cloned().collect::<Vec<_>>() {
+                shell.close_document(&name);
+            }
+            if let Some(workspace) = shell.workspace.take() {
+                shell.spawn(async move { workspace.finish().await });
+            }
+            shell.client.release();
+        });
+    }
+
+    /// Returns the true time at which another client uploads what this one has left.
+    pub(super) fn next_restart(&self) -> Option<u64> {
+        Some(self.client.next.borrow().as_ref()?.0)
+    }
+
+    /// Starts that client if it is due, and returns whether it was.
+    pub(super) fn restart(&mut self, host: &mut Host) -> bool {
+        let ended = self.client.clone();
+        let Some((_, setup)) = ended.next.borrow_mut().take_if(|it| it.0 <= host.now) else {
+            return false;
+        };
+        if !host.disk.is_idle() {
+            // A tab has only one queue here, and the ended client still writes it.
+            ended.next.replace(Some((host.now + RETRY_MS, setup)));
+            return false;
+        }
+        ended.tasks.clear();
+        ended.abandon();
+        host.disk.open();
+        self.client = Client::with_setup(host, setup, ended.process.clone());
+        self.call(host, |shell| {
+            let client = shell.client.retain();
+            client.install_keys();
+            shell.spawn(async move {
+                client.start().await.expect("the client starts");
+                client.upload_outbox().await;
+                client.release();
+            });
+        });
+        host.effects.push(Effect::Restarted);
+        true
     }
 
     /// Calls the client, and then lets it do what follows without a delay.
@@ -171,7 +222,7 @@ impl Shell {
         if !is_native {
             client
                 .tasks
-                .spawn(Box::pin(open_first_release_copies(client.clone())));
+                .spawn(Box::pin(open_foreign_copies(client.clone())));
         }
     }
 
@@ -210,6 +261,8 @@ impl Shell {
                 client.on_login(Ok(Some(login)));
             }
         });
+        let is_allowed = self.client.may_dial.take() || self.client.profile == Profile::Native;
+        assert!(is_allowed, "the token function answers at once");
     }
 
     /// Reports the result of a connection attempt.
@@ -430,7 +483,7 @@ impl Shell {
         names.extend(disk.outbox(user).into_iter().map(|it| it.name));
         let is_old = |name: &_| {
             disk.copy(user, name)
-                .is_some_and(StoredCopy::has_unsent_of_first_release)
+                .is_some_and(|it| it.has_unsent_of_first_release() || it.has_local_changes())
         };
         names.extend(disk.names(user).into_iter().filter(is_old));
         names.extend(client.unsent_in_memory());
@@ -441,7 +494,7 @@ impl Shell {
     pub(crate) fn is_synced(&self, host: &Host) -> Option<bool> {
         let client = &self.client;
         let is_browser = client.profile == Profile::Browser;
-        if is_browser && self.workspace.is_none() {
+        if is_browser && self.workspace.is_none() || !host.has_relay {
             return None;
         }
         client.read_clocks(host);

@@ -129,23 +129,42 @@ pub(super) struct Client {
     /// The documents that the app is opening.
     pub(super) opening: RefCell<BTreeSet<DocumentName>>,
     pub(super) calls: CallOrder,
+    /// What the page remembers beyond this client.
+    pub(super) process: Rc<driver::Process>,
+    /// The true time at which the next client starts, and its setup.
+    pub(super) next: RefCell<Option<(u64, Setup)>>,
+    /// Whether the driver has allowed the next connection attempt.
+    pub(super) may_dial: Cell<bool>,
 }
 
 impl Client {
+    /// Creates the app's client.
     pub(super) fn new(host: &mut Host) -> Rc<Self> {
+        let address = match host.address {
+            0 => "relay".to_owned(),
+            number => format!("relay{number}"),
+        };
+        let setup = Setup {
+            relays: Vec::from_iter(host.has_relay.then_some(address)),
+            login: (!host.is_guest).then(|| login(host)),
+            ..Setup::default()
+        };
+        Self::with_setup(host, setup, Rc::default())
+    }
+
+    pub(super) fn with_setup(
+        host: &mut Host,
+        setup: Setup,
+        process: Rc<driver::Process>,
+    ) -> Rc<Self> {
         let profile = host.setup.profile;
         let mut options = match profile {
             Profile::Browser => Options::BROWSER,
             Profile::Native => Options::NATIVE,
         };
         options.settings = host.settings();
-        let setup = Setup {
-            relays: vec!["relay".to_owned()],
-            login: (!host.is_guest).then(|| login(host)),
-            ..Setup::default()
-        };
         Rc::new_cyclic(|me| Self {
-            driver: Driver::new(me.clone(), host.config(), setup, options, Rc::default()),
+            driver: Driver::new(me.clone(), host.config(), setup, options, process.clone()),
             profile,
             host: RefCell::new(host.spare()),
             clocks: Cell::default(),
@@ -168,6 +187,9 @@ impl Client {
             unreadable: RefCell::default(),
             opening: RefCell::default(),
             calls: CallOrder::default(),
+            process,
+            next: RefCell::default(),
+            may_dial: Cell::new(false),
         })
     }
 
@@ -373,7 +395,12 @@ impl io::Host for Client {
             HostEvent::UploadRound => self.host().retries_files = true,
             HostEvent::Written(name) => self.notify(TabNotice::Written(name.clone())),
             HostEvent::EditedClosed(name) => self.notify(TabNotice::Stored(name.clone())),
-            HostEvent::End => self.leave_tabs(),
+            HostEvent::End(next) => {
+                self.leave_tabs();
+                let delay = |it: &Setup| it.restart.map_or(0, |it| it.delay.as_millis() as u64);
+                let now = self.host().now;
+                self.next.replace(next.map(|it| (now + delay(&it), *it)));
+            }
             HostEvent::SuspendedChange | HostEvent::LeaseReplaced(_) => {}
         }
     }
@@ -439,9 +466,13 @@ impl io::Network for Client {
     }
 
     fn dial(&self) {
-        if !self.is_dialling.replace(true) {
+        if self.options().settings.has_relay && !self.is_dialling.replace(true) {
             self.is_first_attempt.set(true);
         }
+    }
+
+    fn connect(&self, _: usize) {
+        self.may_dial.set(true);
     }
 
     fn rejoin_tabs(&self) {

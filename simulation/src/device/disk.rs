@@ -79,6 +79,10 @@ impl StoredCopy {
         self.is_from_first_release && !self.acks.relay.includes(&self.version)
     }
 
+    pub(super) fn has_local_changes(&self) -> bool {
+        driver::has_local_changes(self.origin.as_ref(), &self.acks)
+    }
+
     /// Adds the content of another copy.
     pub(super) fn combine(&mut self, other: &Self) {
         if !self.version.includes(&other.version) {
@@ -361,10 +365,8 @@ impl Disk {
         is_first: bool,
     ) -> Vec<DocumentName> {
         let belongs = |copy: &StoredCopy| match &copy.origin {
-            Some(origin) => origin.is_for(connection),
-            None => {
-                !copy.acks.relay.is_empty() && (!is_first || copy.has_unsent_of_first_release())
-            }
+            Some(origin) if !driver::marks_empty_copy(origin) => origin.is_for(connection),
+            _ => !copy.acks.relay.is_empty() && (!is_first || copy.has_unsent_of_first_release()),
         };
         let mut names = self.names(user);
         names.retain(|name| {
@@ -418,6 +420,16 @@ impl Disk {
             (owner, other, Write::Acks(acks)) if *owner == user && other == name => Some(acks),
             _ => None,
         })
+    }
+
+    /// Returns whether the queue writes the outbox entry with this key.
+    pub(super) fn has_queued_entry(&self, key: &str) -> bool {
+        let mut writes = self.queue.iter().rev();
+        let last = writes.find_map(|write| match &write.2 {
+            Write::Outbox(other, entry) if other == key => Some(entry.is_some()),
+            _ => None,
+        });
+        last == Some(true)
     }
 
     pub(super) fn put(&mut self, user: User, name: &DocumentName, write: Write) {

@@ -51,6 +51,8 @@ pub(crate) enum Effect {
     MergedInBatch,
     /// The app has opened a document, and lacks changes that the client had just before.
     OpenedBehind(DocumentName),
+    /// A client has started only to upload the outbox.
+    Restarted,
     /// A document that had worked in memory is stored now.
     Reattached,
     /// A request about an attachment arrives at the relay.
@@ -91,6 +93,9 @@ pub(crate) struct Host {
     pub(crate) user: User,
     /// Whether nobody has signed in yet.
     pub(crate) is_guest: bool,
+    /// Whether the app names a relay, and how often its address has changed.
+    pub(crate) has_relay: bool,
+    pub(super) address: usize,
     /// Whether the disk has a second tab.
     pub(crate) has_sibling: bool,
     /// The newest generation of the key that the app has. It also has all earlier ones.
@@ -135,6 +140,8 @@ impl Host {
             rng,
             user: setup.user,
             is_guest: setup.is_guest,
+            has_relay: true,
+            address: 0,
             has_sibling: false,
             newest_key: 0,
             notebooks,

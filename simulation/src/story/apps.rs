@@ -1,4 +1,4 @@
-//! Adds what apps and operators do besides editing: bulk edits, reloads, tabs, guests, removals, shares and purges.
+//! Adds what apps and operators do besides editing: bulk edits, reloads, tabs, guests, removals, shares, purges and new addresses.
 
 use driftwood_sync::Right;
 
@@ -54,6 +54,12 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
     }
     if rng.one_in(5) {
         story.add_navigation();
+    }
+    if !has_files && rng.one_in(5) {
+        story.add_idle_time();
+    }
+    if !has_files && !is_ageing && rng.one_in(4) {
+        story.add_addresses();
     }
     insert_runs(rng, story.steps, story.runs);
 }
@@ -246,6 +252,47 @@ impl Additions<'_> {
             );
         }
         self.runs.push(run);
+    }
+
+    /// Closes everything, often right after an offline edit.
+    fn add_idle_time(&mut self) {
+        let Some(device) = self.browser() else {
+            return;
+        };
+        let (rng, note) = (self.rng, self.rng.below(self.notes));
+        let event = |event| (Op::Device(device, event), self.pause());
+        let offline = event(DeviceEvent::Offline(rng.within(0..=20_000)));
+        let mut run = Vec::from_iter((!rng.one_in(3)).then_some(offline));
+        let usage = rng.pick(&[Use::Write(0), Use::Update]);
+        run.push((Op::Note(device, note, usage), self.pause()));
+        let idle = DeviceEvent::Idle(rng.within(0..=60_000));
+        run.push((Op::Device(device, idle), rng.within(0..=30_000)));
+        self.runs.push(run);
+    }
+
+    /// Lets a browser's app work without a relay, or gives its relay another address. A copy is offered only to the address that it
+    /// has synced with, so no relay may lose data.
+    fn add_addresses(&mut self) {
+        let added = self.runs.iter().flatten().map(|it| it.0);
+        let has_loss = self.steps.iter().map(|it| it.op).chain(added).any(|op| {
+            use RelayEvent::{Restore, RestoreDocuments, Wipe};
+            matches!(op, Op::Relay(_, Restore | RestoreDocuments | Wipe))
+        });
+        let has_tabs = self.setup.devices.iter().any(|it| it.tab_of.is_some());
+        let Some(device) = self.browser().filter(|_| !has_loss && !has_tabs) else {
+            return;
+        };
+        let (rng, note) = (self.rng, self.rng.below(self.notes));
+        let event = |event| (Op::Device(device, event), self.pause());
+        let first = rng.pick(&[DeviceEvent::NoRelay, DeviceEvent::Offline(5_000)]);
+        let usage = rng.pick(&[Use::Write(0), Use::Update]);
+        let before = vec![event(first), (Op::Note(device, note, usage), self.pause())];
+        let after = vec![event(DeviceEvent::NewAddress)];
+        if rng.one_in(2) {
+            self.runs.push([before, after].concat());
+        } else {
+            self.runs.extend([before, after]);
+        }
     }
 
     /// Reloads and caches pages, often right after an edit.

@@ -134,6 +134,9 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
     let device_events = [
         DeviceEvent::SwitchUser,
         DeviceEvent::Wipe(second),
+        DeviceEvent::Idle(second),
+        DeviceEvent::NoRelay,
+        DeviceEvent::NewAddress,
         DeviceEvent::Reload,
         DeviceEvent::ReopenWorkspace,
         DeviceEvent::RotateKey,

@@ -209,6 +209,15 @@ impl World {
                 device.show_page();
                 device.with(Shell::reopen_workspace);
             }
+            DeviceEvent::Idle(ms) => {
+                device.show_page();
+                device.close_everything(now + ms);
+                self.monitor.interrupted(index);
+            }
+            DeviceEvent::NoRelay | DeviceEvent::NewAddress => {
+                self.leave_page(index, None);
+                self.devices[index].set_relay(event == DeviceEvent::NewAddress);
+            }
             DeviceEvent::Reload => self.leave_page(index, None),
             DeviceEvent::Cached(ms) => self.leave_page(index, Some(ms)),
             DeviceEvent::Offline(ms) | DeviceEvent::SilentlyOffline(ms) => {
@@ -329,6 +338,9 @@ impl World {
             let own = self.devices[index].host.newest_key;
             if self.devices.iter().any(|it| it.host.newest_key > own) {
                 self.apply(Op::Device(index, DeviceEvent::LearnKeys), ' ');
+            }
+            if !self.devices[index].host.has_relay {
+                self.apply(Op::Device(index, DeviceEvent::NewAddress), ' ');
             }
             if self.devices[index].host.is_guest {
                 self.apply(Op::Device(index, DeviceEvent::SwitchUser), ' ');

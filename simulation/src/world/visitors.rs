@@ -17,8 +17,8 @@ impl World {
         let Some(link) = self.dial(End::Visitor(index), relay) else {
             return;
         };
-        let mut visitor = Visitor::new((user, name, letter), (relay, link), visit, self.rng.fork());
-        visitor.start(self.now);
+        let (visit, rng) = ((visit, self.now), self.rng.fork());
+        let visitor = Visitor::start((user, name, letter), (relay, link), visit, rng);
         self.visitors.push(visitor);
         self.after_visitor(index);
     }

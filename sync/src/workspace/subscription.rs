@@ -187,6 +187,16 @@ impl Workspace {
         }
     }
 
+    /// Subscribes again if the relay has denied the right to, or with `all` also if it has accepted the subscription.
+    pub(super) fn relist(&mut self, all: bool) {
+        match self.phase {
+            Phase::Refused(code) if code != ErrorCode::Forbidden => {}
+            Phase::Refused(_) => self.reset(None),
+            _ if all => self.reset(None),
+            _ => {}
+        }
+    }
+
     /// Sends the subscription request and starts the downloads, if they are due. `link` is the link to the relay, or `None`
     /// if no relay is connected or the link is congested or paused.
     pub(super) fn advance(

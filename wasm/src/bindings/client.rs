@@ -17,6 +17,7 @@ use crate::net::socket;
 use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
 use crate::platform::host;
+use crate::runtime::client::restarts::INHERIT_VAULTS;
 use crate::runtime::client::{registry, Client};
 use crate::runtime::shell::host::UPLOAD_LISTENER;
 use crate::runtime::status;
@@ -58,6 +59,14 @@ pub fn on_upload(listener: Function) {
             &has_lost_data.into(),
             &files,
         );
+    })));
+}
+
+/// Calls `inherit` with a client that uploads what another has left, and with that other one.
+#[wasm_bindgen(js_name = onRestart)]
+pub fn on_restart(inherit: Function) {
+    INHERIT_VAULTS.set(Some(Box::new(move |client, previous| {
+        let _ = inherit.call2(&JsValue::UNDEFINED, &RawClient::of(client), previous);
     })));
 }
 
@@ -190,6 +199,12 @@ impl RawClient {
             }
             Ok(names.into())
         }))
+    }
+
+    /// Reports that attachments stay unsent because no relay can be reached.
+    #[wasm_bindgen(js_name = noteUnsentFiles)]
+    pub fn note_unsent_files(&self) {
+        self.running().inspect(|it| it.note_unsent_files());
     }
 
     /// Keeps the client running without open documents, until [`Self::release`].

@@ -1,5 +1,6 @@
 //! `list`, `unsent`, `destroy` and `wipe`: the calls that work on a device's storage without an open document.
 
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_sync::DocumentName;
 use js_sys::Promise;
 use wasm_bindgen::prelude::*;
@@ -83,6 +84,7 @@ pub fn list_unsent(setup: JsValue) -> Promise {
         let setup = Selection::read(&setup)?.setup;
         let clients = || registry::clients_of(&setup.database);
         for client in clients() {
+            client.documents().iter().for_each(|it| it.commit());
             client.store_acks();
             if let Some(store) = client.store() {
                 store.commit_now();
@@ -125,6 +127,7 @@ async fn unconfirmed(
     user: Option<&str>,
 ) -> Result<Vec<DocumentName>, Failure> {
     let mut names = comparison::pending(database, user).await?;
+    names.append(&mut comparison::local_changes(database, user).await?);
     let old = first_release::unsent(database, user).await?;
     names.extend(old.into_iter().map(|copy| copy.name));
     // While storage fails, only the running clients know what a relay has lost.

@@ -13,7 +13,7 @@ use wasm_bindgen::prelude::*;
 use crate::bindings::client::configured_client;
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host, memory, shared_buffer};
-use crate::runtime::client::{removal, tokens};
+use crate::runtime::client::{registry, removal, tokens};
 use crate::runtime::document::events::KeystrokeChange;
 use crate::runtime::document::handles::{kind, number, Handle};
 use crate::runtime::document::sink::Sink;
@@ -395,10 +395,10 @@ impl RawDocument {
         self.0.changed_status().unwrap_or_default()
     }
 
-    /// Disconnects from the relays or reconnects, for all documents of this client.
+    /// Disconnects from the relays or reconnects, for all documents of this account.
     #[wasm_bindgen(js_name = setOffline)]
     pub fn set_offline(&self, off: bool) {
-        self.0.client.set_offline(off);
+        registry::set_offline(&self.0.client, off);
     }
 
     /// Replaces the token for all documents of this client. With `if_newer`, a token that expires no later than the
@@ -448,6 +448,25 @@ impl RawDocument {
             document.close().await?;
             Ok(JsValue::UNDEFINED)
         })
+    }
+
+    /// Frees the content of a closed document, and returns it for [`Self::unpark`]. Only the version and the status stay readable.
+    pub fn park(&self) -> Option<Vec<u8>> {
+        self.0.park()
+    }
+
+    /// Undoes [`Self::park`].
+    ///
+    /// # Errors
+    /// `INTERNAL` if the bytes are not the result of that call.
+    pub fn unpark(&self, saved: &[u8]) -> Result<(), Failure> {
+        self.0.unpark(saved)
+    }
+
+    /// Frees a handle that JavaScript no longer has.
+    #[wasm_bindgen(js_name = releaseHandle)]
+    pub fn release_handle(&self, handle: Handle) {
+        self.0.handles.borrow_mut().release(handle);
     }
 
     /// Publishes this tab's presence state, or withdraws it with `undefined`.

@@ -60,9 +60,11 @@ impl RawDocument {
     }
 }
 
+#[wasm_bindgen]
 impl RawDocument {
-    /// Whether this container is visible in its parent, and the TypeScript wrapper may have cached a snapshot that includes it.
-    pub(crate) fn is_in_snapshot(&self, handle: Handle) -> bool {
+    /// Whether a nested container is visible in its parent.
+    #[wasm_bindgen(js_name = isInParent)]
+    pub fn is_in_parent(&self, handle: Handle) -> bool {
         let handles = self.0.handles.borrow();
         let (Ok(path), Ok(parent)) = (handles.path(handle), handles.parent(handle)) else {
             return false;
@@ -70,9 +72,6 @@ impl RawDocument {
         let (Ok(around), Some(step)) = (handles.path(parent), path.segments().last()) else {
             return false;
         };
-        if !handles.is_taken(around) {
-            return false;
-        }
         let doc = self.0.doc.borrow();
         let node = doc.at(around);
         let item = match (&step.key, around.kind()) {
@@ -84,6 +83,15 @@ impl RawDocument {
             }
         };
         matches!(item, Some(ItemRef::Container(_, kind)) if kind == step.kind)
+    }
+}
+
+impl RawDocument {
+    /// Whether this container is visible in its parent, and the TypeScript wrapper may have cached a snapshot that includes it.
+    pub(crate) fn is_in_snapshot(&self, handle: Handle) -> bool {
+        let handles = self.0.handles.borrow();
+        let around = handles.parent(handle).and_then(|it| handles.path(it));
+        around.is_ok_and(|it| handles.is_taken(it)) && self.is_in_parent(handle)
     }
 
     /// Writes the segments of a text to the shared buffer.

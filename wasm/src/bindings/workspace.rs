@@ -15,7 +15,7 @@ use crate::bindings::client::configured_client;
 use crate::bindings::document::{document_name, RawDocument};
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host};
-use crate::runtime::client::{tokens, Client};
+use crate::runtime::client::{registry, tokens, Client};
 use crate::runtime::status;
 use crate::runtime::workspace::editor::{BulkEditor, RawEditor};
 use crate::runtime::workspace::{Index, Workspace, WorkspaceSink};
@@ -357,13 +357,13 @@ impl RawWorkspace {
     /// Disconnects the client from its relays, or reconnects it.
     #[wasm_bindgen(js_name = setOffline)]
     pub fn set_offline(&self, off: bool) {
-        self.0.client.set_offline(off);
+        registry::set_offline(&self.0.client, off);
     }
 
     /// Resolves to whether a function of the app may be waiting for a [`Self::finish`] that begins now.
     #[wasm_bindgen(js_name = blocksFunction)]
     pub fn blocks_function(&self) -> Promise {
-        let answer = self.0.clone().blocks_function();
+        let answer = self.0 .0.clone().blocks_function();
         host::promise(async move { Ok(answer.await.into()) })
     }
 

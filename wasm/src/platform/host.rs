@@ -137,6 +137,14 @@ impl Timer {
             .replace(self.callback.borrow().as_ref().map(set));
     }
 
+    /// Lets a Node process exit before the callback that is scheduled now.
+    pub(crate) fn unref(&self) {
+        let handle = self.handle.borrow().clone().unwrap_or_default();
+        if let Some(unref) = member(&handle, "unref").dyn_ref::<Function>() {
+            let _ = unref.call0(&handle);
+        }
+    }
+
     pub(crate) fn cancel(&self) {
         self.try_cancel();
     }

@@ -14,6 +14,7 @@ pub(crate) mod links;
 pub(crate) mod page_lifecycle;
 pub(crate) mod registry;
 pub(crate) mod removal;
+pub(crate) mod restarts;
 pub(crate) mod siblings;
 pub(crate) mod stashing;
 pub(crate) mod tokens;

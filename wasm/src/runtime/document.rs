@@ -10,6 +10,7 @@ pub(crate) mod journal;
 pub(crate) mod merging;
 mod moves;
 pub(crate) mod observation;
+mod parking;
 mod restore;
 mod savepoint;
 pub(crate) mod sink;
@@ -480,15 +481,16 @@ impl Document {
             written.note(&delta);
             !written.is_empty()
         });
+        if has_hashes {
+            // The transaction that queues a file must come before the one that stores its reference.
+            self.tell(Event::Hashes);
+        }
         if !self.is_draft() {
             early_changes::send_early(&self.client, &self.name, self.format, &delta);
         }
         self.submit_local(delta);
         if self.client.is_suspended() {
             self.hand_over_to_tabs();
-        }
-        if has_hashes {
-            self.tell(Event::Status);
         }
     }
 

@@ -24,6 +24,8 @@ extern "C" {
     fn write(this: &Bridge, operations: Array, expected: Array, fence: JsValue) -> Promise;
     #[wasm_bindgen(method)]
     fn update(this: &Bridge, ranges: Array, change: JsValue) -> Promise;
+    #[wasm_bindgen(method, js_name = keepLock)]
+    fn keep_lock(this: &Bridge, name: &str) -> Promise;
     #[wasm_bindgen(method)]
     fn close(this: &Bridge);
     #[wasm_bindgen(method, getter)]
@@ -49,6 +51,12 @@ impl Adapter {
     /// An object with the `request` method of `navigator.locks`.
     pub(crate) fn lock_manager(&self) -> JsValue {
         (*self.0).clone()
+    }
+
+    /// Keeps all later connections from a lock. Returns whether the adapter has done so.
+    pub(crate) async fn keep_lock(&self, name: &str) -> bool {
+        let answer = JsFuture::from(self.0.keep_lock(name)).await;
+        answer.is_ok_and(|it| it.is_truthy())
     }
 
     pub(crate) async fn read(

@@ -4,6 +4,7 @@
 //! its *origin*, the relays that it was last synced with, and is offered to no other relay.
 
 use driftwood_client_core::account::Destination;
+use driftwood_client_core::driver::{has_local_changes, marks_empty_copy};
 use driftwood_client_core::ComparisonState;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{ReplicaId, VersionVector};
@@ -114,7 +115,8 @@ pub(crate) async fn copies(
     }
     for (key, value) in read_section(database, ORIGINS, owner).await? {
         let origin = outbox_entry::decode(&value);
-        if let Ok(name) = DocumentName::new(&part(&key, 1)) {
+        let is_origin = !origin.as_ref().is_some_and(marks_empty_copy);
+        if let (true, Ok(name)) = (is_origin, DocumentName::new(&part(&key, 1))) {
             belongs.insert(name, origin.is_some_and(|it| it.is_for(connection)));
         }
     }
@@ -136,6 +138,33 @@ async fn purged(database: &Database, owner: Option<&str>) -> Result<Vec<Document
             entry.set_stored(&any_version);
             if entry.state() == DocumentState::Purged {
                 names.push(entry.name().clone());
+            }
+        }
+    }
+    Ok(names)
+}
+
+/// The copies with changes that were made without a relay.
+pub(crate) async fn local_changes(
+    database: &Database,
+    user: Option<&str>,
+) -> Result<Vec<DocumentName>, Failure> {
+    let mut names = Vec::new();
+    for owner in layout::visible_to(user) {
+        // A copy gets its origin together with its first acknowledgement, so the origins are read last.
+        let documents = read_section(database, DOCUMENTS, owner).await?;
+        let mut origins = SortedMap::new();
+        for (key, value) in read_section(database, ORIGINS, owner).await? {
+            if let Ok(name) = DocumentName::new(&part(&key, 1)) {
+                origins.insert(name, outbox_entry::decode(&value));
+            }
+        }
+        for (key, value) in documents {
+            let acks = Metadata::decode(bytes_of(&value).as_deref()).unwrap_or_default();
+            let name = DocumentName::new(&part(&key, 1)).ok();
+            let origin = name.as_ref().and_then(|it| origins.get(it)?.as_ref());
+            if has_local_changes(origin, &acks.0) {
+                names.extend(name);
             }
         }
     }

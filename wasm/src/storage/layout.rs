@@ -473,7 +473,17 @@ pub(crate) async fn unsent_attachments(
     database: &Database,
     user: Option<&str>,
 ) -> Result<Vec<String>, Failure> {
-    names_in(ATTACHMENT_OUTBOX, database, user).await
+    let mut names = names_in(ATTACHMENT_OUTBOX, database, user).await?;
+    // A file that was attached without a relay has no outbox entry.
+    for owner in visible_to(user) {
+        for (key, file) in read_section(database, ATTACHMENTS, owner).await? {
+            let is_local = host::member(&file, "state") == "local";
+            if is_local || host::member(&file, "isWanted").is_truthy() {
+                names.push(part(&key, 1));
+            }
+        }
+    }
+    Ok(names)
 }
 
 /// As [`list`], for the documents that have a snapshot from before their expiry. Names may repeat.

@@ -41,11 +41,12 @@ pub(crate) async fn lease(database: &Database, wanted: Option<ReplicaId>) -> Lea
 /// When the pool cannot be written.
 pub(crate) async fn retire(database: &Database, replica: ReplicaId) -> Result<(), Failure> {
     database.reconnect(0.0).await?;
-    database
-        .write(&[(key(database, replica), None)], &[])?
-        .complete()
-        .await
-        .map(drop)
+    let queued = database.write(&[(key(database, replica), None)], &[])?;
+    match (queued.complete().await, database) {
+        // A full disk may have no room even for a deletion.
+        (Err(_), Database::Adapter(it)) if it.keep_lock(&lock_name(replica)).await => Ok(()),
+        (result, _) => result.map(drop),
+    }
 }
 
 /// Retires an ID without IndexedDB, which may be hanging. Returns whether changes may now be sent unstored.

@@ -216,6 +216,12 @@ export class DocumentAttachments {
     await this.#tracker.saved(level);
   }
 
+  /** Queues the files of the references that were just written. It is called from inside the module. */
+  review(): void {
+    if (!this.#isDestroyed) this.#tracker.review(false);
+    this.host.statusChanged();
+  }
+
   /** Reacts to a change of the document's status. */
   update(): void {
     this.#link.update();
@@ -241,6 +247,7 @@ export class DocumentAttachments {
     this.update();
     if (observers.get(this.host.name) === this.#tracker) observers.delete(this.host.name);
     const info = guarded((raw) => raw.info(), client);
+    if (this.#tracker.hasPending && !isReachable(info)) client.noteUnsentFiles();
     if (this.#attaching.size > 0) {
       // They need the database to delete their partial files.
       client.retain();

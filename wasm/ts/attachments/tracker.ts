@@ -103,7 +103,7 @@ export class SaveTracker implements UploadObserver {
     const notes = due.map((id) => ({ ...id, document, owner }));
     if (info !== undefined) for (const note of notes) addCopyNote(info, note);
     void this.#write(async () => {
-      for (const note of notes) await this.uploader.want(this.store, note, info!);
+      await Promise.all(notes.map((note) => this.uploader.want(this.store, note, info!)));
       if (lacking.length > 0) await this.store.copyFromOthers(lacking);
     }).then(() => {
       this.#carried -= due.length;

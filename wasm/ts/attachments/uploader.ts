@@ -88,6 +88,10 @@ export function ownerOfClient(info: ClientInfo | undefined): Owner {
   return info?.namespace === undefined ? info?.user : undefined;
 }
 
+function sharesRelay(relays: readonly string[], info: ClientInfo | undefined): boolean {
+  return relays.some((relay) => info?.relays.includes(relay));
+}
+
 const uploaders = new WeakMap<RawClient, Uploader>();
 
 /** The client must be running. */
@@ -169,11 +173,14 @@ export class Uploader {
     this.requeuing = requeuing;
   }
 
-  /** Queues the file of a copied reference, which ends the need for its note. */
+  /** Queues the file of a copied reference, which ends the need for its note. Its transaction begins during this call. */
   async want(store: AttachmentStore, note: CopyNote, info: ClientInfo): Promise<void> {
-    if (await this.#isMisplaced(store, note.sha256))
+    await store.want(note, destinationOf(info));
+    if (await this.#isMisplaced(store, note.sha256)) {
+      await store.delete((file, sha256) => sha256 === note.sha256 && !isComplete(file));
+      await store.abandon(note.sha256, () => true);
       this.warn(store.document, plainFileError(store.document, note.sha256));
-    else await store.want(note, destinationOf(info));
+    }
     removeCopyNote(info, note);
   }
 
@@ -202,6 +209,23 @@ export class Uploader {
       const store = opened ?? new AttachmentStore(this.table, note.document, () => note.owner);
       await this.want(store, note, info);
       await store.copyFromOthers([note]);
+    }
+  }
+
+  /** Queues the unsent files that were attached without a relay or with another one, if a workspace `covers` their document. */
+  async queueEarlier(covers: (document: string) => boolean): Promise<void> {
+    const info = this.client.info();
+    if (!info?.relays.length) return;
+    // A guest's copy can move to the user meanwhile, so the user's files are read last.
+    for (const owner of new Set([undefined, ownerOfClient(info)])) {
+      const files = (await readFiles(this.table, owner, isUnsent)).filter(({ document }) => covers(document));
+      if (files.length === 0) continue;
+      const entries = (await readOutbox(this.table, [owner])).filter(({ relays }) => sharesRelay(relays, info));
+      const queued = new Set(entries.map(({ document, sha256 }) => sha256 + document));
+      const missing = files.filter(({ document, sha256 }) => !queued.has(sha256 + document));
+      for (const { document, sha256 } of missing)
+        await new AttachmentStore(this.table, document, () => owner).enqueue(sha256, destinationOf(info));
+      if (missing.length > 0) await this.#listUnsent(false);
     }
   }
 
@@ -402,8 +426,7 @@ export class Uploader {
     const info = this.client.info();
     const own = entries.filter(
       ({ owner, user, relays }) =>
-        [owner, user].every((who) => who === undefined || who === info?.user) &&
-        relays.some((relay) => info?.relays.includes(relay)),
+        [owner, user].every((who) => who === undefined || who === info?.user) && sharesRelay(relays, info),
     );
     const owners = new Map(own.map(({ document, sha256, owner }) => [sha256 + document, owner] as const).reverse());
     const grants = info && destinationOf(info).grants;
@@ -508,6 +531,7 @@ export class Uploader {
   #ended({ document, sha256, store }: Upload, ending: number): void {
     this.#uploads.delete(sha256 + document);
     this.#advanced.notify();
+    if (ending === INTERRUPTED) this.client.noteUnsentFiles();
     this.#inBackground(async () => {
       const observer = this.observers.get(document);
       if (ending === DONE) await observer?.refresh();

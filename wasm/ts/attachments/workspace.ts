@@ -22,6 +22,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   /** Whether every transfer has ended. */
   isSettled = true;
   #refusals: FilesOutcome[2] = [];
+  #hasEarlierFiles = false;
 
   constructor(
     private readonly raw: RawWorkspace,
@@ -38,8 +39,15 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     return { refusals, unsent: [...new Set([...outcome.unsent, ...this.unsent])] };
   }
 
-  /** Reads which files are unsent, also those of other tabs. */
+  /** Reads which files are unsent, also those of other tabs. The first call looks for earlier ones too. */
   refresh(): Promise<void> {
+    if (!this.#hasEarlierFiles) {
+      this.#hasEarlierFiles = true;
+      // The workspace reports a storage that fails, and its recovery calls this again.
+      this.#uploader
+        .whileBusy(() => this.#uploader.queueEarlier((document) => this.raw.covers(document)))
+        .catch(() => (this.#hasEarlierFiles = false));
+    }
     return this.#uploader.observeOutbox();
   }
 

@@ -1,6 +1,6 @@
 /** Gives a vault's current keys to the connections that use it. */
 import type { Cipher, RawClient } from "../core.js";
-import { keyedHashes, type VaultSupport } from "../encryption-hooks.js";
+import { keyedHashes, latestVaults, type VaultSupport } from "../encryption-hooks.js";
 import { guarded } from "../load.js";
 import type { Keyring } from "./keyring.js";
 import { coordinate } from "./rotations.js";
@@ -14,8 +14,7 @@ const NO_KEYS: Cipher = {
   open: () => undefined,
 };
 
-/** The latest vault for each scope of a connection. */
-const latest = new WeakMap<RawClient, Map<string, VaultConnections>>();
+const latest = latestVaults as WeakMap<RawClient, Map<string, VaultConnections>>;
 
 export class VaultConnections implements VaultSupport {
   readonly #scope: string;

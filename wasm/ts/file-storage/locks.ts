@@ -5,12 +5,12 @@
  * and withdraws otherwise. Of two contenders, at least the later one sees the other. Beacon IDs are never reused, so any process
  * can safely delete the claims of a beacon that has ended.
  */
-import { readdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Beacon } from "./beacon.js";
-import { FILE_MODE } from "./files.js";
+import { FILE_MODE, syncFolder } from "./files.js";
 
 const POLL_MS = 4;
 const WAIT_MS_MAX = 30_000;
@@ -50,11 +50,21 @@ export class FolderLocks {
     this.#claim(name);
     let isHeld = false;
     try {
-      isHeld = (await this.#countRivals(name)) === 0;
+      isHeld = (await this.#countRivals(name)) === 0 && !existsSync(this.#keptPath(name));
     } finally {
       if (!isHeld) this.#withdraw(name);
     }
     return isHeld ? () => this.#withdraw(name) : undefined;
+  }
+
+  /** Holds a lock for ever. An empty file needs no free block. */
+  async keep(name: string): Promise<void> {
+    writeFileSync(this.#keptPath(name), "", { mode: FILE_MODE });
+    await syncFolder(this.folder);
+  }
+
+  #keptPath(name: string): string {
+    return join(this.folder, `${name}.kept`);
   }
 
   /** Runs `task` under the folder's transaction lock. */

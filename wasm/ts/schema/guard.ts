@@ -136,7 +136,10 @@ export class Guard {
     });
   }
 
-  /** Runs the callback of an outermost transaction. If it throws, its writes are checked too, but its own error is passed on. */
+  /**
+   * Runs the callback of an outermost transaction. If it ends with a refusal of the schema, all of its writes are rolled back. After
+   * another error they are checked, and that error is passed on.
+   */
   transact<T>(callback: () => T): T {
     let result: T;
     transactingGuards.push(this);
@@ -144,7 +147,7 @@ export class Guard {
       result = callback();
     } catch (error) {
       try {
-        this.checkpoint();
+        this.checkpoint(error instanceof DriftwoodError && error.code === "INVALID_EDIT" ? error : undefined);
       } catch {
         // The writes have been rolled back.
       }
@@ -157,11 +160,12 @@ export class Guard {
   }
 
   /** Accepts the transaction's writes so far, or rolls them back and throws. Call it before they can leave the document. */
-  checkpoint(): void {
+  checkpoint(refusal?: DriftwoodError): void {
     const pending = this.#pending;
     if (pending === undefined) return;
     this.#pending = undefined;
     try {
+      if (refusal !== undefined) throw refusal;
       this.#checkResult(pending);
     } catch (error) {
       // If the writes have been committed, they stay and the review reports them.

@@ -82,6 +82,13 @@ export class Bridge {
     });
   }
 
+  keepLock(name: string): Promise<boolean> {
+    return this.#enqueue(async () => {
+      await this.#connection!.keepLock?.(name);
+      return this.#connection!.keepLock !== undefined;
+    });
+  }
+
   #transact(run: (reader: StorageReader) => Promise<StorageChanges>): Promise<void> {
     return this.#enqueue(() => this.#connection!.transact(run));
   }

@@ -21,6 +21,11 @@ export interface StorageConnection {
    * A lock also ends with its connection or process. It must never expire earlier, because locks guard replica IDs.
    */
   tryLock(name: string): Promise<(() => void | Promise<void>) | undefined>;
+  /**
+   * Makes every later `tryLock(name)` fail, also after a crash. It is called when the store has no room even for a deletion, and lets
+   * edits reach the relay meanwhile. Omit it if deletions always succeed.
+   */
+  keepLock?(name: string): Promise<void>;
   close(): Promise<void>;
   /**
    * A value that changes whenever the data was copied or restored from a backup, and otherwise stays the same.

@@ -6,7 +6,7 @@ import type { UpdateResult } from "./types.js";
 export interface Reservation {
   update(edit: (document: Doc, name: string) => unknown): Promise<UpdateResult>;
   delete(name: string): Promise<unknown>;
-  restore(name: string): Promise<unknown>;
+  restore(name: string): Promise<void>;
   end(): void;
 }
 

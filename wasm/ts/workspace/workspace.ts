@@ -181,13 +181,18 @@ function facade<S, T>(
     }
   };
   const run = (name: string, action: WorkspaceAction, reserved?: RawCall): Promise<boolean> =>
-    inTurn(name, "write", async () => {
-      const hasChanged = await guardedAsync(() => raw.run(name, action));
-      if (action === "discard") await publisher.attachments?.discarded(name);
-      if (action === "recover" && hasChanged) await publisher.attachments?.recovered(name);
-      publisher.publish();
-      return hasChanged;
-    }, reserved);
+    inTurn(
+      name,
+      "write",
+      async () => {
+        const hasChanged = await guardedAsync(() => raw.run(name, action));
+        if (action === "discard") await publisher.attachments?.discarded(name);
+        if (action === "recover" && hasChanged) await publisher.attachments?.recovered(name);
+        publisher.publish();
+        return hasChanged;
+      },
+      reserved,
+    );
   /** Downloads a document if the use needs that. The driver decides, and rejects if the use must not proceed. */
   const prepare = async (name: string, purpose: "open" | "read" | "edit" | "create"): Promise<void> => {
     const wasDeleted = catalog.deleted.has(name);
@@ -242,7 +247,7 @@ function facade<S, T>(
       update: (edit) => update({ ...updateHost, call: () => editing }, edited, edit).finally(() => publisher.publish()),
       delete: (name) => run(name, "delete", deleting.get(name)),
       // A turn could come after that of a reservation which waits for this one.
-      restore: (name) => run(name, "restore", updateHost.call([])),
+      restore: async (name) => void (await run(name, "restore", updateHost.call([]))),
       end() {
         for (const call of [editing, ...deleting.values(), whole]) callBack(() => call.end());
       },

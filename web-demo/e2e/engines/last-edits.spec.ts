@@ -18,32 +18,36 @@ const moments: Record<string, Action<string, unknown>> = {
 const copies = (tab: Tab): Promise<[string, string][]> =>
   tab.run(() => Object.entries<string>(localStorage).filter(([key]) => key.startsWith("driftwood")));
 
-/** Leaves `text` where only the copy in `localStorage` has it: a transaction blocks the database until the page is gone. */
+/** Appends text that IndexedDB does not store until the page is gone, because a transaction blocks the database. */
+const appendUnstored: Action<readonly [database: string, text: string], Promise<void>> = async (
+  { append },
+  [database, text],
+) => {
+  await new Promise<void>((resolve) => {
+    const request = indexedDB.open(database);
+    request.onsuccess = () => {
+      const records = request.result.transaction("records", "readwrite").objectStore("records");
+      const hold = (): void => {
+        records.get(0).onsuccess = () => {
+          resolve();
+          hold();
+        };
+      };
+      hold();
+    };
+  });
+  // Chromium would still commit a transaction that waits behind the blocked one.
+  IDBTransaction.prototype.commit = () => undefined;
+  append(text);
+};
+
+/** Leaves `text` where only the copy in `localStorage` has it. */
 async function reloadWithUnstoredEdit(tab: Tab, options: OpenOptions, text = SECRET): Promise<void> {
   await tab.read("note", options);
   await tab.write("stored, ");
   const before = await copies(tab);
-  await tab.reload(
-    async ({ append }, [database, text]) => {
-      await new Promise<void>((resolve) => {
-        const request = indexedDB.open(database);
-        request.onsuccess = () => {
-          const records = request.result.transaction("records", "readwrite").objectStore("records");
-          const hold = (): void => {
-            records.get(0).onsuccess = () => {
-              resolve();
-              hold();
-            };
-          };
-          hold();
-        };
-      });
-      // Chromium would still commit a transaction that waits behind the blocked one.
-      IDBTransaction.prototype.commit = () => undefined;
-      append(text);
-    },
-    [options.namespace === undefined ? "driftwood" : `driftwood:${options.namespace}`, text] as const,
-  );
+  const database = options.namespace === undefined ? "driftwood" : `driftwood:${options.namespace}`;
+  await tab.reload(appendUnstored, [database, text] as const);
   if (text === SECRET) expect(await copies(tab), "the edit has a copy").not.toEqual(before);
 }
 
@@ -68,6 +72,20 @@ test("an edit in pagehide survives window.close()", { tag: "@webkit" }, async ({
   await next.open("note");
   // The closed page may still be unloading.
   await expect.poll(next.text).toBe("ab");
+});
+
+test("an edit survives if the hidden page ends without pagehide", async ({ tab }) => {
+  await tab.read("note");
+  await tab.run(appendUnstored, ["driftwood", SECRET] as const);
+  await tab.run(() => {
+    addEventListener("pagehide", (event) => event.stopImmediatePropagation(), { capture: true });
+    Object.defineProperty(document, "hidden", { value: true });
+    document.dispatchEvent(new Event("visibilitychange", { bubbles: true }));
+  });
+  expect(await copies(tab)).not.toEqual([]);
+  await tab.reload();
+  expect(await tab.read("note")).toBe(SECRET);
+  await expect.poll(() => copies(tab)).toEqual([]);
 });
 
 test("the copy is removed once the next page has stored it", async ({ tab }) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use driftwood_crdt::Doc;
 use driftwood_sync::deletion::Content as Kept;
-use driftwood_sync::{expiry, DocumentName, ErrorCode, Time};
+use driftwood_sync::{expiry, DocumentName, ErrorCode, Liveness, Time};
 
 use super::Workspace;
 use crate::driver::io::{Content as _, Shell};
@@ -109,6 +109,10 @@ impl<S: Shell> Workspace<S> {
             && self.client.document(name).is_some_and(lacks_copy)
     }
 
+    fn is_read_only(&self, name: &DocumentName) -> bool {
+        self.client.core().is_read_only(&self.prefix, name)
+    }
+
     fn is_unknown_name(&self, name: &DocumentName) -> bool {
         self.client.core().knowledge(&self.prefix, name) == Knowledge::Unknown
     }
@@ -205,7 +209,11 @@ impl<S: Shell> Workspace<S> {
         let wait = match task {
             Task::Store | Task::Create | Task::Upload => None,
             Task::Exchange => Some(Deletion::after_download(name.clone())),
-            Task::Mark(action, _) => Some(Deletion::new(name.clone(), action, &document.version())),
+            Task::Mark(action, _) => {
+                let wait = Deletion::new(name.clone(), action, &document.version());
+                // The relay may grant more than the listing shows.
+                Some(wait.preferring_sync(self.is_read_only(name)))
+            }
             Task::Prepare(purpose) => self.wait_before(name, purpose),
             Task::Recover => Some(Deletion::after_sync(name.clone())),
         };
@@ -221,7 +229,7 @@ impl<S: Shell> Workspace<S> {
                 return Ok(None);
             }
             if matches!(task, Task::Mark(..) | Task::Recover) {
-                if self.client.core().is_read_only(&self.prefix, name) {
+                if self.is_read_only(name) {
                     return Err(Error::Forbidden(name.clone()).into());
                 }
                 has_changed = document.edit(task, copy)?;
@@ -294,7 +302,13 @@ impl<S: Shell> Workspace<S> {
             let may_connect =
                 retry.is_some() || client.may_reach_relay() && !(is_late && is_ready_offline);
             let readiness = client.core().readiness(wait, may_connect);
+            // The answer to a new token may be on its way.
+            let awaits_rights = !is_brief
+                && may_connect
+                && self.is_read_only(name)
+                && client.liveness() != Liveness::Confirmed;
             match readiness {
+                Readiness::Ready if awaits_rights => {}
                 Readiness::Ready => return Ok(()),
                 Readiness::Waiting => {}
                 Readiness::Failed(error) => return Err(error.into()),

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, Ref, RefCell};
 use std::ops::Deref;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use driftwood_client_core::driver::io::{self, Event, MakeChange, Stage, Write as DriverWrite};
@@ -226,6 +227,10 @@ impl io::Content<Client> for Content {
             io::Storage::commit(&*self.client);
         }
         0
+    }
+
+    fn is_entry_queued(&self, key: &Rc<str>) -> bool {
+        self.client.host().disk.has_queued_entry(key)
     }
 
     async fn read_expired(&self) -> Result<Option<Doc>, Failure> {

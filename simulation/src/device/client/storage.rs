@@ -111,7 +111,7 @@ impl Client {
         let batches = batches.filter_map(|it| Some((it.batch?.1, it.destination)));
         io::StoredCopy {
             owner,
-            exists: stored.is_some(),
+            exists: stored.is_some_and(|it| it.salt.is_some() || !it.version.is_empty()),
             metadata,
             receipt: copy.receipt,
             bytes: copy.bytes(),
@@ -145,6 +145,10 @@ impl io::Storage for Client {
         }
         self.is_storage_open.set(true);
         Ok(())
+    }
+
+    fn close_storage(&self) {
+        self.is_storage_open.set(false);
     }
 
     fn commit(&self) {
@@ -225,6 +229,11 @@ impl io::Storage for Client {
             is_damaged: false,
             is_plain: true,
         })
+    }
+
+    fn remember_user(&self, _: &str) -> impl Future<Output = bool> + 'static {
+        let host = self.host();
+        std::future::ready(host.disk.fault(host.now).is_none())
     }
 
     async fn read_outbox(&self, user: Owner) -> Result<Vec<OutboxRow>, Failure> {
@@ -313,9 +322,19 @@ impl io::Storage for Client {
         }
     }
 
-    /// Deleting an entry needs no room, and a browser marks the ID outside a database that fails.
+    /// Deleting an entry needs no room.
     async fn retire(&self, replica: ReplicaId) -> bool {
-        self.host().disk.pool.retain(|it| it.1 != replica);
-        true
+        let mut host = self.host();
+        let succeeds = self.profile == Profile::Native || !host.disk.is_broken(host.now);
+        host.disk.pool.retain(|it| it.1 != replica || !succeeds);
+        succeeds
+    }
+
+    /// A browser marks the ID outside a database that fails.
+    fn retire_without_storage(&self, replica: ReplicaId, _: &Failure) -> bool {
+        let mut host = self.host();
+        let is_broken = host.disk.is_broken(host.now);
+        host.disk.pool.retain(|it| it.1 != replica || !is_broken);
+        is_broken
     }
 }

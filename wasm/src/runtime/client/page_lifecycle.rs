@@ -1,4 +1,4 @@
-//! Handles `pagehide`, `pageshow` and network events.
+//! Handles the events of a hidden page, and those of the network.
 //!
 //! A page in the back/forward cache must hold no lock or connection, and WebKit takes its locks away.
 
@@ -26,6 +26,7 @@ pub(super) fn watch_page(client: &Client) -> Vec<Listener> {
                 resume(client);
             }
         }),
+        listen("visibilitychange", |client, _| stash_if_hidden(client)),
         listen("storage", stashing::on_storage_event),
         listen("offline", |client, _| {
             client
@@ -39,6 +40,17 @@ pub(super) fn watch_page(client: &Client) -> Vec<Listener> {
         }),
     ];
     listeners.into_iter().flatten().collect()
+}
+
+/// A phone may end a hidden page without `pagehide`. The replay removes the entry again once the changes are stored.
+fn stash_if_hidden(client: &Client) {
+    let is_hidden = host::member(&host::global("document"), "hidden").is_truthy();
+    if is_hidden && !client.is_suspended() {
+        client.documents().iter().for_each(|it| it.commit());
+        client.commit_unless_failing();
+        stashing::save(client);
+        stashing::resume(client);
+    }
 }
 
 pub(crate) fn suspend(client: &Client) {

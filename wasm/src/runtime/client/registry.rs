@@ -16,7 +16,9 @@ use crate::platform::host::{self, Clock, Timer};
 use crate::runtime::client::guards::Guards;
 use crate::runtime::client::inbox::Inbox;
 use crate::runtime::client::links::Links;
-use crate::runtime::client::{connections, page_lifecycle, siblings, stashing, tokens, Client};
+use crate::runtime::client::{
+    connections, page_lifecycle, restarts, siblings, stashing, tokens, Client,
+};
 use crate::setup::{has_adapter, Selection, Setup};
 use crate::storage::layout;
 
@@ -99,7 +101,7 @@ fn select(
             && own.relays == setup.relays
             && own.memory == setup.memory
             && own.scope == setup.scope;
-        if !shares_route || setup.isolated {
+        if !shares_route || setup.isolated || own.restart.or(setup.restart).is_some() {
             continue;
         }
         let lacks_login = own.lacks_login() || setup.lacks_login();
@@ -125,6 +127,7 @@ pub(crate) async fn find_or_start(
     let client = shared.unwrap_or_else(|| {
         let client = create(&selection.setup);
         if !selection.setup.isolated {
+            restarts::cancel(&|it| it.is_same_account(&selection.setup));
             CLIENTS.with_borrow_mut(|clients| clients.push(client.clone()));
         }
         client
@@ -173,12 +176,17 @@ async fn finish_erasures(client: Rc<Client>) {
     }
 }
 
-/// Forgets a client that has shut down.
-pub(crate) fn remove(client: &Client) {
+/// Forgets a client that has shut down, and plans the one that must follow it.
+pub(crate) fn remove(client: &Client, next: Option<Setup>) {
     CLIENTS.with_borrow_mut(|all| all.retain(|it| !std::ptr::eq(Rc::as_ptr(it), client)));
     client.listeners.borrow_mut().clear();
     siblings::leave(client);
-    if let Some((name, _)) = process().unsent_for(&client.setup.borrow()).first() {
+    if let Some(setup) = next {
+        restarts::plan(client, setup);
+    }
+    let setup = client.setup.borrow();
+    let unsent = process().unsent_for(&setup);
+    if let Some((name, _)) = unsent.first().filter(|_| setup.restart.is_none()) {
         // All documents are closed, so this warning cannot be an event and goes to the console.
         host::warn(&format!(
             "driftwood-sync: \"{name}\" was closed with unsent changes that exist only in memory; open it again and wait until it is saved"
@@ -191,6 +199,20 @@ pub(crate) fn clients_of(database: &str) -> Vec<Rc<Client>> {
     let mut clients = CLIENTS.with_borrow(Clone::clone);
     clients.retain(|client| client.setup.borrow().database == database);
     clients
+}
+
+fn same_account(setup: &Setup) -> Vec<Rc<Client>> {
+    let mut clients = CLIENTS.with_borrow(Clone::clone);
+    clients.retain(|it| it.setup.borrow().is_same_account(setup));
+    clients
+}
+
+/// Switches the connections of a client's account off or on.
+pub(crate) fn set_offline(client: &Client, is_offline: bool) {
+    let setup = client.setup.borrow().clone();
+    for client in same_account(&setup) {
+        client.set_offline(is_offline);
+    }
 }
 
 /// Makes every client check its connections.

@@ -5,7 +5,7 @@ use js_sys::Uint8Array;
 
 use crate::net::tabs::{self, Notice};
 use crate::platform::error::Failure;
-use crate::runtime::client::{encryption, key_history, registry, siblings};
+use crate::runtime::client::{encryption, key_history, registry, restarts, siblings};
 use crate::runtime::document::Document;
 use crate::setup::Setup;
 use crate::storage::record::Format;
@@ -26,6 +26,7 @@ async fn download(document: &Document) -> Result<Vec<u8>, Failure> {
             memory: true,
             isolated: true,
             awaits_login: false,
+            restart: None,
             ..client.setup.borrow().clone()
         };
         let client =
@@ -84,6 +85,9 @@ async fn replace(document: &Document) -> Result<(), Failure> {
 pub(crate) fn announce(database: &str, removal: &Removal) {
     registry::process().remove(database, removal);
     stash::remove(database, removal);
+    if removal.is_wipe() {
+        restarts::cancel(&|it| it.database == database);
+    }
     key_history::on_removal(database, removal);
     tabs::broadcast(database, &Notice::Removed(removal.clone()));
     for client in registry::clients_of(database) {

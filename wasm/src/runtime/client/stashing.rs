@@ -162,7 +162,7 @@ pub(crate) fn restore(document: &Document) {
     }
 }
 
-/// Leaves the client's own entry to be replayed like any other, because the page is shown again.
+/// Leaves the client's own entry to be replayed like any other, because the page goes on running.
 pub(super) fn resume(client: &Client) {
     client.stashed.take();
     take_over(client, Vec::new());

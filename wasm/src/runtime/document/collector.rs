@@ -52,6 +52,10 @@ impl Collector {
         self.start.iter().for_each(|it| it.set(START_DELAY_MS));
     }
 
+    pub(super) fn stop(&self) {
+        self.start.iter().for_each(Timer::cancel);
+    }
+
     /// Records that the app exchanges deltas itself. It cannot fetch missing tombstones, so without a relay none are collected.
     pub(crate) fn note_custom_transport(&self) {
         if !self.has_custom_transport.replace(true) {

@@ -7,13 +7,15 @@ use wasm_bindgen::JsValue;
 
 use crate::platform::error::Failure;
 
-/// Identifies a container of an open document. Handles are allocated on first access and never reused.
+/// Identifies a container of an open document. Handles are allocated on first access, and reused after [`Handles::release`].
 pub(crate) type Handle = u32;
 
 /// The handle table of a document.
 #[derive(Default)]
 pub(crate) struct Handles {
     known: Vec<Known>,
+    /// The released handles. Their entries in `known` are placeholders.
+    free: Vec<Handle>,
     roots: BTreeMap<PathSegment, Handle>,
     /// The text that received the last remote keystroke.
     keystroke_target: Option<Handle>,
@@ -30,6 +32,18 @@ struct Known {
     described: bool,
     /// Whether the TypeScript wrapper has taken a snapshot of this container, including its descendants.
     taken: bool,
+}
+
+impl Known {
+    fn new(path: Path, parent: Option<Handle>) -> Self {
+        Self {
+            path,
+            parent,
+            children: BTreeMap::new(),
+            described: false,
+            taken: false,
+        }
+    }
 }
 
 impl Handles {
@@ -72,23 +86,38 @@ impl Handles {
     }
 
     fn add(&mut self, parent: Option<Handle>, step: &PathSegment) -> Handle {
-        let handle =
-            Handle::try_from(self.known.len()).expect("memory holds fewer than 2^32 paths");
         let around = parent.map(|parent| &self.known[parent as usize].path);
         let path = around.unwrap_or(&Path::top()).child(step.clone());
-        self.known.push(Known {
-            path,
-            parent,
-            children: BTreeMap::new(),
-            described: false,
-            taken: false,
+        let handle = self.free.pop().unwrap_or_else(|| {
+            self.known.push(Known::new(Path::top(), None));
+            Handle::try_from(self.known.len() - 1).expect("memory holds fewer than 2^32 paths")
         });
+        self.known[handle as usize] = Known::new(path, parent);
         let children = match parent {
             Some(parent) => &mut self.known[parent as usize].children,
             None => &mut self.roots,
         };
         children.insert(step.clone(), handle);
         handle
+    }
+
+    /// Records that the TypeScript wrapper has dropped a nested container. Its handle is freed once those of its children are.
+    pub(crate) fn release(&mut self, mut handle: Handle) {
+        self.keystroke_target = None;
+        let known = &mut self.known[handle as usize];
+        (known.described, known.taken) = (false, false);
+        loop {
+            let known = &mut self.known[handle as usize];
+            let is_unused = !(known.described || known.taken) && known.children.is_empty();
+            let Some(parent) = known.parent.filter(|_| is_unused) else {
+                return;
+            };
+            let path = std::mem::replace(known, Known::new(Path::top(), None)).path;
+            if let Some(step) = path.segments().last() {
+                self.known[parent as usize].children.remove(step);
+            }
+            self.free.push(std::mem::replace(&mut handle, parent));
+        }
     }
 
     /// Whether any child has a handle.

@@ -42,11 +42,13 @@ pub(crate) enum Event {
     Resetting,
     /// The token was replaced. The value is the new token's `Login::identity`.
     Identity(String),
+    /// A local change with the hash of a file is about to be stored.
+    Hashes,
 }
 
 thread_local! {
     /// The names of the events, in the order of their numbers in [`Sink::send`]. Converting one for each event would be slow.
-    static NAMES: Vec<JsValue> = "changes status presence storage error delta warning evicted resetting identity".split(' ').map(JsValue::from).collect();
+    static NAMES: Vec<JsValue> = "changes status presence storage error delta warning evicted resetting identity hashes".split(' ').map(JsValue::from).collect();
 }
 
 impl Sink {
@@ -66,6 +68,7 @@ impl Sink {
             Event::Evicted(failure) => of(7, failure),
             Event::Resetting => (8, JsValue::UNDEFINED, none),
             Event::Identity(identity) => (9, identity.into(), none),
+            Event::Hashes => (10, JsValue::UNDEFINED, none),
         };
         NAMES.with(|names| self.tell(&names[name], &a, &b));
     }

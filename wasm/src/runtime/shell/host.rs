@@ -86,7 +86,7 @@ impl Host for Client {
                 .iter()
                 .for_each(|it| it.announce_stored(name.as_str())),
             HostEvent::SuspendedChange if !self.has_ended() => stashing::save(self),
-            HostEvent::End => registry::remove(self),
+            HostEvent::End(next) => registry::remove(self, next.map(|it| *it)),
             HostEvent::SuspendedChange | HostEvent::LeaseReplaced(_) => {}
         }
     }
