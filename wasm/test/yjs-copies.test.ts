@@ -231,6 +231,58 @@ test("late typing arrives if only text from Driftwood was erased", async () => {
   shows(h(CODE), p(`${TIDE}!`));
 });
 
+test("late typing, blocks and deletions arrive while Yjs still shows the erased text", async () => {
+  const { late, erase, shows } = await switched(p(CODE), p(`${TIDE} or so`));
+  await late([p(CODE), h(TIDE)]);
+  erase("4711");
+  expect(await late([p(CODE), h("High water is at 1"), p("Bring boots"), image("map")])).toEqual([]);
+  shows(p(ERASED), h("High water is at 1"), p("Bring boots"), image("map"));
+});
+
+test("erased content stays out of a duplicate whose original Yjs keeps", async () => {
+  const { doc, late, erase, shows } = await switched(image("secret"), p(CODE), p(TIDE));
+  erase("4711");
+  doc.text("page").erase(0, 1);
+  const theirs = [image("secret"), p(CODE), p(`${TIDE}!`), p(CODE), image("secret"), image("map")];
+  expect(await late(theirs)).toEqual(["POSSIBLE_COPY", "POSSIBLE_COPY"]);
+  shows(p(ERASED), p(`${TIDE}!`), image("map"));
+});
+
+test("the erased value of a key's type stays out of its copy, and other late edits arrive", async () => {
+  const [ydoc, doc] = [client(7), await replica()];
+  const cards = ydoc.getMap<unknown>("cards");
+  const card = cards.set("a", new Y.Map(Object.entries({ name: "Ada", pin: "0815" })));
+  await importYjs(doc, ydoc);
+  doc.map("cards").map("a").erase("pin");
+  cards.set("b", card.clone());
+  cards.delete("a");
+  cards.set("count", 1);
+  ydoc.getArray("log").push(["renamed"]);
+  ydoc.getText("note").insert(0, "typed");
+  const { problems } = await importYjs(doc, ydoc);
+  expect(problems).toMatchObject([
+    { path: ["cards", "b", "pin"], value: "0815", message: expect.stringContaining("left out") },
+    { path: ["note"], value: "typed", message: expect.stringContaining("was added") },
+  ]);
+  expect(doc.toJSON()).toEqual({ cards: { b: { name: "Ada" }, count: 1 }, log: ["renamed"], note: "typed" });
+});
+
+test.each([
+  ["one character inside the passage", 6, 1, "pin  end!"],
+  ["its first character", 4, 1, "pin  end"],
+  ["two characters", 5, 2, "pin  end"],
+])("late typing beside an erasure, after Yjs has deleted %s", async (_, at, length, result) => {
+  const [ydoc, doc] = [client(7), await replica()];
+  const text = ydoc.getText("note");
+  text.insert(0, "pin 4711 end");
+  await importYjs(doc, ydoc);
+  doc.text("note").erase(4, 4);
+  text.delete(at, length);
+  text.insert(text.length, "!");
+  expect(await leftOut(doc, ydoc)).toEqual([["POSSIBLE_COPY", "!"]]);
+  expect(doc.text("note").toString()).toBe(result);
+});
+
 test("an erased picture stays out of a copy", async () => {
   const { doc, late, shows } = await switched(image("secret"), p(TIDE));
   doc.text("page").erase(0, 1);

@@ -1,10 +1,22 @@
 /** Finds new content that may be a copy of what Driftwood has deleted. */
 import type { Session } from "../session.js";
 import { PARTIAL_MIN } from "./copies.js";
+import { findDoubt, placesIn } from "./doubt.js";
 import { type Id, type IdRange, IdSet, idsOf, rangesOf } from "./ids.js";
 import type { Run } from "./run.js";
-import { eachShared, partsOf, type Piece, plainValue, rangeOf, type Shared } from "./source.js";
-import { type Letter, type Outgoing, spareLetters, spareValues } from "./spared.js";
+import {
+  eachShared,
+  isLeaf,
+  type Letter,
+  lettersOf,
+  partsOf,
+  type Piece,
+  plainValue,
+  rangeOf,
+  rangesIn,
+  type Shared,
+} from "./source.js";
+import { type Outgoing, spareLetters, spareValues } from "./spared.js";
 import { allDots } from "./target.js";
 import type { YjsPath } from "./types.js";
 
@@ -55,21 +67,17 @@ export function findErased(run: Run, session: Session): Id[] {
 export interface PossibleCopy {
   readonly path: YjsPath;
   readonly value: unknown;
-  readonly ranges: readonly IdRange[];
+  /** Empty if the import writes the content, and only reports it. */
+  readonly withheld: readonly IdRange[];
 }
 
-const rangesIn = (piece: Piece): IdRange[] =>
-  piece.type === "deleted"
-    ? []
-    : [
-        rangeOf(piece),
-        ...(piece.type === "shared" ? [...partsOf(piece.shared)].flatMap(([, part]) => rangesIn(part)) : []),
-      ];
+const holdsAny = (piece: Piece, items: IdSet): boolean =>
+  rangesIn(piece).some((range) => items.within(range).length > 0);
 
 /**
  * Neither side has the content of an erased item. Unless its copy was recognised, any new content can therefore be that copy.
  * `missing` has the items that must never return. For them, a recognised copy does not rule out another one.
- * `outgoing` is given if the result will be left out.
+ * `outgoing` is given if doubtful content will be left out.
  */
 export function findPossibleCopies(
   run: Run,
@@ -82,34 +90,26 @@ export function findPossibleCopies(
   const erased = [...run.erased, ...earlier].filter((id) => writers.size > 1 || !run.matched.has(id));
   const [open, found] = [new IdSet(rangesOf(erased)), [] as PossibleCopy[]];
   if (open.size + missing.size === 0) return found;
-  const values: IdRange[] = [];
-  eachShared(run.source, ({ kind, pieces, entries }) => {
-    for (const { earlier } of entries.values()) for (const range of earlier) values.push(range);
-    for (const { live } of entries.values()) if (live) values.push(rangeOf(live));
-    if (kind === "list") for (const piece of pieces) values.push(rangeOf(piece));
-  });
-  const hasText = (items: IdSet): boolean => items.difference(new IdSet(values)).size > 0;
-  // A missing item can itself be a copy of any item that Yjs deleted earlier, and the new text a second copy of that one.
-  const originals = IdSet.union([missing, run.ledger.deleted]).intersection(run.source.deleted);
-  const isTextOpen = hasText(open);
-  const mayBeText = isTextOpen || (hasText(missing) && hasText(originals));
+  const places = placesIn(run, outgoing);
+  const isTextOpen = open.difference(IdSet.union([places.keys, places.elements])).size > 0;
   const isNew = (id: Id): boolean =>
     run.added.has(id) && !run.matched.has(id) && !run.ledger.failed.has(id) && !run.ledger.declined.has(id);
   const isOpen = (range: IdRange): boolean => open.within(range).length > 0;
-  const mayBeValue = outgoing !== undefined && mayHoldValue(run, open, outgoing);
+  const doubt = outgoing ? findDoubt(run, places, open, missing) : { text: new IdSet(), values: new IdSet() };
   const [texts, newValues] = [new Map<Shared, Letter[]>(), [] as { id: Id; value: unknown }[]];
   eachShared(run.source, (shared) => {
-    const letters = mayBeText ? shared.pieces.flatMap(lettersOf).filter(({ id }) => isNew(id)) : [];
+    const letters = shared.pieces
+      .flatMap((piece) => (isTextOpen || doubt.text.size > 0 ? lettersOf(piece) : []))
+      .filter(({ id }) => isNew(id) && (isTextOpen || doubt.text.has(id)));
     if (letters.length > 0) texts.set(shared, letters);
-    if (mayBeValue && holdsData(shared))
-      for (const [, piece] of partsOf(shared)) if (piece.type === "value" && isNew(piece.id)) newValues.push(piece);
+    if (shared.kind === "map" || shared.kind === "list")
+      for (const [, piece] of partsOf(shared))
+        if (piece.type === "value" && isNew(piece.id) && doubt.values.has(piece.id)) newValues.push(piece);
   });
   const sparedLetters = outgoing ? spareLetters(run, outgoing, [...texts.values()]) : [];
   const sparedValues = outgoing ? spareValues(outgoing, newValues) : [];
   const spared = new IdSet(rangesOf([...sparedLetters.map(({ id }) => id), ...sparedValues]));
   const doubtfulValues = new IdSet(rangesOf(newValues.map(({ id }) => id)));
-  const holdsAny = (piece: Piece, items: IdSet): boolean =>
-    rangesIn(piece).some((range) => items.within(range).length > 0);
   // The new value of a key that the document shows is an edit. Leaving it out would delete the key.
   const outgoingValues = new IdSet(rangesOf(outgoing?.values.keys() ?? []));
   const leftOut = new Set<Id>();
@@ -117,53 +117,26 @@ export function findPossibleCopies(
     const letters = (texts.get(shared) ?? []).filter(({ id }) => !spared.has(id) && !leftOut.has(id));
     if (letters.length > 0) {
       const value = letters.map(({ text }) => text).join("");
-      found.push({ path, value, ranges: letters.map(({ id, text }) => [id, id + text.length]) });
+      const ranges = letters.map(({ id, text }): IdRange => [id, id + text.length]);
+      found.push({ path, value, withheld: doubt.text.has(letters[0]!.id) ? ranges : [] });
     }
     const hasErasedElement = shared.kind === "list" && shared.pieces.map(rangeOf).some(isOpen);
     for (const [step, piece] of partsOf(shared)) {
       if (!isNew(piece.id) || leftOut.has(piece.id)) continue;
       // The parts of a type with spared content are judged one by one.
-      if (mayBeValue && holdsAny(piece, spared)) continue;
-      const isLeaf =
-        piece.type === "shared" &&
-        piece.shared.kind === "xml" &&
-        piece.shared.pieces.length === 0 &&
-        piece.shared.entries.size > 0;
+      if (doubt.values.has(piece.id) && holdsAny(piece, spared)) continue;
       const earlier = shared.kind === "map" ? (shared.entries.get(String(step))?.earlier ?? []) : [];
-      const replacesType = piece.type === "shared" && earlier.length > 0;
       const isEdit = earlier.some((range) => outgoingValues.within(range).length > 0);
-      if (
+      const isDoubtful =
         hasErasedElement ||
-        (mayBeValue && !isEdit && holdsAny(piece, doubtfulValues) && run.hasWritten(piece.id)) ||
-        (mayBeText && (isLeaf || piece.type === "embed")) ||
-        (isTextOpen && replacesType) ||
-        (earlier.some(isOpen) && run.hasWritten(piece.id))
-      ) {
-        found.push({ path: [...path, step], value: plainValue(piece), ranges: rangesIn(piece) });
-        if (outgoing) for (const id of idsOf(rangesIn(piece))) leftOut.add(id);
-      }
+        (isLeaf(piece) && doubt.text.has(piece.id)) ||
+        ((earlier.some(isOpen) || (!isEdit && holdsAny(piece, doubtfulValues))) && run.hasWritten(piece.id));
+      const replacesType = !outgoing && piece.type === "shared" && earlier.length > 0;
+      if (!isDoubtful && !(isTextOpen && (isLeaf(piece) || replacesType))) continue;
+      const withheld = outgoing && isDoubtful ? rangesIn(piece) : [];
+      found.push({ path: [...path, step], value: plainValue(piece), withheld });
+      for (const id of idsOf(withheld)) leftOut.add(id);
     }
   });
   return found;
-}
-
-const holdsData = ({ kind }: Shared): boolean => kind === "map" || kind === "list";
-
-/** Whether a deleted item can have been a value. Yjs forgets what was in a deleted type, so that can be any item in one. */
-function mayHoldValue({ source, ledger }: Run, items: IdSet, { roots }: Outgoing): boolean {
-  const [data, other]: [IdRange[], IdRange[]] = [[], []];
-  eachShared(source, (shared, path) => {
-    // Whether a Y.Doc knows the kind of an emptied root depends on the process, so it must not affect the result.
-    const isEmptied = path.length === 1 && shared.pieces.every(({ type }) => type === "deleted");
-    const isData = isEmptied ? roots.get(String(path[0]))?.kind !== "text" : holdsData(shared);
-    const ranges = [...shared.pieces.map(rangeOf), ...[...shared.entries.values()].flatMap(({ earlier }) => earlier)];
-    for (const range of ranges) (isData ? data : other).push(range);
-  });
-  const hasLostData = new IdSet(data).intersection(source.deleted).intersection(ledger.written).size > 0;
-  return hasLostData && items.difference(new IdSet(other)).size > 0;
-}
-
-function lettersOf(piece: Piece): Letter[] {
-  if (piece.type !== "string") return [];
-  return Array.from(piece.text.matchAll(/./gsu), ({ 0: text, index }) => ({ id: piece.id + index, text }));
 }

@@ -171,8 +171,8 @@ function prepare(
       const outgoing = missing.size > 0 && !withheld ? findOutgoing(run, copy) : undefined;
       merger.mergeRoots(copy);
       const possibleCopies = withheld ?? findPossibleCopies(run, erased, missing, outgoing);
-      for (const { path, value } of possibleCopies)
-        run.report(path, "POSSIBLE_COPY", withheld ? LEFT_OUT : ADDED, value);
+      for (const found of possibleCopies)
+        run.report(found.path, "POSSIBLE_COPY", found.withheld.length > 0 ? LEFT_OUT : ADDED, found.value);
       const record = run.record();
       if (record) storeRecord(copy, replica, record, source.clients);
       return { run, merger, possibleCopies, changed: record !== undefined };
@@ -187,8 +187,8 @@ function prepare(
   }
   const merged = pass({});
   const { possibleCopies } = merged.result;
-  if (possibleCopies.length === 0 || !hasErasures) return merged;
-  return pass({ withheld: new IdSet(possibleCopies.flatMap(({ ranges }) => ranges)) }, possibleCopies);
+  const withheld = new IdSet(possibleCopies.flatMap((found) => found.withheld));
+  return withheld.size > 0 ? pass({ withheld }, possibleCopies) : merged;
 }
 
 /** Includes the pictures that the document already refers to, because an interrupted process may not have uploaded them. */

@@ -189,3 +189,28 @@ export function plainValue(piece: Piece): unknown {
   const parts = pieces.map(plainValue).filter((part) => part !== undefined);
   return kind === "text" && parts.every((part) => typeof part === "string") ? parts.join("") : parts;
 }
+
+/** The live items of a piece, at any depth. */
+export const rangesIn = (piece: Piece): IdRange[] =>
+  piece.type === "deleted"
+    ? []
+    : [
+        rangeOf(piece),
+        ...(piece.type === "shared" ? [...partsOf(piece.shared)].flatMap(([, part]) => rangesIn(part)) : []),
+      ];
+
+/** Whether a piece is an embed, or an element with only attributes, such as a picture. */
+export const isLeaf = (piece: Piece): boolean =>
+  piece.type === "shared"
+    ? piece.shared.kind === "xml" && piece.shared.pieces.length === 0 && piece.shared.entries.size > 0
+    : piece.type === "embed";
+
+export interface Letter {
+  readonly id: Id;
+  readonly text: string;
+}
+
+export function lettersOf(piece: Piece): Letter[] {
+  if (piece.type !== "string") return [];
+  return Array.from(piece.text.matchAll(/./gsu), ({ 0: text, index }) => ({ id: piece.id + index, text }));
+}

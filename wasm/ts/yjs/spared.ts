@@ -7,12 +7,8 @@ import type { Session } from "../session.js";
 import type { Container } from "../types.js";
 import type { Id } from "./ids.js";
 import type { Run } from "./run.js";
+import type { Letter } from "./source.js";
 import { charactersOf, elementDots, itemAt, rootsOf, valuesAt } from "./target.js";
-
-export interface Letter {
-  readonly id: Id;
-  readonly text: string;
-}
 
 /** What the document still shows of the items that Yjs has just deleted. */
 export interface Outgoing {
