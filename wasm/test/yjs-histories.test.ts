@@ -127,7 +127,7 @@ test(
       }
       await closeDocs();
     }
-    expectFewProblems(reports, { CONFLICT: [20, 0.8], POSSIBLE_COPY: [14, 2.2] });
+    expectFewProblems(reports, { CONFLICT: [20, 0.8], POSSIBLE_COPY: [14, 1.6] });
   },
 );
 

@@ -85,7 +85,7 @@ property(
     expect((await importYjs(merged, late)).changed).toBe(false);
     reports.push(problems);
   },
-  () => expectFewProblems(reports, { CONFLICT: [5, 0.8], POSSIBLE_COPY: [10, 2.3] }),
+  () => expectFewProblems(reports, { CONFLICT: [5, 0.8], POSSIBLE_COPY: [10, 1.4] }),
 );
 
 property("devices that missed each other's edits lose none", async (author) => {
