@@ -19,7 +19,7 @@ use crate::comparison::Comparison;
 use crate::comparison_state::ComparisonState;
 use crate::outbox::OutboxEntry;
 use crate::problem::{Impact, MergeRefusal};
-use crate::progress::{Acks, Fault, LocalCopy, Progress};
+use crate::progress::{Access, Acks, Fault, LocalCopy, Progress};
 use crate::scheduler::Scheduler;
 use crate::session::{earliest, Call, Session};
 use crate::settings::Settings;
@@ -204,18 +204,24 @@ impl Core {
         self.session.call(Call::CheckLinks);
     }
 
-    /// Forgets the refusals for a lack of rights after [`Input::Token`], which makes the relays decide them again. The connections count as
-    /// unconfirmed until then. With `has_new_grants`, the listings of all workspaces are outdated too.
+    /// Follows [`Input::Token`], which makes the relays decide the rights again. With `has_new_grants`, the listings of all workspaces are
+    /// outdated too.
     pub(crate) fn await_rights(&mut self, has_new_grants: bool) {
         let session = &mut self.session;
         for name in session.names() {
-            if let Some(progress) = session.update(&name) {
-                let is_lifted = |it: &mut _| matches!(it, Fault::Protocol(it) if it.code == ErrorCode::Forbidden);
-                progress.fault.take_if(is_lifted);
+            // A relay repeats its refusal to open a document, but not its refusal of a reader's changes.
+            if let Some(progress) = session.update(&name).filter(|it| it.access == Access::None) {
+                progress.fault.take_if(|it| it.is_forbidden());
             }
         }
+        session.awaits_rights = true;
         session.call(Call::Relist(has_new_grants));
         session.call(Call::CheckLinks);
+    }
+
+    /// Returns whether a relay's answer to a new token is still on its way, so that the known rights may be outdated.
+    pub(crate) fn awaits_rights(&self) -> bool {
+        self.session.awaits_rights && self.liveness() != Liveness::Confirmed
     }
 
     /// Returns how far the connections could be relied on at the last [`Self::advance`]. The app's wait for "synced" must
@@ -429,6 +435,7 @@ impl Core {
         let status = self.session.status(name);
         let mut status = status.or_else(|| self.scheduler.status(name))?;
         status.synced &= self.liveness() != Liveness::Stale;
+        (status.fault).take_if(|it| it.is_forbidden() && self.awaits_rights());
         Some(status)
     }
 
@@ -527,7 +534,10 @@ impl Core {
     pub fn outcome(&self, prefix: &str) -> Outcome {
         match Outcome::of_listing(&self.session, prefix) {
             listing @ (Outcome::Pending | Outcome::Refused(_)) => listing,
-            _ if self.comparison.is_busy() || self.liveness() == Liveness::Stale => {
+            _ if self.comparison.is_busy()
+                || self.liveness() == Liveness::Stale
+                || self.awaits_rights() =>
+            {
                 Outcome::Pending
             }
             listing => listing.and(Outcome::of_documents(

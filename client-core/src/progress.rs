@@ -57,6 +57,12 @@ pub enum Fault {
     Storage,
 }
 
+impl Fault {
+    pub(crate) fn is_forbidden(self) -> bool {
+        matches!(self, Self::Protocol(error) if error.code == ErrorCode::Forbidden)
+    }
+}
+
 /// Whether a deleted document needs an upload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Upload {

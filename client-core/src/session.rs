@@ -82,6 +82,8 @@ pub(crate) struct Session {
     pub(crate) has_made_room: bool,
     /// Whether the empty prefix stands for all stored documents, and not only for those of a workspace.
     pub(crate) has_root_queries: bool,
+    /// Whether the token has changed since the connections were last confirmed.
+    pub(crate) awaits_rights: bool,
     links: Vec<(LinkId, LinkKind)>,
     /// Whether changes may be sent although storage is failing.
     bypasses_storage: bool,
@@ -108,6 +110,7 @@ impl Session {
             refused: BTreeSet::new(),
             has_made_room: false,
             has_root_queries: false,
+            awaits_rights: false,
             links: Vec::new(),
             bypasses_storage: false,
             deferral_due: None,
@@ -213,6 +216,7 @@ impl Session {
         if self.node.liveness(now) > self.liveness() {
             self.input(Input::Tick);
         }
+        self.awaits_rights &= self.liveness() != Liveness::Confirmed;
         self.advance_deferral(now);
         for name in std::mem::take(&mut self.refused) {
             self.clear_fault_if_recovered(&name);

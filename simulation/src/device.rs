@@ -35,8 +35,10 @@ pub(crate) struct Device {
     pub(crate) is_asleep: bool,
     /// Until when the page is in the back/forward cache.
     pub(crate) cached_until: Option<u64>,
-    /// When an app that has wiped its storage loads its page again.
+    /// When an app that has wiped its storage, or has closed everything, loads its page again.
     pub(crate) signed_out_until: Option<u64>,
+    /// Whether it has only closed everything.
+    is_idle: bool,
 }
 
 impl Device {
@@ -49,6 +51,7 @@ impl Device {
             is_asleep: false,
             cached_until: None,
             signed_out_until: None,
+            is_idle: false,
         }
     }
 
@@ -158,6 +161,7 @@ impl Device {
 
     /// Keeps the app from opening anything until a time.
     pub(crate) fn sign_out(&mut self, until: u64) {
+        self.is_idle = false;
         match &mut self.process {
             Some(process) => {
                 (process.shell.is_signed_out, self.signed_out_until) = (true, Some(until));
@@ -166,12 +170,17 @@ impl Device {
         }
     }
 
+    pub(crate) fn is_signed_out(&self) -> bool {
+        self.signed_out_until.is_some() && !self.is_idle
+    }
+
     /// Makes a browser's app close its documents and its workspace, and open nothing until a time.
     pub(crate) fn close_everything(&mut self, until: u64) {
         let is_running = self.shell().is_some_and(|it| !it.is_signed_out);
         if is_running && self.host.setup.profile == Profile::Browser {
             self.with(Shell::close_everything);
             self.sign_out(until);
+            self.is_idle = true;
         }
     }
 

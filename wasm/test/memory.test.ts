@@ -41,11 +41,13 @@ test("a closed document can be read as before", async () => {
   doc.list("tags").push("a", "b");
   const [cursor, before] = [body.cursor(9), doc.version()];
   doc.list("tags").delete(0);
-  const read = () => [doc.version(), doc.export(), doc.changesSince(before), body.resolve(cursor), doc.replica];
-  const open = read();
+  const read = () => [doc.version(), doc.export(), body.resolve(cursor), doc.replica];
+  const [earlier, changes] = [read(), doc.changesSince(before)];
   await doc.close();
+  expect(doc.changesSince(before)).toEqual(changes);
+  await nextTask();
   expect(doc.status.state).toBe("local");
-  expect(read()).toEqual(open);
+  expect(read()).toEqual(earlier);
   expect(doc.toJSON()).toEqual({ note: { body: "Milk and bread" }, tags: ["b"] });
 });
 

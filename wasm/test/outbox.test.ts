@@ -5,7 +5,7 @@ import "driftwood-sync/attachments";
 import { generateKey, Vault } from "driftwood-sync/encryption";
 import { fileStorage } from "driftwood-sync/node";
 
-import { temporaryFolder } from "./folders.js";
+import { released, temporaryFolder } from "./folders.js";
 import { historyRelay, tokenOf } from "./history-relay.js";
 import { proxyTo } from "./proxy.js";
 
@@ -116,7 +116,8 @@ test("the file of a copied reference is queued before the reference is stored", 
 
 test("edits reach the relay from a folder without any room, and their replica ID is not used again", async () => {
   let isFull = false;
-  const storage = inspected(newStorage(), () => {
+  const folder = temporaryFolder();
+  const storage = inspected(fileStorage(folder), () => {
     if (isFull) throw Object.assign(new Error("no space left"), { code: "STORAGE_FULL" });
   });
   const replica = await visit("full", online({ storage }), async (doc) => {
@@ -126,6 +127,7 @@ test("edits reach the relay from a folder without any room, and their replica ID
     isFull = false;
     return doc.replica;
   });
+  await released(folder);
   expect(await visit("full", online({ storage }), (doc) => doc.replica)).not.toBe(replica);
 });
 
@@ -146,6 +148,8 @@ test("a new token ends the refusals of the old one at once", async () => {
   const stranger = tokenOf("ben", "write", { docs: [{ prefix: "other/", right: "write" }] });
 
   await visit(name, as(stranger), async (doc) => {
+    await expect(doc.synced()).rejects.toMatchObject({ code: "FORBIDDEN" });
+    doc.setToken(tokenOf("ben", "write", { docs: [] }));
     await expect(doc.synced()).rejects.toMatchObject({ code: "FORBIDDEN" });
     doc.setToken(editor);
     await doc.synced();

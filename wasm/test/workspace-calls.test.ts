@@ -55,15 +55,16 @@ test("a function of update can await calls on its own document", async () => {
 test.each(["update", "delete", "close"])("%s waits for an asynchronous function that is running", async (call) => {
   const [storage, name] = [fileStorage(temporaryFolder()), `running-${call}/a`];
   const notes = await join(`running-${call}/`, { storage });
-  const [started, mayEnd] = [Promise.withResolvers(), Promise.withResolvers()];
+  let proceed;
   const first = notes.update([name], async (doc) => {
-    started.resolve();
-    await mayEnd.promise;
+    await new Promise((resolve) => {
+      proceed = resolve;
+    });
     append("1")(doc);
   });
-  await started.promise;
+  await eventually(() => proceed).toBeDefined();
   const later = call === "update" ? notes.update([name], append("2")) : notes[call](name);
-  setTimeout(mayEnd.resolve, 50);
+  setTimeout(proceed, 50);
   await later;
   const next = await join(`running-${call}/`, { storage });
   expect([next.has(name), await next.read(name)]).toEqual([

@@ -36,6 +36,8 @@ export interface Batch {
 
 type Path = readonly (string | number)[];
 
+let lastClosed: Session | undefined;
+
 /** One open document from the inside: its containers, and who is told what when. */
 export class Session {
   readonly saving: Saving;
@@ -93,9 +95,20 @@ export class Session {
     return guarded(call, this.raw);
   }
 
-  /** Frees the module's memory of a closed document. */
+  /**
+   * Frees the module's memory of a closed document in the next task, or when another one closes. Until then `changesSince` still
+   * knows the deletions, which saving drops.
+   */
   park(): void {
-    this.#parked ??= guarded((raw) => raw.park(), this.raw);
+    if (lastClosed === undefined) setTimeout(Session.#parkLast);
+    Session.#parkLast();
+    lastClosed = this;
+  }
+
+  static #parkLast(): void {
+    const session = lastClosed;
+    lastClosed = undefined;
+    if (session !== undefined) session.#parked ??= callBack(() => session.raw.park()) as Uint8Array | undefined;
   }
 
   #unpark(saved: Uint8Array): void {

@@ -227,6 +227,9 @@ impl<S: Shell> Document<S> {
         let Some(Fault::Protocol(error)) = self.progress().fault else {
             return None;
         };
+        if error.code == ErrorCode::Forbidden && self.client.core().awaits_rights() {
+            return None;
+        }
         let node = self.client.node();
         let awaits_access = error.code == ErrorCode::ACCESS_UNAVAILABLE
             && self.client.has_relay_link()

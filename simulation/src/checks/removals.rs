@@ -84,7 +84,7 @@ impl World {
         });
         let mut name = returned.map(|it| it.name.clone());
         let mut tabs = self.monitor.tabs(index);
-        if tabs.all(|tab| self.devices[tab].signed_out_until.is_some()) {
+        if tabs.all(|tab| self.devices[tab].is_signed_out()) {
             let listed = disk.listings.values().flatten().map(|it| it.name().clone());
             let stored = User::ALL.into_iter().flat_map(|user| disk.names(user));
             name = name.or(stored.chain(listed).next());

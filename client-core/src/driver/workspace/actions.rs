@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use driftwood_crdt::Doc;
 use driftwood_sync::deletion::Content as Kept;
-use driftwood_sync::{expiry, DocumentName, ErrorCode, Liveness, Time};
+use driftwood_sync::{expiry, DocumentName, ErrorCode, Time};
 
 use super::Workspace;
 use crate::driver::io::{Content as _, Shell};
@@ -302,11 +302,8 @@ impl<S: Shell> Workspace<S> {
             let may_connect =
                 retry.is_some() || client.may_reach_relay() && !(is_late && is_ready_offline);
             let readiness = client.core().readiness(wait, may_connect);
-            // The answer to a new token may be on its way.
-            let awaits_rights = !is_brief
-                && may_connect
-                && self.is_read_only(name)
-                && client.liveness() != Liveness::Confirmed;
+            let awaits_rights =
+                !is_brief && self.is_read_only(name) && client.core().awaits_rights();
             match readiness {
                 Readiness::Ready if awaits_rights => {}
                 Readiness::Ready => return Ok(()),
