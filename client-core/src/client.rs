@@ -86,6 +86,7 @@ impl Core {
                     if self.comparison.replaces_epoch(&self.session, epoch) {
                         // These downloads would be stored as acknowledged, and too late for the comparison.
                         self.workspaces.refresh_fetched();
+                        self.comparison.on_epoch_replaced(&mut self.session);
                     }
                     self.comparison.on_epoch(link, epoch);
                 }

@@ -98,6 +98,15 @@ impl Comparison {
         all.any(|(link, other)| *other != epoch && !session.has_link(*link))
     }
 
+    /// Doubts the open documents if no state records the earlier epoch, because storage was failing. Another tab may store the new one.
+    pub(crate) fn on_epoch_replaced(&mut self, session: &mut Session) {
+        if self.state.is_none() {
+            for name in session.names() {
+                self.withdraw(session, &name);
+            }
+        }
+    }
+
     pub(crate) fn withdraw(&mut self, session: &mut Session, name: &DocumentName) {
         // A copy that cannot be read opens in memory, and has yet to be compared.
         if !session.progress(name).is_some_and(|it| it.is_volatile) {

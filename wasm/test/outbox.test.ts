@@ -72,7 +72,7 @@ test("the offline switch outlasts the open documents, until it is switched on or
   const stateOf = (name) => visit(name, options, (doc) => doc.status.state);
   await visit("switch/a", options, (doc) => (doc.offline(true), write("Draft")(doc)));
   expect([await stateOf("switch/b"), await unsent(options)]).toEqual(["offline", ["switch/a"]]);
-  await visit("switch/b", options, (doc) => (doc.offline(false), doc.synced()));
+  await visit("switch/b", options, (doc) => doc.offline(false));
   await eventually(() => unsent(options)).toEqual([]);
   await visit("switch/b", options, (doc) => doc.offline(true));
   await wipe(options);

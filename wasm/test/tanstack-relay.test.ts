@@ -106,3 +106,10 @@ test.each(["all", "opened"])(
     await eventually(() => first.documents.summaries().get(`${keep}/a`)).toEqual({ name: "Bob" });
   },
 );
+
+test("a row that is deleted while its insertion runs stays deleted", async () => {
+  const { documents, rows } = await device("brief/", "write");
+  await Promise.all([done(rows.insert({ id: "a", title: "Milk" })), documents.delete("brief/a")]);
+  await documents.synced();
+  expect((await device("brief/", "read")).documents.names()).toEqual([]);
+});

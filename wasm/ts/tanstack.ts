@@ -135,10 +135,13 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
       doc.version().length === 1 &&
       doc.status.state !== "local" &&
       (deleted ??= new Set(workspace.deletedNames())).has(doc.name);
+    const unchanged = new Set<string>();
     const updating = calls.update((doc, name) => {
       const mutation = edits.get(name) as Mutation;
       const edit = (): void => {
+        const before = mutation.type === "insert" && doc.version().join();
         write(doc, mutation, forbidden.has(name));
+        if (before && before === doc.version().join()) unchanged.add(name);
         written(mutation);
       };
       return isMissing(doc) ? downloaded(doc).then(edit) : edit();
@@ -154,7 +157,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
     const [{ updated, failed }] = await Promise.all([updating, deleting.catch(() => undefined)]);
     // Inserting the unchanged row of a deleted document writes nothing.
     await forEachLimited(
-      updated.filter((name) => edits.get(name)?.type === "insert" && !isLive(name)),
+      updated.filter((name) => unchanged.has(name) && !isLive(name)),
       OPEN_MAX,
       (name) => calls.restore(name),
     );

@@ -93,7 +93,13 @@ impl<S: Shell> Driver<S> {
         entries.extend(shell.unstored_outbox(owner.as_deref()));
         let (connection, mut own) = (setup.destination(), Vec::new());
         for (document, entry) in entries {
-            if setup.uploads(&entry) || connection.is_local() && entry.is_local() {
+            // A workspace syncs all of its documents, whichever relay their changes were made for.
+            let is_covered = || {
+                (entry.user.is_empty() || entry.user == connection.user)
+                    && !connection.is_local()
+                    && self.workspace_for(&document).is_some()
+            };
+            if setup.uploads(&entry) || connection.is_local() && entry.is_local() || is_covered() {
                 own.push(OutboxEntry {
                     document,
                     has_other_grants: setup.has_other_grants(&entry),

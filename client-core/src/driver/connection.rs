@@ -7,6 +7,7 @@ use driftwood_sync::{Denial, ErrorCode, Input, LinkId, LinkKind, Liveness, Proto
 
 use super::io::{Event, HostEvent, Shell};
 use super::Driver;
+use crate::client::Core;
 
 /// How long after a refused login the token function gets to supply a valid token, before the relay counts as unreachable.
 const LOGIN_RETRY_TIME: Duration = Duration::from_secs(5);
@@ -160,13 +161,17 @@ impl<S: Shell> Driver<S> {
 
     /// Switches the connections to the relays off or on. Later clients of the [same account](super::Setup::is_same_account) start that way.
     pub fn set_offline(&self, is_offline: bool) {
-        self.connection.is_switched_off.set(is_offline);
+        let was_offline = self.connection.is_switched_off.replace(is_offline);
         self.process.set_switch(&self.setup.borrow(), is_offline);
         if is_offline {
             self.disconnect_relays();
         } else {
             self.dial_relays();
             self.publish_connectivity();
+            if was_offline {
+                // The round keeps the client running, even if the app closes its last document at once.
+                self.update(Core::upload);
+            }
         }
     }
 

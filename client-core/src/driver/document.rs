@@ -51,6 +51,8 @@ pub struct Document<S: Shell> {
     pub(super) has_withdrawal: Cell<bool>,
     /// The keys of the stored outbox entries whose changes this document contains.
     pub(super) outbox: RefCell<Vec<Rc<str>>>,
+    /// The keys of such entries for other relays. Only an acknowledgement ends them, and this client needs an entry of its own too.
+    pub(super) foreign_entries: RefCell<Vec<Rc<str>>>,
     /// The origin that this client last read or wrote.
     pub(super) origin: RefCell<Option<Destination>>,
     /// The relay's state, while the unsent changes are being discarded.
@@ -112,6 +114,7 @@ impl<S: Shell> Document<S> {
             acks_due: Cell::new(false),
             has_withdrawal: Cell::new(false),
             outbox: RefCell::default(),
+            foreign_entries: RefCell::default(),
             origin: RefCell::default(),
             replacement: Cell::new(None),
             held_exports: RefCell::default(),

@@ -158,7 +158,7 @@ impl<S: Shell> Document<S> {
         }
         progress.acks.relay.merge(&version);
         drop(progress);
-        let needs_acks = !has_receipt || is_doubted || self.has_outbox_entry();
+        let needs_acks = !has_receipt || is_doubted || self.has_any_entry();
         if needs_acks {
             self.store_metadata();
             self.delete_outbox_entries();

@@ -310,6 +310,7 @@ impl<S: Shell> Document<S> {
         next.acks_due.swap(&self.acks_due);
         next.has_withdrawal.swap(&self.has_withdrawal);
         next.outbox.swap(&self.outbox);
+        next.foreign_entries.swap(&self.foreign_entries);
         next.origin.swap(&self.origin);
         next.register();
         client.update(|core| {

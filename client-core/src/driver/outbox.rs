@@ -118,7 +118,7 @@ impl<S: Shell> Document<S> {
         if self.acks_due.get() {
             self.store_metadata();
         }
-        if self.has_outbox_entry() && !self.has_unsent() && !self.content().has_unmerged_changes() {
+        if self.has_any_entry() && !self.has_unsent() && !self.content().has_unmerged_changes() {
             self.delete_outbox_entries();
         }
     }
@@ -151,6 +151,10 @@ impl<S: Shell> Document<S> {
         !self.outbox.borrow().is_empty()
     }
 
+    pub(super) fn has_any_entry(&self) -> bool {
+        self.has_outbox_entry() || !self.foreign_entries.borrow().is_empty()
+    }
+
     /// Returns whether the app's document has acknowledgements only from the storage or a tab, and the relay denies the access
     /// that could check them.
     pub(super) fn has_unverifiable_acks(&self) -> bool {
@@ -174,7 +178,12 @@ impl<S: Shell> Document<S> {
     }
 
     pub(super) fn delete_outbox_entries(&self) {
-        for key in self.outbox.take() {
+        self.delete_entries(self.outbox.take());
+        self.delete_entries(self.foreign_entries.take());
+    }
+
+    fn delete_entries(&self, keys: Vec<Rc<str>>) {
+        for key in keys {
             self.content().store(Write::Outbox(&key, None));
         }
     }
@@ -187,8 +196,7 @@ impl<S: Shell> Document<S> {
         }
         if let Some(key) = self.queue_outbox_entry() {
             // Another tab may have read the older entries, and deletes them after uploading only the older changes.
-            self.delete_outbox_entries();
-            self.outbox.borrow_mut().push(key);
+            self.delete_entries(self.outbox.replace(vec![key]));
         }
     }
 
@@ -216,8 +224,12 @@ impl<S: Shell> Document<S> {
     /// Takes responsibility for the outbox entries that were read with a stored copy, so that this client deletes them after the upload.
     /// Any relay's acknowledgement ends an entry, whichever address that names.
     pub(super) fn inherit_outbox(&self, entries: Vec<(Rc<str>, Destination)>) {
-        for (key, _) in entries {
-            let mut keys = self.outbox.borrow_mut();
+        for (key, destination) in entries {
+            let mut keys = if self.client.setup.borrow().uploads(&destination) {
+                self.outbox.borrow_mut()
+            } else {
+                self.foreign_entries.borrow_mut()
+            };
             if self.client.options.settings.has_relay && !keys.contains(&key) {
                 keys.insert(0, key);
             }
@@ -250,6 +262,8 @@ impl<S: Shell> Document<S> {
                 client.origin()
             }
             _ if self.progress().abandoned.is_some() => client.origin(),
+            // Everything in the copy has come from a relay. Without an origin, a later client would take it for local changes.
+            _ if self.origin.borrow().is_none() && !self.has_unsent() => client.origin(),
             _ => return,
         };
         self.set_origin(origin);

@@ -131,6 +131,7 @@ impl<S: Shell> Document<S> {
         self.has_metadata.set(false);
         self.origin.take();
         self.outbox.take();
+        self.foreign_entries.take();
         self.held_exports.take();
         let mut copy = LocalCopy {
             is_volatile: true,

@@ -202,6 +202,11 @@ impl<S: Shell> Workspace<S> {
         let staged = self.staged.take().unwrap_or_default();
         self.configure(staged.into_values().collect());
         self.note_stored_listing();
+        // This workspace has not heard of the copies that were written while it loaded, and the other may close before it lists them.
+        let is_behind = |it: &Rc<Self>| !std::ptr::eq(&raw const **it, self) && it.is_indexing();
+        if self.sharing_listing().iter().any(is_behind) {
+            self.rescan();
+        }
     }
 
     /// Starts or stops downloading documents in this client.

@@ -30,9 +30,10 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
         notes,
         runs: Vec::new(),
     };
+    let mut has_purge = false;
     if !has_files {
         match rng.below(8) {
-            0 | 1 => story.add_tab(),
+            0 | 1 if !story.setup.has_little_memory => story.add_tab(),
             2 => story.add_guest(),
             _ => {}
         }
@@ -42,7 +43,8 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
         if rng.one_in(8) {
             story.add_shares();
         }
-        if rng.one_in(5) && !is_ageing {
+        has_purge = rng.one_in(5) && !is_ageing;
+        if has_purge {
             story.add_purge();
         }
     }
@@ -55,7 +57,7 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
     if rng.one_in(5) {
         story.add_navigation();
     }
-    if !has_files && rng.one_in(5) {
+    if !has_files && rng.one_in(5) && !has_purge {
         story.add_idle_time();
     }
     if !has_files && !is_ageing && rng.one_in(4) {

@@ -1,6 +1,6 @@
 //! The app's calls on its workspace.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::{Future, Ready};
 use std::rc::Rc;
@@ -19,6 +19,8 @@ use crate::story::Profile;
 
 /// How long an asynchronous function of the app takes.
 const FUNCTION_MS: u64 = 100;
+/// The delay with which it exceeds the three seconds that later calls wait.
+const LATE_MS: u64 = 3_000 - FUNCTION_MS;
 
 /// A bulk edit.
 struct Update {
@@ -27,6 +29,8 @@ struct Update {
     edit: Edit,
     /// The documents of which the workspace could read a copy when the call was made.
     had_copy: Vec<DocumentName>,
+    /// Whether the device has slept during the app's function, so that later calls have stopped waiting for it.
+    is_late: Cell<bool>,
     /// The drafts that had to be opened.
     opened: RefCell<BTreeMap<DocumentName, Rc<Content>>>,
 }
@@ -45,6 +49,9 @@ impl Update {
             was_hidden: document.version().is_empty() && (is_listed || has_copy),
         });
         drop(host);
+        if self.is_late.get() {
+            return document.edit(self.edit);
+        }
         client.calls.before_effect(self.call, document);
         document.edit(self.edit);
         client.calls.after_effect(document);
@@ -104,6 +111,9 @@ impl Editor<Client> for Update {
                 client.host().now + FUNCTION_MS,
             );
             client.sleep_until(due, false).await;
+            if client.host().now >= due + LATE_MS {
+                self.is_late.set(true);
+            }
             end();
         }
         if is_ready && document.is_open() && !self.is_cancelled() {
@@ -150,6 +160,7 @@ impl Shell {
                 call: number,
                 edit,
                 had_copy,
+                is_late: Cell::new(false),
                 opened: RefCell::default(),
             };
             Some(shell.spawn(async move {

@@ -40,7 +40,11 @@ impl CallOrder {
 
     /// Records the changes that later calls must see.
     pub(in crate::device) fn after_effect(&self, document: &Content) {
-        if let Some((_, version)) = self.effects.borrow_mut().get_mut(&document.name) {
+        let mut effects = self.effects.borrow_mut();
+        if let Some((_, version)) = effects
+            .get_mut(&document.name)
+            .filter(|_| document.persistent.get())
+        {
             version.clone_from(&document.version());
         }
     }
