@@ -34,9 +34,9 @@ test.each([0, 1, MIB, MIB + 1, 17 * MIB])(
     await evictAttachments(doc);
     const blob = await doc.attachment(ref);
     expect([blob.type, bytes.equals(Buffer.from(await blob.arrayBuffer()))]).toEqual(["application/pdf", true]);
-    expect(await unsent(options)).toEqual([]);
+    expect(await unsent(options)).toEqual(["note"]);
     await destroy("note", options);
-    expect(valueFiles(folder)).toEqual([]);
+    expect([valueFiles(folder), await unsent(options)]).toEqual([[], []]);
   },
 );
 

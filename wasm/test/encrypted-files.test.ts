@@ -275,6 +275,7 @@ describe("with a relay", () => {
 
     const [all, notes] = [await workspace("", options), await workspace(SCOPE, { ...options, vault })];
     notes.on("error", () => undefined);
+    notes.offline(false);
     await expect(notes.synced()).rejects.toMatchObject({ code: "ATTACHMENT_MISSING" });
     await all.synced();
     expect([all.status.unsent, await unsent({ namespace: "device", storage: options.storage })]).toEqual([0, [NOTE]]);

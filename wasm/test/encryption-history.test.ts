@@ -1,7 +1,7 @@
 /** A later session on the same storage, which is given fewer keys than an earlier one. */
 import { describe, expect, test } from "vitest";
 
-import { unsent, wipe, workspace } from "driftwood-sync";
+import { open, unsent, wipe, workspace } from "driftwood-sync";
 import { generateKey, Vault } from "driftwood-sync/encryption";
 import { fileStorage } from "driftwood-sync/node";
 
@@ -34,6 +34,11 @@ describe.each(["a folder", "memory"])("in %s", (kind) => {
       await writeOffline(name, { ...options, vault }, text);
       await released(folder);
       proxy.rewrite = (message) => [message];
+      const keyless = await open("switch", options);
+      keyless.on("error", () => undefined);
+      keyless.offline(false);
+      await keyless.close();
+      await released(folder);
     };
     return { proxy, options, write, ...newVault() };
   }

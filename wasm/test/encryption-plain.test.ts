@@ -17,6 +17,7 @@ import {
   newVault,
   openDoc,
   openWorkspace,
+  reconnect,
   SECRET,
   startProxy,
   startRelay,
@@ -36,7 +37,7 @@ test.each(["a folder", "memory"])("plain does not upload an encrypted copy from 
   const options = { ...device(proxy), ...(kind === "a folder" && { storage: fileStorage(folder) }) };
   await writeOffline(name, { ...options, vault }, SECRET);
   await released(folder);
-  const codes = errorCodes(await openWorkspace(vault.scope, { ...options, plain: true }));
+  const codes = errorCodes(await reconnect(vault.scope, { ...options, plain: true }));
   await expect(current.open(name, { ...options, plain: true })).rejects.toMatchObject({ code: "KEY_MISSING" });
   await eventually(() => expect(codes).toContain("UPLOAD_FAILED"));
   expect(uploads(proxy)).toEqual([]);
@@ -98,7 +99,7 @@ for (const { release, title, isMissing, knowsEncryption } of RELEASES_WITH_FILE_
       expect(uploads(proxy)).toEqual([]);
 
       Object.assign(target, relay);
-      await (await openWorkspace(vault.scope, { ...options, vault })).synced();
+      await (await reconnect(vault.scope, { ...options, vault })).synced();
       expect([body(await syncedDoc(name, { ...device(relay), vault })), hasSeenSecret(proxy)]).toEqual([SECRET, false]);
     });
 

@@ -143,7 +143,14 @@ export async function openWorkspace(prefix: string, options: WorkspaceOptions): 
   return notes;
 }
 
-/** Stores an edit without uploading it. */
+/** Opens a workspace, and ends the offline state that {@link writeOffline} has left. */
+export async function reconnect(prefix: string, options: WorkspaceOptions): Promise<Workspace> {
+  const notes = await openWorkspace(prefix, options);
+  notes.offline(false);
+  return notes;
+}
+
+/** Stores an edit without uploading it. The namespace stays offline. */
 export async function writeOffline(name: string, options: OpenOptions, text: string): Promise<void> {
   const doc = await open(name, options);
   doc.offline(true);

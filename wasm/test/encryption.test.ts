@@ -20,6 +20,7 @@ import {
   newVault,
   openDoc,
   openWorkspace,
+  reconnect,
   SEALED,
   SECRET,
   startProxy,
@@ -86,7 +87,7 @@ test.each(["a folder", "memory"])(
     const options = { ...device(proxy), ...(kind === "a folder" && { storage: fileStorage(folder) }) };
     await writeOffline(name, { ...options, vault }, SECRET);
     await released(folder);
-    await (await openWorkspace("teams/", options)).synced();
+    await (await reconnect("teams/", options)).synced();
     expect([uploads(proxy), await unsent(options)]).toEqual([[], [name]]);
 
     await openDoc(`${name}2`, { ...options, vault });

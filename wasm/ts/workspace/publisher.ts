@@ -327,14 +327,16 @@ export class Publisher implements WorkspaceSink {
       this.checkOpen();
       this.#waiters.add(reject);
       this.attachments?.retry();
-      const finish = (state: SyncState): void => {
+      const wait = (): Promise<void> => guardedAsync(() => this.raw.synced()).then(finish);
+      const finish = (state: SyncState): Promise<void> | undefined => {
         this.checkOpen();
-        const failure = this.#failure(state, this.#outcome());
+        // A retry that has just begun hides the failure of a file.
+        const [failure, isRetrying] = [this.#failure(state, this.#outcome()), this.hasTransfers];
         this.publish();
         if (failure !== undefined) throw failure;
+        return isRetrying ? wait() : undefined;
       };
-      void guardedAsync(() => this.raw.synced())
-        .then(finish)
+      void wait()
         .then(resolve, reject)
         .finally(() => this.#waiters.delete(reject));
     });
