@@ -129,7 +129,8 @@ await test("a refill leaves out local documents and those of another relay", asy
   await write(["foreign"], { ...other.options, storage });
   await world.restart();
   await connect(t, world.options);
-  await refilled(world, "note");
+  await until("the note is back", async () => (await world.valueOf("note")) !== undefined);
+  await until("only the draft is unsent", async () => (await unsent(world.options)).join() === "draft");
   assert.deepEqual([await world.valueOf("draft"), await world.valueOf("foreign")], [undefined, undefined]);
 });
 

@@ -100,10 +100,11 @@ impl World {
             // Until the client applies a removal, the app may hold the removed copy, whose versions go with it.
             .filter(|_| !device.host.disk.has_new_removals())
         {
+            let has_restorations = self.monitor.ledger.has_several_restorations(name);
             let journaled = &mut self.monitor.watches[index].journaled;
             for version in journaled.entry(name.clone()).or_default().drain(..) {
-                // After an erasure, a journal stores an overlapping delta as the difference from its newest version.
-                if journal.at(&version).is_err() && !doc.whole().erases() {
+                // A journal stores a delta that overlaps an erasure or a restoration as the difference from its newest version.
+                if journal.at(&version).is_err() && !has_restorations && !doc.whole().erases() {
                     found.push(Kind::JournalGap);
                 }
             }

@@ -17,6 +17,9 @@ const COMPARED_AFTER_MS: u64 = 6_000;
 /// The longest wait for the acknowledgement of changes that the relay holds. It is many round trips.
 const ACKNOWLEDGEMENT_MAX_MS: u64 = 1_000;
 
+/// The time after which a browser stores an acknowledgement.
+const ACKS_DELAY_MS: u64 = 1_000;
+
 impl World {
     pub(crate) fn check_status(&mut self, index: usize) {
         self.end_exemptions();
@@ -46,8 +49,9 @@ impl World {
             let kinds = self.false_claims(index, shell, name, claims);
             found.extend(kinds.into_iter().map(|kind| (kind, name)));
         }
-        let is_confirming =
-            self.now < self.monitor.watches[index].connected_at + ACKNOWLEDGEMENT_MAX_MS;
+        // A first comparison may doubt the first download. Its outbox entry lasts until the acknowledgement is stored.
+        let confirmed_after = ACKNOWLEDGEMENT_MAX_MS + ACKS_DELAY_MS;
+        let is_confirming = self.now < self.monitor.watches[index].connected_at + confirmed_after;
         // A change that arrives from a sibling tab may be that tab's own.
         let is_exempt = is_confirming || device.host.has_sibling;
         if !is_exempt && !self.monitor.has_loss && !self.monitor.may_have_unsent.contains(&index) {
@@ -119,7 +123,7 @@ impl World {
             *version == stored || !abandoned.is_some_and(|it| it.includes(version))
         });
         for (claim, version) in made.chain([(Claim::Saved(Level::Relay), &saved)]) {
-            let is_uncompared = claim == Claim::NotUnsent && self.now < watch.compares_at;
+            let is_uncompared = claim != Claim::Synced && self.now < watch.compares_at;
             if !(held.includes(version)
                 || is_uncompared && server.has_held.of(name).includes(version))
             {

@@ -273,12 +273,17 @@ impl Additions<'_> {
     }
 
     /// Lets a browser's app work without a relay, or gives its relay another address. A copy is offered only to the address that it
-    /// has synced with, so no relay may lose data.
+    /// has synced with, so no relay may lose data. Nor may a user lose the right to read, because the upload depends on the listing.
     fn add_addresses(&mut self) {
         let added = self.runs.iter().flatten().map(|it| it.0);
         let has_loss = self.steps.iter().map(|it| it.op).chain(added).any(|op| {
             use RelayEvent::{Restore, RestoreDocuments, Wipe};
-            matches!(op, Op::Relay(_, Restore | RestoreDocuments | Wipe))
+            matches!(
+                op,
+                Op::Relay(_, Restore | RestoreDocuments | Wipe)
+                    | Op::Right(_, None)
+                    | Op::Share(_, _, None)
+            )
         });
         let has_tabs = self.setup.devices.iter().any(|it| it.tab_of.is_some());
         let Some(device) = self.browser().filter(|_| !has_loss && !has_tabs) else {

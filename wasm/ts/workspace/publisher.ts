@@ -27,6 +27,8 @@ import { Alarm, nextTask } from "./scheduling.js";
 import type { WorkspaceEvents, WorkspaceStatus } from "./types.js";
 
 const EVENT_DELAY_MS = 50;
+/** A shorter wait for `synced()` has found a moment without work. Only a longer one may end while users keep typing. */
+const QUIET_WAIT_MS = 1_000;
 /** The status costs O(unsent documents). With more than a few, each computation is followed by a pause that is a multiple of its duration. */
 const FEW_DOCUMENTS = 8;
 const STATUS_PAUSE_FACTOR = 30;
@@ -327,14 +329,17 @@ export class Publisher implements WorkspaceSink {
       this.checkOpen();
       this.#waiters.add(reject);
       this.attachments?.retry();
-      const wait = (): Promise<void> => guardedAsync(() => this.raw.synced()).then(finish);
-      const finish = (state: SyncState): Promise<void> | undefined => {
+      const wait = async (): Promise<void> => {
+        const startMs = performance.now();
+        const state = await guardedAsync(() => this.raw.synced());
         this.checkOpen();
-        // A retry that has just begun hides the failure of a file.
-        const [failure, isRetrying] = [this.#failure(state, this.#outcome()), this.hasTransfers];
+        const failure = this.#failure(state, this.#outcome());
+        // Work can begin between the module's answer and now. If that is a file's retry, it hides the file's failure.
+        const isEarly =
+          this.hasTransfers || (performance.now() - startMs < QUIET_WAIT_MS && this.raw.syncState()[0] === "pending");
         this.publish();
         if (failure !== undefined) throw failure;
-        return isRetrying ? wait() : undefined;
+        if (isEarly) await wait();
       };
       void wait()
         .then(resolve, reject)

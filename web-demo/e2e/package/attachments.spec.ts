@@ -107,7 +107,10 @@ for (const storage of ["indexeddb", "memory"]) {
     expect(await saved(tab)).toBe("saved");
     expect(await read(tab, ref, { wait: false })).toBe("ATTACHMENT_MISSING");
     expect([await tab.call("unsent", team.first), await tab.call("unsent", team.second)]).toEqual([["note"], []]);
-    await tab.run((options) => dw.open("other", options).then((other) => other.offline(false)), { ...team.first, storage });
+    await tab.run((options) => dw.open("other", options).then((other) => other.offline(false)), {
+      ...team.first,
+      storage,
+    });
     expect(await read(tab, ref)).toBe("private");
   });
 

@@ -4,12 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::{Future, Ready};
 use std::rc::Rc;
+use std::time::Duration;
 
-use driftwood_client_core::driver::io::Content as _;
+use driftwood_client_core::driver::io::{Content as _, Host as _};
 use driftwood_client_core::driver::{self, Call, Editor, LoadDraft, Task, Workspace};
 use driftwood_client_core::{Action, Purpose};
 use driftwood_sync::deletion::Content as Kept;
-use driftwood_sync::{DocumentName, DocumentState};
+use driftwood_sync::{DocumentName, DocumentState, Time};
 
 use super::Shell;
 use crate::content::Edit;
@@ -19,8 +20,8 @@ use crate::story::Profile;
 
 /// How long an asynchronous function of the app takes.
 const FUNCTION_MS: u64 = 100;
-/// The delay with which it exceeds the three seconds that later calls wait.
-const LATE_MS: u64 = 3_000 - FUNCTION_MS;
+/// How long later calls wait for it.
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// A bulk edit.
 struct Update {
@@ -29,7 +30,8 @@ struct Update {
     edit: Edit,
     /// The documents of which the workspace could read a copy when the call was made.
     had_copy: Vec<DocumentName>,
-    /// Whether the device has slept during the app's function, so that later calls have stopped waiting for it.
+    patience_ends: Time,
+    /// Whether the app's function has ended after that time, so that later calls may have passed it.
     is_late: Cell<bool>,
     /// The drafts that had to be opened.
     opened: RefCell<BTreeMap<DocumentName, Rc<Content>>>,
@@ -111,7 +113,7 @@ impl Editor<Client> for Update {
                 client.host().now + FUNCTION_MS,
             );
             client.sleep_until(due, false).await;
-            if client.host().now >= due + LATE_MS {
+            if client.now() >= self.patience_ends {
                 self.is_late.set(true);
             }
             end();
@@ -160,6 +162,7 @@ impl Shell {
                 call: number,
                 edit,
                 had_copy,
+                patience_ends: call.workspace.client.now() + PATIENCE,
                 is_late: Cell::new(false),
                 opened: RefCell::default(),
             };

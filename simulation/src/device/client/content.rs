@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use driftwood_client_core::driver::io::{self, Event, MakeChange, Stage, Write as DriverWrite};
 use driftwood_client_core::driver::Document;
-use driftwood_client_core::{journal, Action, MergeRefusal};
+use driftwood_client_core::{journal, MergeRefusal};
 use driftwood_crdt::{Delta, Doc, Dot, ImportError, Journal, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::deletion;
 use driftwood_sync::{ErrorCode, Level};
@@ -177,14 +177,6 @@ impl io::Content<Client> for Content {
             .host()
             .mark(&self.name, &mut self.doc.borrow_mut(), mark, &delta);
         self.record(&delta);
-        if matches!(mark, Edit::Mark(Action::Restore, _)) {
-            // Concurrent restorations share dots, so a journal may hold this one only as part of another.
-            let effects = &mut self.client.host().effects;
-            let reached = effects
-                .iter()
-                .rposition(|it| matches!(it, Effect::Reached(..)));
-            effects.remove(reached.expect("the delta has just been recorded"));
-        }
         self.submit_local(delta.encode().into());
         Ok(true)
     }
