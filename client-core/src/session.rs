@@ -68,6 +68,7 @@ struct Document {
 }
 
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Session {
     pub(crate) node: Node,
     pub(crate) settings: Settings,

@@ -64,7 +64,7 @@ test.each(["update", "delete", "close"])("%s waits for an asynchronous function 
   });
   await eventually(() => proceed).toBeDefined();
   const later = call === "update" ? notes.update([name], append("2")) : notes[call](name);
-  setTimeout(proceed, 50);
+  setTimeout(() => proceed(), 50);
   await later;
   const next = await join(`running-${call}/`, { storage });
   expect([next.has(name), await next.read(name)]).toEqual([

@@ -247,7 +247,7 @@ function facade<S, T>(
       update: (edit) => update({ ...updateHost, call: () => editing }, edited, edit).finally(() => publisher.publish()),
       delete: (name) => run(name, "delete", deleting.get(name)),
       // A turn could come after that of a reservation which waits for this one.
-      restore: async (name) => void (await run(name, "restore", updateHost.call([]))),
+      restore: (name) => run(name, "restore", updateHost.call([])).then(() => undefined),
       end() {
         for (const call of [editing, ...deleting.values(), whole]) callBack(() => call.end());
       },

@@ -182,7 +182,7 @@ pub(crate) fn remove(client: &Client, next: Option<Setup>) {
     client.listeners.borrow_mut().clear();
     siblings::leave(client);
     if let Some(setup) = next {
-        restarts::plan(client, setup);
+        restarts::plan(client, setup, restart);
     }
     let setup = client.setup.borrow();
     let unsent = process().unsent_for(&setup);
@@ -220,4 +220,20 @@ pub(crate) fn check_links() {
     for client in CLIENTS.with_borrow(Clone::clone) {
         client.update(Core::check_links);
     }
+}
+
+fn restart(planned: Rc<restarts::Planned>) {
+    host::spawn(async move {
+        let configure = |client: &Client| planned.configure(client);
+        match find_or_start(planned.setup.clone().into(), &configure).await {
+            Ok(client) => {
+                client.upload_outbox().await;
+                client.release();
+            }
+            Err(failure) => host::warn(&format!(
+                "driftwood-sync: unsent changes stay in the outbox until a document is opened: {}",
+                failure.message
+            )),
+        }
+    });
 }

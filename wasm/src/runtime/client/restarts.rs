@@ -1,4 +1,4 @@
-//! Starts the clients that upload what an ended one has left; see [`Restart`](driftwood_client_core::driver::Restart).
+//! Plans the clients that upload what an ended one has left; see [`Restart`](driftwood_client_core::driver::Restart).
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -6,8 +6,8 @@ use std::rc::Rc;
 use js_sys::Function;
 use wasm_bindgen::JsValue;
 
-use crate::platform::host::{self, Listener, Timer};
-use crate::runtime::client::{registry, tokens, Client};
+use crate::platform::host::{Listener, Timer};
+use crate::runtime::client::{tokens, Client};
 use crate::setup::Setup;
 
 /// Gives a new client the vaults of an ended one's `RawClient`.
@@ -18,8 +18,8 @@ thread_local! {
     pub(crate) static INHERIT_VAULTS: RefCell<Option<InheritVaults>> = const { RefCell::new(None) };
 }
 
-struct Planned {
-    setup: Setup,
+pub(super) struct Planned {
+    pub(super) setup: Setup,
     token_source: Option<Function>,
     previous: JsValue,
     timer: Timer,
@@ -27,7 +27,7 @@ struct Planned {
 }
 
 /// Plans the client that follows an ended one. The wait does not keep a Node process alive.
-pub(crate) fn plan(ended: &Client, setup: Setup) {
+pub(super) fn plan(ended: &Client, setup: Setup, start: fn(Rc<Planned>)) {
     cancel(&|it| it.is_same_account(&setup));
     let delay = setup.restart.map(|it| it.delay).unwrap_or_default();
     let planned = Rc::new_cyclic(|me: &std::rc::Weak<Planned>| {
@@ -52,23 +52,12 @@ pub(crate) fn cancel(matches: &dyn Fn(&Setup) -> bool) {
     PLANNED.with_borrow_mut(|all| all.retain(|it| !matches(&it.setup)));
 }
 
-fn start(planned: Rc<Planned>) {
-    host::spawn(async move {
-        let configure = |client: &Client| {
-            INHERIT_VAULTS.with_borrow(|it| it.as_ref().map(|it| it(client, &planned.previous)));
-            if let Some(source) = &planned.token_source {
-                tokens::set_source(client, source.clone());
-            }
-        };
-        match registry::find_or_start(planned.setup.clone().into(), &configure).await {
-            Ok(client) => {
-                client.upload_outbox().await;
-                client.release();
-            }
-            Err(failure) => host::warn(&format!(
-                "driftwood-sync: unsent changes stay in the outbox until a document is opened: {}",
-                failure.message
-            )),
+impl Planned {
+    /// Gives the new client the vaults and the token function of the ended one.
+    pub(super) fn configure(&self, client: &Client) {
+        INHERIT_VAULTS.with_borrow(|it| it.as_ref().map(|it| it(client, &self.previous)));
+        if let Some(source) = &self.token_source {
+            tokens::set_source(client, source.clone());
         }
-    });
+    }
 }
