@@ -685,7 +685,7 @@ impl Node {
         self.finish_call()
     }
 
-    /// Asks for the refused listings again after [`Input::Token`], and with `all` for the others too. They count as unknown until then.
+    /// Requests refused listings again after [`Input::Token`], or every listing if `all` is set. Each is unknown until the relay answers.
     pub fn relist_workspaces(&mut self, now: Time, all: bool) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         self.workspaces.relist(all);

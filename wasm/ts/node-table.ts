@@ -38,7 +38,7 @@ export class NodeTable {
     return this.#linked.get(handle) ?? this.#link(handle);
   }
 
-  /** The linked nodes, parents before their children. The others are empty. */
+  /** Returns the linked nodes, with parents before their children. A node that is not linked has no content. */
   all(): AnyNode[] {
     return [...this.#linked.values()];
   }

@@ -129,7 +129,7 @@ pub(super) struct Client {
     /// The documents that the app is opening.
     pub(super) opening: RefCell<BTreeSet<DocumentName>>,
     pub(super) calls: CallOrder,
-    /// What the page remembers beyond this client.
+    /// The page's state that outlasts this client, such as the offline switch.
     pub(super) process: Rc<driver::Process>,
     /// The true time at which the next client starts, and its setup.
     pub(super) next: RefCell<Option<(u64, Setup)>>,
