@@ -56,14 +56,14 @@ impl<S: Shell> Driver<S> {
 
     /// Returns the setup of the client that must follow this one.
     pub(super) fn next_setup(&self) -> Option<Setup> {
-        let may_connect = !self.is_switched_off() && self.connectivity().0 != State::Refused;
+        let may_log_in = self.connectivity().0 != State::Refused || self.shell().has_token_source();
         let setup = self.setup.borrow();
         let restart = Restart {
             delay: (setup.restart).map_or(DELAY_MIN, |it| DELAY_MAX.min(it.delay * 2)),
             has_unsent_files: self.lifetime.has_unsent_files.get(),
         };
         let is_due = self.options.has_outbox() && setup.may_restart() && self.has_uploads();
-        (is_due && may_connect).then(|| Setup {
+        (is_due && may_log_in && !self.is_switched_off()).then(|| Setup {
             restart: Some(restart),
             awaits_login: false,
             ..setup.clone()

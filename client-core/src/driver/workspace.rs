@@ -163,6 +163,10 @@ impl<S: Shell> Workspace<S> {
             return (entry.or_insert_with(|| WorkspaceEntry::new(name.clone())))
                 .set_stored(version);
         }
+        if self.has_ended() {
+            // The listing may be another user's by now.
+            return;
+        }
         if version.is_empty() && self.has_unstored_purged_copy(name) {
             // Without a copy the listing would forget the purge, and show the document again once its write succeeds.
             return;
@@ -199,7 +203,8 @@ impl<S: Shell> Workspace<S> {
 
     /// Subscribes to the relay's listing. Call it once, after [`Self::set_stored`] for each local copy.
     pub fn start(&self) {
-        let staged = self.staged.take().unwrap_or_default();
+        let staged = self.staged.take().filter(|_| !self.has_ended());
+        let staged = staged.unwrap_or_default();
         self.configure(staged.into_values().collect());
         self.note_stored_listing();
         // This workspace has not heard of the copies that were written while it loaded, and the other may close before it lists them.
@@ -241,7 +246,9 @@ impl<S: Shell> Workspace<S> {
 
     fn sharing_listing(&self) -> Vec<Rc<Self>> {
         let mut all = self.client.workspaces();
-        all.retain(|it| it.prefix == self.prefix && it.staged.borrow().is_none());
+        all.retain(|it| {
+            it.prefix == self.prefix && it.staged.borrow().is_none() && !it.has_ended()
+        });
         all
     }
 
@@ -267,6 +274,8 @@ impl<S: Shell> Workspace<S> {
 
     fn evict(&self, reason: Error<S::Error>) {
         self.has_ended.set(true);
+        // The next user's workspace may start before this one has closed.
+        self.configure(Vec::new());
         self.index.tell(WorkspaceEvent::Ended(reason.into()));
         self.wake();
     }

@@ -13,6 +13,8 @@ use crate::world::World;
 const KEYSTROKE_MS: u64 = 40;
 /// The wait must end within this many keystrokes on a working connection.
 const KEYSTROKES_MAX: u32 = 150;
+/// After this long, each client has noticed a dead connection, and each relay has repeated a failed write.
+const RECOVERY_MS: u64 = 30_000;
 /// No step of a story has a later letter.
 const FIRST_LETTER: u32 = 0x1000;
 const IDLE_LETTER: char = '\u{2100}';
@@ -36,6 +38,7 @@ impl World {
         let Some(writer) = writer.filter(|_| is_plain && self.rng.one_in(8)) else {
             return;
         };
+        self.wait(RECOVERY_MS);
         self.log(format_args!(
             "END: device {waiter} waits while device {writer} writes"
         ));
@@ -48,13 +51,15 @@ impl World {
         write(self, writer, 1, Use::Write(0));
         write(self, waiter, 2, Use::Update);
         self.wait(self.rng.within(0..=200));
-        // A relay tells a connected client of a change only after a moment, so the wait begins with a new connection.
-        self.cut_links(End::Device(waiter), false);
+        let reconnects = self.rng.one_in(2);
+        if reconnects {
+            self.cut_links(End::Device(waiter), false);
+        }
         let due: Vec<_> = notes
             .iter()
             .map(|it| self.both_versions(waiter, it))
             .collect();
-        let link = self.devices[waiter].link();
+        let link = self.devices[waiter].link().filter(|_| reconnects);
         while self.devices[waiter]
             .link()
             .is_none_or(|it| Some(it) == link)

@@ -23,6 +23,8 @@ use crate::story::Profile;
 
 /// The delay before the app opens a document again that the disk has failed.
 const RETRY_MS: u64 = 5_000;
+/// The time for which the app keeps a document open to get the relay's answer.
+const ANSWER_MS: u64 = 1_000;
 
 /// A running app.
 pub(crate) struct Shell {
@@ -54,7 +56,8 @@ async fn open_foreign_copies(client: Rc<Client>) {
             let is_own = |it: &Destination| it.shares_relay_with(&connection);
             let is_foreign = copy.has_local_changes() && copy.outbox.is_empty()
                 || !copy.outbox.values().all(is_own);
-            copy.is_from_first_release && copy.acks.relay.is_empty() && !connection.is_local()
+            let is_unknown = copy.acks.relay.is_empty() || !copy.origin.iter().all(is_own);
+            copy.has_unsent_of_first_release() && is_unknown && !connection.is_local()
                 || opens_all && is_foreign
         });
         names
@@ -62,6 +65,11 @@ async fn open_foreign_copies(client: Rc<Client>) {
     while client.user() == user && !client.has_ended() && !find().is_empty() {
         for name in find() {
             if let Ok(document) = client.acquire(&name).await {
+                if !document.has_unsent() {
+                    // Only the relay's answer shows that the first release has added to a downloaded copy.
+                    let due = client.host().now + ANSWER_MS;
+                    client.sleep_until(due, false).await;
+                }
                 document.give_up().await;
             }
         }
@@ -451,9 +459,15 @@ impl Shell {
     pub(crate) fn saved(&self, host: &Host, name: &DocumentName, level: Level) -> VersionVector {
         let (client, handle) = (&self.client, self.handles.get(name));
         if client.profile == Profile::Browser {
-            return handle
-                .map(|it| it.progress().saved(level).clone())
-                .unwrap_or_default();
+            // A document without its key has acknowledgements of changes that it does not hold.
+            let common = |it: &Rc<Content>| {
+                let (progress, version) = (it.progress(), it.version());
+                let saved = progress.saved(level).iter();
+                let capped =
+                    saved.map(|(replica, count)| (replica, count.min(version.get(replica))));
+                capped.collect()
+            };
+            return handle.map(common).unwrap_or_default();
         }
         let mut saved = handle
             .map(|_| client.node().saved(name, level))

@@ -276,6 +276,14 @@ impl World {
         if losses.contains(&event) {
             self.before_loss(event == RelayEvent::Wipe);
         }
+        if matches!(event, RelayEvent::DiskFull(_)) {
+            // The relay passes on changes that it cannot acknowledge. Only a browser stores where a change has come from.
+            for device in 0..self.devices.len() {
+                if self.monitor.setup(device).profile == Profile::Native {
+                    self.monitor.allow_unsent(device);
+                }
+            }
+        }
         let (now, server) = (self.now, &mut self.servers[index]);
         match event {
             RelayEvent::DiskFull(ms) => return server.full_until = now + ms,

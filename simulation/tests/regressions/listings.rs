@@ -195,3 +195,19 @@ fn tab_reloads_between_a_download_and_its_notice() {
         27. device 3 reloads the page; wait 36 ms",
     );
 }
+
+/// The first user's workspace is still closing, and must not share its listing with the next user's.
+#[test]
+fn next_user_does_not_inherit_the_listing_of_a_closing_workspace() {
+    check(
+        "seed 13657: a shared workspace, tokens for 3600 s, expiry, encrypted
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Native, bob, relay 0, workspace, narrow window
+        device 2: Browser, bob, relay 0, narrow window
+        36. device 0 writes in note 2; wait 0 ms
+        31. device 0 reloads the page; wait 1283 ms
+        27. device 0 deletes note 1; wait 0 ms
+        28. device 0 reopens the workspace; wait 0 ms
+        7. device 0 switches to the other user; wait 1402 ms",
+    );
+}

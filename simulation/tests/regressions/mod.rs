@@ -545,3 +545,39 @@ fn copy_that_is_revoked_while_unreadable_leaves_the_listing() {
         30. bob's share of note 2 becomes Some(Write); wait 40000 ms",
     );
 }
+
+/// The sibling's open document already has a channel here, which the relay would ignore after the higher one of an `Upload` message.
+#[test]
+fn bulk_edit_of_a_document_that_a_sibling_has_open_syncs() {
+    check(
+        "seed 19579: a workspace for each user, tokens for 3600 s, history
+        device 0: Browser, bob, relay 0, workspace, narrow window
+        device 1: Browser, bob, relay 0, workspace
+        device 2: Browser, bob, relay 0, workspace
+        device 3: Browser, bob, relay 0, tab of device 2
+        49. device 0 erases a letter in note 0; wait 600 ms
+        1. device 3 reloads the page; wait 2328 ms
+        3. device 1 switches to the other user; wait 0 ms
+        12. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 2526 } like device 2; wait 600 ms
+        25. device 0 writes secret 2 with 0 bytes in note 0; wait 0 ms
+        26. device 0 writes secret 2 with 0 bytes in note 0; wait 600 ms
+        28. device 0 writes secret 2 with 0 bytes in note 0; wait 600 ms
+        53. device 3 opens note 0; wait 2055 ms
+        8. device 2 reloads the page; wait 853 ms
+        10. device 1 writes offline with the first release in note 0; wait 0 ms
+        11. device 0 writes in note 0; wait 4 ms
+        54. device 2 updates all up to note 0; wait 387 ms",
+    );
+}
+
+/// The app closes everything while its token is refused. The token function has a new one later.
+#[test]
+fn outbox_outlasts_a_client_whose_token_had_expired() {
+    check(
+        "seed 18118: a shared workspace, tokens for 40 s
+        device 0: Native, ann, relay 0, workspace, narrow window
+        device 1: Native, bob, relay 0, workspace
+        device 2: Browser, bob, relay 0
+        10. device 2 gets no new token for 45885 ms; wait 45885 ms",
+    );
+}

@@ -393,7 +393,12 @@ impl Node {
                 presence::on_presence(&mut self.cx, link, channel, peer, count, state);
             }
             Message::Login { token } => self.on_login(link, token),
-            Message::Ping { number } => self.cx.outputs.send(link, &Message::Pong { number }),
+            Message::Ping { number } => {
+                if RELAY && number == CHECK_PING {
+                    self.listings.push_now(&mut self.cx, &self.purges, link);
+                }
+                self.cx.outputs.send(link, &Message::Pong { number });
+            }
         }
     }
 

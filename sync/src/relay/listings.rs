@@ -299,6 +299,20 @@ impl Listings {
         }
     }
 
+    /// Sends the next `Listing` message of each subscription without the usual delay.
+    pub(crate) fn push_now(&mut self, cx: &mut Context, purges: &Purges, link: LinkId) {
+        for _ in 0..self.prefixes(link).count() {
+            let subscriber = self.subscribers.get_mut(&link);
+            let has_page =
+                |it: &&mut Subscriber| it.subscriptions.values().any(Subscription::has_page);
+            let Some(subscriber) = subscriber.filter(has_page) else {
+                return;
+            };
+            subscriber.pace.next = cx.now;
+            self.resume(cx, purges, link);
+        }
+    }
+
     /// Starts reading the documents of the next `Fetch` and sends the next `Listing` message, unless the link is
     /// congested.
     pub(crate) fn resume(&mut self, cx: &mut Context, purges: &Purges, link: LinkId) {

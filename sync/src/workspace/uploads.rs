@@ -75,10 +75,10 @@ impl Uploads {
             let Some((ticket, mut documents)) = self.waiting.pop_front() else {
                 return;
             };
-            // A higher channel would replace that of an open document.
+            // A document has a channel while this client or a sibling tab has it open. The relay would ignore that one after a higher one.
             documents.retain(|it| {
-                let is_open = cx.documents.by_name(&it.name).is_some_and(|it| it.open);
-                !is_open && !cx.keyring.is_encrypted(it.name.as_str())
+                let has_channel = cx.documents.by_name(&it.name).is_some();
+                !has_channel && !cx.keyring.is_encrypted(it.name.as_str())
             });
             let Some(link) = link.filter(|_| !documents.is_empty()) else {
                 report(cx, ticket, Vec::new());

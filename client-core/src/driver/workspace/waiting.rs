@@ -13,6 +13,7 @@ use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Liveness, Time, WorkspaceEntry};
 
 use super::{Backlog, SyncState, Task, Workspace};
+use crate::client::Core;
 use crate::driver::io::{Content as _, Index as _, Shell};
 use crate::driver::{Error, State};
 
@@ -78,7 +79,11 @@ impl<S: Shell> Workspace<S> {
     /// Waits until everything that exists now is downloaded, uploaded and indexed, or cannot be. It stays pending while offline.
     pub async fn synced(self: &Rc<Self>) -> Result<SyncState<S::Error>, S::Error> {
         let waiters = &self.indexing.waiters;
-        waiters.set(waiters.get() + 1);
+        // The relay delays the news of changes, and sends it before it answers a check. Overlapping waits share one check, or it might never end.
+        if waiters.replace(waiters.get() + 1) == 0 && self.client.liveness() == Liveness::Confirmed
+        {
+            self.client.update(Core::check_links);
+        }
         self.hurry();
         let result = self.wait_until_synced().await;
         waiters.set(waiters.get() - 1);

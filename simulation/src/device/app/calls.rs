@@ -43,6 +43,8 @@ impl Update {
         let node = client.node();
         let entry = node.workspace_entry(&self.workspace.prefix, name);
         let is_listed = entry.is_some_and(|it| it.is_listed() && it.state() == DocumentState::Live);
+        // The listing of an open document can overtake its first delta.
+        let is_listed = is_listed && !node.is_synced(name);
         drop(node);
         let (user, mut host) = (client.user(), client.host());
         let has_copy = self.had_copy.contains(name) && !host.disk.version(user, name).is_empty();
