@@ -340,9 +340,9 @@ impl Core {
         self.session.applied(name, version);
     }
 
-    /// Returns the number of inputs and commands that wait for [`Self::poll`].
-    pub(crate) fn backlog(&self) -> usize {
-        self.session.backlog()
+    /// Returns whether more waits for [`Self::poll`] than a few reports of [`Self::applied`].
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.session.has_backlog()
     }
 
     /// Answers [`Command::Export`]. The deltas are sent once `version` is durable.

@@ -133,12 +133,16 @@ impl Session {
 
     /// Returns whether the next poll has anything to do.
     pub(crate) fn has_work(&self) -> bool {
-        self.backlog() > 0
+        !(self.calls.is_empty() && self.commands.is_empty())
     }
 
-    /// Returns the number of queued calls and commands.
-    pub(crate) fn backlog(&self) -> usize {
-        self.calls.len() + self.commands.len()
+    /// Returns whether more is queued than the new versions of a few documents.
+    pub(crate) fn has_backlog(&self) -> bool {
+        const REPORTS_MAX: usize = 8;
+        let is_report = |call: &Call| matches!(call, Call::Input(Input::Flushed { .. }));
+        !(self.commands.is_empty()
+            && self.calls.len() <= REPORTS_MAX
+            && self.calls.iter().all(is_report))
     }
 
     pub(crate) fn poll(&mut self, now: Time) -> Option<Command> {

@@ -98,6 +98,7 @@ function edit(container, random: Random): void {
     ],
     list: [
       () => container.insert(at, value, random(9)),
+      () => container.insertMaps(at, [{ a: value, b: "text" }, {}], { depth: random(2), texts: ["b"] }),
       () => container[remove](at, count),
       () => container.move(at, random(length + 1)),
       () => edit(container[`insert${kind[0]!.toUpperCase()}${kind.slice(1)}`](at), random),

@@ -2,7 +2,7 @@
 export type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 export { onSaving, type SavingState } from "./badge.js";
 export { DriftwoodError } from "./error.js";
-export type { AssignOptions, ChangePath, ObservedChange, Observer, ObserverEvent, TransactOptions } from "./observe-types.js";
+export type { AssignOptions, ChangePath, InsertMapsOptions, ObservedChange, Observer, ObserverEvent, TransactOptions } from "./observe-types.js";
 export { persist } from "./persistence.js";
 export { randomId } from "./random-id.js";
 export type { Schema, SchemaIssue, SchemaOptions, SchemaStatus } from "./schema-types.js";

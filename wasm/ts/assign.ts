@@ -5,6 +5,7 @@
 import { diffArrays } from "diff";
 import { checkedCharacters } from "./check.js";
 import { DriftwoodError } from "./error.js";
+import type { MapNode } from "./map.js";
 import { ContainerNode } from "./node.js";
 import { isSameStored } from "./same-value.js";
 import type { Session } from "./session.js";
@@ -78,6 +79,7 @@ export class Assignment {
 
   /** `depth` is the number of levels at which an object becomes a child map. */
   map(map: DocMap, before: Fields, after: Fields, depth: number): void {
+    if (depth <= 0 && this.#fill(map as unknown as MapNode, before, after)) return;
     for (const [key, value] of Object.entries(after)) {
       const old = own(before, key);
       if (value === undefined || isSameStored(old, value)) continue;
@@ -89,6 +91,20 @@ export class Assignment {
     }
     // Deletions go last. A deleted element that is visible only for its content disappears once it is empty.
     for (const key of Object.keys(before)) if (own(after, key) === undefined) this.steps.push(() => map.delete(key));
+  }
+
+  /** Plans the values of an empty map as one write. Returns `false` for any other map. */
+  #fill(map: MapNode, before: Fields, after: Fields): boolean {
+    if (map.hasInnerNodes || Object.keys(before).length > 0) return false;
+    const [keys, values]: [string[], unknown[]] = [[], []];
+    for (const [key, value] of Object.entries(after)) {
+      if (value === undefined) continue;
+      checkEntry(this.session, key, value);
+      keys.push(key);
+      values.push(value);
+    }
+    if (keys.length > 0) this.steps.push(() => map.setAll(keys, values));
+    return true;
   }
 
   #childMap(map: DocMap, key: string, old: unknown, fields: Fields, depth: number): void {

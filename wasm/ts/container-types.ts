@@ -1,5 +1,5 @@
 /** The public types of what a document is made of: maps, lists, texts, sets, counters and trees. */
-import type { AssignOptions, Observer } from "./observe-types.js";
+import type { AssignOptions, InsertMapsOptions, Observer } from "./observe-types.js";
 import type { AsElement, AsMap, AsNode, Key, KeyOf } from "./shape.js";
 import type { Blame, DeltaInsert, DeltaOp, Expand, Range, Side } from "./text-types.js";
 import type {
@@ -138,6 +138,8 @@ export interface DocList<T = Value> extends Observable<ListSnapshot<T>, ListChan
   get<I extends Item = Item>(index: number): I | undefined;
   /** Inserts an empty container before `index` and returns its handle. */
   insertMap(index: number): DocMap<AsMap<T>>;
+  /** Inserts a map with the fields of each record before `index`. If one record is invalid, it inserts none. */
+  insertMaps(index: number, records: readonly AsMap<T>[], options?: InsertMapsOptions): Write;
   insertList(index: number): DocList<AsElement<T>>;
   insertText(index: number): DocText;
   insertSet(index: number): DocSet<AsElement<T>>;

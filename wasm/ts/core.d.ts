@@ -34,7 +34,7 @@ export interface Sink {
   tell(event: "changes" | "status" | "presence" | "storage" | "error" | "delta" | "warning" | "evicted" | "resetting" | "identity" | "hashes", a: unknown, b: unknown): void;
   /**
    * One change from elsewhere, of a container that was described. What it did is in the hatch: of a text where, how much is
-   * deleted, and what is inserted; of a list the same in elements; of a map the key.
+   * deleted, and what is inserted; of a list the same in elements; of a map the keys.
    */
   changed(handle: Handle): void;
   /** Who is told of changes: 0 nobody, 1 somebody, 2 also of where they are in the document. */
@@ -367,10 +367,11 @@ export class RawDocument {
   snapshotIn(list: Handle, index: number): number;
   /** Starts or stops collecting the changes of a container, or of the document. */
   observe(target: Handle | undefined, isObserved: boolean): void;
-  /** Returns the length of a snapshot of `[handle or -1, changes]*`. */
+  /** Returns the length of the changes that `observers.ts` reads. */
   takeObserved(): number;
 
   mapSet(handle: Handle, key: string, value: unknown): Mark;
+  mapSetAll(handle: Handle, keys: readonly string[], values: readonly unknown[]): Mark;
   /** Negative where it is refused, here and below; `key` is a length, `tag` and `number` are those of `putValue`. */
   mapSetShort(handle: Handle, key: number, tag: number, number: number): Mark;
   /** Throws what `mapSet` would throw for this key or value. */
@@ -384,6 +385,7 @@ export class RawDocument {
 
   listInsert(handle: Handle, index: number, values: readonly unknown[]): Mark;
   listInsertShort(handle: Handle, index: number, tag: number, number: number): Mark;
+  listInsertMaps(handle: Handle, index: number, records: readonly unknown[], depth: number, texts: readonly string[]): Mark;
   listInsertContainer(handle: Handle, index: number, kind: RawKind): Handle;
   listDelete(handle: Handle, index: number, count: number): Mark;
   listMove(handle: Handle, from: number, to: number): Mark;

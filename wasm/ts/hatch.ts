@@ -10,6 +10,7 @@ const FEW = 64;
 let memory: WebAssembly.Memory | undefined;
 let bytes = new Uint8Array();
 let units = new Uint16Array();
+let words = new Int32Array();
 let told = new Uint32Array();
 let toldUnits = new Uint16Array();
 
@@ -31,6 +32,7 @@ function lookAnew(): void {
   const at = hatch();
   bytes = new Uint8Array(memory.buffer, at, BYTES);
   units = new Uint16Array(memory.buffer, at, UNITS);
+  words = new Int32Array(memory.buffer, at, BYTES / 4);
   told = new Uint32Array(memory.buffer, at + BYTES, NUMBERS / 4);
   toldUnits = new Uint16Array(memory.buffer, at + BYTES + NUMBERS, (BYTES - NUMBERS) / 2);
 }
@@ -58,6 +60,18 @@ export function takeString(): string {
   return String.fromCharCode(...toldUnits.subarray(0, length));
 }
 
+/** The changed keys of a map, which the module has put there each after its length. */
+export function takeKeys(): string[] {
+  look();
+  const keys: string[] = [];
+  for (let at = 0; at < (told[2] as number); ) {
+    let key = "";
+    for (let left = toldUnits[at++] as number; left > 0; left--) key += String.fromCharCode(toldUnits[at++] as number);
+    keys.push(key);
+  }
+  return keys;
+}
+
 /** Puts bytes; whether they fit. */
 export function putBytes(from: Uint8Array): boolean {
   const { length } = from;
@@ -76,6 +90,18 @@ export function takeBytes(length: number): Uint8Array {
   const taken = new Uint8Array(length);
   for (let i = 0; i < length; i++) taken[i] = bytes[i] as number;
   return taken;
+}
+
+/** As {@link takeBytes}, but the result is valid only until the next call of the module. */
+export function viewBytes(length: number): Uint8Array {
+  if (length > BYTES) return takeLong();
+  look();
+  return bytes;
+}
+
+/** The same memory as 32-bit words. */
+export function wordsOf(from: Uint8Array): Int32Array {
+  return from === bytes ? words : new Int32Array(from.buffer, from.byteOffset, from.length >> 2);
 }
 
 /** What a value is, if it is of the kinds that come most; -1 if not. A string is put from `start` on. */

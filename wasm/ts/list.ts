@@ -5,7 +5,7 @@ import { DriftwoodError } from "./error.js";
 import { numberOf, putValue, takeNumbers } from "./hatch.js";
 import { type AnyNode, ContainerNode, type Detail, kindNumber } from "./node.js";
 import type {
-  Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree, Item, Kind, ListChange, ListPatch, ListSnapshot,
+  Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree, InsertMapsOptions, Item, Kind, ListChange, ListPatch, ListSnapshot,
   Origin, Side, Value, Write,
 } from "./types.js";
 
@@ -104,6 +104,18 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
   insertSet(index: number): DocSet { return this.#insert(index, "set"); }
   insertCounter(index: number): DocCounter { return this.#insert(index, "counter"); }
   insertTree(index: number): DocTree { return this.#insert(index, "tree"); }
+
+  insertMaps(index: number, records: readonly unknown[], options?: InsertMapsOptions): Write {
+    const [at, depth] = [checkedCount(index, "an index"), checkedCount(options?.depth ?? 0, "depth")];
+    const texts = options?.texts ?? [];
+    if (!Array.isArray(records)) throw new DriftwoodError("INVALID_ARGUMENT", "insertMaps() takes an array of plain objects");
+    if (!Array.isArray(texts) || texts.some((key) => typeof key !== "string")) {
+      throw new DriftwoodError("INVALID_ARGUMENT", "the option texts must be an array of keys");
+    }
+    const patches = records.length === 0 ? [] : [{ at, deleted: 0, inserted: records.length }];
+    const insert = (raw: RawDocument): Mark => raw.listInsertMaps(this.handle, at, records, depth, texts);
+    return this.session.checked(() => this.session.write(this, insert, { patches }));
+  }
 
   #insert<C extends Container>(index: number, kind: Kind): C {
     const at = checkedCount(index, "an index");

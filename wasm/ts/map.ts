@@ -1,10 +1,10 @@
 import { Assignment, isFields, own } from "./assign.js";
 import type { Handle, Mark, RawDocument } from "./core.js";
 import { DriftwoodError } from "./error.js";
-import { numberOf, putString, putValue, takeString } from "./hatch.js";
+import { numberOf, putString, putValue, takeKeys } from "./hatch.js";
 import { type AnyNode, ContainerNode, type Detail, kindNumber, KINDS } from "./node.js";
 import { isSameValue } from "./same-value.js";
-import { put } from "./snapshot.js";
+import { needsEntries, put } from "./snapshot.js";
 import type {
   AssignOptions, Conflict, Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree, Item, Kind, MapChange, MapSnapshot,
   Origin, Value, Write,
@@ -40,6 +40,11 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
     if (this.session.guard === undefined) this.session.transact(write);
     else this.session.guard.checkAndWrite(this, (asStored) => asStored(fields), isWritten, write, plan.isPredictable);
     return last;
+  }
+
+  /** Writes keys that hold no container, in one call of the module. The caller has checked the schema. */
+  setAll(keys: string[], values: unknown[]): Write {
+    return this.session.write(this, (raw) => raw.mapSetAll(this.handle, keys, values), { keys });
   }
 
   create(key: string, kind: Kind): any {
@@ -158,10 +163,11 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
     // What was written again is what it was.
     const was = (key: string) => (Object.hasOwn(previous, key) ? previous[key] : undefined);
     if ([...changed].every((key) => Object.is(read.get(key), was(key)))) return previous;
+    const keys = this.#order(previous, changed, read);
+    const valueOf = (key: string): Value => (changed.has(key) ? read.get(key) : previous[key]) as Value;
+    if (needsEntries(keys.length)) return Object.freeze(Object.fromEntries(keys.map((key) => [key, valueOf(key)])));
     const snapshot: Record<string, Value> = {};
-    for (const key of this.#order(previous, changed, read)) {
-      put(snapshot, key, (changed.has(key) ? read.get(key) : previous[key]) as Value);
-    }
+    for (const key of keys) put(snapshot, key, valueOf(key));
     return Object.freeze(snapshot);
   }
 
@@ -183,7 +189,7 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
   }
 
   struck(): Detail {
-    return { keys: [takeString()] };
+    return { keys: takeKeys() };
   }
 
   protected emptied(): Detail {

@@ -87,6 +87,10 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
     return this.#at(key) ?? [];
   }
 
+  get hasInnerNodes(): boolean {
+    return this.#first !== undefined;
+  }
+
   #at(key: string | undefined): AnyNode[] | undefined {
     return this.#first?.[0]?.key === key ? this.#first : this.#inside?.get(key);
   }

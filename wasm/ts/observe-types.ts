@@ -44,3 +44,8 @@ export interface AssignOptions {
   /** How many levels of nested objects become child maps where no container exists yet. The default, 0, stores each as one value. */
   readonly depth?: number;
 }
+
+export interface InsertMapsOptions extends AssignOptions {
+  /** The keys, at any of those levels, whose strings become texts. */
+  readonly texts?: readonly string[];
+}

@@ -3,15 +3,31 @@
  * taken before any edit with another origin or label, and queued until the outermost transaction ends.
  */
 import { checkedFunction } from "./check.js";
-import type { Handle } from "./core.js";
+import type { Handle, RawDocument } from "./core.js";
 import { Listeners } from "./emitter.js";
 import { IMPORTS } from "./hidden-roots.js";
 import type { Session } from "./session.js";
-import { takeDocument } from "./snapshot.js";
+import { readValues } from "./snapshot.js";
 import type { ObservedChange, Observer, ObserverEvent, Origin, Unsubscribe } from "./types.js";
 
 /** Stands for the document where a container has its handle. */
 const DOCUMENT = -1;
+
+/** The numbers of `Type` in `observation/writer.rs`. */
+const enum Type {
+  End,
+  Set,
+  Delete,
+  Splice,
+  Text,
+  Marks,
+  Move,
+}
+
+/** The values that the module has written. Their position tells their type. */
+interface Values {
+  value(): never;
+}
 
 type Label = Pick<ObserverEvent, "tag" | "undo">;
 
@@ -91,24 +107,47 @@ export class Observers {
   /** Returns the calls that report all changes so far. */
   take(): (() => void)[] {
     this.#collect();
-    return this.#calls.splice(0);
+    const calls = this.#calls;
+    this.#calls = [];
+    return calls;
   }
 
   #collect(): void {
     const origin = this.#origin;
     if (origin === undefined) return;
-    const flat = takeDocument(this.session.ask((raw) => raw.takeObserved())) as unknown as (
-      | Handle
-      | ObservedChange[]
-    )[];
+    const reader = readValues(this.session.ask(takeObserved)) as Values;
     this.#origin = undefined;
-    const label = origin === "local" ? this.#label : UNLABELLED;
-    for (let i = 0; i < flat.length; i += 2) {
-      const all = flat[i + 1] as ObservedChange[];
-      const changes = flat[i] === DOCUMENT ? Object.freeze(all.filter(({ path }) => path[0] !== IMPORTS)) : all;
-      const listeners = this.#listeners.get(flat[i] as Handle);
+    const { tag, undo } = origin === "local" ? this.#label : UNLABELLED;
+    for (let targets: number = reader.value(); targets > 0; targets--) {
+      const target: Handle = reader.value();
+      const changes: ObservedChange[] = [];
+      for (let type: Type = reader.value(); type !== Type.End; type = reader.value()) {
+        const change = readChange(type, reader);
+        if (target !== DOCUMENT || change.path[0] !== IMPORTS) changes.push(Object.freeze(change));
+      }
+      const listeners = this.#listeners.get(target);
       if (listeners && changes.length > 0)
-        this.#calls.push(listeners.later(Object.freeze({ origin, ...label, changes })));
+        this.#calls.push(listeners.later(Object.freeze({ origin, tag, undo, changes: Object.freeze(changes) })));
     }
+  }
+}
+
+const takeObserved = (raw: RawDocument): number => raw.takeObserved();
+
+function readChange(type: Exclude<Type, Type.End>, reader: Values): ObservedChange {
+  const path: ObservedChange["path"] = reader.value();
+  switch (type) {
+    case Type.Set:
+      return { type: "set", path, value: reader.value() };
+    case Type.Delete:
+      return { type: "delete", path };
+    case Type.Splice:
+      return { type: "splice", path, at: reader.value(), deleted: reader.value(), inserted: reader.value() };
+    case Type.Text:
+      return { type: "text", path, at: reader.value(), deleted: reader.value(), inserted: reader.value() };
+    case Type.Marks:
+      return { type: "marks", path, start: reader.value(), end: reader.value() };
+    case Type.Move:
+      return { type: "move", path, parent: reader.value(), after: reader.value() };
   }
 }

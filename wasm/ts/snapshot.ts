@@ -1,6 +1,6 @@
 import type { Handle } from "./core.js";
 import { DriftwoodError } from "./error.js";
-import { takeBytes } from "./hatch.js";
+import { takeBytes, viewBytes, wordsOf } from "./hatch.js";
 import type { AnyNode } from "./node.js";
 import type { MapSnapshot, TreeNode, TreeSnapshot, Value } from "./types.js";
 
@@ -17,6 +17,15 @@ export const DEPTH_MAX = 32;
 export const NONE: readonly TreeNode[] = Object.freeze([]);
 
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+/** Up to this many ASCII characters are faster to convert without the decoder. */
+const SHORT = 96;
+
+function decode(bytes: Uint8Array, start: number, end: number): string {
+  const codes: number[] = [];
+  if (end - start <= SHORT) for (let at = start; at < end && (bytes[at] as number) < 0x80; at++) codes.push(bytes[at] as number);
+  return codes.length === end - start ? String.fromCharCode(...codes) : decoder.decode(bytes.subarray(start, end));
+}
+
 /** Two words as the number that they are. */
 const pair = new Int32Array(2);
 const float = new Float64Array(pair.buffer);
@@ -37,8 +46,23 @@ export function takeSnapshot(length: number, node: (handle: Handle) => AnyNode, 
 
 /** Reads the snapshot of a whole document that is not open, and whose containers therefore have no handles. */
 export function takeDocument(length: number): Value | undefined {
-  return takeSnapshot(length, () => { throw new DriftwoodError("INTERNAL", "a document snapshot contains a container handle"); });
+  return readValues(length).value();
 }
+
+/** Returns a reader of values without container handles. Read them all before the next call of the module. */
+export function readValues(length: number): { value(): Value | undefined } {
+  return new Reader(viewBytes(length), noNode, grown);
+}
+
+function noNode(): never {
+  throw new DriftwoodError("INTERNAL", "a document snapshot contains a container handle");
+}
+
+/**
+ * Whether a map of this size must be built by `Object.fromEntries`. If its keys are assigned one by one, V8 gives the frozen object a
+ * hidden class of its own, and a loop over many such records is many times slower. Smaller and larger maps are faster to assign.
+ */
+export const needsEntries = (size: number): boolean => size >= 16 && size <= 1_000;
 
 class Reader {
   #at = 2;
@@ -54,8 +78,7 @@ class Reader {
     private readonly node: (handle: Handle) => AnyNode,
     private readonly grow: Grow,
   ) {
-    const count = bytes.length >> 2;
-    this.#words = new Int32Array(bytes.buffer, bytes.byteOffset, count);
+    this.#words = wordsOf(bytes);
     this.#cut = 2 + (this.#words[0] as number);
     this.#rest = 4 * (this.#cut + (this.#words[1] as number));
   }
@@ -79,7 +102,7 @@ class Reader {
     if (length === 0) return "";
     if (this.#unit === this.#piece.length) {
       const end = this.#rest + (this.#words[this.#cut++] as number);
-      this.#piece = decoder.decode(this.bytes.subarray(this.#rest, end));
+      this.#piece = decode(this.bytes, this.#rest, end);
       this.#rest = end;
       this.#unit = 0;
     }
@@ -124,6 +147,11 @@ class Reader {
   }
 
   #map(size: number): MapSnapshot {
+    if (needsEntries(size)) {
+      const entries: [string, Value][] = [];
+      for (let i = 0; i < size; i++) entries.push([this.#string(), this.value() as Value]);
+      return Object.freeze(Object.fromEntries(entries));
+    }
     const map: Record<string, Value> = {};
     for (let i = 0; i < size; i++) {
       const key = this.#string();

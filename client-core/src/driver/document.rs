@@ -186,7 +186,7 @@ impl<S: Shell> Document<S> {
         // Only uploads and workspaces act on the version. Otherwise the report stays queued, ahead of the next input.
         let is_awaited =
             client.options.settings.has_relay || !client.workspaces.borrow().is_empty();
-        if is_awaited || client.is_suspended() || client.core().backlog() > 1 {
+        if is_awaited || client.is_suspended() || client.core().has_backlog() {
             client.pump();
         }
     }

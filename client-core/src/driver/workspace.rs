@@ -385,16 +385,16 @@ impl<S: Shell> Driver<S> {
 
     /// Tells this client's workspaces that a local copy has changed.
     pub fn on_copy_written(&self, name: &str) {
-        let Ok(name) = DocumentName::new(name) else {
-            return;
-        };
-        for workspace in self
-            .workspaces
-            .borrow()
-            .iter()
-            .filter(|it| it.covers(&name))
-        {
-            workspace.mark_dirty(&name);
+        if let Ok(name) = DocumentName::new(name) {
+            self.mark_dirty(&name);
+        }
+    }
+
+    fn mark_dirty(&self, name: &DocumentName) {
+        for workspace in &*self.workspaces.borrow() {
+            if workspace.covers(name) {
+                workspace.mark_dirty(name);
+            }
         }
     }
 
@@ -413,7 +413,7 @@ impl<S: Shell> Driver<S> {
 
     /// As [`Self::on_copy_written`], for a change by this client, which other clients must hear of too.
     pub fn note_written(&self, name: &DocumentName) {
-        self.on_copy_written(name.as_str());
+        self.mark_dirty(name);
         self.shell().on(HostEvent::Written(name));
     }
 

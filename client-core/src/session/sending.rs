@@ -46,7 +46,7 @@ impl Session {
         }
     }
 
-    /// Records changes of a document in memory that were never encoded as deltas. Consecutive reports share one call of the node.
+    /// Records changes of a document in memory that were never encoded as deltas. Its queued reports share one call of the node.
     pub(crate) fn applied(&mut self, name: &DocumentName, version: &VersionVector) {
         if let Some(progress) = self.update(name) {
             progress.queued.merge(version);
@@ -54,16 +54,22 @@ impl Session {
             if self.settings.has_relay {
                 self.mark_unsent(name, version);
             }
-            match self.calls.back_mut() {
-                Some(Call::Input(Input::Flushed {
+            for call in self.calls.iter_mut().rev() {
+                let Call::Input(Input::Flushed {
                     document,
                     version: queued,
-                })) if document == name => queued.merge(version),
-                _ => self.input(Input::Flushed {
-                    document: name.clone(),
-                    version: version.clone(),
-                }),
+                }) = call
+                else {
+                    break;
+                };
+                if document == name {
+                    return queued.merge(version);
+                }
             }
+            self.input(Input::Flushed {
+                document: name.clone(),
+                version: version.clone(),
+            });
         }
     }
 

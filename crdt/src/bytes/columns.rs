@@ -3,6 +3,8 @@
 //! In a delta with few containers, each container has its own columns. In a delta with many containers, all of them
 //! share one set of columns.
 
+use std::cell::Cell;
+
 use super::{DecodeError, Reader, Writer};
 
 /// The columns, in encoding order.
@@ -30,6 +32,14 @@ pub(crate) enum Column {
 
 const COLUMNS: usize = Column::Texts as usize + 1;
 
+/// The columns are kept for the next delta if the output is no longer than this.
+const SPARE_BYTES_MAX: usize = 1_024;
+
+thread_local! {
+    /// Empty columns with their capacity. Allocating them is a large part of encoding a small delta.
+    static SPARE: Cell<Option<Box<ColumnWriter>>> = const { Cell::new(None) };
+}
+
 /// A buffer for each column.
 #[derive(Default)]
 pub(crate) struct ColumnWriter {
@@ -42,11 +52,14 @@ pub(crate) struct ColumnWriter {
 
 impl ColumnWriter {
     /// Creates shared or per-container columns.
-    pub(crate) fn new(shared: bool) -> Self {
-        Self {
-            shared,
-            ..Self::default()
-        }
+    pub(crate) fn new(shared: bool) -> Box<Self> {
+        let mut columns = SPARE
+            .try_with(Cell::take)
+            .ok()
+            .flatten()
+            .unwrap_or_default();
+        columns.shared = shared;
+        columns
     }
 
     /// Whether all containers share one set of columns.
@@ -87,14 +100,16 @@ impl ColumnWriter {
     pub(crate) fn end_part(&mut self, out: &mut Writer) {
         if !self.shared {
             for column in &mut self.all {
-                out.append(column);
+                if column.len() > 0 || column.weight() > 0 {
+                    out.append(column);
+                }
             }
             self.steps = [None; COLUMNS];
         }
     }
 
     /// Writes the shared columns, each with a length prefix.
-    pub(crate) fn finish(self, out: &mut Writer) {
+    pub(crate) fn finish(self: Box<Self>, out: &mut Writer) {
         if self.shared {
             // Grow the output only once. The spare room is for the length prefixes and the removals.
             let len: usize = self.all.iter().map(Writer::len).sum();
@@ -103,6 +118,9 @@ impl ColumnWriter {
                 out.varint(column.len() as u64);
                 out.append(&mut column);
             }
+        } else if out.len() <= SPARE_BYTES_MAX {
+            debug_assert!(self.all.iter().all(|it| it.len() + it.weight() == 0));
+            _ = SPARE.try_with(|spare| spare.set(Some(self)));
         }
     }
 }

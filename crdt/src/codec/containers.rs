@@ -28,7 +28,7 @@ const BODY_BYTES: usize = 5;
 /// Writes the container table, followed by the non-empty payloads.
 pub(crate) fn write(
     out: &mut Writer,
-    mut columns: ColumnWriter,
+    mut columns: Box<ColumnWriter>,
     full: &FullDelta<'_>,
     names: &ReplicaTable,
 ) {

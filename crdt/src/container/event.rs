@@ -185,6 +185,20 @@ impl Changes {
         })
     }
 
+    /// Returns the event, if exactly one container changed. It is faster than [`Self::iter`].
+    #[doc(hidden)]
+    pub fn only(&self) -> Option<(Path, &ChangeKind)> {
+        let mut changed = self.entries.iter().filter(|it| it.change.is_some());
+        let first = changed.next().filter(|_| changed.next().is_none())?;
+        // The other entries are its ancestors.
+        let (mut steps, mut parent) = (Vec::with_capacity(self.entries.len()), TOP);
+        while let Some(entry) = self.entries.iter().find(|it| it.parent == parent) {
+            steps.push(entry.segment.clone());
+            parent = entry.number;
+        }
+        Some((Path::from_segments(steps), first.change.as_ref()?))
+    }
+
     /// Returns the event of one container. O(depth · log n).
     pub fn of(&self, path: &Path) -> Option<&ChangeKind> {
         let mut last = None;

@@ -357,15 +357,15 @@ impl NodeEdit<'_> {
     /// Returns the change event for a removal at a map key. If events are off, queues the key's containers for
     /// garbage collection.
     pub(super) fn changes_at(&mut self, map: ContainerId, key: &str) -> ChangeKind {
-        if self.events.is_silent() {
+        if self.events.omits(map) {
             self.state.containers.queue_gc_at(map, key);
         }
-        self.event_at(key)
+        self.event_at(map, key)
     }
 
     /// Returns the event for a write at a map key.
-    fn event_at(&self, key: &str) -> ChangeKind {
-        if self.events.is_silent() {
+    fn event_at(&self, map: ContainerId, key: &str) -> ChangeKind {
+        if self.events.omits(map) {
             ChangeKind::none(Kind::Map)
         } else {
             key_changed(key)
@@ -392,7 +392,7 @@ impl NodeEdit<'_> {
     #[inline(always)]
     pub(super) fn is_plain(&self) -> bool {
         self.state.containers.is_ready(self.at)
-            && self.events.is_silent()
+            && self.events.omits(self.at)
             && self.state.record.is_none()
             && self.change.full.is_none()
     }
@@ -595,7 +595,7 @@ impl NodeEdit<'_> {
         let Ok(((), made)) = marked else {
             unreachable!("writing a child container's map entry cannot fail")
         };
-        let change = self.event_at(&name);
+        let change = self.event_at(parent, &name);
         self.state.containers.note(parent, change, self.events);
         lost.map(|lost| ContainerWrite::new(self.state.containers.path(parent), made.into(), lost))
     }

@@ -352,10 +352,16 @@ impl Doc {
         Some(changes)
     }
 
-    /// Like [`Self::merge_compact`], for a decoded delta.
+    /// Like [`Self::merge_compact`], for a decoded delta. That may also hold several writes to one map.
     pub(crate) fn apply_op(&mut self, delta: &Delta) -> Option<Changes> {
-        let op = SingleOp::of(delta).filter(|_| self.inner.is_next(delta))?;
-        let changes = self.inner.store_mut().apply_op(&op, EventLog::default())?;
+        if !self.inner.is_next(delta) {
+            return None;
+        }
+        let state = self.inner.store_mut();
+        let changes = match SingleOp::of(delta) {
+            Some(op) => state.apply_op(&op, EventLog::default()),
+            None => state.apply_writes(delta),
+        }?;
         self.inner.note_merged(delta);
         Some(changes)
     }
@@ -659,6 +665,60 @@ mod tests {
                 );
             }
         }
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(64))]
+
+        /// Three replicas write, delete and replace the keys of two maps concurrently, several in each delta.
+        #[test]
+        fn writes_to_one_map_merge_like_any_other_delta(
+            steps in prop::collection::vec((0..3usize, 0..2usize, prop::collection::vec(0..16u8, 2..4), 0..3u8), 1..40),
+            damage in (0..80usize, flips()),
+        ) {
+            let mut writers = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
+            let mut reader = Doc::new(ReplicaId::new(4));
+            for (who, shape, writes, then) in steps {
+                let (mut edit, shape) = (writers[who].edit(NOW), ["a", "b"][shape]);
+                for what in writes {
+                    let (mut shapes, key) = (edit.map("shapes"), ["x", "y", "z"][usize::from(what % 3)]);
+                    match what {
+                        12 => shapes.delete(shape).map(drop),
+                        13 => shapes.map(shape).delete(key).map(drop),
+                        14 => shapes.map(shape).text(key).insert(0, "t"),
+                        _ => shapes.map(shape).set(key, u32::from(what)),
+                    }
+                    .unwrap();
+                }
+                let mut bytes = edit.commit_encoded();
+                check_merges(&reader, &bytes);
+                let before = reader.clone();
+                reader.merge_encoded(&bytes).unwrap();
+                if let Some(byte) = bytes.get_mut(damage.0) {
+                    *byte ^= damage.1;
+                    check_merges(&before, &bytes);
+                }
+                if then > 0 {
+                    let news = reader.encode_since(writers[who].version());
+                    writers[who].merge_encoded(&news).unwrap();
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn move_of_a_shape_takes_the_fast_path() {
+        let (mut ada, mut ben) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
+        let mut move_to = |at: u32| {
+            let mut edit = ada.edit(NOW);
+            for key in ["y", "x"] {
+                edit.map("shapes").map("a").set(key, at).unwrap();
+            }
+            edit.commit()
+        };
+        ben.merge(&move_to(1)).unwrap();
+        assert!(ben.apply_op(&move_to(2)).is_some());
+        assert_eq!(ada.canonical(), ben.canonical());
     }
 
     /// A second writer that uses the same replica ID can create a character with the dot of an existing formatting mark.

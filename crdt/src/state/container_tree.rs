@@ -396,7 +396,8 @@ impl ContainerTree {
         key: KeyRef<'a>,
     ) -> impl Iterator<Item = (Kind, ContainerId)> + 'a {
         let children = &self.get(parent).children;
-        let from = children.iter_from(self.place_in(children, key, Kind::ALL[0]));
+        let (first, _) = self.search_children(children, children.likely(), key, Kind::ALL[0]);
+        let from = children.iter_from(first);
         plain(from.map_while(move |id| {
             let (its, kind) = self.name_of(id);
             (its == key).then_some((kind, id))
@@ -562,11 +563,20 @@ impl ContainerTree {
         }
         let body = self.map_body(map)?;
         let value = body.values.register(key).and_then(value_in);
-        let containers = self.children_at(map, KeyRef::Name(key));
-        let containers = containers
-            .filter_map(|(kind, id)| self.container_at(kind, id, || body.mark(key, kind)));
-        let all = value.into_iter().chain(containers);
-        all.max_by_key(|&(place, _)| place).map(|(_, seen)| seen)
+        let (mut best, mut containers) = (value, self.children_at(map, KeyRef::Name(key)));
+        let mut next = containers.next();
+        while let Some((kind, id)) = next {
+            next = containers.next();
+            if best.is_none() && next.is_none() && self.has_live_dots(id) {
+                // Nothing competes with it, so its map entry does not matter.
+                return Some(Visible::Container(id));
+            }
+            let found = self.container_at(kind, id, || body.mark(key, kind));
+            if found.map(|it| it.0) > best.map(|it| it.0) {
+                best = found;
+            }
+        }
+        best.map(|(_, seen)| seen)
     }
 
     /// Returns the visible entries of a map in key order. O(n).

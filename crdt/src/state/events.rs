@@ -16,6 +16,8 @@ pub(crate) struct EventLog {
     /// hidden. Hiding is deferred, because a merge usually adds a replacement for what it removes. `None` if hiding
     /// is immediate.
     pub(super) deferred_empty: Option<BTreeSet<ContainerId>>,
+    /// A container whose events are discarded.
+    pub(crate) omitted: ContainerId,
 }
 
 impl Default for EventLog {
@@ -24,6 +26,7 @@ impl Default for EventLog {
         Self {
             containers: Some(ChunkedVec::default()),
             deferred_empty: None,
+            omitted: ROOT,
         }
     }
 }
@@ -35,6 +38,7 @@ impl EventLog {
         Self {
             containers: None,
             deferred_empty: None,
+            omitted: ROOT,
         }
     }
 
@@ -50,6 +54,12 @@ impl EventLog {
         self.containers.is_none()
     }
 
+    /// Whether the log discards the events of a container.
+    #[inline]
+    pub(crate) fn omits(&self, id: ContainerId) -> bool {
+        self.is_silent() || self.omitted == id
+    }
+
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.containers.as_ref().is_none_or(ChunkedVec::is_empty)
@@ -57,7 +67,8 @@ impl EventLog {
 
     fn add(&mut self, id: ContainerId, change: ChangeKind) {
         // The root map only gains and loses root containers, which have their own events.
-        let Some(containers) = self.containers.as_mut().filter(|_| id != ROOT) else {
+        let is_wanted = id != ROOT && id != self.omitted;
+        let Some(containers) = self.containers.as_mut().filter(|_| is_wanted) else {
             return;
         };
         let place = containers.seek(|&(other, _)| other < id);
@@ -155,7 +166,7 @@ impl ContainerTree {
     /// Converts the logged events to the public `Changes`, resolving container IDs to paths. Call this before
     /// `sweep` frees containers.
     pub(crate) fn report(&self, events: EventLog) -> Changes {
-        let Some(containers) = events.containers else {
+        let Some(containers) = events.containers.filter(|it| !it.is_empty()) else {
             return Changes::default();
         };
         let has = |id: ContainerId| {

@@ -101,7 +101,11 @@ impl DocState {
     /// Encodes a delta and appends it to `out`. `head` is the delta without its content, which is read from this state.
     pub(crate) fn encode_with(&self, mut head: Delta, out: &mut Vec<u8>) {
         head.items.erasures = self.erased(head.interval());
-        if !self.encode_in_place(&head, out) {
+        let ids = self.containers_in(head.interval());
+        if let ([id], false) = (&ids[..], head.from.is_empty()) {
+            head.items = self.collect_one(*id, head.interval());
+            head.encode_into(out);
+        } else if !self.encode_in_place(&head, ids, out) {
             head.items = self.collect(head.interval());
             head.encode_into(out);
         }
@@ -109,13 +113,9 @@ impl DocState {
 
     /// Encodes a delta directly from the state, copying only containers that are partly in its version range.
     /// Returns `false` and writes nothing if the delta might qualify for the compact single-operation encoding.
-    fn encode_in_place(&self, head: &Delta, out: &mut Vec<u8>) -> bool {
+    fn encode_in_place(&self, head: &Delta, mut ids: Vec<ContainerId>, out: &mut Vec<u8>) -> bool {
         let interval = head.interval();
-        let mut ids = self.containers_in(interval);
         let is_all = interval.from.is_empty();
-        if ids.len() < 2 && !is_all {
-            return false;
-        }
         // The single-operation encoding covers only the containers on one path, with one item each. Anything larger
         // needs the full format.
         let mut is_full_delta = ids.len() > limits::DEPTH_MAX;
@@ -174,17 +174,22 @@ impl DocState {
         self.erasures.collect(all)
     }
 
+    /// Like [`DotStore::collect`], if only this container has dots in `interval`.
+    fn collect_one(&self, id: ContainerId, interval: Interval<'_>) -> DeltaPayload {
+        let found = self.get(id).body.collect(interval);
+        let found = Some(found).filter(|found| !found.is_empty());
+        let items = found.map(|found| self.tabulate_one(id, found));
+        let mut items = items.unwrap_or_default();
+        items.erasures = self.erasures.collect(interval);
+        items.omit_path();
+        items
+    }
+
     /// Like [`DotStore::collect`], but also includes `anchors` and their ancestors.
     pub(crate) fn collect_with(&self, interval: Interval<'_>, anchors: &[Dot]) -> DeltaPayload {
         let dot_index = self.containers_in(interval);
         if let ([id], true) = (&dot_index[..], anchors.is_empty()) {
-            let found = self.get(*id).body.collect(interval);
-            let found = Some(found).filter(|found| !found.is_empty());
-            let items = found.map(|found| self.tabulate_one(*id, found));
-            let mut items = items.unwrap_or_default();
-            items.erasures = self.erasures.collect(interval);
-            items.omit_path();
-            return items;
+            return self.collect_one(*id, interval);
         }
         let dot_index = dot_index.into_iter();
         let found = dot_index.map(|id| (id, self.get(id).body.collect(interval)));

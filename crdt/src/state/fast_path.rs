@@ -1,15 +1,18 @@
-//! Applies single operations to the state, and looks up the data needed to encode them.
+//! Applies single operations and writes to one map to the state, and looks up the data needed to encode the former.
+
+use smallvec::SmallVec;
 
 use super::events::EventLog;
 use super::{Container, ContainerId, DocState, ROOT};
 use crate::bytes::Writer;
 use crate::causal::{Change, Sibling};
 use crate::codec::{CompactOp, CreatedContainers, Keystroke, OpContent};
-use crate::container::{Body, ChangeKind, Changes, TableEntry, TextPatch, Touched};
+use crate::container::{Body, BodyPayload, ChangeKind, Changes, TableEntry, TextPatch, Touched};
 use crate::limits;
 use crate::model::{Dot, DotRun, Key, PathSegment, Timestamp};
 use crate::replica::Delta;
 use crate::sequence::{content, Extent, NewRun, Splice};
+use crate::types::{MapItem, MvRegister};
 use crate::util::ordered::BTreeSet;
 use crate::util::KeyString;
 
@@ -176,6 +179,55 @@ impl DocState {
             self.link_created(id, made, path.len(), start.plus(len), &mut events);
         }
         let changes = self.containers.report_with(events, id, change);
+        self.sweep();
+        Some(changes)
+    }
+
+    /// Applies a delta that only writes values to one map, each in place of at most one other. Returns `None` and changes nothing
+    /// for any other delta.
+    pub(crate) fn apply_writes(&mut self, delta: &Delta) -> Option<Changes> {
+        let (path, removals) = (&delta.items.table, &delta.removals);
+        let [(number, BodyPayload::Map { values, children })] = &delta.items.bodies[..] else {
+            return None;
+        };
+        let is_plain = delta.complete && delta.items.erasures.is_empty() && children.is_empty();
+        if !is_plain || *number as usize != path.len() {
+            return None;
+        }
+        let id = self.resolve_path(path)?;
+        let map = &self.containers.map_body(id)?.values;
+        let mut replaced = SmallVec::<[Option<Dot>; 4]>::new();
+        for (at, MapItem { key, sibling }) in values.iter().enumerate() {
+            let siblings = map.register(key).map_or(&[][..], MvRegister::siblings);
+            let is_there = |dot: Dot| siblings.iter().any(|it| it.dot == dot);
+            replaced.push(match removals.get(&sibling.dot).map(|it| &it.runs[..]) {
+                None => None,
+                Some([run]) if run.len == 1 && is_there(run.start) => Some(run.start),
+                Some(_) => return None,
+            });
+            if siblings.len() >= limits::SIBLINGS_MAX || at > 0 && values[at - 1].key == *key {
+                return None;
+            }
+        }
+        if replaced.iter().filter(|it| it.is_some()).count() != removals.len() {
+            return None;
+        }
+        let (before, mut keys) = (self.get(id).body.live_len(), Touched::default());
+        for (MapItem { key, sibling }, old) in values.iter().zip(replaced) {
+            let one = |start| DotRun { start, len: 1 };
+            let (old, new) = (old.map(one), OpContent::Value(key.as_str(), sibling));
+            let applied = self.body_mut(id).try_apply(old.as_slice(), new, false);
+            debug_assert!(applied.is_some(), "every write was checked");
+            self.containers.queue_gc_at(id, key.as_str());
+            if let Some(run) = old {
+                self.dot_index.remove(run);
+            }
+            self.dot_index.insert(id, Some(one(sibling.dot)));
+            keys.insert(String::from(key));
+        }
+        let mut events = EventLog::default();
+        self.recount(id, before, &mut events);
+        let changes = (self.containers).report_with(events, id, ChangeKind::Map(keys));
         self.sweep();
         Some(changes)
     }

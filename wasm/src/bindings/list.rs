@@ -1,6 +1,7 @@
 //! Lists.
 
-use driftwood_crdt::{Dot, EditError, Item, Kind, ListEdit, NodeEdit, Value};
+use driftwood_crdt::limits::DEPTH_MAX;
+use driftwood_crdt::{Dot, EditError, Item, Kind, ListEdit, MapEdit, NodeEdit, Value, ValueMap};
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
 
@@ -52,6 +53,39 @@ impl RawDocument {
         let edit = |node: NodeEdit<'_>| ListEdit::from(node).insert_child(index, kind);
         let (dot, _) = self.document().edit(handle, Kind::List, edit)?;
         self.child_in(handle, dot, kind)
+    }
+
+    /// Inserts a map for each plain object, atomically; see `insertMaps` in `ts/container-types.ts`.
+    ///
+    /// # Errors
+    /// `OUT_OF_RANGE`, `INVALID_VALUE`, `LIMIT_*`, `DELETED`.
+    #[wasm_bindgen(js_name = listInsertMaps)]
+    pub fn list_insert_maps(
+        &self,
+        handle: Handle,
+        index: usize,
+        records: &Array,
+        depth: usize,
+        texts: Vec<String>,
+    ) -> Result<f64, Failure> {
+        let (mut converter, mut maps) = (convert::Converter::new(), Vec::new());
+        let room = DEPTH_MAX.saturating_sub(self.0.handles.borrow().path(handle)?.segments().len());
+        for record in records.iter() {
+            let Value::Map(fields) = converter.record(&record, depth)? else {
+                return Err(Failure::argument("insertMaps() takes plain objects"));
+            };
+            check_record(&fields, (depth, &texts), room)?;
+            maps.push(fields);
+        }
+        let edit = |node: NodeEdit<'_>| {
+            let mut list = ListEdit::from(node);
+            check_index(&list, index)?;
+            for (at, fields) in (index..).zip(maps) {
+                write_record(list.insert_map(at)?, fields, (depth, &texts))?;
+            }
+            Ok::<_, EditError>(())
+        };
+        self.write(handle, Kind::List, edit)
     }
 
     /// Deletes elements.
@@ -115,18 +149,13 @@ impl RawDocument {
     ) -> Result<f64, Failure> {
         let edit = |node: NodeEdit<'_>| {
             let mut list = ListEdit::from(node);
-            if index > list.len() {
-                return Err(EditError::OutOfBounds {
-                    position: index,
-                    len: list.len(),
-                });
-            }
+            check_index(&list, index)?;
             // Check all values before inserting any, so that one oversized value leaves the list unchanged.
             values.iter().try_for_each(Value::check)?;
             for (done, value) in values.into_iter().enumerate() {
                 list.insert(index + done, value)?;
             }
-            Ok(())
+            Ok::<_, EditError>(())
         };
         self.write(handle, Kind::List, edit)
     }
@@ -142,4 +171,52 @@ impl RawDocument {
             self.child_in(list, dot, kind)
         })
     }
+}
+
+fn check_index(list: &ListEdit<'_>, position: usize) -> Result<(), EditError> {
+    let len = list.len();
+    (position <= len)
+        .then_some(())
+        .ok_or(EditError::OutOfBounds { position, len })
+}
+
+/// The levels of objects that become child maps, and the keys whose strings become texts.
+type Layout<'a> = (usize, &'a [String]);
+
+/// Checks that [`write_record`] will succeed. `room` is the number of levels that containers may still have.
+fn check_record(fields: &ValueMap, (depth, texts): Layout<'_>, room: usize) -> Result<(), Failure> {
+    let message = "containers can be nested at most 64 deep";
+    let enter =
+        |room: usize| (room.checked_sub(1)).ok_or_else(|| Failure::new("LIMIT_DEPTH", message));
+    let room = enter(room)?;
+    for (key, value) in fields {
+        driftwood_crdt::check_key(key)?;
+        match value {
+            Value::Map(inner) if depth > 0 => check_record(inner, (depth - 1, texts), room)?,
+            Value::String(_) if texts.contains(key) => _ = enter(room)?,
+            _ => value.check()?,
+        }
+    }
+    Ok(())
+}
+
+fn write_record(
+    mut map: MapEdit<'_>,
+    fields: ValueMap,
+    (depth, texts): Layout<'_>,
+) -> Result<(), EditError> {
+    for (key, value) in fields {
+        match value {
+            Value::Map(inner) if depth > 0 => {
+                map.create(&key, Kind::Map)?;
+                write_record(map.map(&key), inner, (depth - 1, texts))?;
+            }
+            Value::String(text) if texts.contains(&key) && text.is_empty() => {
+                map.create(&key, Kind::Text)?
+            }
+            Value::String(text) if texts.contains(&key) => map.text(&key).insert(0, &text)?,
+            value => map.set(&key, value)?,
+        }
+    }
+    Ok(())
 }

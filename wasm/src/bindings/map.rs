@@ -23,6 +23,14 @@ struct Conflict {
     id: String,
 }
 
+fn checked_entry(key: &JsString, value: &JsValue) -> Result<(String, Value), Failure> {
+    let key = convert::string(key)?;
+    driftwood_crdt::check_key(&key)?;
+    let value = convert::value(value)?;
+    value.check()?;
+    Ok((key, value))
+}
+
 #[wasm_bindgen]
 impl RawDocument {
     /// Writes a key.
@@ -43,6 +51,25 @@ impl RawDocument {
         put.and_then(Result::ok).unwrap_or(-1.0)
     }
 
+    /// Writes each key with the value at the same index, as [`Self::map_set`] does. If one is invalid, it writes none.
+    ///
+    /// # Errors
+    /// `INVALID_VALUE`, `SPLIT_SURROGATE`, `LIMIT_*`, `DELETED`.
+    #[wasm_bindgen(js_name = mapSetAll)]
+    pub fn map_set_all(
+        &self,
+        handle: Handle,
+        keys: &Array,
+        values: &Array,
+    ) -> Result<f64, Failure> {
+        let mut entries = Vec::new();
+        for (key, value) in keys.iter().zip(values.iter()) {
+            entries.push(checked_entry(key.unchecked_ref(), &value)?);
+        }
+        let mut entries = entries.into_iter();
+        entries.try_fold(0.0, |_, (key, value)| self.map_put(handle, &key, value))
+    }
+
     /// Checks that a map could store this key and value.
     ///
     /// # Errors
@@ -50,8 +77,7 @@ impl RawDocument {
     #[wasm_bindgen(js_name = checkEntry)]
     #[allow(clippy::unused_self, reason = "the wrapper calls it like a write")]
     pub fn check_entry(&self, key: &JsString, value: &JsValue) -> Result<(), Failure> {
-        driftwood_crdt::check_key(&convert::string(key)?)?;
-        Ok(convert::value(value)?.check()?)
+        checked_entry(key, value).map(drop)
     }
 
     /// Creates the container at `handle`, empty, unless it exists.
@@ -130,7 +156,15 @@ impl RawDocument {
 
 impl RawDocument {
     fn map_put(&self, handle: Handle, key: &str, value: Value) -> Result<f64, Failure> {
-        let edit = |node: NodeEdit<'_>| MapEdit::from(node).set(key, value);
-        self.write(handle, Kind::Map, edit)
+        let edit = |node: NodeEdit<'_>| {
+            let mut map = MapEdit::from(node);
+            map.omit_events();
+            map.set(key, value)
+        };
+        let (receipt, document) = (self.write(handle, Kind::Map, edit)?, self.document());
+        if document.is_observed() && !document.seeding.get() {
+            (document.observation.borrow_mut()).note_key(&document.handles.borrow(), handle, key);
+        }
+        Ok(receipt)
     }
 }

@@ -24,7 +24,7 @@ impl RawDocument {
         Ok(())
     }
 
-    /// Writes the collected changes to the shared buffer, as a snapshot of `[handle or -1, changes]*`. Returns its length.
+    /// Writes the collected changes to the shared buffer. Returns their length in bytes.
     #[wasm_bindgen(js_name = takeObserved)]
     pub fn take_observed(&self) -> usize {
         let document = self.document();

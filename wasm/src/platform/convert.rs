@@ -102,7 +102,12 @@ impl Converter {
 
     /// Converts an object whose properties are separate values, such as the attributes of a text.
     pub(crate) fn properties(&mut self, js: &JsValue) -> Result<Value, Failure> {
-        self.value_depth = 1;
+        self.record(js, 0)
+    }
+
+    /// As [`Self::properties`], if `depth` further levels of objects hold separate values too.
+    pub(crate) fn record(&mut self, js: &JsValue, depth: usize) -> Result<Value, Failure> {
+        self.value_depth = depth.saturating_add(1);
         self.nested(js, 0)
     }
 

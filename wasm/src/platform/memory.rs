@@ -6,6 +6,7 @@ use std::cell::Cell;
 /// The estimated memory that decoding needs per encoded byte. `MOST` caps a reservation.
 const FACTOR: usize = 64;
 const MOST: usize = 16 << 20;
+const PAGE: usize = 64 << 10;
 
 thread_local! {
     /// The memory size in pages at the last check.
@@ -15,7 +16,6 @@ thread_local! {
 /// If the memory has grown since the last call, grows it again. A small memory doubles, and a large one grows by an eighth.
 /// Pages take no physical memory until they are written.
 pub(crate) fn grow_ahead() {
-    const PAGE: usize = 64 << 10;
     let pages = memory_size::<0>();
     if PAGES.replace(pages) < pages {
         reserve(pages.min(MOST / PAGE).max(pages / 8) * PAGE);
@@ -25,7 +25,9 @@ pub(crate) fn grow_ahead() {
 
 /// Grows the memory once for decoding `bytes` bytes.
 pub(crate) fn reserve_for(bytes: usize) {
-    reserve(bytes.saturating_mul(FACTOR).min(MOST));
+    if bytes > PAGE / FACTOR {
+        reserve(bytes.saturating_mul(FACTOR).min(MOST));
+    }
 }
 
 fn reserve(bytes: usize) {

@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-use driftwood_crdt::Value;
+use driftwood_crdt::{Touched, Value};
 use wasm_bindgen::prelude::*;
 
 /// The size in bytes of each of the buffer's two halves: the argument area and the patch. It must match `ts/hatch.ts`.
@@ -49,6 +49,25 @@ impl Patch {
             }
         }
         self.put([at, deleted, len]);
+        true
+    }
+
+    /// Writes the changed keys of a map, each after its length. Returns `false` if they do not fit.
+    pub(crate) fn put_keys(&mut self, keys: &Touched<String>) -> bool {
+        let mut end = 0;
+        for key in keys {
+            let start = end;
+            if start + key.len() >= UNITS {
+                return false;
+            }
+            for unit in key.encode_utf16() {
+                end += 1;
+                self.units[end] = unit;
+            }
+            self.units[start] = (end - start) as u16;
+            end += 1;
+        }
+        self.put([0, 0, end]);
         true
     }
 }

@@ -413,7 +413,8 @@ impl Document {
         if (is_alone || is_behind) && !is_emitted && self.journal.borrow().is_none() {
             self.doc.borrow_mut().commit_without_delta();
         }
-        let mut delta = Vec::with_capacity(KEYSTROKE_BYTES);
+        let has_edits = self.doc.borrow().has_uncommitted();
+        let mut delta = Vec::with_capacity(if has_edits { KEYSTROKE_BYTES } else { 0 });
         let is_edited = self.encode_edits(&mut delta);
         if is_edited && is_emitted {
             self.tell(Event::Delta(delta[..].into()));

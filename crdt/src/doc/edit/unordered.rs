@@ -44,6 +44,12 @@ impl MapEdit<'_> {
         Ok(())
     }
 
+    /// Leaves this map out of the edit's change events, for a caller that knows which keys it writes.
+    #[doc(hidden)]
+    pub fn omit_events(&mut self) {
+        self.0.events.omitted = self.0.at;
+    }
+
     /// Deletes a key with its contents, and returns whether it existed.
     ///
     /// # Errors

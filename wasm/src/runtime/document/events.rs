@@ -43,7 +43,7 @@ impl Document {
 
     /// Emits remote changes, even if the list is empty: a new empty root container changes the snapshot too.
     pub(crate) fn emit_changes(&self, changes: &Changes) {
-        if !self.is_observed() && self.emit_single(changes).is_some() {
+        if self.emit_single(changes).is_some() {
             return;
         }
         let changes = self.changes_to_js(changes);
@@ -68,9 +68,9 @@ impl Document {
         fits.then_some(handle)
     }
 
-    /// Emits a single small change through the shared buffer. Returns `None` for any other change.
+    /// Emits a small change of one container through the shared buffer. Returns `None` for any other change.
     fn emit_single(&self, changes: &Changes) -> Option<()> {
-        let (path, kind) = only(changes.iter())?;
+        let (path, kind) = changes.only()?;
         let handle = self.handles.borrow().described(&path)?;
         let fits = shared_buffer::with_buffer(0, |_, patch| {
             match kind {
@@ -82,13 +82,19 @@ impl Document {
                     let one = only(patches)?;
                     patch.put([one.at, one.deleted, one.inserted]);
                 }
-                ChangeKind::Map(keys) => return Some(patch.put_str(0, 0, only(keys)?)),
+                ChangeKind::Map(keys) => return Some(patch.put_keys(keys)),
                 ChangeKind::Set | ChangeKind::Counter => {}
                 ChangeKind::Tree(_) => return None,
             }
             Some(true)
         })?;
-        fits.then(|| self.changed(handle))
+        fits.then(|| {
+            if self.is_observed() {
+                let mut observation = self.observation.borrow_mut();
+                observation.note_at(&self.handles.borrow(), handle, (path, kind.clone()));
+            }
+            self.changed(handle);
+        })
     }
 
     /// Converts change events to the JavaScript type `Changes` in `ts/core.d.ts`, and notes them for the observers.

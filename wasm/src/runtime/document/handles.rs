@@ -213,10 +213,12 @@ impl Handles {
         }
     }
 
+    pub(crate) fn parent_of(&self, handle: Handle) -> Option<Handle> {
+        self.known.get(handle as usize)?.parent
+    }
+
     pub(crate) fn parent(&self, handle: Handle) -> Result<Handle, Failure> {
-        let known = self.known.get(handle as usize);
-        known
-            .and_then(|known| known.parent)
+        self.parent_of(handle)
             .ok_or_else(|| Failure::argument("the container has no parent"))
     }
 

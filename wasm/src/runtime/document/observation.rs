@@ -10,9 +10,12 @@ use driftwood_crdt::{ordered, ChangeKind, Changes, Doc, Extent, ItemRef, Kind, L
 use driftwood_crdt::{Path, TextPatch};
 
 use crate::runtime::document::handles::{Handle, Handles};
-use crate::runtime::document::snapshot::{self, Snapshot, Tag};
+use crate::runtime::document::snapshot::{self, Snapshot};
 use crate::util::sorted_map::SortedMap;
 use writer::ChangeWriter;
+
+/// Buffers for up to this many events are reused.
+const KEPT_EVENTS_MAX: usize = 16;
 
 /// The observed containers of a document, and their events since the wrapper last took them.
 #[derive(Default)]
@@ -43,7 +46,7 @@ impl Observation {
     }
 
     pub(crate) fn note(&mut self, handles: &Handles, changes: &Changes) {
-        if self.is_active() {
+        if self.is_active() && !changes.is_empty() {
             for (path, event) in changes.iter() {
                 self.note_event(handles, path, event);
             }
@@ -51,13 +54,43 @@ impl Observation {
     }
 
     fn note_event(&mut self, handles: &Handles, path: Path, event: &ChangeKind) {
-        let before = self.changed.len();
-        let observed = handles.along(&path);
-        self.changed
-            .extend(observed.filter(|handle| self.containers.contains(handle)));
-        if self.roots.is_some() || self.changed.len() > before {
+        if self.note_change(handles, handles.along(&path).last()) {
             self.events.push((path, event.clone()));
         }
+    }
+
+    /// Notes the event of a container that has a handle.
+    pub(crate) fn note_at(&mut self, handles: &Handles, handle: Handle, event: (Path, ChangeKind)) {
+        if self.note_change(handles, Some(handle)) {
+            self.events.push(event);
+        }
+    }
+
+    /// Notes a local write to a map.
+    pub(crate) fn note_key(&mut self, handles: &Handles, map: Handle, key: &str) {
+        let (true, Ok(path)) = (self.note_change(handles, Some(map)), handles.path(map)) else {
+            return;
+        };
+        let key = [key.to_owned()];
+        match self.events.last_mut() {
+            Some((last, ChangeKind::Map(keys))) if last == path => keys.extend(key),
+            _ => (self.events).push((path.clone(), ChangeKind::Map(key.into_iter().collect()))),
+        }
+    }
+
+    /// Notes a change in or below a container. Returns whether it is observed.
+    fn note_change(&mut self, handles: &Handles, mut next: Option<Handle>) -> bool {
+        let mut is_observed = self.roots.is_some();
+        while let Some(handle) = next {
+            if self.containers.contains(&handle) {
+                is_observed = true;
+                if self.changed.last() != Some(&handle) {
+                    self.changed.push(handle);
+                }
+            }
+            next = handles.parent_of(handle);
+        }
+        is_observed
     }
 
     /// Drops the events of edits that were rolled back to `doc`. The wrapper has taken all earlier ones.
@@ -91,7 +124,7 @@ impl Observation {
         }
     }
 
-    /// Writes `[handle or -1, changes]*` to the shared buffer, and returns the length in bytes.
+    /// Writes the number of targets to the shared buffer, and for each its handle or -1 and its changes. Returns the length in bytes.
     pub(crate) fn take(&mut self, doc: &Doc, handles: &Handles) -> usize {
         let (mut events, mut changed) = (
             std::mem::take(&mut self.events),
@@ -105,14 +138,17 @@ impl Observation {
         let earlier_roots = (self.roots.as_mut()).map(|it| std::mem::replace(it, roots_of(doc)));
         let write = |out: &mut Snapshot<'_>| {
             let targets = changed.len() + usize::from(earlier_roots.is_some());
-            out.word(Tag::List, 2 * targets);
+            out.count(targets);
             for &handle in &changed {
                 let path = handles.path(handle).expect("handles are never freed");
-                let start = events.partition_point(|(other, _)| other < path);
-                let len = events[start..].partition_point(|(other, _)| path.contains(other));
+                let mut own = &events[..];
+                if own.len() > 1 || !own.iter().all(|(other, _)| path.contains(other)) {
+                    own = &own[own.partition_point(|(other, _)| other < path)..];
+                    own = &own[..own.partition_point(|(other, _)| path.contains(other))];
+                }
                 out.int(handle.into());
                 ChangeWriter::list(out, |writer| {
-                    writer.container(doc.at(path), path, &events[start..start + len]);
+                    writer.container(doc.at(path), path, own);
                 });
             }
             if let Some((earlier, now)) = earlier_roots.as_ref().zip(self.roots.as_ref()) {
@@ -121,7 +157,13 @@ impl Observation {
             }
         };
         // The values are copies, so they must not refer to the wrapper's snapshots.
-        snapshot::write(&mut Handles::default(), write)
+        let length = snapshot::write(&mut Handles::default(), write);
+        if events.capacity() <= KEPT_EVENTS_MAX {
+            events.clear();
+            changed.clear();
+            (self.events, self.changed) = (events, changed);
+        }
+        length
     }
 
     /// Adds the tree nodes that may have moved although no event names them, such as the children of a deleted node.

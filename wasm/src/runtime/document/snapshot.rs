@@ -3,6 +3,8 @@
 //! Each 32-bit word holds a [`Tag`] and a count or small integer. The strings follow the words, concatenated into
 //! chunks that JavaScript decodes in one call each. `cuts` holds the chunk lengths.
 
+use std::cell::Cell;
+
 use driftwood_crdt::{Doc, Dot, ItemRef, Key, Kind, NodeRef, PathSegment, Segment, TreeRef, Value};
 
 use crate::platform::convert;
@@ -45,11 +47,18 @@ const MANY: usize = (1 << (32 - SHIFT)) - 1;
 /// The chunk size in bytes, unless one string is longer. A JavaScript substring keeps its whole chunk alive.
 const PIECE: usize = 2_048;
 
+type Words = Vec<[u8; 4]>;
+
+thread_local! {
+    /// The emptied buffers of the last snapshot, if it was small.
+    static SPARE: Cell<(Words, String, Words)> = const { Cell::new((Vec::new(), String::new(), Vec::new())) };
+}
+
 /// Builds the encoded snapshot of a container.
 pub(crate) struct Snapshot<'h> {
-    words: Vec<u8>,
+    words: Words,
     text: String,
-    cuts: Vec<u8>,
+    cuts: Words,
     /// The offset at which the last finished chunk of strings ends.
     cut: usize,
     pub(crate) handles: &'h mut Handles,
@@ -65,12 +74,21 @@ impl Snapshot<'_> {
     }
 
     fn raw(&mut self, word: u32) {
-        self.words.extend_from_slice(&word.to_le_bytes());
+        self.words.push(word.to_le_bytes());
     }
 
     fn long(&mut self, tag: Tag, bits: [u8; 8]) {
         self.raw(tag as u32);
-        self.words.extend_from_slice(&bits);
+        self.bytes(&bits);
+    }
+
+    /// Writes bytes, and pads the last word.
+    fn bytes(&mut self, bytes: &[u8]) {
+        let (words, rest) = bytes.as_chunks();
+        self.words.extend_from_slice(words);
+        if !rest.is_empty() {
+            self.raw((rest.iter().rev()).fold(0, |word, &byte| word << 8 | u32::from(byte)));
+        }
     }
 
     pub(crate) fn int(&mut self, int: i64) {
@@ -88,18 +106,12 @@ impl Snapshot<'_> {
         self.int(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
-    /// Begins a list whose length is not known yet. Pass the result to [`Self::end_list`].
-    pub(crate) fn begin_list(&mut self) -> usize {
-        self.word(Tag::List, MANY);
-        self.words.len()
-    }
-
-    pub(crate) fn end_list(&mut self, start: usize, len: usize) {
-        self.words[start - 4..start].copy_from_slice(&(len as u32).to_le_bytes());
-    }
-
     pub(crate) fn string(&mut self, text: &str) {
-        self.word(Tag::String, text.chars().map(char::len_utf16).sum());
+        let mut units = text.len();
+        if !text.is_ascii() {
+            units = text.chars().map(char::len_utf16).sum();
+        }
+        self.word(Tag::String, units);
         if self.text.len() + text.len() > self.cut + PIECE {
             self.end_piece();
         }
@@ -109,7 +121,7 @@ impl Snapshot<'_> {
     fn end_piece(&mut self) {
         let len = self.text.len() - self.cut;
         if len > 0 {
-            self.cuts.extend_from_slice(&(len as u32).to_le_bytes());
+            self.cuts.push((len as u32).to_le_bytes());
             self.cut = self.text.len();
         }
     }
@@ -123,8 +135,7 @@ impl Snapshot<'_> {
             Value::String(text) => self.string(text),
             Value::Bytes(bytes) => {
                 self.word(Tag::Bytes, bytes.len());
-                self.words.extend_from_slice(bytes);
-                self.words.resize(self.words.len().next_multiple_of(4), 0);
+                self.bytes(bytes);
             }
             Value::List(values) => {
                 self.word(Tag::List, values.len());
@@ -231,28 +242,36 @@ impl Snapshot<'_> {
     }
 
     /// Writes the word count, the chunk count, the words, the chunk lengths and the text.
-    fn finish(mut self, out: &mut Vec<u8>) {
+    fn finish(&mut self, out: &mut Vec<u8>) {
         self.end_piece();
-        for part in [&self.words, &self.cuts] {
-            out.extend_from_slice(&((part.len() / 4) as u32).to_le_bytes());
+        let counts = [self.words.len(), self.cuts.len()].map(|it| (it as u32).to_le_bytes());
+        out.reserve(4 * (2 + self.words.len() + self.cuts.len()) + self.text.len());
+        for words in [&counts[..], &self.words, &self.cuts] {
+            out.extend_from_slice(words.as_flattened());
         }
-        for part in [&self.words, &self.cuts, self.text.as_bytes()] {
-            out.extend_from_slice(part);
-        }
+        out.extend_from_slice(self.text.as_bytes());
     }
 }
 
 /// Writes the snapshot that `put` builds to the shared buffer, and returns its length in bytes.
 pub(crate) fn write(handles: &mut Handles, put: impl FnOnce(&mut Snapshot<'_>)) -> usize {
+    let (words, text, cuts) = SPARE.take();
     let mut snapshot = Snapshot {
-        words: Vec::new(),
-        text: String::new(),
-        cuts: Vec::new(),
+        words,
+        text,
+        cuts,
         cut: 0,
         handles,
     };
     put(&mut snapshot);
-    shared_buffer::write_result(|out| snapshot.finish(out))
+    let length = shared_buffer::write_result(|out| snapshot.finish(out));
+    if length <= PIECE {
+        snapshot.words.clear();
+        snapshot.text.clear();
+        snapshot.cuts.clear();
+        SPARE.set((snapshot.words, snapshot.text, snapshot.cuts));
+    }
+    length
 }
 
 /// As [`write()`], for a whole document and without reference to the wrapper's cached snapshots.

@@ -34,8 +34,11 @@ fn near(start: usize, at: usize, mut is_before: impl FnMut(usize) -> bool) -> Op
 /// How many items the insertion sort searches backwards for an item's position.
 const NEAR: usize = 8;
 
-/// Returns the sorting permutation, using a natural merge sort.
+/// Returns the sorting permutation, using a natural merge sort. It is empty for a few items that are in order.
 fn order(len: usize, is_after: &mut dyn FnMut(u32, u32) -> bool) -> Vec<u32> {
+    if len <= NEAR && !(1..len as u32).any(|at| is_after(at - 1, at)) {
+        return Vec::new();
+    }
     let mut order: Vec<u32> = (0..len as u32).collect();
     let mut starts = vec![0];
     for at in 1..len {

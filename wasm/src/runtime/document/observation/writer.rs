@@ -13,6 +13,18 @@ use crate::runtime::document::snapshot::{Snapshot, Tag};
 /// The events of a container and its descendants, sorted by path.
 type Events<'a> = &'a [(Path, ChangeKind)];
 
+/// The type of a change. Its number precedes the path and the other fields, in the order in which `ts/observers.ts` reads them.
+#[derive(Clone, Copy)]
+enum Type {
+    End,
+    Set,
+    Delete,
+    Splice,
+    Text,
+    Marks,
+    Move,
+}
+
 #[derive(Clone, Copy)]
 enum Step<'a> {
     Key(&'a str),
@@ -24,17 +36,15 @@ pub(super) struct ChangeWriter<'a, 's, 'h> {
     out: &'s mut Snapshot<'h>,
     /// The path from the observed container to the current one.
     path: Vec<Step<'a>>,
-    count: usize,
 }
 
 impl<'a, 's, 'h> ChangeWriter<'a, 's, 'h> {
     /// Writes the list of the changes that `write` adds.
     pub(super) fn list(out: &'s mut Snapshot<'h>, write: impl FnOnce(&mut Self)) {
-        let start = out.begin_list();
-        let (path, count) = (Vec::new(), 0);
-        let mut writer = Self { out, path, count };
+        let path = Vec::new();
+        let mut writer = Self { out, path };
         write(&mut writer);
-        writer.out.end_list(start, writer.count);
+        writer.out.count(Type::End as usize);
     }
 
     /// `roots` holds the sorted root containers before and after the events.
@@ -60,7 +70,8 @@ impl<'a, 's, 'h> ChangeWriter<'a, 's, 'h> {
 
     /// Writes the changes of a container whose path has `depth` segments.
     fn any(&mut self, (node, kind): (NodeRef<'_>, Kind), depth: usize, events: Events<'a>) {
-        let own = events.partition_point(|(path, _)| path.segments().len() == depth);
+        let own = events.iter();
+        let own = own.take_while(|it| it.0.segments().len() == depth).count();
         let (own, inside) = events.split_at(own);
         let (mut keys, mut splices) = (Vec::new(), Splices::default());
         let (mut patches, mut nodes) = (Vec::new(), Touched::default());
@@ -100,10 +111,9 @@ impl<'a, 's, 'h> ChangeWriter<'a, 's, 'h> {
 
     fn sequence(&mut self, list: ListRef<'_>, splices: &Splices, depth: usize, inside: Events<'a>) {
         for splice in splices.all() {
-            self.begin("splice", 3);
-            self.number("at", splice.at);
-            self.number("deleted", splice.deleted);
-            self.out.string("inserted");
+            self.begin(Type::Splice);
+            self.out.count(splice.at);
+            self.out.count(splice.deleted);
             self.out.word(Tag::List, splice.inserted);
             for index in splice.at..splice.at + splice.inserted {
                 let item = list.item(index);
@@ -128,17 +138,16 @@ impl<'a, 's, 'h> ChangeWriter<'a, 's, 'h> {
             start = start.min(at);
             end = end.max(at + deleted) - deleted + patch.inserted.encode_utf16().count();
             if !patch.is_of_marks() {
-                self.begin("text", 3);
-                self.number("at", at);
-                self.number("deleted", deleted);
-                self.out.string("inserted");
+                self.begin(Type::Text);
+                self.out.count(at);
+                self.out.count(deleted);
                 self.out.string(&patch.inserted);
             }
         }
         if patches.iter().any(|patch| patch.is_of_marks()) {
-            self.begin("marks", 2);
-            self.number("start", start);
-            self.number("end", end);
+            self.begin(Type::Marks);
+            self.out.count(start);
+            self.out.count(end);
         }
     }
 
@@ -158,9 +167,9 @@ impl<'a, 's, 'h> ChangeWriter<'a, 's, 'h> {
             for &node in tree.children(parent) {
                 if nodes.contains(&node) {
                     self.path.push(Step::Node(node));
-                    self.begin("move", 2);
-                    self.node("parent", parent);
-                    self.node("after", after);
+                    self.begin(Type::Move);
+                    self.node(parent);
+                    self.node(after);
                     self.path.pop();
                 }
                 after = Some(node);
@@ -190,11 +199,8 @@ impl<'a, 's, 'h> ChangeWriter<'a, 's, 'h> {
     ) {
         while let Some((path, _)) = events.first() {
             let segment @ PathSegment { key, kind } = &path.segments()[depth];
-            let own = events.iter();
-            let len = own
-                .take_while(|(it, _)| it.segments()[depth] == *segment)
-                .count();
-            let (own, rest) = events.split_at(len);
+            let is_own = |it: &&(Path, ChangeKind)| it.0.segments()[depth] == *segment;
+            let (own, rest) = events.split_at(1 + events[1..].iter().take_while(is_own).count());
             events = rest;
             match find(key) {
                 Some((step, ItemRef::Container(node, shown))) if shown == *kind => {
@@ -210,20 +216,15 @@ impl<'a, 's, 'h> ChangeWriter<'a, 's, 'h> {
     /// Writes that the current path shows this item, or nothing.
     fn set(&mut self, item: Option<ItemRef<'_>>) {
         let Some(item) = item else {
-            return self.begin("delete", 0);
+            return self.begin(Type::Delete);
         };
-        self.begin("set", 1);
-        self.out.string("value");
+        self.begin(Type::Set);
         self.value(item);
     }
 
     /// Begins a change at the current path. The caller writes its other fields.
-    fn begin(&mut self, kind: &str, fields: usize) {
-        self.count += 1;
-        self.out.word(Tag::Map, 2 + fields);
-        for word in ["type", kind, "path"] {
-            self.out.string(word);
-        }
+    fn begin(&mut self, kind: Type) {
+        self.out.word(Tag::Int, kind as usize);
         self.out.word(Tag::List, self.path.len());
         for step in &self.path {
             match *step {
@@ -238,13 +239,7 @@ impl<'a, 's, 'h> ChangeWriter<'a, 's, 'h> {
         self.out.item(item, &|| None);
     }
 
-    fn number(&mut self, name: &str, number: usize) {
-        self.out.string(name);
-        self.out.count(number);
-    }
-
-    fn node(&mut self, name: &str, node: Option<Dot>) {
-        self.out.string(name);
+    fn node(&mut self, node: Option<Dot>) {
         match node {
             Some(node) => self.out.string(&convert::format_dot(node)),
             None => self.out.word(Tag::Null, 0),
