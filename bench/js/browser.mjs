@@ -89,6 +89,8 @@ export async function runInBrowser({ engines, folder, trace: traceFile, n, secon
     const measure = benchRunner(inPage, rounds, (engine, bench) => once(browser, addresses[engine], bench, n, seconds));
     for (const bench of chosen) {
       const results = await measure(bench);
+      // Sizes are the same as in Node.
+      for (const rows of Object.values(results)) for (const row of Object.keys(rows)) if (row.includes("bytes")) delete rows[row];
       show(table(`Chromium: ${bench}`, inPage, results));
     }
   } finally {

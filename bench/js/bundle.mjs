@@ -18,8 +18,8 @@ export function entryOf(engine) {
     export const load = async () => { await A.initializeWasm(fetch(wasm)); return import(${contender}); };`;
 }
 
-/** Builds a page whose script is `main`, with `./engine.js` being that of the engine; gives its folder. */
-export async function bundle(engine, engineSource, folder, main = `import { load } from "./engine.js"; load();`, head = "") {
+/** Builds a page whose script is `main`, with `./engine.js` being that of the engine; gives its folder. `driftwood` is the package's folder. */
+export async function bundle(engine, engineSource, folder, main = `import { load } from "./engine.js"; load();`, head = "", driftwood = here("../../wasm")) {
   const source = join(here("node_modules/.pages"), engine);
   mkdirSync(source, { recursive: true });
   writeFileSync(join(source, "engine.js"), engineSource);
@@ -30,7 +30,14 @@ export async function bundle(engine, engineSource, folder, main = `import { load
     base: "./",
     logLevel: "error",
     configFile: false,
-    resolve: { alias: ALIASES },
+    resolve: {
+      alias: [
+        ...ALIASES,
+        { find: /^driftwood-sync$/, replacement: join(driftwood, "dist/index.js") },
+        { find: /^driftwood-sync\/(\w+)$/, replacement: join(driftwood, "dist/$1.js") },
+      ],
+      dedupe: ["@codemirror/state", "@codemirror/view"],
+    },
     build: { outDir: folder, emptyOutDir: true, target: "esnext", assetsInlineLimit: 0, modulePreload: false },
   });
   return folder;

@@ -1,6 +1,6 @@
 /**
- * The first sync of a workspace and a board of records in Chromium, beside Yjs with Hocuspocus and y-indexeddb. `cargo xtask bench workspace` builds and runs it.
- * To run it directly, set CHROMIUM_PATH and DRIFTWOOD_RELAY_BIN. first-sync/NOTES.md and records/NOTES.md describe the method.
+ * The first sync of a workspace in Chromium, beside Yjs with Hocuspocus and y-indexeddb. `cargo xtask bench workspace` builds and runs it.
+ * To run it directly, set CHROMIUM_PATH and DRIFTWOOD_RELAY_BIN. first-sync/NOTES.md describes the method.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { cpus, loadavg } from "node:os";
@@ -13,7 +13,6 @@ import { open } from "../../wasm/dist/index.node.js";
 import { forEachNote, nameOf, textOf } from "./first-sync/notes.mjs";
 import { measureRefill } from "./first-sync/refill.mjs";
 import { servePage } from "./page-server.mjs";
-import { measureRecords } from "./records/measure.mjs";
 import { startRelay, startServer, stopServers } from "./servers.mjs";
 import { table } from "./table.mjs";
 import { inTurns } from "./turns.mjs";
@@ -21,7 +20,6 @@ import { inTurns } from "./turns.mjs";
 const { values: options } = parseArgs({
   options: {
     notes: { type: "string", default: "1000,10000" },
-    records: { type: "string", default: "3000,30000" },
     // The default is three rounds up to 1,000 notes, and one above.
     rounds: { type: "string" },
     // How many notes the Yjs page syncs at once.
@@ -33,8 +31,6 @@ const { values: options } = parseArgs({
 const STACKS = ["driftwood", "yjs"];
 /** @param {string} file */
 const here = (file) => fileURLToPath(new URL(file, import.meta.url));
-/** An empty option skips its tables. @param {string} list */
-const countsIn = (list) => list.split(",").filter(Boolean).map(Number);
 globalThis.WebSocket ??= WebSocket;
 
 // The system's temporary folder may be in memory.
@@ -100,7 +96,7 @@ try {
     readFileSync(here("first-sync/NOTES.md"), "utf8"),
   ];
   console.log(machine);
-  for (const count of countsIn(options.notes)) {
+  for (const count of options.notes.split(",").map(Number)) {
     const data = mkdtempSync(join(scratch, "relay-"));
     const urls = {
       driftwood: await startFilledRelay(count, data),
@@ -122,15 +118,6 @@ try {
     );
     console.log(report.at(-1));
     stopServers();
-  }
-  const boardUrl = await servePage("records/page.mjs");
-  report.push(readFileSync(here("records/NOTES.md"), "utf8"));
-  for (const count of countsIn(options.records)) {
-    const results = await inTurns(STACKS, 1, (stack) =>
-      measureRecords({ stack, count, pageUrl: boardUrl, scratch }).finally(stopServers),
-    );
-    report.push(table(`${count.toLocaleString("en")} records, one run`, STACKS, results).markdown);
-    console.log(report.at(-1));
   }
   if (options.results) writeFileSync(options.results, report.join("\n"));
 } finally {

@@ -7,7 +7,6 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { cpus, loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs, promisify } from "node:util";
-import { runApp } from "./app.mjs";
 import { benches } from "./benches.mjs";
 import { runInBrowser } from "./browser.mjs";
 import { bundles } from "./bundles.mjs";
@@ -80,7 +79,6 @@ try {
   }
   if (wants("bundle")) show(table("bundle for a browser", engines, await bundles(engines, folder)));
   if (wantsSome("Chromium")) await runInBrowser({ engines, folder, trace, n, seconds, rounds, quick: args.quick, show, wants });
-  if (wantsSome("web-app")) await runApp({ engines, trace, seconds, quick: args.quick, show, wants });
 } finally {
   rmSync(folder, { recursive: true });
 }

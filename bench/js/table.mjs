@@ -11,7 +11,6 @@ export function table(title, engines, results) {
     `| :- |${" -: |".repeat(engines.length)} :- | -: |`,
   ];
   const behind = [];
-  let compared = 0;
   const hasStopped = engines.includes(OURS) && (results[OURS] === undefined || Object.values(results[OURS]).flat().some(isUnfinished));
   for (const row of rows) {
     const cells = engines.map((engine) => cellOf(results[engine]?.[row]));
@@ -23,13 +22,12 @@ export function table(title, engines, results) {
     // An engine that exceeds the time limit loses that row, and the later rows that it did not reach.
     const isLost = isUnfinished(ours) || (ours === "" && hasStopped && best !== undefined);
     const isWon = typeof ours === "number" && best === undefined && cells.some(isUnfinished);
-    if (ratio !== undefined || isLost || isWon) compared += 1;
     if (isLost) behind.push(`${row.split(" (")[0]} not finished`);
     if (ratio >= 1) behind.push(`${row.split(" (")[0]} ${ratio.toFixed(2)}x ${best[0]}`);
     const shown = cells.map((cell) => (typeof cell === "number" ? numberShown(cell, row) : cell));
     lines.push(`| ${row} | ${shown.join(" | ")} | ${best?.[0] ?? ""} | ${isLost ? "**lost**" : isWon ? "ahead" : ratioShown(ratio)} |`);
   }
-  return { title, markdown: `${lines.join("\n")}\n`, behind, compared };
+  return { title, markdown: `${lines.join("\n")}\n`, behind };
 }
 
 /** @param {number | string | undefined} sample */
@@ -57,9 +55,7 @@ function numberShown(number, row) {
 
 /** What is to be said of all tables. */
 export function summary(tables) {
-  const compared = tables.reduce((sum, { compared: rows }) => sum + rows, 0);
-  const lost = tables.reduce((sum, { behind }) => sum + behind.length, 0);
-  const lines = [`Ahead of the best peer in ${compared - lost} of ${compared} rows.`];
+  const lines = [];
   for (const { title, behind } of tables) if (behind.length > 0) lines.push(`- Behind in ${title}: ${behind.join("; ")}.`);
   return `${lines.join("\n")}\n`;
 }

@@ -29,10 +29,10 @@ function scheduler(task) {
  * @param {() => boolean} isOver Whether the time limit has passed.
  * @returns {Promise<number>} The number of patches that were applied.
  */
-export function typeInTurns(text, patches, isOver, pauseMs = 0) {
+export function typeInTurns(text, patches, isOver) {
   return new Promise((resolve) => {
     let done = 0;
-    const next = pauseMs > 0 ? () => void setTimeout(turn, pauseMs) : scheduler(turn);
+    const next = scheduler(turn);
     function turn() {
       if (done === patches.length || (done % 64 === 0 && isOver())) return resolve(done);
       const [at, deleted, inserted] = patches[done++];

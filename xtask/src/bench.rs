@@ -25,13 +25,15 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum What {
+    /// Compare whole apps with storage and a server with Yjs and Automerge, in headless Chromium
+    Apps(js::AppsArgs),
     /// Compare the engine with diamond-types, cola, yrs, Loro, automerge and plain ropes
     Engine(engine::Args),
     /// Compare the npm package with Yjs, ywasm, Loro, automerge and json-joy, in Node and in headless Chromium
     Js(js::Args),
     /// Compare the relay under load with y-websocket, Hocuspocus, y-sweet and two baseline servers
     Relay(relay::Args),
-    /// Compare the first sync of a workspace and a board of records with Yjs, Hocuspocus and y-indexeddb, in headless Chromium
+    /// Compare the first sync of a workspace with Yjs, Hocuspocus and y-indexeddb, in headless Chromium
     Workspace,
     /// Compare boards of 500 to 50,000 shapes with Yjs and Loro, in Node
     Canvas,
@@ -46,6 +48,7 @@ enum What {
 /// Runs a benchmark and prints its tables. A complete run also updates `bench/RESULTS.md`.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     match &args.what {
+        What::Apps(args) => js::apps(workspace, args),
         What::Engine(args) => engine::run(workspace, args),
         What::Js(args) => js::run(workspace, args),
         What::Relay(args) => relay::run(workspace, args),

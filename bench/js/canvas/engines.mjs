@@ -24,12 +24,7 @@ export const engines = {
     const shapes = doc.map("shapes");
     return {
       add: (all) =>
-        doc.transact(() => {
-          for (const [id, fields] of all) {
-            const shape = shapes.map(id);
-            for (const [field, value] of Object.entries(fields)) shape.set(field, value);
-          }
-        }),
+        shapes.assign(Object.fromEntries(all), { depth: 1 }),
       move: (ids, x, y) =>
         doc.transact(() => {
           for (const id of ids) {

@@ -25,12 +25,7 @@ class Copy {
   put(at, number) { this.write(() => this.list.insert(at, number)); }
   set(key, value) { this.write(() => this.map.set(key, value)); }
   fill(texts) {
-    const page = this.doc.list("page");
-    this.doc.transact(() => texts.forEach((text, at) => {
-      const block = page.insertMap(at);
-      block.set("kind", "p");
-      block.text("text").insert(0, text);
-    }));
+    this.doc.list("page").insertMaps(0, texts.map((text) => ({ kind: "p", text })), { texts: ["text"] });
   }
   type(block, text) { this.doc.list("page").map(block).text("text").insert(0, text); }
   page() { return this.doc.list("page").toJSON(); }

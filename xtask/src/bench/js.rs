@@ -1,4 +1,4 @@
-//! `cargo xtask bench js`, `workspace`, `canvas`, `mirror`, `history` and `encryption`: build what they need and run `bench/js` in Node and in Chromium.
+//! `cargo xtask bench apps`, `js`, `workspace`, `canvas`, `mirror`, `history` and `encryption`: build what they need and run `bench/js` in Node and in Chromium.
 
 use super::results;
 use crate::workspace::Workspace;
@@ -19,9 +19,40 @@ pub(crate) struct Args {
     /// Folder of editing traces [default: ../shared/traces if present, otherwise synthetic typing]
     #[arg(long, value_name = "DIR")]
     traces: Option<PathBuf>,
-    /// Filter by engine, benchmark, `bundle`, `Chromium` or `web-app`; repeatable
+    /// Filter by engine, benchmark, `bundle` or `Chromium`; repeatable
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
+}
+
+/// The options of `cargo xtask bench apps`.
+#[derive(clap::Args)]
+pub(crate) struct AppsArgs {
+    /// Run one round with a tenth of the data
+    #[arg(long)]
+    quick: bool,
+    /// Filter by area (start, typing, canvas, records) or contender; repeatable
+    #[arg(long, value_name = "NAME")]
+    only: Vec<String>,
+    /// Also measure the version of the npm package in this folder; repeatable
+    #[arg(long, value_name = "DIR")]
+    released: Vec<PathBuf>,
+}
+
+/// Measures whole apps with a release build of the relay.
+pub(super) fn apps(workspace: &Workspace, args: &AppsArgs) -> Result<()> {
+    let mut node = prepare(workspace, "bench/js/apps.mjs")?;
+    if let Some(traces) = super::traces(workspace, None) {
+        node.arg("--traces").arg(traces);
+    }
+    node.args(args.quick.then_some("--quick"));
+    for name in &args.only {
+        node.args(["--only", name]);
+    }
+    for folder in &args.released {
+        node.arg("--released").arg(std::path::absolute(folder)?);
+    }
+    build_relay(workspace, &mut node)?;
+    measure(workspace, node)
 }
 
 /// Builds the package, installs the other engines, and runs the benchmark.
@@ -36,15 +67,10 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     for part in &args.only {
         node.args(["--only", part]);
     }
-    let names_app =
-        |part: &String| "web-app".contains(part.as_str()) || part.starts_with("web-app");
-    if args.only.is_empty() || args.only.iter().any(names_app) {
-        build_relay(workspace, &mut node)?;
-    }
     measure(workspace, node)
 }
 
-/// Measures the first sync of a workspace and a board of records, with a release build of the relay.
+/// Measures the first sync of a workspace, with a release build of the relay.
 pub(super) fn first_sync(workspace: &Workspace) -> Result<()> {
     let mut node = prepare(workspace, "bench/js/first-sync.mjs")?;
     build_relay(workspace, &mut node)?;
@@ -88,12 +114,8 @@ pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
     native::binaries(workspace)?;
     for args in [
         &["bench/js/run.mjs", "--quick"][..],
-        &[
-            "bench/js/first-sync.mjs",
-            "--notes=100",
-            "--records=100",
-            "--rounds=1",
-        ],
+        &["bench/js/apps.mjs", "--quick"],
+        &["bench/js/first-sync.mjs", "--notes=100", "--rounds=1"],
         &[
             "bench/js/mirror.mjs",
             "--notes=300",
