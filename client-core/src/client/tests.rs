@@ -162,12 +162,12 @@ fn unpolled_versions_share_one_call_and_reach_a_later_link() {
     };
     core.open(&name(), &copy, None);
     while core.poll(NOW).is_some() {}
-    for seq in 1..=3 {
+    for seq in 1..=30 {
         core.applied(&name(), &version(seq));
     }
-    assert_eq!(core.backlog(), 1);
+    assert!(!core.has_backlog());
     let client = Client::connect_core(core, 5, 0);
     let is_current =
-        |it: &Message| matches!(it, Message::Open { version: sent, .. } if *sent == version(3));
+        |it: &Message| matches!(it, Message::Open { version: sent, .. } if *sent == version(30));
     assert!(client.sent.iter().any(is_current));
 }

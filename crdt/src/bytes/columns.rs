@@ -100,7 +100,7 @@ impl ColumnWriter {
     pub(crate) fn end_part(&mut self, out: &mut Writer) {
         if !self.shared {
             for column in &mut self.all {
-                if column.len() > 0 || column.weight() > 0 {
+                if !column.is_empty() || column.weight() > 0 {
                     out.append(column);
                 }
             }

@@ -59,6 +59,7 @@ impl RawDocument {
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `INVALID_VALUE`, `LIMIT_*`, `DELETED`.
+    #[allow(clippy::needless_pass_by_value, reason = "exports own their arguments")]
     #[wasm_bindgen(js_name = listInsertMaps)]
     pub fn list_insert_maps(
         &self,
@@ -212,7 +213,7 @@ fn write_record(
                 write_record(map.map(&key), inner, (depth - 1, texts))?;
             }
             Value::String(text) if texts.contains(&key) && text.is_empty() => {
-                map.create(&key, Kind::Text)?
+                map.create(&key, Kind::Text)?;
             }
             Value::String(text) if texts.contains(&key) => map.text(&key).insert(0, &text)?,
             value => map.set(&key, value)?,
