@@ -1,4 +1,4 @@
-//! Relay credentials: the token file and the trusted certificates.
+//! Access to a relay: the token file, the trusted certificates, and the consent to use a new relay.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,6 +18,10 @@ pub(crate) struct Access {
     /// CA certificates (PEM) to trust for wss:// and quic:// relays [default: public root CAs]
     #[arg(long, global = true, value_name = "FILE", env = "DRIFTWOOD_CA")]
     ca: Option<PathBuf>,
+
+    /// Confirm that all notes may be sent to a relay that they have never been synced with
+    #[arg(long, global = true)]
+    pub(crate) new_relay: bool,
 }
 
 impl Access {

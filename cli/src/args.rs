@@ -18,6 +18,10 @@ pub(crate) struct Args {
     #[arg(long, global = true, value_name = "FOLDER", env = "DRIFTWOOD_DATA")]
     pub(crate) data: Option<PathBuf>,
 
+    /// Use the notes and the relay of this mirrored folder
+    #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub(crate) folder: Option<PathBuf>,
+
     /// Print JSON
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -190,9 +194,12 @@ pub(crate) enum Command {
         /// The folder; created if it does not exist
         #[arg(value_hint = ValueHint::DirPath)]
         dir: PathBuf,
-        /// Relay URL: ws://, wss:// or quic:// [default: the last relay used]
+        /// Relay URL: ws://, wss:// or quic:// [default: this folder's relay, or the last relay used]
         #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
         relay: Option<String>,
+        /// Keep the notes under this prefix on the relay, such as users/7/; the folder remembers it
+        #[arg(long, value_name = "PREFIX", value_parser = crate::prefix::parse)]
+        prefix: Option<String>,
         /// Exit once the folder, the notes and the relay are in sync
         #[arg(long)]
         once: bool,

@@ -10,7 +10,7 @@ use driftwood_sync::deletion;
 
 use crate::markdown::Markdown;
 use crate::names::Names;
-use crate::note;
+use crate::{note, prefix};
 
 /// The maximum number of notes per transaction, so that other commands do not wait long for the store's lock.
 pub(crate) const BATCH_NOTES: usize = 250;
@@ -194,7 +194,7 @@ impl Batch {
             document
         } else {
             let document = self.allocate(name);
-            self.seed(&document, |edit| file.write(edit, &Markdown::default()))?;
+            self.seed_note(&document, file)?;
             document
         };
         self.list_as(&document, name)
@@ -209,7 +209,7 @@ impl Batch {
             .filter(|(_, it)| *it == name)
             .map(|(it, _)| it.clone());
         recorded
-            .chain(DocumentName::new(name))
+            .chain(prefix::document(name))
             .filter(|it| note::is_markdown(it) && !self.names.listed.contains_key(it))
             .filter_map(|it| Some((it.clone(), self.load(&it).ok()?)))
             .find(|(_, doc)| {
@@ -234,6 +234,29 @@ impl Batch {
             self.deltas.insert(document.clone(), delta);
         }
         Ok(doc)
+    }
+
+    /// Like [`seed`](Self::seed), for a file. Its encoding and line endings follow as an edit, so that they do not alter the seed.
+    pub(crate) fn seed_note(&mut self, document: &DocumentName, file: &Markdown) -> Result<Doc> {
+        let plain = file.normalized();
+        let seeded = self.seed(document, |edit| plain.write(edit, &Markdown::default()))?;
+        if file.is_normalized() {
+            return Ok(seeded);
+        }
+        let mut doc = self.load(document)?;
+        let stored = doc.version().clone();
+        doc.merge(&seeded.whole())?;
+        let mut edit = doc.edit(self.now_ms);
+        file.write(&mut edit, &Markdown::of(&seeded))?;
+        edit.commit();
+        self.deltas
+            .insert(document.clone(), doc.delta_since(&stored));
+        Ok(doc)
+    }
+
+    /// Gives an unused document the content and the history of another.
+    pub(crate) fn copy(&mut self, document: &DocumentName, original: &Doc) {
+        self.deltas.insert(document.clone(), original.whole());
     }
 
     /// Edits a note and returns the edited document.
@@ -270,7 +293,7 @@ impl Batch {
 
     pub(crate) fn list_as(&mut self, document: &DocumentName, name: &str) -> Result<()> {
         self.has_new_names = true;
-        if name != document.as_str() || self.names.recorded.contains_key(document) {
+        if name != prefix::strip(document) || self.names.recorded.contains_key(document) {
             note::record_name(&mut self.notebook.edit(self.now_ms), document, name)?;
         }
         self.list(document)
@@ -282,10 +305,18 @@ impl Batch {
         self.has_new_names = true;
         let mut edit = self.notebook.edit(self.now_ms);
         if !self.names.recorded.contains_key(document) {
-            note::record_name(&mut edit, document, document.as_str())?;
+            note::record_name(&mut edit, document, prefix::strip(document))?;
         }
         note::unlist(&mut edit, document)?;
         Ok(())
+    }
+
+    /// Takes back what this device has recorded about a document. Unlike `unlist`, it leaves concurrent records of others in effect.
+    pub(crate) fn withdraw(&mut self, document: &DocumentName) -> Result<()> {
+        self.has_new_names = true;
+        let mut edit = self.notebook.edit(self.now_ms);
+        note::unlist(&mut edit, document)?;
+        Ok(note::forget_name(&mut edit, document)?)
     }
 
     pub(crate) fn claims(&self) -> Claims {

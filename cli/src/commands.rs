@@ -7,6 +7,7 @@ mod list;
 mod manual;
 mod mirror;
 mod new;
+mod preflight;
 mod recover;
 mod rename;
 mod replay;
@@ -29,11 +30,15 @@ use driftwood_client::{text, DocumentName};
 use driftwood_crdt::Doc;
 use etcetera::BaseStrategy as _;
 
+pub(crate) use self::preflight::Unreachable;
 use crate::access::Access;
 use crate::args::{Args, Command};
+use crate::folder::Folder;
 use crate::names::NoteName;
 use crate::note::notebook;
 use crate::output::complain;
+use crate::prefix;
+use crate::source::{Choice, Source};
 
 /// The result of a command that ran to its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,17 +68,38 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
         Command::Man { dir } => return manual::man(dir.as_deref()),
         _ => {}
     }
-    let storage = open_storage(args.data, args.command.name())?;
+    let (main, mut choice) = (open_storage(args.data, &args.command)?, None);
+    let source = match (&args.command, &args.folder) {
+        (
+            Command::Mirror {
+                dir, relay, prefix, ..
+            },
+            _,
+        ) => {
+            let made = Choice::make(&main, Folder::create(dir)?, relay.clone(), prefix.clone())?;
+            choice.insert(made).source.clone()
+        }
+        (_, Some(folder)) => Source::of(folder)?,
+        (_, None) => Source::default(),
+    };
+    let storage = match source.own_data(&main) {
+        Some(own) => open_storage(Some(own), &args.command)?,
+        None => main,
+    };
     let storage = args
         .plain_prefix
         .iter()
         .fold(storage, Storage::with_plain_prefix);
+    prefix::set(source.prefix);
+    for note in args.command.notes_mut() {
+        note.document = prefix::document(note.as_str())?;
+    }
     crate::names::resolve(&storage, args.command.notes_mut())?;
     let collects = matches!(
         args.command,
         Command::Edit { .. } | Command::Sync { .. } | Command::Tui { .. } | Command::Mirror { .. }
     );
-    let outcome = dispatch(args.command, &storage, &args.access, args.json)?;
+    let outcome = dispatch(args.command, &storage, choice, &args.access, args.json)?;
     if collects && outcome == Outcome::Done {
         if let Err(error) = storage.collect_garbage() {
             complain(format_args!(
@@ -84,7 +110,14 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
     Ok(outcome)
 }
 
-fn dispatch(command: Command, storage: &Storage, access: &Access, json: bool) -> Result<Outcome> {
+#[allow(clippy::too_many_lines, reason = "one arm for each command")]
+fn dispatch(
+    command: Command,
+    storage: &Storage,
+    choice: Option<Choice>,
+    access: &Access,
+    json: bool,
+) -> Result<Outcome> {
     match command {
         Command::New {
             name,
@@ -118,19 +151,20 @@ fn dispatch(command: Command, storage: &Storage, access: &Access, json: bool) ->
         Command::Export { dir, overwrite } => transfer::export(storage, &dir, overwrite, json),
         Command::Mirror {
             dir,
-            relay,
             once,
             allow_mass_deletion,
             poll,
+            ..
         } => {
+            let choice = choice.expect("`run` has chosen the folder's source");
             let options = mirror::Options {
-                relay: relay_or_last(storage, relay)?,
+                relay: relay_or_last(storage, choice.source.relay.clone())?,
                 once,
                 allow_mass_deletion,
                 poll,
                 json,
             };
-            block_on(mirror::run(storage, &dir, access, options))
+            block_on(mirror::run(storage, &dir, &choice, access, options))
         }
         Command::Completions { .. } | Command::Man { .. } => {
             unreachable!("they need no data folder")
@@ -151,6 +185,7 @@ fn dispatch(command: Command, storage: &Storage, access: &Access, json: bool) ->
                 wait: wait.into(),
                 timeout: Duration::from_secs(timeout.into()),
             };
+            block_on(preflight::run(storage, access, &relay, false))?;
             let report = block_on(sync::run(storage, access, options))?;
             report.print(json).map(|()| report.outcome())
         }
@@ -228,7 +263,7 @@ fn now_ms() -> u64 {
     driftwood_client::now().as_millis()
 }
 
-fn open_storage(folder: Option<PathBuf>, command: &str) -> Result<Storage> {
+fn open_storage(folder: Option<PathBuf>, command: &Command) -> Result<Storage> {
     let folder = match folder {
         Some(folder) => folder,
         None => etcetera::base_strategy::choose_native_strategy()
@@ -237,7 +272,7 @@ fn open_storage(folder: Option<PathBuf>, command: &str) -> Result<Storage> {
             .join("driftwood"),
     };
     let storage = Storage::open(folder).context("cannot use the data folder (--data)")?;
-    Ok(storage.with_label(&format!("driftwood {command}")))
+    Ok(storage.with_label(&format!("driftwood {}", command.name())))
 }
 
 /// Fails if `name` is the reserved name of the notebook, the document that lists the notes.
@@ -267,6 +302,19 @@ fn relay_or_last(storage: &Storage, named: Option<String>) -> Result<Option<Stri
         Some(url) => Ok(Some(url)),
         None => Ok(storage.transaction()?.last_relay().map(str::to_owned)),
     }
+}
+
+/// Like [`relay_or_last`], for a command that is about to connect.
+async fn checked_relay(
+    storage: &Storage,
+    access: &Access,
+    named: Option<String>,
+) -> Result<Option<String>> {
+    let relay = relay_or_last(storage, named)?;
+    if let Some(url) = &relay {
+        preflight::run(storage, access, url, false).await?;
+    }
+    Ok(relay)
 }
 
 /// Completes on Ctrl-C or SIGTERM.

@@ -17,7 +17,9 @@ mod mirror;
 mod names;
 mod note;
 mod output;
+mod prefix;
 mod problem;
+mod source;
 mod text_edits;
 mod trace;
 mod tui;
@@ -50,6 +52,9 @@ fn main() -> ExitCode {
                 output::complain(format_args!(
                     "to keep writing, copy the content to a new note"
                 ));
+            }
+            if error.is::<commands::Unreachable>() {
+                return commands::Outcome::NotConfirmed.into();
             }
             ExitCode::from(if is_usage { 2 } else { 1 })
         }

@@ -1,7 +1,7 @@
 //! Converts between Markdown files and notes.
 //!
 //! Front matter becomes the note's `meta` fields and tags, and the rest becomes its `body`. The map `file` records the
-//! encoding, the line ending and the original front matter, so an unchanged note renders to the original bytes.
+//! encoding, the line ending and the layout of the front matter, so an unchanged note renders to the original bytes.
 
 mod encoding;
 mod front_matter;
@@ -12,20 +12,23 @@ use driftwood_crdt::{Doc, Edit, EditError, Item};
 
 use self::front_matter::Metadata;
 pub(crate) use self::merge::{has_same_text, merge, plain_text};
+use crate::diff::has_words;
 use crate::note::{self, BODY, FILE, META};
 use crate::{json, text_edits};
 
 const ENCODING: &str = "encoding";
 const NEWLINE: &str = "newline";
 const FRONT_MATTER: &str = "frontMatter";
+/// With more fields, a note without text is taken for a record that its user has filled in.
+const TEMPLATE_FIELDS_MAX: usize = 3;
 
 /// The part of a note that a Markdown file holds.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Markdown {
     encoding: String,
     newline: String,
-    /// The original front matter, including its `---` lines. It supplies only the formatting: `metadata` has the
-    /// current values.
+    /// A file's front matter, including its `---` lines, or a note's layout of it. It supplies only the formatting: `metadata`
+    /// has the current values.
     front_matter: String,
     /// Front matter that other devices wrote concurrently with `front_matter`. It supplies the formatting of their values.
     concurrent_front_matter: Vec<String>,
@@ -102,10 +105,51 @@ impl Markdown {
         )
     }
 
-    /// Returns whether the original front matter may repeat values that the note no longer has.
+    /// Returns the front matter as a note stores it.
+    fn layout(&self) -> String {
+        front_matter::layout(&self.current_front_matter())
+    }
+
+    /// Returns whether a note was created from a file or has been saved from one.
+    pub(crate) fn is_from_file(doc: &Doc) -> bool {
+        doc.map(FILE).has(ENCODING)
+    }
+
+    /// Returns the same content in UTF-8, and without uniform CRLF or CR line endings.
+    pub(crate) fn normalized(&self) -> Self {
+        Self {
+            encoding: encoding::UTF_8.into(),
+            newline: String::new(),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn is_normalized(&self) -> bool {
+        self.encoding == encoding::UTF_8 && self.newline.is_empty()
+    }
+
+    /// Returns bytes that are equal for two files only if their notes start with the same changes.
+    pub(crate) fn seed_key(&self) -> Vec<u8> {
+        let (mut key, layout) = (self.normalized().render(), self.layout());
+        // Releases before 0.1.4 store the front matter itself, and use the bytes of the file as the key.
+        if layout != self.front_matter {
+            key.extend(layout.bytes());
+        }
+        key
+    }
+
+    /// Returns whether the file has no more than a template gives it: headings, empty lists and a few fields.
+    pub(crate) fn is_blank(&self) -> bool {
+        let is_heading =
+            |line: &str| line.starts_with('#') && line.trim_start_matches('#').starts_with(' ');
+        self.metadata.fields.len() <= TEMPLATE_FIELDS_MAX
+            && (self.body.lines()).all(|it| is_heading(it) || !has_words(it))
+    }
+
+    /// Returns whether the stored layout may repeat values that the note no longer has.
     pub(crate) fn has_stale_front_matter(&self) -> bool {
         !self.concurrent_front_matter.is_empty()
-            || (!self.front_matter.is_empty() && self.current_front_matter() != self.front_matter)
+            || (!self.front_matter.is_empty() && self.layout() != self.front_matter)
     }
 
     /// Erases stale front matter, also from the note's history, and stores the current one. The note renders as before.
@@ -114,8 +158,7 @@ impl Markdown {
         if file.has_stale_front_matter() {
             let mut edit = doc.edit(now_ms);
             edit.map(FILE).erase(FRONT_MATTER)?;
-            edit.map(FILE)
-                .set(FRONT_MATTER, file.current_front_matter().as_str())?;
+            edit.map(FILE).set(FRONT_MATTER, file.layout().as_str())?;
         }
         Ok(())
     }
@@ -133,7 +176,7 @@ impl Markdown {
         for (key, new, old) in [
             (ENCODING, &self.encoding, &current.encoding),
             (NEWLINE, &self.newline, &current.newline),
-            (FRONT_MATTER, &self.front_matter, &current.front_matter),
+            (FRONT_MATTER, &self.layout(), &current.front_matter),
         ] {
             if new != old {
                 edit.map(FILE).set(key, new.as_str())?;
@@ -199,6 +242,20 @@ mod tests {
             String::from_utf8(Markdown::of(&doc).render())?,
             "---\ntitle: Skye  # draft\n\ntags: [sea, 007, hills] # two\n---\n"
         );
+        Ok(())
+    }
+
+    #[test]
+    fn stored_layout_has_no_values() -> Result<()> {
+        let text = "---\n# hall\ntitle: 4471\na:   'tulip''s'  # old\nb: \"tulip\\n\"\nc: /tulip\nd: [tulip,4471]\ne:\n- tulip\nf: 4471\n---\n";
+        let mut doc = Doc::new(ReplicaId::new(1));
+        store(&mut doc, text.as_bytes())?;
+        let file = Markdown::of(&doc);
+        assert_eq!(String::from_utf8(file.render())?, text);
+        assert!(!file.has_stale_front_matter());
+        for secret in ["tulip", "4471"] {
+            assert!(!file.front_matter.contains(secret), "{}", file.front_matter);
+        }
         Ok(())
     }
 

@@ -37,7 +37,7 @@ pub(crate) use self::log::{Log, Message};
 use self::outbound::Outbound;
 use self::scanner::{Scanner, SETTLE_MS};
 use self::state::State;
-pub(crate) use self::state::{incoming_path, lock, LOCK};
+pub(crate) use self::state::{incoming_path, lock, predates_sources, LOCK};
 use crate::batch::Batch;
 use crate::folder::paths::LayoutCache;
 use crate::note;
@@ -277,6 +277,11 @@ impl Mirror {
             .iter()
             .any(|it| matches!(it, Message::Action { .. }));
         pass.outcome.has_progressed |= has_acted || state.entries().len() != entries;
+        if !pass.outcome.has_progressed && scanner.changes.is_empty() && scanner.due_ms.is_none() {
+            for path in &outbound.obstructed {
+                log.problem(path, "another file or folder is in the way; rename it");
+            }
+        }
         Ok(pass.outcome)
     }
 

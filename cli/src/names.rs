@@ -1,6 +1,6 @@
 //! Maps note names to documents.
 //!
-//! A note's name is normally its document's name. A rename records another name in the notebook and keeps the document,
+//! A note's name is normally its document's name, without the prefix. A rename records another name in the notebook and keeps the document,
 //! so concurrent edits and history survive. A typed name also matches in another Unicode normalization form, but an
 //! exact match wins.
 
@@ -16,6 +16,7 @@ use driftwood_sync::deletion;
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::note::{self, notebook};
+use crate::prefix;
 
 /// A note on the command line. It displays as the note's name and dereferences to its document's name.
 #[derive(Clone, Debug)]
@@ -33,7 +34,7 @@ impl NoteName {
 impl From<DocumentName> for NoteName {
     fn from(document: DocumentName) -> Self {
         Self {
-            name: document.to_string(),
+            name: prefix::strip(&document).to_owned(),
             document,
         }
     }
@@ -77,7 +78,7 @@ impl Names {
         for document in documents {
             let wanted = recorded
                 .get(&document)
-                .map_or(document.as_str(), String::as_str);
+                .map_or(prefix::strip(&document), String::as_str);
             let name = first_free(wanted, |name| taken.insert(name.to_owned()));
             listed.insert(document, name);
         }
@@ -114,7 +115,7 @@ impl Names {
         self.listed
             .get(document)
             .or_else(|| self.attachments.get(document))
-            .map_or(document.as_str(), String::as_str)
+            .map_or(prefix::strip(document), String::as_str)
     }
 
     /// Finds the listed note with this name.
@@ -139,10 +140,11 @@ impl Names {
                     && is_unused(&it)
             })
         };
-        let free = if is_free(name) {
-            name.to_owned()
+        let name = format!("{}{name}", prefix::get());
+        let free = if is_free(&name) {
+            name
         } else {
-            first_free(shorten(name), is_free)
+            first_free(shorten(&name), is_free)
         };
         DocumentName::new(&free).expect("the name was validated when it was chosen")
     }
@@ -198,10 +200,10 @@ pub(crate) fn resolve(storage: &Storage, typed: &mut [NoteName]) -> Result<()> {
     }
     let transaction = storage.transaction()?;
     let names = Names::read(&transaction);
-    let stored = transaction
-        .documents()?
-        .into_iter()
-        .map(|it| (it.name.clone(), it.name.to_string()));
+    let stored = transaction.documents()?.into_iter().flat_map(|it| {
+        // Messages about a damaged document give its full name.
+        [prefix::strip(&it.name), it.name.as_str()].map(|name| (it.name.clone(), name.to_owned()))
+    });
     let known = names
         .listed
         .into_iter()

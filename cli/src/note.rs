@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 use driftwood_client::{AttachmentRef, DocumentName};
 use driftwood_crdt::{Doc, Dot, Edit, EditError, Item, Kind, Value};
 
+use crate::prefix;
+
 pub(crate) const BODY: &str = "body";
 pub(crate) const META: &str = "meta";
 const TITLE: &str = "title";
@@ -38,7 +40,7 @@ const ATTACHMENT_DIGITS: usize = 32;
 /// Returns whether a document is a Markdown note. The note list, attachments and the web demo's rich-text and board
 /// documents are not.
 pub(crate) fn is_markdown(document: &DocumentName) -> bool {
-    match document.as_str().split_once('-') {
+    match prefix::strip(document).split_once('-') {
         Some(("page" | "board", id)) => {
             id.len() != 16 || !id.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
         }
@@ -57,7 +59,8 @@ fn is_attachment(document: &DocumentName) -> bool {
 /// prefix apply to it as they do to the folder's notes.
 pub(crate) fn attachment_document(path: &str, hash: &str) -> DocumentName {
     let folder = &path[..path.rfind('/').map_or(0, |at| at + 1)];
-    let folder = crate::names::shorten(folder);
+    let folder = format!("{}{folder}", prefix::get());
+    let folder = crate::names::shorten(&folder);
     DocumentName::new(&format!(
         "{folder}{ATTACHMENT_PREFIX}{}",
         &hash[..ATTACHMENT_DIGITS]
@@ -84,7 +87,7 @@ pub(crate) fn set_attachment(
 
 pub(crate) fn listed_attachments(notebook: &Doc) -> impl Iterator<Item = DocumentName> {
     let entries = notebook.map(FILES).entries().into_iter();
-    entries.filter_map(|(name, _)| DocumentName::new(&name).ok().filter(is_attachment))
+    entries.filter_map(|(name, _)| prefix::within(&name).filter(is_attachment))
 }
 
 /// Returns the map of the notebook that lists a document.
@@ -127,7 +130,7 @@ pub(crate) fn set_claim(
 
 /// The name of the document that lists the notes.
 pub(crate) fn notebook() -> DocumentName {
-    DocumentName::new("notebook").expect("`notebook` is a valid document name")
+    prefix::document("notebook").expect("the prefix leaves room for this name")
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -215,7 +218,7 @@ pub(crate) fn listed(notebook: &Doc) -> BTreeMap<DocumentName, u64> {
         .filter_map(|(name, item)| {
             let note = item.as_value().and_then(Value::as_map);
             let created = note.and_then(|note| note.get("created")?.as_float());
-            Some((DocumentName::new(&name).ok()?, created.map_or(0, to_ms)))
+            Some((prefix::within(&name)?, created.map_or(0, to_ms)))
         })
         .collect()
 }
@@ -251,10 +254,7 @@ pub(crate) fn recorded_names(notebook: &Doc) -> BTreeMap<DocumentName, String> {
     let entries = notebook.map(NAMES).entries().into_iter();
     entries
         .filter_map(|(document, name)| {
-            Some((
-                DocumentName::new(&document).ok()?,
-                name.as_str()?.to_owned(),
-            ))
+            Some((prefix::within(&document)?, name.as_str()?.to_owned()))
         })
         .collect()
 }
@@ -265,6 +265,10 @@ pub(crate) fn record_name(
     name: &str,
 ) -> Result<(), EditError> {
     edit.map(NAMES).set(document.as_str(), name)
+}
+
+pub(crate) fn forget_name(edit: &mut Edit<'_>, document: &DocumentName) -> Result<(), EditError> {
+    edit.map(NAMES).delete(document.as_str()).map(drop)
 }
 
 /// Removes a note from the note list, but keeps its document.

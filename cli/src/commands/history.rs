@@ -10,7 +10,7 @@ use driftwood_client::{Document, Error, History, Level, Repo, Version};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::{relay_or_last, show, Outcome};
+use super::{checked_relay, show, Outcome};
 use crate::access::Access;
 use crate::args::Command;
 use crate::names::NoteName;
@@ -81,8 +81,9 @@ pub(super) async fn run(
     as_json: bool,
 ) -> Result<Outcome> {
     let (name, relay, request) = parts_of(command);
-    let relay =
-        relay_or_last(storage, relay)?.context("the history is on a relay; pass --relay URL")?;
+    let relay = checked_relay(storage, access, relay)
+        .await?
+        .context("the history is on a relay; pass --relay URL")?;
     let repo = Repo::with_storage(storage.clone(), access.options()?)?;
     let doc = repo.doc(&name.document).await?;
     repo.connect(&relay)

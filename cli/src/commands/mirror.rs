@@ -17,12 +17,13 @@ use self::link::Link;
 use self::transfers::Transfers;
 use self::watcher::Watcher;
 use super::transfer::report_excluded;
-use super::{interrupted, now_ms, sync, Outcome};
+use super::{interrupted, now_ms, preflight, sync, Outcome, Unreachable};
 use crate::access::{Access, TOKEN_POLL_PERIOD};
 use crate::batch::Batch;
 use crate::folder::Folder;
 use crate::mirror::{self, Files as _, Log, Message, Mirror, Pass, Relay};
 use crate::output::{complain, confirm, progress_bar, tell};
+use crate::source::Choice;
 
 /// The shortest pause between two steps. It lets the repo and other commands use the data folder.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -46,12 +47,17 @@ pub(super) struct Options {
 pub(super) async fn run(
     storage: &Storage,
     root: &Path,
+    choice: &Choice,
     access: &Access,
     options: Options,
 ) -> Result<Outcome> {
-    let folder = Folder::create(root)?;
+    let folder = choice.folder().clone();
     // Refuse a data folder inside the mirrored folder, because its files would be mirrored.
-    if let Ok(inner) = storage.path().canonicalize()?.strip_prefix(&folder.root) {
+    if let Ok(inner) = choice
+        .main_data()
+        .canonicalize()?
+        .strip_prefix(&folder.root)
+    {
         let is_hidden = inner
             .iter()
             .any(|name| name.to_string_lossy().starts_with('.'));
@@ -61,6 +67,26 @@ pub(super) async fn run(
         );
     }
     let _lock = mirror::lock(&folder)?;
+    if let Some(relay) = &options.relay {
+        // A service may start before the network does.
+        let mut has_waited = false;
+        while let Err(error) = preflight::run(storage, access, relay, choice.is_upgrade).await {
+            if options.once || !error.is::<Unreachable>() {
+                return Err(error);
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                complain(format_args!("{error}; trying again"));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+    choice.save()?;
+    if choice.is_separated {
+        tell(format_args!(
+            "the notes of {0} are kept apart from other notes; pass `--folder {0}` to use them in other commands",
+            root.display()
+        ));
+    }
     // One save takes several transactions, by the mirror and by its repo.
     let kept_open = storage.clone().with_log_kept_open();
     let storage = if options.once { storage } else { &kept_open };
@@ -96,7 +122,7 @@ pub(super) async fn run(
     let result = if session.options.once {
         session.run_once().await
     } else {
-        session.follow(root, access).await
+        session.follow(root, access).await.map(|()| true)
     };
     let Session {
         link,
@@ -108,13 +134,18 @@ pub(super) async fn run(
     drop(transfers);
     link.repo.close().await?;
     drop(link);
-    result?;
+    let is_complete = result?;
     let synced = match &options.relay {
         Some(relay) if options.once => sync::quietly(storage, access, relay, &[]).await?,
         _ => Outcome::Done,
     };
     Ok(if options.once && log.has_problems() {
         Outcome::Failed
+    } else if synced == Outcome::Done && !is_complete {
+        complain(
+            "the relay answered too late to bring the folder up to date; run the mirror again",
+        );
+        Outcome::NotConfirmed
     } else {
         synced
     })
@@ -151,7 +182,8 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    async fn run_once(&mut self) -> Result<()> {
+    /// Returns `false` if it has given up waiting for the relay.
+    async fn run_once(&mut self) -> Result<bool> {
         let mut active = Instant::now();
         loop {
             self.check_folder()?;
@@ -171,12 +203,13 @@ impl Session<'_> {
             }
         }
         let Some(mirror) = &mut self.mirror else {
-            return Ok(());
+            return Ok(false);
         };
         if mirror.has_changes() && !self.link.accepts_changes() {
             complain("the changes in the folder stay in their files, and will be merged when the relay is reachable");
         }
-        mirror.tidy(false, now_ms())
+        mirror.tidy(false, now_ms())?;
+        Ok(self.link.accepts_changes() && !self.link.is_catching_up())
     }
 
     async fn follow(&mut self, root: &Path, access: &Access) -> Result<()> {

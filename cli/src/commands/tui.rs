@@ -24,7 +24,7 @@ use tokio::time::{interval, sleep, MissedTickBehavior};
 use self::app::App;
 pub(super) use self::presence::identity;
 use super::show::page;
-use super::{check_is_note, count, interrupted, load_existing, relay_or_last, Outcome};
+use super::{check_is_note, checked_relay, count, interrupted, load_existing, Outcome};
 use crate::access::{Access, TokenFile, TOKEN_POLL_PERIOD};
 use crate::names::{self, NoteName};
 use crate::note::notebook;
@@ -46,7 +46,7 @@ pub(super) async fn run(
     if !is_terminal() {
         bail!("`driftwood tui` needs an interactive terminal; use `driftwood edit` in scripts");
     }
-    let relay = relay_or_last(storage, relay)?;
+    let relay = checked_relay(storage, access, relay).await?;
     if let Some(name) = &mut name {
         check_is_note(name)?;
         let is_missing = storage.transaction()?.version(name)?.is_empty();

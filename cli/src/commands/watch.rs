@@ -5,7 +5,7 @@ use driftwood_client::storage::Storage;
 use driftwood_client::{Change, Document, DocumentName, Repo};
 use tokio::time::interval;
 
-use super::{interrupted, relay_or_last, Outcome};
+use super::{checked_relay, interrupted, Outcome};
 use crate::access::{Access, TOKEN_POLL_PERIOD};
 use crate::describe;
 use crate::output::{stdout, tell};
@@ -18,7 +18,7 @@ pub(super) async fn run(
     access: &Access,
     json: bool,
 ) -> Result<Outcome> {
-    let relay = relay_or_last(storage, relay)?;
+    let relay = checked_relay(storage, access, relay).await?;
     let mut token_file = access.token_file()?;
     let repo = Repo::with_storage(storage.clone(), access.options()?)?;
     let mut events = repo.events();

@@ -31,7 +31,7 @@ pub(crate) fn to_name(path: &str) -> &str {
         .unwrap_or(path)
 }
 
-fn to_path(name: &str) -> String {
+pub(crate) fn to_path(name: &str) -> String {
     let mut components = name
         .split('/')
         .map(|it| escape(it, cfg!(windows)))
@@ -101,6 +101,16 @@ pub(crate) fn conflict_copy(path: &str, is_free: impl FnMut(&str) -> bool) -> St
     sibling(path, CONFLICT_LABEL, is_free)
 }
 
+/// Like [`conflict_copy`]. With `is_local`, the path ends with `~`, so the mirror ignores the copy as a temporary file.
+pub(crate) fn any_conflict_copy(
+    path: &str,
+    is_local: bool,
+    mut is_free: impl FnMut(&str) -> bool,
+) -> String {
+    let suffix = if is_local { "~" } else { "" };
+    conflict_copy(path, |it| is_free(&format!("{it}{suffix}"))) + suffix
+}
+
 pub(crate) fn is_conflict_copy(path: &str) -> bool {
     path.contains(CONFLICT_LABEL)
 }
@@ -108,6 +118,15 @@ pub(crate) fn is_conflict_copy(path: &str) -> bool {
 /// Returns the folders that contain `path`, outermost first.
 pub(crate) fn folders_of(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').map(|(at, _)| &path[..at])
+}
+
+pub(crate) fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// Returns whether two files cannot both exist, because the path of one is a folder of the other.
+pub(crate) fn are_nested(a: &str, b: &str) -> bool {
+    folders_of(a).any(|it| it == b) || folders_of(b).any(|it| it == a)
 }
 
 /// How a file system compares paths.

@@ -4,8 +4,9 @@
 use anyhow::{Context as _, Result};
 use driftwood_client::text;
 
+pub(super) const UTF_8: &str = "utf-8";
 const ENCODINGS: [&str; 6] = [
-    "utf-8",
+    UTF_8,
     "utf-8-bom",
     "utf-16le-bom",
     "utf-16be-bom",

@@ -15,6 +15,8 @@ pub(super) use self::merge::merge;
 
 const TITLE: &str = "title";
 const TAGS: &str = "tags";
+/// Stands for a value in a [`layout`].
+const PLACEHOLDER: &str = "VALUE";
 
 // These bounds keep every field within a document's limits.
 const BYTES_MAX: usize = 128 << 10;
@@ -191,6 +193,59 @@ pub(super) fn render(original: &str, concurrent: &[String], metadata: &Metadata)
         .unwrap_or_else(|| update("", &[], &Metadata::default(), metadata))
 }
 
+/// Replaces the values in front matter with placeholders, so that erasing a field leaves no copy of it. [`render`] restores them.
+///
+/// An entry stays as it is if its text does not follow from its value, like `zip: 01067`. So do tags, whose set has no order.
+pub(super) fn layout(text: &str) -> String {
+    let restores = |layout: &str, text: &str| {
+        parse(text).is_ok_and(|(_, metadata)| render(layout, &[], &metadata) == text)
+    };
+    let mut block = Block::of(text);
+    for entry in &mut block.entries {
+        let blank = match field(&entry.text) {
+            Some((key, _)) if key == TAGS => None,
+            Some((key, Json::Array(_))) => {
+                let items = [PLACEHOLDER.to_owned(), format!("{PLACEHOLDER}S")];
+                update_entry(&entry.text, &key, &items.into_iter().collect())
+            }
+            Some(_) => split_scalar(&entry.text).map(|(head, value, tail)| {
+                let quote = value.get(..1).filter(|it| ["'", "\""].contains(it));
+                format!("{head}{0}{PLACEHOLDER}{0}{tail}", quote.unwrap_or_default())
+            }),
+            None => None,
+        };
+        let alone = |entry: &str| format!("---\n{entry}---\n");
+        if let Some(blank) = blank.filter(|it| restores(&alone(it), &alone(&entry.text))) {
+            entry.text = blank;
+        }
+    }
+    let layout = format!("{}{}{}", block.opening, block.content(), block.closing);
+    if restores(&layout, text) {
+        layout
+    } else {
+        text.to_owned()
+    }
+}
+
+/// Splits an entry before and after its value.
+fn split_scalar(text: &str) -> Option<(&str, &str, &str)> {
+    let (content, tail) = split_comment(text);
+    let value = content[content.find(": ")? + 1..].trim_start();
+    Some((&content[..content.len() - value.len()], value, tail))
+}
+
+/// Puts a scalar in the place of an entry's placeholder, with the same spaces and quotes.
+fn fill_placeholder(text: &str, value: &Json) -> Option<String> {
+    let ((head, placeholder, tail), plain) = (split_scalar(text)?, scalar_text(value)?);
+    let value = match placeholder.split_once(PLACEHOLDER)? {
+        ("", "") => plain,
+        ("'", "'") => format!("'{}'", plain.replace('\'', "''")),
+        ("\"", "\"") => value.to_string(),
+        _ => return None,
+    };
+    (!value.contains(['\n', '\r'])).then(|| format!("{head}{value}{tail}"))
+}
+
 fn update(original: &str, concurrent: &[String], old: &Metadata, new: &Metadata) -> String {
     let tags = new.tags.iter().cloned().collect::<Json>();
     let mut changes = new.changed_fields(old);
@@ -207,6 +262,7 @@ fn update(original: &str, concurrent: &[String], old: &Metadata, new: &Metadata)
                 .iter()
                 .filter_map(|it| it.get(key).map(str::to_owned));
             typed
+                .chain(previous.and_then(|it| fill_placeholder(it, value)))
                 .chain(previous.and_then(|it| update_entry(it, key, value)))
                 .find(|text| field(text).is_some_and(|it| Metadata::new([it].into()) == wanted))
                 .unwrap_or_else(|| format_entry(key, value))

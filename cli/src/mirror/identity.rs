@@ -8,6 +8,8 @@
 //! 4. Much of the text that no other note has, at another path, unless the two look like one template that was filled in twice.
 //! 5. The same path.
 //!
+//! Blank notes and notes with different numbers in their names get no evidence of the third or fourth kind.
+//!
 //! A rename without the first kind of evidence is a guess, which the scanner withdraws if the old path returns.
 //!
 //! A file without evidence is a new file. That errs on the safe side: a missed rename keeps both notes, while a false one would
@@ -21,7 +23,7 @@ use unicode_segmentation::UnicodeSegmentation as _;
 
 use super::files::hash;
 use crate::diff::{has_words, loses_text, Alignment, Fate};
-use crate::folder::paths::{is_conflict_copy, is_markdown};
+use crate::folder::paths::{file_name, is_conflict_copy, is_markdown, to_name};
 use crate::folder::FileId;
 
 /// The least number of shared [`shingles`] that shows a rename.
@@ -42,8 +44,8 @@ pub(super) trait Texts {
     fn current(&self, index: usize) -> Option<String>;
     /// Returns the texts of all other notes than those of these old files.
     fn others(&self, except: &BTreeSet<usize>) -> impl Iterator<Item = String>;
-    /// Returns whether a note whose file has not changed has the content of this old file.
-    fn has_twin(&self, index: usize) -> bool;
+    /// Returns whether this old file is blank, or has the content of a note whose file has not changed.
+    fn is_template(&self, index: usize) -> bool;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +96,7 @@ pub(super) fn identify(
     );
     matching.pair_by(
         |it| it.hash.filter(|it| *it != empty),
-        |from, _| !texts.has_twin(from),
+        |from, to| !are_in_series(old[from].path, current[to].path) && !texts.is_template(from),
     );
     matching.pair_by_distinctive_text(texts);
     matching.pair_by(|it| Some(it.path), any);
@@ -228,10 +230,15 @@ impl<'a> Matching<'a> {
                     && sizes.iter().any(|&size| shared * 3 > size)
                     && sizes.iter().all(|&size| shared * 10 >= size)
                 {
-                    let has_other_name =
-                        file_name(self.old[from].path) != file_name(self.current[to].path);
-                    let is_sibling =
-                        |new: String| texts.old(from).iter().all(|it| share_template(it, &new));
+                    let [old_name, name] =
+                        [&self.old[from], &self.current[to]].map(|it| file_name(it.path));
+                    let has_other_name = old_name != name;
+                    let is_sibling = |new: String| {
+                        are_in_series(old_name, name)
+                            || texts.is_template(from)
+                            || (texts.old(from).iter())
+                                .all(|it| share_template(it, &new, to_name(old_name)))
+                    };
                     if !(has_other_name && texts.current(to).is_some_and(is_sibling)) {
                         pairs.push((Reverse(shared), has_other_name, from, to));
                     }
@@ -253,8 +260,13 @@ fn count(indices: impl Iterator<Item = usize>) -> BTreeMap<usize, usize> {
     counts
 }
 
-fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
+/// Returns whether two notes are numbered differently, as those of two days are.
+fn are_in_series(a: &str, b: &str) -> bool {
+    let [a, b] = [a, b].map(|path| {
+        let digits = file_name(path).chars().filter(|it| it.is_numeric());
+        digits.filter(|_| is_markdown(path)).collect::<String>()
+    });
+    !a.is_empty() && !b.is_empty() && a != b
 }
 
 /// Returns the hashes of the pairs of adjacent words outside headings. In scripts without spaces, each character is a word.
@@ -272,8 +284,9 @@ fn shingles(text: &str) -> BTreeSet<u64> {
     shingles
 }
 
-/// Returns whether two texts differ as two copies of a template do: in their titles, or in what fills several of its places.
-fn share_template(a: &str, b: &str) -> bool {
+/// Returns whether two texts differ as two copies of a template do: in their titles, in what fills several of its places, or in a
+/// heading, a field or a line that has the first one's `name`.
+fn share_template(a: &str, b: &str, name: &str) -> bool {
     let [a, b] = [a, b].map(|text| text.lines().filter(|it| has_words(it)).collect::<Vec<_>>());
     let titles = [&a, &b].map(|lines| {
         let mut lines = lines.iter();
@@ -290,7 +303,16 @@ fn share_template(a: &str, b: &str) -> bool {
                 || label(old).is_some_and(|it| b.iter().any(|new| label(new).as_ref() == Some(&it)))
         }
     });
-    matches!(titles, [Some(a), Some(b)] if a != b) || refilled.count() > 1
+    let refilled: Vec<&str> = refilled.map(|(old, _)| *old).collect();
+    let is_slot = |line: &&str| {
+        let mut words = line.unicode_words();
+        line.starts_with('#')
+            || line.split_once(": ").is_some_and(|it| !it.0.contains(' '))
+            || words.any(|it| it.chars().count() > 2 && it.eq_ignore_ascii_case(name))
+    };
+    matches!(titles, [Some(a), Some(b)] if a != b)
+        || refilled.len() > 1
+        || refilled.iter().any(is_slot)
 }
 
 fn are_similar(a: &str, b: &str) -> bool {
@@ -312,7 +334,7 @@ mod tests {
             vec![self.0[index].2.to_owned()]
         }
 
-        fn has_twin(&self, index: usize) -> bool {
+        fn is_template(&self, index: usize) -> bool {
             self.2.contains(&self.0[index].2)
         }
 
@@ -439,6 +461,27 @@ mod tests {
             found(&[("a.md", 1, form)], &[("b.md", 2, form)], &[form]),
             [None]
         );
+    }
+
+    #[test]
+    fn notes_that_differ_in_one_place_of_their_template_are_no_renames() {
+        let form = "List the topics here, one per line\nSend the minutes to everyone who came\n";
+        for ([from, to], [a, b]) in [
+            (["2026-04-06.md", "2026-04-07.md"], ["", ""]),
+            (
+                ["6 April.md", "1 May.md"],
+                ["It is Monday\n", "It is Friday\n"],
+            ),
+            (["a.md", "b.md"], ["Client: Alder\n", "Client: Birch\n"]),
+            (["a.md", "b.md"], ["## With Alder\n", "## With Birch\n"]),
+            (
+                ["Alder.md", "Birch.md"],
+                ["We met Alder\n", "We met Birch\n"],
+            ),
+        ] {
+            let (a, b) = (format!("{a}{form}"), format!("{b}{form}"));
+            assert_eq!(found(&[(from, 1, &a)], &[(to, 2, &b)], &[]), [None], "{a}");
+        }
     }
 
     #[test]

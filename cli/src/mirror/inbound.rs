@@ -2,6 +2,9 @@
 //!
 //! A change is applied only to a note that is in sync with the relay. Until then it waits in the file.
 
+mod copies;
+mod renames;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -16,7 +19,6 @@ use super::scanner::{Changes, Saved};
 use super::state::{Entries, Entry, Receipt, State, Unconfirmed};
 use super::{trash, Pass, Relay, Transfer, TransferKind};
 use crate::batch::{Batch, Claims, BATCH_NOTES};
-use crate::diff::{loses_text, skips_update};
 use crate::folder::paths::{self, is_markdown, to_name, Layout, LayoutCache};
 use crate::markdown::{self, plain_text, Markdown};
 use crate::names::shorten;
@@ -115,6 +117,22 @@ pub(super) fn run(
     }
     for document in &changes.deleted {
         inbound.delete(document)?;
+    }
+    for document in changes
+        .renamed
+        .iter()
+        .chain(changes.edited.keys())
+        .collect::<BTreeSet<_>>()
+    {
+        let result = inbound.separate(document);
+        let path = inbound.entry(document).map(|it| it.path.clone());
+        if inbound
+            .log
+            .check(&path.unwrap_or_default(), result)
+            .is_none()
+        {
+            inbound.repaired.insert(document.clone());
+        }
     }
     for document in &changes.renamed {
         inbound.rename(document)?;
@@ -260,7 +278,7 @@ impl Inbound<'_, '_> {
             if let Some(saved) = saved.filter(|it| !plain_text(it).is_some_and(|it| is_intact(&it)))
             {
                 let cause = "the file's changes may have crossed changes from elsewhere";
-                self.keep_version(path, &saved, cause)?;
+                self.keep_version(path, &saved, doc.has_erasures(), cause)?;
             }
         }
         Ok(self.is_resolved(document, path))
@@ -276,7 +294,7 @@ impl Inbound<'_, '_> {
         is_resolved
     }
 
-    /// Extends an app's erasure of fields or tags to the original front matter, which repeats them.
+    /// Extends an app's erasure of fields or tags to the layout of the front matter, which may repeat them.
     fn erase_front_matter(&mut self, document: &DocumentName) -> Result<()> {
         let mut doc = self.batch.load(document)?;
         if self
@@ -294,19 +312,32 @@ impl Inbound<'_, '_> {
     /// Returns whether the note needed a repair.
     fn repair(&mut self, document: &DocumentName, path: &str) -> Result<bool> {
         let mut doc = self.batch.load(document)?;
-        let Some(resolution) = Resolution::of(self.batch, self.state, document, &doc)? else {
+        let Some(mut resolution) = Resolution::of(self.batch, self.state, document, &doc)? else {
             return Ok(false);
         };
+        let note = Markdown::of(&doc).render();
+        let is_local = self
+            .entry(document)
+            .is_some_and(|it| it.predates_erasure(&doc));
+        if is_local && resolution.is_partial {
+            // Restoring this mirror's version would bring back the erased text.
+            let own = std::mem::replace(&mut resolution.content, note.clone());
+            resolution.rejected.push(own);
+            resolution.rejected.retain(|it| *it != note);
+        }
         // The notebook is stored last, so a copy must be listed in an earlier batch than the repair that relies on it.
         let mut has_copies = true;
         for version in &resolution.rejected {
-            has_copies &= self.keep_as_note(path, version)?;
+            if is_local {
+                self.keep_version(path, version, true, "the file's changes crossed an erasure")?;
+            } else {
+                has_copies &= self.keep_as_note(path, version)?;
+            }
         }
         if !has_copies {
             return Ok(true);
         }
-        let note = Markdown::of(&doc).render();
-        if resolution.is_partial && !resolution.rejected.contains(&note) {
+        if resolution.is_partial && !is_local && !resolution.rejected.contains(&note) {
             // The mirror that has the missing text may never return.
             self.keep_in_trash(path, &note)?;
         }
@@ -319,35 +350,6 @@ impl Inbound<'_, '_> {
             self.actions.push(("repaired", path.to_owned(), None));
         }
         Ok(true)
-    }
-
-    /// Returns whether `path` has a conflict copy with this content. Otherwise creates its note, once all copies are downloaded.
-    ///
-    /// Each author of a crossing does this at the same moment. A file would be imported once per mirror, but they all choose one document.
-    fn keep_as_note(&mut self, path: &str, bytes: &[u8]) -> Result<bool> {
-        let (content, first) = (hash(bytes), paths::conflict_copy(path, |_| true));
-        let name = format!("{}~{}", shorten(to_name(&first)), &content[..12]);
-        let copies = (self.layout.paths.iter()).filter(|(document, copy)| {
-            copy.starts_with(to_name(&first)) || document.as_str().starts_with(&name)
-        });
-        let mut are_known = true;
-        for (document, copy) in copies {
-            if (self.batch.load(document)).is_ok_and(|it| self.has_content(&it, copy, &content)) {
-                return Ok(true);
-            }
-            are_known &= self.pass.relay.is_current(document);
-        }
-        if are_known {
-            let (document, file) = (self.batch.allocate(&name), Markdown::parse(bytes)?);
-            let copy = paths::conflict_copy(path, |it| self.is_free(it));
-            self.batch
-                .seed(&document, |edit| file.write(edit, &Markdown::default()))?;
-            self.batch.list_as(&document, to_name(&copy))?;
-            let cause = "two overlapping changes crossed on their way to the relay";
-            self.log.conflict(path, &copy, cause);
-            self.new_copies.insert(copy);
-        }
-        Ok(false)
     }
 
     /// Unlists the note of a deleted file. A note that was edited or renamed meanwhile stays, and gets a new file.
@@ -370,27 +372,6 @@ impl Inbound<'_, '_> {
             self.actions.push(("unlisted", entry.path, None));
         }
         self.updates.insert(document.clone(), None);
-        Ok(())
-    }
-
-    fn rename(&mut self, document: &DocumentName) -> Result<()> {
-        let Some(mut entry) = self.syncable_entry(document) else {
-            return Ok(());
-        };
-        let check = self.batch.check_alias(document, &entry.path);
-        if self.log.check(&entry.path, check).is_none() {
-            return Ok(());
-        }
-        if self.layout.paths.get(document) != Some(&entry.path)
-            && !self.batch.is_discarded(document)
-        {
-            self.batch.list_as(document, to_name(&entry.path))?;
-            let (from, to) = (entry.name.clone(), entry.path.clone());
-            self.actions.push(("renamed", from, Some(to)));
-        }
-        entry.name.clone_from(&entry.path);
-        entry.guess = None;
-        self.updates.insert(document.clone(), Some(entry));
         Ok(())
     }
 
@@ -484,13 +465,19 @@ impl Inbound<'_, '_> {
         } else {
             // The file's content becomes the base, so the note replaces the file once the copy exists.
             let cause = "the file's changes overlap with changes from elsewhere, which replace it";
-            self.keep_copy(path, &saved.hash, cause, |state, copy| {
-                if is_markdown(path) {
-                    state.files.write(copy, bytes)
-                } else {
-                    state.files.copy(path, copy)
-                }
-            })?;
+            self.keep_copy(
+                path,
+                &saved.hash,
+                entry.predates_erasure(&doc),
+                cause,
+                |state, copy| {
+                    if is_markdown(path) {
+                        state.files.write(copy, bytes)
+                    } else {
+                        state.files.copy(path, copy)
+                    }
+                },
+            )?;
         }
         Ok(Some((document.clone(), doc)))
     }
@@ -527,84 +514,8 @@ impl Inbound<'_, '_> {
             crossing::save(doc, &file, self.pass.now_ms)?;
             self.await_relay(document, &entry.path, hash(bytes), Some(doc));
         }
-        self.keep_overwritten(entry, &base, bytes)?;
+        self.keep_overwritten(entry, &base, bytes, entry.predates_erasure(doc))?;
         Ok(true)
-    }
-
-    /// Keeps the base if a save removes text that the user may never have seen, because the editor showed an older version.
-    fn keep_overwritten(&mut self, entry: &Entry, base: &[u8], saved: &[u8]) -> Result<()> {
-        let [old, new] = [base, saved].map(|it| plain_text(it).unwrap_or_default());
-        if !(entry.is_from_note || saved.is_empty()) || !loses_text(&old, &new) {
-            return Ok(());
-        }
-        let mut earlier = entry
-            .earlier
-            .iter()
-            .filter_map(|it| self.state.base_text(it));
-        if earlier.any(|earlier| skips_update(&earlier, &old, &new)) {
-            let cause = "the save removed all text that had just arrived, so the editor may not have reloaded the file";
-            return self.keep_version(&entry.path, base, cause);
-        }
-        self.keep_in_trash(&entry.path, base)
-    }
-
-    fn keep_in_trash(&mut self, path: &str, bytes: &[u8]) -> Result<()> {
-        let target = trash::free_path(&*self.state.files, path, self.pass.now_ms);
-        self.state.files.write(&target, bytes)?;
-        self.state.files.sync_parents(&[&target])?;
-        self.log.action("kept", path, Some(&target));
-        Ok(())
-    }
-
-    fn keep_version(&mut self, path: &str, bytes: &[u8], cause: &str) -> Result<()> {
-        self.keep_copy(path, &hash(bytes), cause, |state, copy| {
-            state.files.write(copy, bytes)
-        })
-    }
-
-    /// Returns whether the conflict copies that other devices have made of `path` are downloaded, so that none is made twice.
-    fn knows_copies_of(&self, path: &str) -> bool {
-        let mut are_known = true;
-        paths::conflict_copy(path, |copy| {
-            let owner = self.layout.owner(copy);
-            are_known &= owner.is_none_or(|it| self.pass.relay.is_current(it));
-            self.is_free(copy)
-        });
-        are_known
-    }
-
-    /// Has `create` make a conflict copy of `path` with the given hash, unless an interrupted attempt or another device has made it.
-    fn keep_copy(
-        &mut self,
-        path: &str,
-        content: &str,
-        cause: &str,
-        create: impl FnOnce(&State, &str) -> Result<()>,
-    ) -> Result<()> {
-        let files = &self.state.files;
-        let is_done = |copy: &str| {
-            let arriving = self.layout.owner(copy);
-            let arriving = arriving.filter(|it| self.entry(it).is_none());
-            match files.hash(copy) {
-                Ok(Some(hash)) => hash == content,
-                _ => arriving
-                    .and_then(|it| self.batch.load(it).ok())
-                    .is_some_and(|doc| self.has_content(&doc, copy, content)),
-            }
-        };
-        let copy = paths::conflict_copy(path, |it| self.is_free(it) || is_done(it));
-        if !is_done(&copy) {
-            create(self.state, &copy)?;
-            files.sync_parents(&[&copy])?;
-        }
-        self.log.conflict(path, &copy, cause);
-        Ok(())
-    }
-
-    fn is_free(&self, path: &str) -> bool {
-        self.state.is_free(path)
-            && self.layout.owner(path).is_none()
-            && !self.new_copies.contains(path)
     }
 
     fn create(&mut self, path: &str, saved: &Saved, bytes: &[u8]) -> Result<Synced> {
@@ -615,7 +526,7 @@ impl Inbound<'_, '_> {
             return self.adopt(document, path, saved, bytes);
         }
         let imported = if is_markdown(path) {
-            self.import_note(path, saved, bytes)?
+            self.import_note(path, bytes)?
         } else {
             self.import_attachment(path, saved)?
         };
@@ -669,7 +580,8 @@ impl Inbound<'_, '_> {
             return Ok(None);
         }
         let (cause, mut is_moved) = ("a different note already has this name", false);
-        self.keep_copy(path, &saved.hash, cause, |state, copy| {
+        let is_local = is_markdown(path) && doc.has_erasures();
+        self.keep_copy(path, &saved.hash, is_local, cause, |state, copy| {
             is_moved = true;
             state.files.relocate(path, copy)
         })?;
@@ -681,17 +593,15 @@ impl Inbound<'_, '_> {
         Ok(None)
     }
 
-    fn import_note(&mut self, path: &str, saved: &Saved, bytes: &[u8]) -> Result<Synced> {
+    fn import_note(&mut self, path: &str, bytes: &[u8]) -> Result<Synced> {
         let (name, file) = (to_name(path), Markdown::parse(bytes)?);
         let deleted = self.batch.find_deleted(name, &file);
         let (document, doc) = if let Some(found) =
             deleted.filter(|(it, _)| self.entry(it).is_none() && !self.pass.purged.contains(it))
         {
             found
-        } else if let Some(document) = self.reserve(name, &saved.hash)? {
-            let doc = self
-                .batch
-                .seed(&document, |edit| file.write(edit, &Markdown::default()))?;
+        } else if let Some(document) = self.reserve(name, &hash(&file.seed_key()))? {
+            let doc = self.batch.seed_note(&document, &file)?;
             (document, doc)
         } else {
             return Ok(None);

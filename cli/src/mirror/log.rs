@@ -40,9 +40,14 @@ impl Log {
 
     pub(super) fn conflict(&mut self, path: &str, copy: &str, cause: &str) {
         self.action("conflict", path, Some(copy));
+        let remark = if copy.ends_with('~') {
+            "; it may hold erased text, so it does not sync"
+        } else {
+            ""
+        };
         self.warn(
             path,
-            format_args!("{cause}; compare it with {copy}, and then delete that copy"),
+            format_args!("{cause}; compare it with {copy}, and then delete that copy{remark}"),
         );
     }
 

@@ -2,6 +2,7 @@
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 
 use anyhow::{bail, ensure, Result};
 use driftwood_client::DocumentName;
@@ -29,6 +30,8 @@ pub(super) struct Outbound {
     rendered: BTreeMap<DocumentName, (VersionVector, String)>,
     /// Whether the last plan left out a note because of the state of a file.
     pub(super) is_blocked: bool,
+    /// The paths that the last plan could not use, because another file has them or one of their folders.
+    pub(super) obstructed: Vec<String>,
     /// The notes that the next pass must repair: a save of this mirror has crossed another edit, or their original front matter
     /// repeats erased values.
     pub(super) crossed: BTreeSet<DocumentName>,
@@ -87,10 +90,15 @@ impl Occupied {
 
     fn is_free(&self, path: &str) -> bool {
         let key = self.file_system.key(path);
+        let folder = format!("{key}/");
+        let mut inside = self.tracked.range(folder.clone()..);
         let mut needed = paths::folders_of(&key).chain([&*key]);
-        needed.all(|it| {
-            !self.tracked.contains(it) && !self.new.contains(&it.nfc().collect::<String>())
-        })
+        !inside.next().is_some_and(|it| it.starts_with(&folder))
+            && needed.all(|it| !self.has_file(it))
+    }
+
+    fn has_file(&self, key: &str) -> bool {
+        self.tracked.contains(key) || self.new.contains(&key.nfc().collect::<String>())
     }
 }
 
@@ -110,6 +118,7 @@ impl Outbound {
         let has_notebook = pass.relay.is_current(&note::notebook());
         let (mut waiting, mut changed) = (Vec::new(), BTreeSet::new());
         self.is_blocked = false;
+        self.obstructed.clear();
 
         for (document, entry) in state.entries() {
             let Some(version) = log.check(&entry.path, batch.version(document)) else {
@@ -141,28 +150,21 @@ impl Outbound {
                     plan.moves.push((document.clone(), path.clone()));
                     continue;
                 }
-                Some(path) => waiting.push((document, entry, path)),
+                Some(path) => {
+                    // Under its old name, the new content could be taken for another note's.
+                    waiting.push((document, entry, path));
+                    continue;
+                }
             }
             if !version.is_empty() && !self.is_rendered(document, entry, &version) {
                 changed.insert(document);
             }
         }
 
-        // Files that wait for each other's paths, as after a swap, step aside. A later pass moves them on.
-        let wanted: BTreeSet<_> = waiting
-            .iter()
-            .map(|(.., path)| file_system.key(path))
-            .collect();
-        for (document, entry, _) in waiting {
-            self.is_blocked = true;
-            if wanted.contains(&file_system.key(&entry.path)) {
-                let aside = paths::sibling(&entry.path, " (moving)", |it| {
-                    occupied.is_free(it) && layout.owner(it).is_none()
-                });
-                plan.moves.push((document.clone(), aside));
-                changed.remove(document);
-            }
-        }
+        self.is_blocked |= !waiting.is_empty();
+        self.obstructed
+            .extend(waiting.iter().map(|it| it.2.clone()));
+        plan.moves.extend(step_aside(&waiting, &occupied, layout));
 
         for (document, path) in &layout.paths {
             let entry = state.entries().get(document);
@@ -175,6 +177,7 @@ impl Outbound {
                 }
                 None => {
                     self.is_blocked = true;
+                    self.obstructed.extend(has_notebook.then(|| path.clone()));
                     false
                 }
             };
@@ -305,6 +308,35 @@ impl Outbound {
             bytes,
         }))))
     }
+}
+
+/// Returns temporary paths for the files that wait for each other, as after a swap or when a file has become a folder.
+/// A later pass moves them on.
+fn step_aside(
+    waiting: &[(&DocumentName, &Entry, &String)],
+    occupied: &impl Deref<Target = Occupied>,
+    layout: &Layout,
+) -> Vec<(DocumentName, String)> {
+    const LABEL: &str = " (moving)";
+    let key = |path: &str| occupied.file_system.key(path);
+    let files: BTreeSet<_> = waiting.iter().map(|it| key(it.2)).collect();
+    let folders: BTreeSet<_> = files.iter().flat_map(|it| paths::folders_of(it)).collect();
+    let aside = |path: &str| {
+        let wanted = paths::folders_of(path).find(|it| files.contains(&key(it)));
+        let path = match wanted {
+            Some(folder) => format!("{folder}{LABEL}{}", &path[folder.len()..]),
+            None if files.contains(&key(path)) || folders.contains(&*key(path)) => path.to_owned(),
+            None => return None,
+        };
+        let is_free = |it: &str| occupied.is_free(it) && layout.owner(it).is_none();
+        // A file in the way of the new folder would make every candidate fail.
+        let has_room = paths::folders_of(&path).all(|it| !occupied.has_file(&key(it)));
+        has_room.then(|| paths::sibling(&path, LABEL, is_free))
+    };
+    let moves = waiting
+        .iter()
+        .filter_map(|it| Some((it.0.clone(), aside(&it.1.path)?)));
+    moves.collect()
 }
 
 pub(super) fn apply(plan: Plan, state: &mut State, log: &mut Log, now_ms: u64) -> Result<()> {

@@ -11,7 +11,7 @@ use super::files::{hash, Files};
 use super::identity::{identify, File, Identity, Texts};
 use super::log::Log;
 use super::state::{Entry, State};
-use crate::folder::paths::{is_conflict_copy, is_markdown};
+use crate::folder::paths::{are_nested, is_conflict_copy, is_markdown};
 use crate::folder::{Listing, Metadata};
 use crate::markdown::{plain_text, Markdown};
 
@@ -316,7 +316,20 @@ impl Scanner {
             }
         }
         self.missing_since_ms = missing;
+        if !are_all_accounted_for {
+            self.wait_for_deletions(state);
+        }
         self.due_ms = due.first().copied();
+    }
+
+    /// Holds back the files that turn a missing file into a folder, or the reverse. If both were listed together, the file would
+    /// get a suffix instead of being deleted.
+    fn wait_for_deletions(&mut self, state: &State) {
+        let path_of = |document: &DocumentName| &state.entries()[document].path;
+        let missing: Vec<_> = self.missing_since_ms.keys().map(path_of).collect();
+        let is_clear = |path: &str| !missing.iter().any(|it| are_nested(path, it));
+        self.changes.created.retain(|path, _| is_clear(path));
+        self.changes.renamed.retain(|it| is_clear(path_of(it)));
     }
 
     /// Makes the next scan read the unusable files again. The cause may have been a passing one, such as a lock.
@@ -367,15 +380,9 @@ impl Texts for StoredTexts<'_> {
         bases.filter_map(|it| self.state.base_text(it)).collect()
     }
 
-    fn has_twin(&self, index: usize) -> bool {
-        let entry = &self.state.entries()[&self.changed[index]];
-        let mut others = self.state.entries().iter();
-        is_markdown(&entry.path)
-            && others.any(|(document, other)| {
-                other.base == entry.base
-                    && !is_conflict_copy(&other.path)
-                    && self.changed.binary_search(document).is_err()
-            })
+    fn is_template(&self, index: usize) -> bool {
+        let is_unchanged = |it: &DocumentName| self.changed.binary_search(it).is_err();
+        self.state.is_template(&self.changed[index], is_unchanged)
     }
 
     fn current(&self, index: usize) -> Option<String> {

@@ -1,6 +1,7 @@
 //! Random stories of three mirrors and a live client, with the real mirror on folders and stores in memory.
 //!
-//! Users create, edit, tick, rename, swap, copy and delete files, also with stale and slow saves. Computers go offline, and mirrors
+//! Users create, edit, tick, rename, swap, copy and delete files, also with stale and slow saves. They turn files into folders and
+//! back, and give one note two names at once. Computers go offline, and mirrors
 //! are killed at any write. In the end all folders must be equal, and `lines` checks that no text is lost, doubled or garbled.
 //!
 //! In every third story, stored changes reach the relay late and cross other edits, and users often change one line at the same moment.
@@ -13,6 +14,7 @@ mod computer;
 mod lines;
 mod memory;
 mod scenes;
+mod templates;
 mod values;
 
 use std::collections::BTreeSet;
@@ -31,7 +33,8 @@ use crate::markdown::Markdown;
 
 const STEPS: usize = 150;
 /// There are few paths, so that users often choose the same one.
-const NOTE_PATHS: [&str; 7] = [
+const NOTE_PATHS: [&str; 8] = [
+    "box/f.md",
     "a.md",
     "b.md",
     "c.md",
@@ -40,7 +43,9 @@ const NOTE_PATHS: [&str; 7] = [
     "sub/d.md",
     "e.md",
 ];
-const PICTURE_PATHS: [&str; 2] = ["p.png", "sub/q.png"];
+const PICTURE_PATHS: [&str; 4] = ["p.png", "sub/q.png", BOX, "box/r.png"];
+/// Both a file and a folder.
+const BOX: &str = "box";
 
 /// The buffer of a user's editor.
 #[derive(Default)]
@@ -97,7 +102,7 @@ impl Story {
         self.settle()?;
         for _ in 0..STEPS {
             let at = self.random.usize(..3);
-            match self.random.u8(..40) {
+            match self.random.u8(..42) {
                 0 => {
                     self.computers[at].is_online ^= true;
                     self.trace
@@ -114,11 +119,82 @@ impl Story {
                 3..=5 => self.use_live_client()?,
                 6..=16 => self.use_files(at)?,
                 17 if self.has_late_uploads => self.cross(at)?,
+                18 => self.turn_box(at)?,
+                19 => self.rename_twice(at)?,
                 _ => _ = self.step(at, true)?,
             }
         }
         self.settle()?;
         self.check()
+    }
+
+    /// Replaces the file `box` with a folder, or the reverse. A picture moves along, or is deleted.
+    fn turn_box(&mut self, at: usize) -> Result<()> {
+        self.finish_slow_save(at);
+        let disk = self.computers[at].folder.disk.clone();
+        let was_file = disk.borrow().nodes.contains_key(BOX);
+        let (from, to) = if was_file {
+            (BOX, "box/r.png")
+        } else {
+            ("box/r.png", BOX)
+        };
+        let mut old = disk.borrow().visible().cloned().collect::<Vec<_>>();
+        old.retain(|it| it == BOX || it.starts_with("box/"));
+        if old.iter().any(|it| is_conflict_copy(it)) {
+            return Ok(());
+        }
+        let is_moved = old.iter().any(|it| it == from) && self.random.bool();
+        if is_moved {
+            old.retain(|it| it != from);
+            disk.borrow_mut().rename(from, ".aside")?;
+        }
+        for path in old {
+            self.delete(at, &path);
+        }
+        if is_moved {
+            self.trace.push(format!("{at} renames {from} to {to}"));
+            disk.borrow_mut().rename(".aside", to)?;
+        } else {
+            let text = self.new_text();
+            self.save(at, to, &text);
+        }
+        Ok(())
+    }
+
+    /// Lets two users rename one note and perhaps edit it, before either mirror has seen that.
+    fn rename_twice(&mut self, first: usize) -> Result<()> {
+        let Some(path) = self.existing_path(first).filter(|it| is_markdown(it)) else {
+            return Ok(());
+        };
+        for at in [first, (first + 1) % 3] {
+            self.finish_slow_save(at);
+            let disk = self.computers[at].folder.disk.clone();
+            let lineage = disk.borrow().nodes.get(&path).map(|it| it.lineage);
+            let Some((lineage, target)) = lineage.zip(self.free_path(at, true)) else {
+                continue;
+            };
+            self.trace.push(format!("{at} renames {path} to {target}"));
+            disk.borrow_mut().rename(&path, target)?;
+            if self.random.bool() {
+                self.editors[at].buffer.take_if(|it| it.0 == lineage);
+                let text = disk.borrow().text(target);
+                let edited = self.lines.edit(&text, &mut self.random);
+                self.save(at, target, &edited);
+            }
+        }
+        Ok(())
+    }
+
+    fn delete(&mut self, at: usize, path: &str) {
+        self.trace.push(format!("{at} deletes {path}"));
+        let mut disk = self.computers[at].folder.disk.borrow_mut();
+        self.lines.delete(facts(&disk.text(path)));
+        for save in &self.editors[at].stale_saves {
+            if save.lineage == disk.nodes[path].lineage {
+                self.lines.delete(save.overwritten.clone());
+            }
+        }
+        disk.nodes.remove(path);
     }
 
     /// Lets users change the same line of a note, and their mirrors store that before any of them uploads.
@@ -214,13 +290,8 @@ impl Story {
     fn free_path(&mut self, at: usize, is_note: bool) -> Option<&'static str> {
         let paths: &[&str] = if is_note { &NOTE_PATHS } else { &PICTURE_PATHS };
         let path = *self.random.choice(paths)?;
-        (!self.computers[at]
-            .folder
-            .disk
-            .borrow()
-            .nodes
-            .contains_key(path))
-        .then_some(path)
+        let disk = self.computers[at].folder.disk.borrow();
+        disk.has_room(path).then_some(path)
     }
 
     fn existing_path(&mut self, at: usize) -> Option<String> {
@@ -287,6 +358,7 @@ impl Story {
             2..=4 => {
                 if let Some(target) = self.free_path(at, is_note) {
                     self.trace.push(format!("{at} renames {path} to {target}"));
+                    self.lines.rename(&text);
                     disk.borrow_mut().rename(&path, target)?;
                 }
             }
@@ -305,16 +377,7 @@ impl Story {
                     self.save(at, target, &text);
                 }
             }
-            7 => {
-                self.trace.push(format!("{at} deletes {path}"));
-                self.lines.delete(facts(&text));
-                for save in &self.editors[at].stale_saves {
-                    if save.lineage == node.lineage {
-                        self.lines.delete(save.overwritten.clone());
-                    }
-                }
-                disk.borrow_mut().nodes.remove(&path);
-            }
+            7 => self.delete(at, &path),
             8..=12 if !is_note => {
                 self.lines.delete(facts(&text));
                 let text = self.new_text();
@@ -384,7 +447,7 @@ impl Story {
             self.trace
                 .push(format!("the client creates {name}, {text:?}"));
             let file = Markdown::parse(text.as_bytes())?;
-            batch.seed(&document, |edit| file.write(edit, &Markdown::default()))?;
+            batch.seed_note(&document, &file)?;
             batch.list_as(&document, name)?;
             return batch.store();
         };
@@ -483,6 +546,17 @@ fn failure(seed: u64, error: &anyhow::Error, trace: &[String]) -> String {
 fn crossed_repairs_neither_invent_nor_lose_a_value() {
     let failures = seeds().filter_map(|seed| {
         let mut story = values::Story::new(seed);
+        let error = story.play().err()?;
+        Some(failure(seed, &error, &story.trace))
+    });
+    let failures: String = failures.collect();
+    assert!(failures.is_empty(), "{failures}");
+}
+
+#[test]
+fn notes_from_one_template_are_neither_joined_nor_doubled() {
+    let failures = seeds().filter_map(|seed| {
+        let mut story = templates::Story::new(seed);
         let error = story.play().err()?;
         Some(failure(seed, &error, &story.trace))
     });

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! .driftwood/state.json   the mirrored files, and the merges, writes and uploads in progress
+//! .driftwood/source.json  see `crate::source`
 //! .driftwood/recent.json  the changes to that file, so that a save does not rewrite the entries of all files
 //! .driftwood/bases/       each note's last synced content (its merge base) and last edit, named by its SHA-256
 //! .driftwood/staged/      new content before a write, and the displaced content after it
@@ -28,7 +29,7 @@ use crate::batch::Batch;
 use crate::diff::loses_text;
 use crate::folder::paths::{self, is_markdown, FileSystem};
 use crate::folder::{FileId, Folder, Metadata};
-use crate::markdown::plain_text;
+use crate::markdown::{plain_text, Markdown};
 
 pub(crate) const LOCK: &str = ".driftwood/lock";
 const STATE: &str = ".driftwood/state.json";
@@ -39,8 +40,10 @@ const BASES: &str = ".driftwood/bases";
 const STAGED: &str = ".driftwood/staged";
 const INCOMING: &str = ".driftwood/incoming";
 /// Format 2 adds attachments, and most fields that have defaults. Format 3 adds guessed renames. Format 4 adds `edits` and
-/// [`RECENT`]. Format 5 adds `refill_id`, `is_author` and `has_erased_text`.
-const FORMAT: u32 = 5;
+/// [`RECENT`]. Format 5 adds `refill_id`, `is_author` and `has_erased_text`. Format 6 has the same fields. It keeps out earlier
+/// releases, which would ignore the folder's source and mix its notes with others.
+const FORMAT: u32 = 6;
+const FORMAT_WITH_SOURCE: u32 = 6;
 const FORMAT_WITH_RECENT: u32 = 4;
 
 pub(super) type Entries = BTreeMap<DocumentName, Entry>;
@@ -274,6 +277,11 @@ pub(crate) fn lock(folder: &Folder) -> Result<File> {
             .context("cannot lock the mirrored folder")
             .map(|()| file),
     }
+}
+
+/// Returns whether a release that recorded no source was the last to mirror a folder.
+pub(crate) fn predates_sources(folder: &Folder) -> bool {
+    SavedState::read(folder).is_ok_and(|(it, _)| (1..FORMAT_WITH_SOURCE).contains(&it.format))
 }
 
 pub(super) fn staged_path(document: &DocumentName) -> String {
@@ -603,6 +611,24 @@ impl State {
         plain_text(&self.base(base)?)
     }
 
+    /// Returns whether a note's base is blank, or equals that of another note for which `counts` holds. Such content does not
+    /// tell which note a file is.
+    pub(super) fn is_template(
+        &self,
+        document: &DocumentName,
+        counts: impl Fn(&DocumentName) -> bool,
+    ) -> bool {
+        let (entry, mut others) = (&self.entries[document], self.entries.iter());
+        let is_blank = |base: Vec<u8>| Markdown::parse(&base).is_ok_and(|it| it.is_blank());
+        is_markdown(&entry.path)
+            && (others.any(|(name, other)| {
+                other.base == entry.base
+                    && name != document
+                    && !paths::is_conflict_copy(&other.path)
+                    && counts(name)
+            }) || self.base(&entry.base).is_some_and(is_blank))
+    }
+
     /// Completes the pending file writes. A write swaps the target with a staged file, so the staged file's content shows
     /// whether the write happened. If the replaced file had edits that were not merged into its note, it is kept as a conflict
     /// copy.
@@ -639,7 +665,9 @@ impl State {
                     }
                 }
                 _ => {
-                    let copy = paths::conflict_copy(&entry.path, |it| self.is_free(it));
+                    let copy = paths::any_conflict_copy(&entry.path, entry.has_erased_text, |it| {
+                        self.is_free(it)
+                    });
                     self.files.relocate(&staged, &copy)?;
                     log.conflict(
                         &entry.path,

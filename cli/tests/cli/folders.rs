@@ -162,6 +162,33 @@ fn importing_a_file_on_two_devices_does_not_duplicate_its_text() {
 }
 
 #[test]
+fn notes_that_two_devices_import_under_one_name_are_neither_doubled_nor_joined() {
+    let relay = Relay::start();
+    let names = ["crlf", "bom", "mixed", "other"];
+    let devices = [
+        ["a\nb\n", "a\nb\n", "a\nb\n", "first\n"],
+        ["a\r\nb\r\n", "\u{feff}a\nb\n", "a\r\nb\n", "second\n"],
+    ]
+    .map(|texts| {
+        let (device, files) = (Device::new(), Files::new());
+        for (name, text) in names.into_iter().zip(texts) {
+            files.write(&format!("{name}.md"), text);
+        }
+        device.run(&["import", files.root()]);
+        device
+    });
+    for at in [0, 1, 0] {
+        devices[at].run(&["sync", "--relay", &relay.url()]);
+    }
+    for device in devices {
+        let bodies = names.map(|it| device.body(it));
+        assert_eq!(bodies, ["a\nb\n", "a\nb\n", "a\nb\n", "first\n"]);
+        assert_eq!(device.body("other (conflict)"), "second\n");
+        assert_eq!(device.run(&["list"]).matches("conflict").count(), 1);
+    }
+}
+
+#[test]
 fn import_and_export_replace_different_content_only_with_the_overwrite_flag() {
     let (device, files) = (Device::new(), Files::new());
     device.run(&["new", "trip", "--text", "note"]);

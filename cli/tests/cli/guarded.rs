@@ -5,6 +5,8 @@ use std::path::Path;
 use clap::Parser as _;
 use driftwood_relay::config::{Args, Config};
 
+use crate::folders::Files;
+use crate::mirror::assert_files;
 use crate::proxy::Proxy;
 use crate::support::{session, Device, Relay};
 
@@ -243,6 +245,28 @@ fn switching_users_changes_the_replica_id_for_all_notes_at_once() {
     assert!(said.contains("sent"), "{said}");
     let connections = proxy.take_connections();
     assert!(connections <= 4, "{connections} connections for 20 notes");
+}
+
+#[test]
+fn token_for_a_prefix_is_enough_to_mirror() {
+    let relay = Relay::start_with(settings);
+    let file = |name: &str| text(&relay.folder().join(name)).to_owned();
+    let (url, ca, token) = (relay.url(), file("cert"), file("ada"));
+    let [a, b] = [(); 2].map(|()| Files::new());
+    let expected = [
+        ("notebook.md", "Paper"),
+        ("trip.md", "Boots"),
+        ("x.png", "x"),
+    ];
+    for (path, content) in expected {
+        a.write(path, content);
+    }
+    for files in [&a, &b] {
+        let mirror = ["mirror", files.root(), "--once", "--prefix", "notes"];
+        let access = ["--relay", &url, "--ca", &ca, "--token-file", &token];
+        Device::new().run(&[&mirror[..], &access].concat());
+    }
+    assert_files(&b, &expected);
 }
 
 #[test]

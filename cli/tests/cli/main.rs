@@ -18,6 +18,7 @@ mod notes;
 mod proxy;
 mod removal;
 mod replay;
+mod separation;
 mod sessions;
 mod support;
 mod sync;

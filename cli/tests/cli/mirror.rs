@@ -23,7 +23,7 @@ fn mirrored(contents: &[(&str, &str)]) -> (Device, Files) {
     (device, files)
 }
 
-fn assert_files(files: &Files, expected: &[(&str, &str)]) {
+pub(crate) fn assert_files(files: &Files, expected: &[(&str, &str)]) {
     let actual: Vec<_> = files
         .all("")
         .into_keys()
@@ -505,16 +505,74 @@ fn file_makes_way_for_a_folder_of_the_same_name() {
 }
 
 #[test]
-fn guessed_rename_is_withdrawn_when_the_old_path_returns() {
+fn file_becomes_a_folder_and_a_file_again() {
     let relay = Relay::start();
+    let computers = two_mirrors(&relay, &[("Inbox", "loose ends"), ("Old", "gone")]);
+    let (_, files) = &computers[0];
+    files.rename("Inbox", "aside");
+    files.write("Inbox/Monday.md", "Call the bank");
+    files.rename("aside", "Inbox/old.txt");
+    files.remove("Old");
+    files.write("Old/new.md", "New");
+    let folders = [
+        ("Inbox/Monday.md", "Call the bank"),
+        ("Inbox/old.txt", "loose ends"),
+        ("Old/new.md", "New"),
+    ];
+    assert_converged(&computers, &folders);
+
+    files.rename("Inbox/old.txt", "aside");
+    fs::remove_dir_all(files.path("Inbox")).expect("the folder exists");
+    files.rename("aside", "Inbox");
+    assert_converged(&computers, &[("Inbox", "loose ends"), folders[2]]);
+}
+
+#[test]
+fn file_that_cannot_be_written_fails_the_run() {
+    let relay = Relay::start();
+    let [(here, a), (there, b)] = two_mirrors(&relay, &[]);
+    a.write("Inbox", "loose ends");
+    mirror_once(&here, &a);
+    b.write("Inbox/.hidden", "");
+    assert!(there
+        .fails(1, &["mirror", b.root(), "--once"])
+        .contains("Inbox: skipped"));
+}
+
+#[test]
+fn second_rename_of_a_note_gives_way_and_keeps_its_edits_apart() {
+    let relay = Relay::start();
+    let notes = [("Untitled.md", "# Untitled\n"), ("plan.md", "Some ideas\n")];
+    let computers = two_mirrors(&relay, &notes);
+    for ((_, files), names) in computers.iter().zip([["Trip", "Skye"], ["Budget", "Rent"]]) {
+        for ((path, text), name) in notes.into_iter().zip(names) {
+            files.rename(path, &format!("{name}.md"));
+            files.write(&format!("{name}.md"), format!("{text}{name}\n"));
+        }
+    }
+    assert_converged(
+        &computers,
+        &[
+            ("Budget.md", "# Untitled\nBudget\n"),
+            ("Rent (conflict).md", "Some ideas\nRent\n"),
+            ("Skye.md", "Some ideas\nSkye\n"),
+            ("Trip.md", "# Untitled\nTrip\n"),
+        ],
+    );
+}
+
+#[test]
+fn guessed_rename_is_withdrawn_when_the_old_path_returns() {
+    let mut relay = Relay::start();
     let tide = "The tide turns twice a day along this coast\n";
     let trip = format!("Leave on Friday\n{tide}Pack boots\n");
     let computers = two_mirrors(&relay, &[("trip.md", &trip)]);
     let [(_, a), (there, b)] = &computers;
     b.write("quotes.md", tide);
     b.rename("trip.md", "trip.md~");
-    let offline = format!("{}/offline", relay.url());
-    there.fails(3, &["mirror", b.root(), "--once", "--relay", &offline]);
+    relay.stop();
+    there.fails(3, &["mirror", b.root(), "--once"]);
+    let _relay = relay.restarted();
     b.write("trip.md", format!("{trip}Book the ferry\n"));
     b.remove("trip.md~");
     let trip = trip.replace("Friday", "Monday");

@@ -203,6 +203,23 @@ fn an_erased_field_leaves_the_original_front_matter() -> Result<()> {
 }
 
 #[test]
+fn a_conflict_copy_with_erased_text_stays_on_its_computer() -> Result<()> {
+    let relay = Relay::start();
+    let here = Computer::new(&relay, &[("n/a.md", &format!("{SECRET} code\n"))]);
+    in_app(&relay, async |notes| {
+        let note = notes.open("n/a").await?;
+        Ok(note.edit(|edit| edit.text("body").erase(0..SECRET.len()))?)
+    })?;
+    here.files.write("n/a.md", format!("{SECRET} PIN\n"));
+    here.mirror();
+    assert_eq!(here.secrets(), [here.files.path("n/a (conflict).md~")]);
+    let other = Computer::new(&relay, &[]);
+    assert_eq!(other.paths(), ["n/a.md"]);
+    assert_eq!(other.secrets(), [] as [PathBuf; 0]);
+    Ok(())
+}
+
+#[test]
 fn erased_text_of_a_removed_note_is_neither_trashed_nor_uploaded() -> Result<()> {
     let relay = Relay::start();
     let here = Computer::new(

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use crate::access::Access;
 use crate::mirror::Relay;
-use crate::note;
 use crate::problem::log_event;
+use crate::{note, prefix};
 
 /// The name of a document that is never written. Opening it takes one round trip to the relay.
 const PROBE: &str = "notebook~probe";
@@ -134,7 +134,7 @@ matches!(&it.error, Some(Error::Protocol(error)) if error.code == ErrorCode::Pur
     }
 
     async fn answers(&self) -> Result<bool> {
-        let probe = self.repo.doc(PROBE).await?;
+        let probe = self.repo.doc(prefix::document(PROBE)?).await?;
         // A refusal is an answer too.
         let answer = timeout(PROBE_TIMEOUT, probe.synced()).await;
         Ok(answer.is_ok())
@@ -165,7 +165,7 @@ matches!(&it.error, Some(Error::Protocol(error)) if error.code == ErrorCode::Pur
             | Event::Error {
                 document: Some(name),
                 ..
-            } if name.as_str() == PROBE => return false,
+            } if prefix::strip(name) == PROBE => return false,
             Event::Connection(connection) => {
                 (self.connection, self.is_settled) = (connection.clone(), false);
                 true

@@ -16,11 +16,11 @@ use super::notes::NoteList;
 use super::presence::Presence;
 use crate::commands::now_ms;
 use crate::names::{first_free, slug};
-use crate::note;
 use crate::problem::{describe, explain, warning};
 use crate::tui::{
     action, after_escape, letter, Action, Effect, Identity, Model, OpenNote, SaveState,
 };
+use crate::{note, prefix};
 
 pub(super) struct App {
     pub(super) repo: Repo,
@@ -200,10 +200,10 @@ impl App {
         let number = getrandom::u32().context("the system random number generator failed")?;
         let names = self.notes.names();
         let slug = first_free(&slug(title), |it| {
-            it != note::notebook().as_str() && names.find(it).is_none()
+            it != prefix::strip(&note::notebook()) && names.find(it).is_none()
         });
         // The random suffix gives distinct document names to notes that two offline devices create with the same title.
-        let name = DocumentName::new(&format!("{slug}-{number:08x}"))?;
+        let name = prefix::document(&format!("{slug}-{number:08x}"))?;
         self.show(&name).await?;
         if let Some(open) = &mut self.model.open {
             // Write the initial title directly to the document, so that it cannot be undone.

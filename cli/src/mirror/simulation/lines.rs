@@ -62,6 +62,13 @@ impl Lines {
             .extend(text.lines().map(|it| first_word(it).to_owned()));
     }
 
+    /// A note that moves to the path of its deleted copy looks exactly like that copy after an edit.
+    pub(super) fn rename(&mut self, text: &str) {
+        if text.lines().any(|it| self.copied.contains(first_word(it))) {
+            self.copy(text);
+        }
+    }
+
     /// Adds a line at a random place.
     pub(super) fn add(&mut self, text: &str, random: &mut Rng) -> String {
         let mut lines: Vec<String> = text.split_inclusive('\n').map(str::to_owned).collect();

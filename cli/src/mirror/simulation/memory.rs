@@ -9,6 +9,7 @@ use driftwood_client::DocumentName;
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 
 use crate::batch::Store;
+use crate::folder::paths::folders_of;
 use crate::folder::{FileId, Listing, Metadata};
 use crate::mirror::{hash, Files};
 
@@ -57,8 +58,22 @@ impl Disk {
         self.nodes.insert(path.to_owned(), node);
     }
 
+    /// Returns whether a file can be created, because nothing has its path and none of its folders is a file.
+    pub(super) fn has_room(&self, path: &str) -> bool {
+        !self.nodes.contains_key(path)
+            && !self.is_folder(path)
+            && folders_of(path).all(|it| !self.nodes.contains_key(it))
+    }
+
+    /// A folder exists while it has a file.
+    fn is_folder(&self, path: &str) -> bool {
+        let folder = format!("{path}/");
+        let next = self.nodes.range(folder.clone()..).next();
+        next.is_some_and(|(it, _)| it.starts_with(&folder))
+    }
+
     pub(super) fn rename(&mut self, from: &str, to: &str) -> Result<()> {
-        ensure!(!self.nodes.contains_key(to), "{to} exists");
+        ensure!(self.has_room(to), "something is in the way of {to}");
         let node = self.nodes.remove(from).context("no such file")?;
         self.counter += 1;
         self.nodes.insert(
@@ -106,7 +121,15 @@ impl Files for MemoryFolder {
     }
 
     fn metadata(&self, path: &str) -> Option<Metadata> {
-        self.disk.borrow().nodes.get(path).map(|it| Metadata {
+        let disk = self.disk.borrow();
+        if disk.is_folder(path) {
+            return Some(Metadata {
+                id: None,
+                length: 0,
+                stamp: 0,
+            });
+        }
+        disk.nodes.get(path).map(|it| Metadata {
             id: (!self.lacks_ids).then_some(FileId {
                 inode: it.inode,
                 born_ns: 1,
@@ -149,7 +172,12 @@ impl Files for MemoryFolder {
 
     fn write(&self, path: &str, bytes: &[u8]) -> Result<()> {
         self.lifetime.spend()?;
-        self.disk.borrow_mut().write(path, bytes, false);
+        let mut disk = self.disk.borrow_mut();
+        ensure!(
+            disk.nodes.contains_key(path) || disk.has_room(path),
+            "something is in the way of {path}"
+        );
+        disk.write(path, bytes, false);
         Ok(())
     }
 

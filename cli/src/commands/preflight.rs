@@ -1,0 +1,204 @@
+//! What a command checks before its repo connects, because an upload cannot be taken back.
+//!
+//! It reads the relay through a temporary data folder, which has nothing to upload. If the relay is the last one used and no
+//! imported note awaits its first upload, there is nothing to check.
+
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::{bail, Context as _, Result};
+use driftwood_client::storage::{Storage, Stored, Transaction};
+use driftwood_client::{Connection, Document, DocumentName, Error, Event, Repo};
+use driftwood_crdt::Doc;
+
+use crate::access::Access;
+use crate::batch::Batch;
+use crate::folder::paths::{self, to_name};
+use crate::markdown::{has_same_text, Markdown};
+use crate::output::complain;
+use crate::problem::describe;
+use crate::{mirror, note, prefix};
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+const DOWNLOADS_MAX: usize = 100;
+
+/// The relay did not answer, so it is unknown whether it may have the notes.
+#[derive(Debug)]
+pub(crate) struct Unreachable(String);
+
+impl fmt::Display for Unreachable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Unreachable {}
+
+/// Refuses a relay that has never had the notes, and sets aside imported notes that would be joined with the relay's.
+///
+/// With `allows_empty`, a relay without notes counts as a new address.
+pub(super) async fn run(
+    storage: &Storage,
+    access: &Access,
+    url: &str,
+    allows_empty: bool,
+) -> Result<()> {
+    let (previous, imports) = {
+        let store = storage.transaction()?;
+        let stored = store.documents()?;
+        let previous = store.last_relay().map(str::to_owned);
+        let previous = previous.filter(|it| it != url && !access.new_relay && !stored.is_empty());
+        let imports = stored.into_iter().filter(|it| is_unsent_import(&store, it));
+        (previous, imports.collect::<Vec<_>>())
+    };
+    if previous.is_none() && imports.is_empty() {
+        return Ok(());
+    }
+    let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
+    let repo = Repo::open_with(folder.path(), access.options()?)?;
+    let check = async {
+        let notebook = download_notebook(&repo, url).await?;
+        if let Some(previous) = previous {
+            let ours = storage.transaction()?.read(&note::notebook());
+            match &notebook {
+                Ok(theirs) if allows_empty && theirs.version().is_empty() => complain(format_args!(
+                    "warning: these notes were last synced with {previous}, and now go to {url}"
+                )),
+                Ok(theirs) if ours.is_ok_and(|ours| have_common_note(&ours, theirs)) => {}
+                Ok(_) => bail!(
+                    "these notes were synced with {previous}, and {url} does not have them; nothing was sent. To send all of them there, pass --new-relay. To keep that relay's notes apart, pass another --data"
+                ),
+                Err(reason) => bail!(Unreachable(format!(
+                    "cannot ask {url} whether it has these notes, which were synced with {previous}: {reason}; nothing was sent. To send all of them there in any case, pass --new-relay"
+                ))),
+            }
+        }
+        match notebook {
+            Ok(notebook) => separate_imports(storage, &repo, &notebook, imports).await,
+            // The command reports the cause when it connects.
+            Err(_) => Ok(()),
+        }
+    };
+    let result = check.await;
+    repo.close().await?;
+    result
+}
+
+/// Returns the relay's notebook, or the reason why it is not available.
+async fn download_notebook(repo: &Repo, url: &str) -> Result<Result<Doc, String>> {
+    let (mut events, notebook) = (repo.events(), repo.doc(note::notebook()).await?);
+    let connected = repo.connect(url).await;
+    connected.context("cannot connect to the relay")?;
+    let offline = async {
+        while let Some(event) = events.next().await {
+            if let Event::Connection(Connection::Offline { reason, .. }) = event {
+                return reason;
+            }
+        }
+        std::future::pending().await
+    };
+    Ok(tokio::select! {
+        result = download(&notebook) => match result {
+            Some(result) => result.map_err(|it| describe(&it)),
+            None => Err("it did not answer".into()),
+        },
+        reason = offline => Err(reason),
+    })
+}
+
+/// Returns `None` if the relay does not answer in time.
+async fn download(document: &Document) -> Option<Result<Doc, Error>> {
+    let synced = tokio::time::timeout(ANSWER_TIMEOUT, document.synced()).await;
+    Some(synced.ok()?.map(|()| document.read(Doc::clone)))
+}
+
+/// A note of one name and creation time shows that the relay has had this notebook, at any address or through a peer.
+fn have_common_note(ours: &Doc, theirs: &Doc) -> bool {
+    let theirs = note::listed(theirs);
+    let mut ours = note::listed(ours).into_iter();
+    ours.any(|(document, created_ms)| created_ms > 0 && theirs.get(&document) == Some(&created_ms))
+}
+
+fn is_unsent_import(store: &Transaction, stored: &Stored) -> bool {
+    note::is_markdown(&stored.name)
+        && store.acknowledged(&stored.name).is_empty()
+        && (store.read(&stored.name)).is_ok_and(|it| Markdown::is_from_file(&it))
+}
+
+/// A note that was imported offline may have taken the document of another device's note. Merging the two would join their texts.
+async fn separate_imports(
+    storage: &Storage,
+    repo: &Repo,
+    notebook: &Doc,
+    mut imports: Vec<Stored>,
+) -> Result<()> {
+    let (listed, recorded) = (note::listed(notebook), note::recorded_names(notebook));
+    imports.retain(|it| listed.contains_key(&it.name) || recorded.contains_key(&it.name));
+    for chunk in imports.chunks(DOWNLOADS_MAX) {
+        let mut documents = Vec::new();
+        for stored in chunk {
+            documents.push(repo.doc(&stored.name).await?);
+        }
+        for (stored, document) in chunk.iter().zip(documents) {
+            let Some(theirs) = download(&document).await else {
+                bail!(Unreachable(
+                    "the relay has stopped answering; your changes are saved locally, sync again later".into()
+                ));
+            };
+            let Ok(theirs) = theirs else { continue };
+            let mut replicas = theirs.version().iter();
+            if !theirs.version().is_empty() && replicas.all(|(it, _)| stored.version.get(it) == 0) {
+                let name = recorded.get(&stored.name).map(String::as_str);
+                let name = name.unwrap_or(prefix::strip(&stored.name));
+                let name = listed.contains_key(&stored.name).then_some(name);
+                give_way(storage, &stored.name, &theirs, name)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Moves a local note out of its document, which `theirs` has on the relay. That note is listed as `their_name`, if at all.
+fn give_way(
+    storage: &Storage,
+    document: &DocumentName,
+    theirs: &Doc,
+    their_name: Option<&str>,
+) -> Result<()> {
+    let mut batch = Batch::begin(storage)?;
+    let ours = batch.load(document)?;
+    let text = Markdown::of(&ours).render();
+    if let Some(mut name) = batch.names.listed.get(document).cloned() {
+        let is_taken = their_name == Some(name.as_str());
+        let is_equal =
+            has_same_text(&text, &Markdown::of(theirs).render()) && note::todos(&ours).is_empty();
+        if !(is_taken && is_equal) {
+            if is_taken {
+                let is_free = |it: &str| batch.names.find(to_name(it)).is_none();
+                let copy = paths::conflict_copy(&format!("{name}.md"), is_free);
+                complain(format_args!(
+                    "warning: the relay has a different note `{name}`, so yours is now `{}`",
+                    to_name(&copy)
+                ));
+                to_name(&copy).clone_into(&mut name);
+            }
+            let copy = batch.allocate(&format!(
+                "{}~{}",
+                crate::names::shorten(prefix::strip(document)),
+                &mirror::hash(&text)[..12]
+            ));
+            batch.copy(&copy, &ours);
+            batch.list_as(&copy, &name)?;
+        }
+    }
+    batch.withdraw(document)?;
+    batch.store()?;
+    drop(batch);
+    let mut store = storage.transaction()?;
+    let mut stored = store.documents()?.into_iter();
+    // Another command may have edited the note meanwhile.
+    if let Some(stored) = stored.find(|it| it.name == *document && it.version == *ours.version()) {
+        store.remove(&stored)?;
+    }
+    Ok(())
+}
