@@ -194,7 +194,7 @@ pub(crate) enum Command {
         /// The folder; created if it does not exist
         #[arg(value_hint = ValueHint::DirPath)]
         dir: PathBuf,
-        /// Relay URL: ws://, wss:// or quic:// [default: this folder's relay, or the last relay used]
+        /// Relay URL: ws://, wss:// or quic:// [default: this folder's relay; for the first folder, the last relay used]
         #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
         relay: Option<String>,
         /// Keep the notes under this prefix on the relay, such as users/7/; the folder remembers it

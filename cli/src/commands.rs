@@ -158,7 +158,7 @@ fn dispatch(
         } => {
             let choice = choice.expect("`run` has chosen the folder's source");
             let options = mirror::Options {
-                relay: relay_or_last(storage, choice.source.relay.clone())?,
+                relay: choice.source.relay.clone(),
                 once,
                 allow_mass_deletion,
                 poll,
@@ -185,7 +185,7 @@ fn dispatch(
                 wait: wait.into(),
                 timeout: Duration::from_secs(timeout.into()),
             };
-            block_on(preflight::run(storage, access, &relay, false))?;
+            block_on(preflight::run(storage, access, &relay, None))?;
             let report = block_on(sync::run(storage, access, options))?;
             report.print(json).map(|()| report.outcome())
         }
@@ -312,7 +312,7 @@ async fn checked_relay(
 ) -> Result<Option<String>> {
     let relay = relay_or_last(storage, named)?;
     if let Some(url) = &relay {
-        preflight::run(storage, access, url, false).await?;
+        preflight::run(storage, access, url, None).await?;
     }
     Ok(relay)
 }

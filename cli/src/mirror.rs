@@ -37,7 +37,7 @@ pub(crate) use self::log::{Log, Message};
 use self::outbound::Outbound;
 use self::scanner::{Scanner, SETTLE_MS};
 use self::state::State;
-pub(crate) use self::state::{incoming_path, lock, predates_sources, LOCK};
+pub(crate) use self::state::{has_notes, incoming_path, lock, predates_sources, LOCK};
 use crate::batch::Batch;
 use crate::folder::paths::LayoutCache;
 use crate::note;

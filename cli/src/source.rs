@@ -15,6 +15,7 @@ use anyhow::{bail, ensure, Context as _, Result};
 use driftwood_client::storage::{make_folder, Storage, Transaction};
 use serde::{Deserialize, Serialize};
 
+use crate::folder::ignore::{IgnoreRules, IGNORE_FILE};
 use crate::folder::paths::Layout;
 use crate::folder::{Folder, Scope};
 use crate::markdown::{has_same_text, Markdown};
@@ -85,13 +86,24 @@ impl Source {
     }
 }
 
+/// Another mirrored folder on this computer.
+struct Neighbour {
+    root: PathBuf,
+    source: Source,
+}
+
 /// The source that a run of `mirror` will use.
 pub(crate) struct Choice {
     pub(crate) source: Source,
+    /// The relay that the folder has had so far.
+    pub(crate) previous: Option<String>,
     /// Whether an earlier release has mirrored the folder, without recording its source.
     pub(crate) is_upgrade: bool,
     /// Whether the folder has just been given its own data folder.
     pub(crate) is_separated: bool,
+    /// If the relay is new to this folder: the other folders with its prefix, each with its data folder. They may use that relay
+    /// at another address.
+    pub(crate) rivals: Vec<(PathBuf, PathBuf)>,
     folder: Folder,
     main: Storage,
 }
@@ -104,61 +116,85 @@ impl Choice {
         relay: Option<String>,
         prefix: Option<String>,
     ) -> Result<Self> {
-        let saved = Source::read(&folder)?;
+        let (saved, root) = (Source::read(&folder)?, folder.root.display());
         let is_upgrade = saved.is_none() && mirror::predates_sources(&folder);
-        let is_new = saved.is_none() && !is_upgrade;
+        let mut is_new = saved.is_none() && !is_upgrade;
         let mut source = saved.unwrap_or_default();
         source.format = FORMAT;
-        if let Some(prefix) = prefix {
+        if let Some(prefix) = prefix.filter(|it| *it != source.prefix) {
             ensure!(
-                is_new || prefix == source.prefix,
-                "{} is already mirrored under the prefix `{}`; to use another prefix, copy its files to a new folder",
-                folder.root.display(),
+                is_new || !mirror::has_notes(&folder),
+                "{root} is already mirrored under the prefix `{}`; to upload its notes again under another, delete its .driftwood folder",
                 source.prefix
             );
-            source.prefix = prefix;
+            (is_new, source.prefix, source.data) = (true, prefix, None);
         }
 
-        let store = main.transaction()?;
-        let (last, roots) = (store.last_relay().map(str::to_owned), read_list(main));
-        let others = roots.iter().filter(|it| **it != folder.root);
-        let others: Vec<_> = others
-            .filter_map(|it| Some((it, Source::read(&Folder::open(it).ok()?).ok()??)))
-            .collect();
-        let is_main_taken = others.iter().any(|(_, it)| it.data.is_none());
-        // The folder may come from another computer, or have lost the data folder that it used.
-        let is_displaced = source.data.is_none() && is_main_taken && !roots.contains(&folder.root);
-        let needs_data = is_new || (is_displaced && !is_upgrade);
-        source.relay = relay.or(source.relay);
-        if source.relay.is_none() && source.data.is_none() && (is_new || !needs_data) {
-            source.relay.clone_from(&last);
+        let (last, roots) = (last_relay(main)?, read_list(main));
+        let neighbours = neighbours(&roots, &folder, last.as_deref());
+        let is_main_taken = neighbours.iter().any(|it| it.source.data.is_none());
+        // Otherwise the folder has moved, comes from another computer, or has lost the data folder that it used.
+        let is_known = roots.contains(&folder.root) && !is_new;
+        let needs_data =
+            is_new || (source.data.is_none() && is_main_taken && !is_known && !is_upgrade);
+        let used = match source.own_data(main) {
+            Some(own) => last_relay(&Storage::open(own)?)?,
+            None => last.clone(),
+        };
+        // Another command may have moved the folder's notes to a new relay.
+        let has_moved = || is_known && used != source.relay && mirror::has_notes(&folder);
+        if used.is_some() && !needs_data && (source.relay.is_none() || has_moved()) {
+            source.relay = used;
         }
-        if let Some(relay) = source.relay.as_ref().filter(|_| is_new) {
-            let twin = others.iter().find(|(_, it)| {
-                let fallback = last.as_ref().filter(|_| it.data.is_none());
-                it.prefix == source.prefix && it.relay.as_ref().or(fallback) == Some(relay)
-            });
-            if let Some((twin, _)) = twin {
-                bail!(
-                    "{} would get the notes of {}, which is mirrored through {relay} too; to keep them apart, pass a --prefix or another --relay; for a second copy, pass another --data",
-                    folder.root.display(),
-                    twin.display()
-                );
+        let previous = source.relay.clone();
+        source.relay = relay.or(source.relay);
+        if let Some(last) = last.filter(|_| is_new && source.relay.is_none()) {
+            ensure!(
+                roots.is_empty(),
+                "{root} has no relay yet; pass --relay, which may be {last}, or another --data to mirror without one"
+            );
+            source.relay = Some(last);
+        }
+
+        let is_relay_new = (is_new || source.relay != previous) && source.relay.is_some();
+        let mut rivals = Vec::new();
+        for other in &neighbours {
+            if is_new {
+                check_not_nested(&folder.root, &other.root)?;
+            }
+            // Earlier releases let several folders share the main data folder.
+            if is_relay_new && (needs_data || other.source.data != source.data) {
+                check_apart(&folder.root, &source, other)?;
+                if other.source.prefix == source.prefix {
+                    let data = other.source.own_data(main);
+                    rivals.push((other.root.clone(), data.unwrap_or(main.path().to_owned())));
+                }
             }
         }
         let is_separated = needs_data
             && !(source.prefix.is_empty()
-                && may_use_main(&store, &folder, source.relay.as_deref(), is_main_taken)?);
+                && may_use_main(
+                    &main.transaction()?,
+                    &folder,
+                    source.relay.as_deref(),
+                    is_main_taken,
+                )?);
         if is_separated {
             // A folder that has lost its `.driftwood` finds its data folder again by this name.
             let facts = format!("{:?}", (&folder.root, &source.relay, &source.prefix));
-            let is_free = |name: &str| others.iter().all(|it| it.1.data.as_deref() != Some(name));
+            let is_free = |name: &str| {
+                neighbours
+                    .iter()
+                    .all(|it| it.source.data.as_deref() != Some(name))
+            };
             source.data = Some(first_free(&mirror::hash(facts.as_bytes())[..16], is_free));
         }
         Ok(Self {
             source,
+            previous,
             is_upgrade,
             is_separated,
+            rivals,
             folder,
             main: main.clone(),
         })
@@ -186,6 +222,67 @@ impl Choice {
         }
         Ok(())
     }
+}
+
+fn last_relay(storage: &Storage) -> Result<Option<String>> {
+    Ok(storage.transaction()?.last_relay().map(str::to_owned))
+}
+
+/// Returns the other folders that still exist. `last` is the relay of the main data folder.
+fn neighbours(roots: &BTreeSet<PathBuf>, folder: &Folder, last: Option<&str>) -> Vec<Neighbour> {
+    let others = roots.iter().filter(|it| **it != folder.root);
+    let read = |root: &PathBuf| {
+        let mut source = Source::read(&Folder::open(root).ok()?).ok()??;
+        if source.relay.is_none() && source.data.is_none() {
+            source.relay = last.map(str::to_owned);
+        }
+        let root = root.clone();
+        Some(Neighbour { root, source })
+    };
+    others.filter_map(read).collect()
+}
+
+/// The outer of two nested folders would upload the files of the inner one.
+fn check_not_nested(a: &Path, b: &Path) -> Result<()> {
+    for (outer, inner) in [(a, b), (b, a)] {
+        if let Ok(path) = inner.strip_prefix(outer) {
+            let file = format!("{}/a.md", path.to_string_lossy().replace('\\', "/"));
+            ensure!(
+                IgnoreRules::read(outer)?.excludes(&file),
+                "{} is inside {}, whose mirror would sync its files too; list it in that folder's {IGNORE_FILE}",
+                inner.display(),
+                outer.display()
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a source that would share documents with another folder.
+fn check_apart(root: &Path, source: &Source, other: &Neighbour) -> Result<()> {
+    if source.relay != other.source.relay {
+        return Ok(());
+    }
+    let (ours, theirs) = (&source.prefix, &other.source.prefix);
+    ensure!(ours != theirs, sharing_error(root, &other.root));
+    for (outer, short, long) in [(root, ours, theirs), (&other.root, theirs, ours)] {
+        if let Some(subfolder) = long.strip_prefix(short.as_str()) {
+            ensure!(
+                !outer.join(subfolder).exists(),
+                "the prefix `{long}` also has the notes in {}; choose another prefix, or rename that folder",
+                outer.join(subfolder).display()
+            );
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn sharing_error(root: &Path, other: &Path) -> String {
+    format!(
+        "{} would get the notes of {}, which has the same relay and prefix; to keep them apart, change --relay or --prefix; for a second copy, pass another --data",
+        root.display(),
+        other.display()
+    )
 }
 
 /// Returns whether a folder gets only its own notes from the main data folder. With `is_taken`, another folder uses that one.

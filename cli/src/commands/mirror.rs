@@ -67,26 +67,7 @@ pub(super) async fn run(
         );
     }
     let _lock = mirror::lock(&folder)?;
-    if let Some(relay) = &options.relay {
-        // A service may start before the network does.
-        let mut has_waited = false;
-        while let Err(error) = preflight::run(storage, access, relay, choice.is_upgrade).await {
-            if options.once || !error.is::<Unreachable>() {
-                return Err(error);
-            }
-            if !std::mem::replace(&mut has_waited, true) {
-                complain(format_args!("{error}; trying again"));
-            }
-            sleep(RETRY_PAUSE).await;
-        }
-    }
-    choice.save()?;
-    if choice.is_separated {
-        tell(format_args!(
-            "the notes of {0} are kept apart from other notes; pass `--folder {0}` to use them in other commands",
-            root.display()
-        ));
-    }
+    confirm_source(storage, root, choice, access, &options).await?;
     // One save takes several transactions, by the mirror and by its repo.
     let kept_open = storage.clone().with_log_kept_open();
     let storage = if options.once { storage } else { &kept_open };
@@ -149,6 +130,41 @@ pub(super) async fn run(
     } else {
         synced
     })
+}
+
+/// Checks that the relay may have the folder's notes, and records the folder's source.
+async fn confirm_source(
+    storage: &Storage,
+    root: &Path,
+    choice: &Choice,
+    access: &Access,
+    options: &Options,
+) -> Result<()> {
+    if let Some(relay) = &options.relay {
+        // A service may start before the network does.
+        let mut has_waited = false;
+        while let Err(error) = preflight::run(storage, access, relay, Some(choice)).await {
+            if options.once || !error.is::<Unreachable>() {
+                return Err(error);
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                complain(format_args!("{error}; trying again"));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+    choice.save()?;
+    if let Some(relay) = (options.relay.as_ref()).filter(|it| choice.previous.as_ref() != Some(it))
+    {
+        tell(format_args!("{} now syncs with {relay}", root.display()));
+    }
+    if choice.is_separated {
+        tell(format_args!(
+            "the notes of {0} are kept apart from other notes; pass `--folder {0}` to use them in other commands",
+            root.display()
+        ));
+    }
+    Ok(())
 }
 
 /// Derives a name for this mirror that lasts across runs, and that a copy of the folder does not share.

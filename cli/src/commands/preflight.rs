@@ -1,12 +1,12 @@
 //! What a command checks before its repo connects, because an upload cannot be taken back.
 //!
-//! It reads the relay through a temporary data folder, which has nothing to upload. If the relay is the last one used and no
+//! It reads the relay through a temporary data folder, which has nothing to upload. If the relay is the usual one and no
 //! imported note awaits its first upload, there is nothing to check.
 
 use std::fmt;
 use std::time::Duration;
 
-use anyhow::{bail, Context as _, Result};
+use anyhow::{bail, ensure, Context as _, Result};
 use driftwood_client::storage::{Storage, Stored, Transaction};
 use driftwood_client::{Connection, Document, DocumentName, Error, Event, Repo};
 use driftwood_crdt::Doc;
@@ -17,6 +17,7 @@ use crate::folder::paths::{self, to_name};
 use crate::markdown::{has_same_text, Markdown};
 use crate::output::complain;
 use crate::problem::describe;
+use crate::source::{sharing_error, Choice};
 use crate::{mirror, note, prefix};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -36,28 +37,45 @@ impl std::error::Error for Unreachable {}
 
 /// Refuses a relay that has never had the notes, and sets aside imported notes that would be joined with the relay's.
 ///
-/// With `allows_empty`, a relay without notes counts as a new address.
+/// `choice` is that of a mirrored folder, which also must not get the notes of another.
 pub(super) async fn run(
     storage: &Storage,
     access: &Access,
     url: &str,
-    allows_empty: bool,
+    choice: Option<&Choice>,
 ) -> Result<()> {
     let (previous, imports) = {
         let store = storage.transaction()?;
         let stored = store.documents()?;
-        let previous = store.last_relay().map(str::to_owned);
-        let previous = previous.filter(|it| it != url && !access.new_relay && !stored.is_empty());
+        let last = store.last_relay().filter(|_| !stored.is_empty());
+        // A folder's files are notes too, even if its data folder is new.
+        let previous = last
+            .into_iter()
+            .chain(choice.and_then(|it| it.previous.as_deref()));
+        let mut previous = previous.filter(|it| *it != url && !access.new_relay);
+        let previous = previous.next().map(str::to_owned);
         let imports = stored.into_iter().filter(|it| is_unsent_import(&store, it));
         (previous, imports.collect::<Vec<_>>())
     };
-    if previous.is_none() && imports.is_empty() {
+    let rivals = choice.map_or(&[][..], |it| &it.rivals);
+    // Earlier releases let a folder move to an empty relay without a confirmation.
+    let allows_empty = choice.is_some_and(|it| it.is_upgrade);
+    if previous.is_none() && imports.is_empty() && rivals.is_empty() {
         return Ok(());
     }
     let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
     let repo = Repo::open_with(folder.path(), access.options()?)?;
     let check = async {
         let notebook = download_notebook(&repo, url).await?;
+        if let Some((choice, theirs)) = choice.zip(notebook.as_ref().ok()) {
+            for (root, data) in rivals {
+                let known = Storage::open(data)?.transaction()?.read(&note::notebook());
+                ensure!(
+                    !known.is_ok_and(|it| have_common_note(&it, theirs)),
+                    sharing_error(&choice.folder().root, root)
+                );
+            }
+        }
         if let Some(previous) = previous {
             let ours = storage.transaction()?.read(&note::notebook());
             match &notebook {
@@ -66,10 +84,10 @@ pub(super) async fn run(
                 )),
                 Ok(theirs) if ours.is_ok_and(|ours| have_common_note(&ours, theirs)) => {}
                 Ok(_) => bail!(
-                    "these notes were synced with {previous}, and {url} does not have them; nothing was sent. To send all of them there, pass --new-relay. To keep that relay's notes apart, pass another --data"
+                    "these notes belong to {previous}, and {url} is not known to have them; nothing was sent. To send all of them there, pass --new-relay. To keep that relay's notes apart, pass another --data"
                 ),
                 Err(reason) => bail!(Unreachable(format!(
-                    "cannot ask {url} whether it has these notes, which were synced with {previous}: {reason}; nothing was sent. To send all of them there in any case, pass --new-relay"
+                    "cannot ask {url} whether it has these notes, which belong to {previous}: {reason}; nothing was sent. To send all of them there in any case, pass --new-relay"
                 ))),
             }
         }

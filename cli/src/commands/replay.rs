@@ -63,7 +63,7 @@ pub(super) async fn run(storage: &Storage, options: Options) -> Result<Outcome> 
     check_is_note(&options.name)?;
     let trace = Trace::read(&options.trace)?;
     if let Some(relay) = &options.relay {
-        super::preflight::run(storage, &options.access, relay, false).await?;
+        super::preflight::run(storage, &options.access, relay, None).await?;
     }
     let replicas = new_ids(trace.writers)?;
     let repo = Repo::with_storage(

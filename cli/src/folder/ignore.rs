@@ -15,7 +15,7 @@ const TEMPORARY_SUFFIXES: [&str; 6] = ["~", "#", ".tmp", ".swp", ".part", ".crdo
 pub(crate) struct IgnoreRules(Option<Gitignore>);
 
 impl IgnoreRules {
-    pub(super) fn read(root: &Path) -> Result<Self> {
+    pub(crate) fn read(root: &Path) -> Result<Self> {
         let path = root.join(IGNORE_FILE);
         let context = || format!("cannot use {}", path.display());
         let bytes = match std::fs::read(&path) {

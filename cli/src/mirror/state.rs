@@ -284,6 +284,11 @@ pub(crate) fn predates_sources(folder: &Folder) -> bool {
     SavedState::read(folder).is_ok_and(|(it, _)| (1..FORMAT_WITH_SOURCE).contains(&it.format))
 }
 
+/// Returns whether a folder has a file that has been synced.
+pub(crate) fn has_notes(folder: &Folder) -> bool {
+    SavedState::read(folder).is_ok_and(|(it, _)| !it.entries.is_empty())
+}
+
 pub(super) fn staged_path(document: &DocumentName) -> String {
     format!("{STAGED}/{}", hash(document.as_str().as_bytes()))
 }

@@ -20,6 +20,10 @@ fn mirror(device: &Device, files: &Files, options: &[&str]) {
     device.run(&[&["mirror", files.root(), "--once"], options].concat());
 }
 
+fn refusal(device: &Device, files: &Files, options: &[&str]) -> String {
+    device.fails(1, &[&["mirror", files.root(), "--once"], options].concat())
+}
+
 /// Returns the folder that a new computer gets with these options.
 fn download(options: &[&str]) -> Files {
     let files = Files::new();
@@ -33,9 +37,14 @@ fn each_folder_keeps_its_own_notes_and_relay() {
     let [home, team] = relays.each_ref().map(Relay::url);
     let (device, private, work) = (Device::new(), folder_with(DIARY), folder_with(AGENDA));
     mirror(&device, &private, &["--relay", &home]);
-    let refusal = device.fails(1, &["mirror", work.root(), "--once"]);
-    assert!(refusal.contains("would get the notes of"), "{refusal}");
+    assert!(refusal(&device, &work, &[]).contains("pass --relay"));
+    let alias = Proxy::start(&relays[0]);
+    for url in [&home, &alias.url] {
+        assert!(refusal(&device, &work, &["--relay", url]).contains("would get the notes of"));
+    }
     mirror(&device, &work, &["--relay", &team]);
+    assert!(refusal(&device, &work, &["--relay", &home, "--new-relay"])
+        .contains("would get the notes of"));
 
     device.run(&["--folder", work.root(), "new", "Todo", "--text", "Rent"]);
     for files in [&private, &work] {
@@ -52,6 +61,7 @@ fn each_folder_keeps_its_own_notes_and_relay() {
     fs::remove_dir_all(device.folder()).expect("the data folder exists");
     let other = folder_with(("Other.md", "Other"));
     mirror(&device, &other, &["--relay", &team]);
+    assert!(refusal(&Device::new(), &private, &["--relay", &team]).contains("--new-relay"));
     mirror(&device, &private, &[]);
     assert_files(&private, &[DIARY]);
     assert_eq!(download(&["--relay", &team]).read(DIARY.0), "");
@@ -108,4 +118,42 @@ fn another_relay_needs_a_confirmation_but_another_address_does_not() {
     mirror(&device, &private, &["--relay", &proxy.url]);
     mirror(&device, &private, &["--relay", &url, "--new-relay"]);
     assert_files(&download(&["--relay", &url]), &[DIARY]);
+}
+
+#[test]
+fn folder_follows_a_move_by_another_command_but_not_a_failed_one() {
+    let [old, new] = [(); 2].map(|()| Relay::start());
+    let (device, private) = (Device::new(), folder_with(DIARY));
+    mirror(&device, &private, &["--relay", &old.url()]);
+    device.run(&["sync", "--relay", &new.url(), "--new-relay"]);
+    let typo = Relay::down().url();
+    device.fails(
+        3,
+        &[
+            "mirror",
+            private.root(),
+            "--once",
+            "--relay",
+            &typo,
+            "--new-relay",
+        ],
+    );
+    private.write(AGENDA.0, AGENDA.1);
+    mirror(&device, &private, &[]);
+    assert_files(&download(&["--relay", &new.url()]), &[AGENDA, DIARY]);
+    assert_files(&download(&["--relay", &old.url()]), &[DIARY]);
+}
+
+#[test]
+fn nested_folders_and_prefixes_are_refused() {
+    let (relay, device) = (Relay::start(), Device::new());
+    let (url, private) = (relay.url(), folder_with(("team/Salary.md", "Private")));
+    mirror(&device, &private, &["--relay", &url]);
+    let options = ["--relay", &url, "--prefix", "team/"];
+    assert!(refusal(&device, &Files::new(), &options).contains("also has the notes in"));
+    let inner = format!("{}/work", private.root());
+    let command = [
+        "mirror", &inner, "--once", "--relay", &url, "--prefix", "work/",
+    ];
+    assert!(device.fails(1, &command).contains("is inside"));
 }
