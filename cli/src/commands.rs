@@ -79,10 +79,10 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
             let made = Choice::make(&main, Folder::create(dir)?, relay.clone(), prefix.clone())?;
             choice.insert(made).source.clone()
         }
-        (_, Some(folder)) => Source::of(folder)?,
+        (_, Some(folder)) => Source::of(&main, folder)?,
         (_, None) => Source::default(),
     };
-    let storage = match source.own_data(&main) {
+    let storage = match source.own_data(main.path()) {
         Some(own) => open_storage(Some(own), &args.command)?,
         None => main,
     };

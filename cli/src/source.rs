@@ -67,11 +67,15 @@ impl Source {
         })
     }
 
-    /// Returns the source of a folder that has been mirrored.
-    pub(crate) fn of(root: &Path) -> Result<Self> {
+    /// Returns the source of a folder that has been mirrored with this main data folder.
+    pub(crate) fn of(main: &Storage, root: &Path) -> Result<Self> {
         let folder = Folder::open(root)?;
         match Self::read(&folder)? {
-            Some(source) => Ok(source),
+            Some(source) if read_list(main.path()).contains(&folder.root) => Ok(source),
+            Some(_) => bail!(
+                "{} has not been mirrored here with this data folder; mirror it once, or pass its --data",
+                root.display()
+            ),
             None if mirror::predates_sources(&folder) => Ok(Self::default()),
             None => bail!(
                 "{} is not mirrored; see `driftwood help mirror`",
@@ -81,8 +85,8 @@ impl Source {
     }
 
     /// Returns the path of the folder's own data folder, if it has one.
-    pub(crate) fn own_data(&self, main: &Storage) -> Option<PathBuf> {
-        Some(main.path().join(FOLDERS).join(self.data.as_ref()?))
+    pub(crate) fn own_data(&self, main: &Path) -> Option<PathBuf> {
+        Some(main.join(FOLDERS).join(self.data.as_ref()?))
     }
 }
 
@@ -101,9 +105,6 @@ pub(crate) struct Choice {
     pub(crate) is_upgrade: bool,
     /// Whether the folder has just been given its own data folder.
     pub(crate) is_separated: bool,
-    /// If the relay is new to this folder: the other folders with its prefix, each with its data folder. They may use that relay
-    /// at another address.
-    pub(crate) rivals: Vec<(PathBuf, PathBuf)>,
     folder: Folder,
     main: Storage,
 }
@@ -119,25 +120,29 @@ impl Choice {
         let (saved, root) = (Source::read(&folder)?, folder.root.display());
         let is_upgrade = saved.is_none() && mirror::predates_sources(&folder);
         let mut is_new = saved.is_none() && !is_upgrade;
+        let lacks_state = is_new;
         let mut source = saved.unwrap_or_default();
         source.format = FORMAT;
         if let Some(prefix) = prefix.filter(|it| *it != source.prefix) {
             ensure!(
                 is_new || !mirror::has_notes(&folder),
-                "{root} is already mirrored under the prefix `{}`; to upload its notes again under another, delete its .driftwood folder",
-                source.prefix
+                "{root} is already mirrored {}; to upload its notes again under another prefix, delete its .driftwood folder",
+                match source.prefix.as_str() {
+                    "" => "without a prefix".to_owned(),
+                    prefix => format!("under the prefix `{prefix}`"),
+                }
             );
             (is_new, source.prefix, source.data) = (true, prefix, None);
         }
 
-        let (last, roots) = (last_relay(main)?, read_list(main));
-        let neighbours = neighbours(&roots, &folder, last.as_deref());
+        let (last, roots) = (last_relay(main)?, read_list(main.path()));
+        let neighbours = neighbours(&roots, &folder.root, last.as_deref());
         let is_main_taken = neighbours.iter().any(|it| it.source.data.is_none());
         // Otherwise the folder has moved, comes from another computer, or has lost the data folder that it used.
         let is_known = roots.contains(&folder.root) && !is_new;
         let needs_data =
             is_new || (source.data.is_none() && is_main_taken && !is_known && !is_upgrade);
-        let used = match source.own_data(main) {
+        let used = match source.own_data(main.path()) {
             Some(own) => last_relay(&Storage::open(own)?)?,
             None => last.clone(),
         };
@@ -146,28 +151,28 @@ impl Choice {
         if used.is_some() && !needs_data && (source.relay.is_none() || has_moved()) {
             source.relay = used;
         }
-        let previous = source.relay.clone();
+        let mut previous = source.relay.clone();
         source.relay = relay.or(source.relay);
         if let Some(last) = last.filter(|_| is_new && source.relay.is_none()) {
             ensure!(
                 roots.is_empty(),
-                "{root} has no relay yet; pass --relay, which may be {last}, or another --data to mirror without one"
+                "{root} has no relay yet; pass --relay, or another --data to mirror without one"
             );
             source.relay = Some(last);
         }
 
-        let is_relay_new = (is_new || source.relay != previous) && source.relay.is_some();
-        let mut rivals = Vec::new();
         for other in &neighbours {
             if is_new {
                 check_not_nested(&folder.root, &other.root)?;
             }
-            // Earlier releases let several folders share the main data folder.
-            if is_relay_new && (needs_data || other.source.data != source.data) {
-                check_apart(&folder.root, &source, other)?;
-                if other.source.prefix == source.prefix {
-                    let data = other.source.own_data(main);
-                    rivals.push((other.root.clone(), data.unwrap_or(main.path().to_owned())));
+            if source.relay.is_some() && source.relay == other.source.relay {
+                ensure!(
+                    !is_new || source.prefix != other.source.prefix,
+                    sharing_error(&other.root)
+                );
+                check_subfolder(&folder.root, &source.prefix, &other.source.prefix)?;
+                if is_new {
+                    check_subfolder(&other.root, &other.source.prefix, &source.prefix)?;
                 }
             }
         }
@@ -189,12 +194,18 @@ impl Choice {
             };
             source.data = Some(first_free(&mirror::hash(facts.as_bytes())[..16], is_free));
         }
+        let is_unused = |data: PathBuf| !data.exists();
+        if lacks_state
+            && roots.contains(&folder.root)
+            && source.own_data(main.path()).is_some_and(is_unused)
+        {
+            previous = Some("the relay and prefix that this folder had before".to_owned());
+        }
         Ok(Self {
             source,
             previous,
             is_upgrade,
             is_separated,
-            rivals,
             folder,
             main: main.clone(),
         })
@@ -211,7 +222,7 @@ impl Choice {
     /// Records the choice. The caller must hold the mirror's lock.
     pub(crate) fn save(&self) -> Result<()> {
         let _lock = self.main.transaction()?;
-        let mut list = read_list(&self.main);
+        let mut list = read_list(self.main.path());
         // JSON cannot hold a path that is not Unicode.
         if self.folder.root.to_str().is_some() && list.insert(self.folder.root.clone()) {
             make_folder(&self.main.path().join(FOLDERS))?;
@@ -229,8 +240,8 @@ fn last_relay(storage: &Storage) -> Result<Option<String>> {
 }
 
 /// Returns the other folders that still exist. `last` is the relay of the main data folder.
-fn neighbours(roots: &BTreeSet<PathBuf>, folder: &Folder, last: Option<&str>) -> Vec<Neighbour> {
-    let others = roots.iter().filter(|it| **it != folder.root);
+fn neighbours(roots: &BTreeSet<PathBuf>, except: &Path, last: Option<&str>) -> Vec<Neighbour> {
+    let others = roots.iter().filter(|it| *it != except);
     let read = |root: &PathBuf| {
         let mut source = Source::read(&Folder::open(root).ok()?).ok()??;
         if source.relay.is_none() && source.data.is_none() {
@@ -258,29 +269,40 @@ fn check_not_nested(a: &Path, b: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Refuses a source that would share documents with another folder.
-fn check_apart(root: &Path, source: &Source, other: &Neighbour) -> Result<()> {
-    if source.relay != other.source.relay {
-        return Ok(());
-    }
-    let (ours, theirs) = (&source.prefix, &other.source.prefix);
-    ensure!(ours != theirs, sharing_error(root, &other.root));
-    for (outer, short, long) in [(root, ours, theirs), (&other.root, theirs, ours)] {
-        if let Some(subfolder) = long.strip_prefix(short.as_str()) {
-            ensure!(
-                !outer.join(subfolder).exists(),
-                "the prefix `{long}` also has the notes in {}; choose another prefix, or rename that folder",
-                outer.join(subfolder).display()
-            );
-        }
+/// Refuses a folder whose notes would lie under another folder's prefix on the same relay.
+fn check_subfolder(root: &Path, prefix: &str, other: &str) -> Result<()> {
+    let subfolder = other.strip_prefix(prefix).filter(|it| !it.is_empty());
+    if let Some(path) = subfolder.map(|it| root.join(it)).filter(|it| it.exists()) {
+        bail!(
+            "another folder's prefix `{other}` also has the notes in {}; rename that subfolder, or choose another prefix",
+            path.display()
+        );
     }
     Ok(())
 }
 
-pub(crate) fn sharing_error(root: &Path, other: &Path) -> String {
+/// Returns the mirrored folders that have this process's prefix but another data folder, each with that data folder.
+/// There are none if `data` itself has no mirrored folder, and is not about to get one.
+pub(crate) fn rivals(data: &Path, is_mirror: bool) -> Vec<(PathBuf, PathBuf)> {
+    let outer = data
+        .ancestors()
+        .nth(2)
+        .filter(|it| it.join(FOLDERS).as_path() == data.parent().unwrap_or(data));
+    let main = outer.filter(|it| it.join(LIST).exists()).unwrap_or(data);
+    let mut all = neighbours(&read_list(main), Path::new(""), None);
+    all.retain(|it| it.source.prefix == crate::prefix::get());
+    let with_data = |it: Neighbour| (it.root, it.source.own_data(main).unwrap_or(main.to_owned()));
+    let (own, others): (Vec<_>, _) = all.into_iter().map(with_data).partition(|it| it.1 == data);
+    if is_mirror || !own.is_empty() {
+        others
+    } else {
+        Vec::new()
+    }
+}
+
+pub(crate) fn sharing_error(other: &Path) -> String {
     format!(
-        "{} would get the notes of {}, which has the same relay and prefix; to keep them apart, change --relay or --prefix; for a second copy, pass another --data",
-        root.display(),
+        "this would mix these notes with those of {}, which has the same relay and prefix; to keep them apart, use another relay or prefix; for a second copy, pass another --data",
         other.display()
     )
 }
@@ -320,8 +342,8 @@ fn may_use_main(
 }
 
 /// A lost list is rebuilt as its folders are mirrored again.
-fn read_list(main: &Storage) -> BTreeSet<PathBuf> {
-    let bytes = std::fs::read(main.path().join(LIST)).unwrap_or_default();
+fn read_list(main: &Path) -> BTreeSet<PathBuf> {
+    let bytes = std::fs::read(main.join(LIST)).unwrap_or_default();
     serde_json::from_slice(&bytes).unwrap_or_default()
 }
 

@@ -158,6 +158,9 @@ async fn confirm_source(
     {
         tell(format_args!("{} now syncs with {relay}", root.display()));
     }
+    if options.once && options.relay.is_none() {
+        tell("this folder has no relay, so its notes stay on this computer");
+    }
     if choice.is_separated {
         tell(format_args!(
             "the notes of {0} are kept apart from other notes; pass `--folder {0}` to use them in other commands",

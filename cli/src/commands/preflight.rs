@@ -17,7 +17,7 @@ use crate::folder::paths::{self, to_name};
 use crate::markdown::{has_same_text, Markdown};
 use crate::output::complain;
 use crate::problem::describe;
-use crate::source::{sharing_error, Choice};
+use crate::source::{self, Choice};
 use crate::{mirror, note, prefix};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -44,20 +44,24 @@ pub(super) async fn run(
     url: &str,
     choice: Option<&Choice>,
 ) -> Result<()> {
-    let (previous, imports) = {
+    let (previous, is_new, imports) = {
         let store = storage.transaction()?;
         let stored = store.documents()?;
         let last = store.last_relay().filter(|_| !stored.is_empty());
         // A folder's files are notes too, even if its data folder is new.
-        let previous = last
+        let mut previous = last
             .into_iter()
             .chain(choice.and_then(|it| it.previous.as_deref()));
-        let mut previous = previous.filter(|it| *it != url && !access.new_relay);
-        let previous = previous.next().map(str::to_owned);
+        let previous = previous.find(|it| *it != url).map(str::to_owned);
         let imports = stored.into_iter().filter(|it| is_unsent_import(&store, it));
-        (previous, imports.collect::<Vec<_>>())
+        (
+            previous,
+            store.last_relay() != Some(url),
+            imports.collect::<Vec<_>>(),
+        )
     };
-    let rivals = choice.map_or(&[][..], |it| &it.rivals);
+    let rivals = is_new.then(|| source::rivals(storage.path(), choice.is_some()));
+    let rivals = rivals.unwrap_or_default();
     // Earlier releases let a folder move to an empty relay without a confirmation.
     let allows_empty = choice.is_some_and(|it| it.is_upgrade);
     if previous.is_none() && imports.is_empty() && rivals.is_empty() {
@@ -67,27 +71,32 @@ pub(super) async fn run(
     let repo = Repo::open_with(folder.path(), access.options()?)?;
     let check = async {
         let notebook = download_notebook(&repo, url).await?;
-        if let Some((choice, theirs)) = choice.zip(notebook.as_ref().ok()) {
-            for (root, data) in rivals {
+        if let Ok(theirs) = &notebook {
+            for (root, data) in &rivals {
                 let known = Storage::open(data)?.transaction()?.read(&note::notebook());
                 ensure!(
                     !known.is_ok_and(|it| have_common_note(&it, theirs)),
-                    sharing_error(&choice.folder().root, root)
+                    source::sharing_error(root)
                 );
             }
         }
         if let Some(previous) = previous {
             let ours = storage.transaction()?.read(&note::notebook());
             match &notebook {
+                // The command reports a refusal, such as that of a token without the right to read the notebook.
+                Ok(_) | Err(Absence::Refused(_)) if access.new_relay => {}
                 Ok(theirs) if allows_empty && theirs.version().is_empty() => complain(format_args!(
                     "warning: these notes were last synced with {previous}, and now go to {url}"
                 )),
                 Ok(theirs) if ours.is_ok_and(|ours| have_common_note(&ours, theirs)) => {}
                 Ok(_) => bail!(
-                    "these notes belong to {previous}, and {url} is not known to have them; nothing was sent. To send all of them there, pass --new-relay. To keep that relay's notes apart, pass another --data"
+                    "these notes belong to {previous}, and {url} is not known to have them; nothing was sent. Check --relay and DRIFTWOOD_RELAY, or pass --new-relay to send all of them there"
                 ),
-                Err(reason) => bail!(Unreachable(format!(
-                    "cannot ask {url} whether it has these notes, which belong to {previous}: {reason}; nothing was sent. To send all of them there in any case, pass --new-relay"
+                Err(Absence::Refused(reason)) => bail!(
+                    "{url} does not tell whether it has these notes, which belong to {previous}: {reason}; nothing was sent. Pass --new-relay to send all of them there"
+                ),
+                Err(Absence::Silent(reason)) => bail!(Unreachable(format!(
+                    "cannot reach the relay {url}: {reason}; nothing was sent, and the notes still belong to {previous}"
                 ))),
             }
         }
@@ -102,8 +111,13 @@ pub(super) async fn run(
     result
 }
 
-/// Returns the relay's notebook, or the reason why it is not available.
-async fn download_notebook(repo: &Repo, url: &str) -> Result<Result<Doc, String>> {
+/// Why a relay's notebook is not available.
+enum Absence {
+    Refused(String),
+    Silent(String),
+}
+
+async fn download_notebook(repo: &Repo, url: &str) -> Result<Result<Doc, Absence>> {
     let (mut events, notebook) = (repo.events(), repo.doc(note::notebook()).await?);
     let connected = repo.connect(url).await;
     connected.context("cannot connect to the relay")?;
@@ -117,10 +131,10 @@ async fn download_notebook(repo: &Repo, url: &str) -> Result<Result<Doc, String>
     };
     Ok(tokio::select! {
         result = download(&notebook) => match result {
-            Some(result) => result.map_err(|it| describe(&it)),
-            None => Err("it did not answer".into()),
+            Some(result) => result.map_err(|it| Absence::Refused(describe(&it))),
+            None => Err(Absence::Silent("it did not answer".into())),
         },
-        reason = offline => Err(reason),
+        reason = offline => Err(Absence::Silent(reason)),
     })
 }
 

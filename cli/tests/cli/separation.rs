@@ -40,11 +40,11 @@ fn each_folder_keeps_its_own_notes_and_relay() {
     assert!(refusal(&device, &work, &[]).contains("pass --relay"));
     let alias = Proxy::start(&relays[0]);
     for url in [&home, &alias.url] {
-        assert!(refusal(&device, &work, &["--relay", url]).contains("would get the notes of"));
+        assert!(refusal(&device, &work, &["--relay", url]).contains("would mix these notes"));
     }
     mirror(&device, &work, &["--relay", &team]);
     assert!(refusal(&device, &work, &["--relay", &home, "--new-relay"])
-        .contains("would get the notes of"));
+        .contains("would mix these notes"));
 
     device.run(&["--folder", work.root(), "new", "Todo", "--text", "Rent"]);
     for files in [&private, &work] {
@@ -156,4 +156,29 @@ fn nested_folders_and_prefixes_are_refused() {
         "mirror", &inner, "--once", "--relay", &url, "--prefix", "work/",
     ];
     assert!(device.fails(1, &command).contains("is inside"));
+}
+
+#[test]
+fn other_commands_cannot_mix_two_folders() {
+    let (relay, device) = (Relay::start(), Device::new());
+    let (url, private, work) = (relay.url(), folder_with(DIARY), folder_with(AGENDA));
+    mirror(&device, &private, &[]);
+    mirror(&device, &work, &["--relay", &url]);
+    assert!(device
+        .fails(1, &["sync", "--relay", &url])
+        .contains("would mix these notes"));
+    let elsewhere = Device::new().fails(1, &["--folder", private.root(), "list"]);
+    assert!(elsewhere.contains("mirror it once"), "{elsewhere}");
+}
+
+#[test]
+fn folder_without_its_state_finds_only_its_own_relay_again() {
+    let [home, team] = [(); 2].map(|()| Relay::start());
+    let (device, private) = (Device::new(), folder_with(DIARY));
+    mirror(&device, &private, &["--relay", &home.url()]);
+    fs::remove_dir_all(private.path(".driftwood")).expect("the folder exists");
+    assert!(refusal(&device, &private, &[]).contains("pass --relay"));
+    assert!(refusal(&device, &private, &["--relay", &team.url()]).contains("--new-relay"));
+    mirror(&device, &private, &["--relay", &home.url()]);
+    assert_files(&private, &[DIARY]);
 }
