@@ -37,7 +37,8 @@ const here = (file) => fileURLToPath(new URL(file, import.meta.url));
 /** @param {string} folder */
 const manifestOf = (folder) => JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
 /** @param {string[]} names */
-const selected = (names) => (names.some((it) => options.only.includes(it)) ? names.filter((it) => options.only.includes(it)) : names);
+const selected = (names) =>
+  names.some((it) => options.only.includes(it)) ? names.filter((it) => options.only.includes(it)) : names;
 
 // The system's temporary folder may be in memory.
 mkdirSync(here("../../target/bench"), { recursive: true });
@@ -63,7 +64,10 @@ async function siteOf(name) {
   const wasm = folder && relative(here(`node_modules/.pages/${name}`), join(folder, "dist/core.wasm"));
   const head = wasm ? `<link rel="preload" href="${wasm}" as="fetch" crossorigin>` : "";
   const source = `export * from ${JSON.stringify(here(`apps/${stack}.mjs`))};`;
-  return serveSite(await bundle(name, source, mkdtempSync(join(scratch, "site-")), main, `${head}<body>`, folder), options.quick ? 4 : 11);
+  return serveSite(
+    await bundle(name, source, mkdtempSync(join(scratch, "site-")), main, `${head}<body>`, folder),
+    options.quick ? 4 : 11,
+  );
 }
 
 /** Resolves with `undefined` after the time limit. @template T @param {Promise<T>} work */
@@ -74,14 +78,16 @@ function inTime(work) {
 /** @param {import("./apps/areas.mjs").Area} area @param {Record<string, Awaited<ReturnType<typeof siteOf>>>} sites */
 async function measure(area, sites) {
   // A profile on disk has the HTTP cache, the code cache and the IndexedDB of a real browser.
-  const launch = () => chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), { executablePath: findChromium() });
+  const launch = () =>
+    chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), { executablePath: findChromium() });
   const [profiles, running, results] = [[await launch(), await launch()], new Map(), {}];
   try {
     for (const profile of profiles) profile.setDefaultTimeout(0);
     for (const [name, { url, served }] of Object.entries(sites)) {
       const server = await serverOf(STACKS[name][0]);
       const [writer, reader] = profiles.map((profile) => new Device(profile, url, server));
-      const leaving = (/** @type {Promise<unknown>} */ work) => inTime(work).finally(() => Promise.all([writer.leave(), reader.leave()]));
+      const leaving = (/** @type {Promise<unknown>} */ work) =>
+        inTime(work).finally(() => Promise.all([writer.leave(), reader.leave()]));
       const round = await leaving(area({ writer, reader, served }, workload));
       results[name] = {};
       if (round) running.set(name, () => leaving(round()));

@@ -29,7 +29,9 @@ async function create(device, kind, batches) {
   const page = await device.visit(kind, crypto.randomUUID());
   await settled(page);
   for (const batch of batches) {
-    await page.evaluate(async (json) => void (await (app.shared.edit ?? app.shared.add)(JSON.parse(json))), JSON.stringify(batch));
+    await page.evaluate(async (json) => {
+      await (app.shared.edit ?? app.shared.add)(JSON.parse(json));
+    }, JSON.stringify(batch));
     await settled(page);
   }
   await sleep(SETTLE_MS);
@@ -46,13 +48,19 @@ const drawnMs = (page, count, fields) =>
 async function start({ writer, served }, { scale, patches }) {
   const paragraphs = Array.from({ length: 50 }, (_, index) => [[0, 0, textOf(index)]]);
   const edits = patches.slice(0, 100_000 * scale);
-  const sittings = Array.from({ length: 100 }, (_, index) => edits.slice((index * edits.length) / 100, ((index + 1) * edits.length) / 100));
+  const sittings = Array.from({ length: 100 }, (_, index) =>
+    edits.slice((index * edits.length) / 100, ((index + 1) * edits.length) / 100),
+  );
   const [note, edited] = [await create(writer, "note", paragraphs), await create(writer, "note", sittings)];
   const bytes = served();
   /** @param {string} name @param {import("../typing.mjs").Patch[]} all @param {{ isCold: boolean }} [options] */
   async function visit(name, all, options) {
     const page = await writer.visit("note", name, options);
-    const { shownMs, liveMs, text } = await page.evaluate(() => ({ shownMs: app.shownMs, liveMs: app.liveMs, text: app.shown() }));
+    const { shownMs, liveMs, text } = await page.evaluate(() => ({
+      shownMs: app.shownMs,
+      liveMs: app.liveMs,
+      text: app.shown(),
+    }));
     assert.ok(text === textAfter(all), "the page shows the stored note");
     await settled(page);
     await page.close();
@@ -92,7 +100,9 @@ async function typing({ writer, reader }, { scale }) {
     });
     await there.waitForFunction((text) => app.shown() === text, await here.evaluate(() => app.shown()));
     const [keystrokes, lengths] = [await here.evaluate(() => app.keystrokes), await there.evaluate(() => app.lengths)];
-    const delays = keystrokes.slice(warmUp.length).map((time, index) => lengths.find(([size]) => size > length + index)[1] - time);
+    const delays = keystrokes
+      .slice(warmUp.length)
+      .map((time, index) => lengths.find(([size]) => size > length + index)[1] - time);
     return {
       "A stored keystroke in CodeMirror, main thread (ms)": cpuMs / typed.length,
       "Its delay to another device (ms)": median(delays),
@@ -114,7 +124,10 @@ async function canvas({ writer, reader }, { scale }) {
     const here = await writer.visit("canvas", name);
     const rows = { "Load and draw 5,000 shapes (ms)": await drawnMs(here, shapes.length) };
     await settled(here);
-    for (const [what, count, frames] of [["one shape", 1, 120], ["100 shapes", 100, 40]]) {
+    for (const [what, count, frames] of [
+      ["one shape", 1, 120],
+      ["100 shapes", 100, 40],
+    ]) {
       const ids = shapes.slice(0, count).map(([id]) => id);
       /** @param {number} length */
       async function drag(length) {
@@ -137,7 +150,12 @@ async function canvas({ writer, reader }, { scale }) {
 /** @type {Area} */
 async function records({ writer, reader }, { scale }) {
   const ids = Array.from({ length: 3_000 * scale }, (_, index) => String(index));
-  const fieldsOf = (/** @type {string} */ id) => ({ title: `Issue ${id} of the tracker`, state: "open", assignee: `user-${id % 20}`, priority: id % 5 });
+  const fieldsOf = (/** @type {string} */ id) => ({
+    title: `Issue ${id} of the tracker`,
+    state: "open",
+    assignee: `user-${id % 20}`,
+    priority: id % 5,
+  });
   const name = await create(writer, "records", [ids.map((id) => [id, fieldsOf(id)])]);
   return async () => {
     await reader.forget();
@@ -165,7 +183,12 @@ async function records({ writer, reader }, { scale }) {
     await there.close();
     const [missed, fields] = [ids.filter((id) => id % 3 === 0), { state: crypto.randomUUID() }];
     for (let day = 0; day < 5; day++) {
-      await here.evaluate(async (args) => void (await app.shared.set(...args)), [missed.filter((id) => id % 5 === day), fields]);
+      await here.evaluate(
+        async (args) => {
+          await app.shared.set(...args);
+        },
+        [missed.filter((id) => id % 5 === day), fields],
+      );
       await settled(here);
     }
     await sleep(PAUSE_MS);

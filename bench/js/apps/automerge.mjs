@@ -24,14 +24,17 @@ export async function openNote(name, server) {
       handle.change((doc) => {
         for (const [at, deleted, inserted] of patches) splice(doc, ["body"], at, deleted, inserted);
       }),
-    binding: async () => (await import("@automerge/automerge-codemirror")).automergeSyncPlugin({ handle, path: ["body"] }),
+    binding: async () =>
+      (await import("@automerge/automerge-codemirror")).automergeSyncPlugin({ handle, path: ["body"] }),
   };
 }
 
 /** @param {object} fields @param {(value: unknown) => unknown} convert */
-const mapValues = (fields, convert) => Object.fromEntries(Object.entries(fields).map(([key, value]) => [key, convert(value)]));
+const mapValues = (fields, convert) =>
+  Object.fromEntries(Object.entries(fields).map(([key, value]) => [key, convert(value)]));
 /** A plain string would become a text, which costs far more. @param {object} fields */
-const toStored = (fields) => mapValues(fields, (value) => (typeof value === "string" ? new ImmutableString(value) : value));
+const toStored = (fields) =>
+  mapValues(fields, (value) => (typeof value === "string" ? new ImmutableString(value) : value));
 /** @param {object} fields */
 const toPlain = (fields) => mapValues(fields, (value) => value?.val ?? value);
 

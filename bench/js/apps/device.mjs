@@ -36,7 +36,10 @@ export class Device {
   async forget() {
     await this.leave();
     const session = await this.profile.newCDPSession(this.profile.pages()[0]);
-    await session.send("Storage.clearDataForOrigin", { origin: new URL(this.site).origin, storageTypes: "indexeddb,local_storage" });
+    await session.send("Storage.clearDataForOrigin", {
+      origin: new URL(this.site).origin,
+      storageTypes: "indexeddb,local_storage",
+    });
   }
 }
 

@@ -53,7 +53,8 @@ export async function openRecords(name, relay) {
     const { failed } = await issues.update(
       ids.map((id) => prefix + id),
       (issue) => {
-        for (const [key, value] of Object.entries(fieldsOf(issue.name.slice(prefix.length)))) issue.map("fields").set(key, value);
+        for (const [key, value] of Object.entries(fieldsOf(issue.name.slice(prefix.length))))
+          issue.map("fields").set(key, value);
       },
     );
     if (failed.length > 0) throw failed[0].error;

@@ -62,7 +62,11 @@ async function showEditor({ openNote }, name, server) {
   const listener = EditorView.updateListener.of(({ docChanged, state }) => {
     if (docChanged) lengths.push([state.doc.length, now()]);
   });
-  const view = new EditorView({ parent: document.body, doc: note.read(), extensions: [await note.binding(), listener] });
+  const view = new EditorView({
+    parent: document.body,
+    doc: note.read(),
+    extensions: [await note.binding(), listener],
+  });
   /** @type {number[]} */
   const keystrokes = [];
   addEventListener("keydown", () => keystrokes.push(now()), true);

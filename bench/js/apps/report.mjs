@@ -7,7 +7,8 @@ export function median(values) {
 }
 
 /** @param {number} value */
-const shown = (value) => (value >= 100 ? Math.round(value).toLocaleString("en") : value.toPrecision(value >= 10 ? 3 : 2));
+const shown = (value) =>
+  value >= 100 ? Math.round(value).toLocaleString("en") : value.toPrecision(value >= 10 ? 3 : 2);
 
 /** Divides the values of each round. @param {number[] | undefined} ours @param {number[] | undefined} theirs */
 function ratio(ours = [], theirs = []) {
@@ -34,5 +35,7 @@ export function report(area, results) {
     ]),
   );
   const heads = [ours, ...others, ...others.map((other) => `ratio to ${other}`)];
-  return [`### ${area}\n`, line(["measure", ...heads]), line([":-", ...heads.map(() => "-:")]), ...lines, ""].join("\n");
+  return [`### ${area}\n`, line(["measure", ...heads]), line([":-", ...heads.map(() => "-:")]), ...lines, ""].join(
+    "\n",
+  );
 }

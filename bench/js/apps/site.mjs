@@ -18,7 +18,10 @@ export async function serveSite(folder, quality) {
   const files = new Map();
   const read = (/** @type {string} */ path) => readFileSync(join(folder, path));
   for (const name of readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((it) => extname(it) in TYPES))
-    files.set(`/${name}`, await promisify(brotliCompress)(read(name), { params: { [constants.BROTLI_PARAM_QUALITY]: quality } }));
+    files.set(
+      `/${name}`,
+      await promisify(brotliCompress)(read(name), { params: { [constants.BROTLI_PARAM_QUALITY]: quality } }),
+    );
   const requested = new Set();
   const server = createServer((request, response) => {
     const path = new URL(request.url, "http://localhost").pathname;

@@ -23,8 +23,7 @@ export const engines = {
     const doc = await open(`board-${++documents}`, { storage: "memory" });
     const shapes = doc.map("shapes");
     return {
-      add: (all) =>
-        shapes.assign(Object.fromEntries(all), { depth: 1 }),
+      add: (all) => shapes.assign(Object.fromEntries(all), { depth: 1 }),
       move: (ids, x, y) =>
         doc.transact(() => {
           for (const id of ids) {
