@@ -248,6 +248,20 @@ test("the undo and redo commands treat a slow composition as one step", async ()
   expect([undo(view), text.toString(), undo(view), redo(view), text.toString()]).toEqual([true, "", false, true, "你"]);
 });
 
+test("an undo selects the replaced words again, and the app still gets its own data", async () => {
+  const doc = await open(`text-${count++}`);
+  const [text, popped] = [doc.text("body"), [] as unknown[]];
+  text.insert(0, "Meet on Monday");
+  const steps = doc.undoManager({ onPop: (data) => popped.push(data) });
+  const { view } = closeAfter({ doc, text, view: show(doc, text, { undo: steps }) });
+  steps.attach({ line: "one\ntwo" });
+  view.dispatch({ selection: { anchor: 14, head: 8 } });
+  view.dispatch(view.state.replaceSelection("Friday"));
+  doc.transact(() => text.insert(0, "> "), { undo: false });
+  undo(view);
+  expect([view.state.selection.main.toJSON(), popped]).toEqual([{ anchor: 16, head: 10 }, [{ line: "one\ntwo" }]]);
+});
+
 test("a step that the app holds open outlasts a click in the editor", async () => {
   const doc = await open(`text-${count++}`);
   const [text, steps] = [doc.text("body"), doc.undoManager()];

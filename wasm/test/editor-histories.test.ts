@@ -1,7 +1,7 @@
 // @vitest-environment happy-dom
 /** Seeded random histories in Tiptap and BlockNote. `DRIFTWOOD_FULL_SCALE=1` runs 500 histories and 5,000 single-user commands in each. */
 import type { Node } from "prosemirror-model";
-import { describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 
 import { nodeOf } from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
@@ -69,6 +69,24 @@ const KINDS: [string, Kind][] = [
   ],
 ];
 
+/** An editor stores what has followed a move after a second or two. The seed decides when those have passed. */
+const longTimers: (() => void)[] = [];
+const cleared = new WeakSet<object>();
+const { setTimeout: realTimeout, clearTimeout: realClear } = globalThis;
+beforeEach(() => {
+  vi.stubGlobal("setTimeout", (run: () => void, ms = 0) => {
+    if (ms < 1_000 || ms > 2_000) return realTimeout(run, ms);
+    const timer = realTimeout(() => undefined, ms);
+    longTimers.push(() => cleared.has(timer) || run());
+    return timer;
+  });
+  vi.stubGlobal("clearTimeout", (timer?: NodeJS.Timeout) => {
+    if (timer instanceof Object) cleared.add(timer);
+    realClear(timer);
+  });
+});
+afterEach(() => void vi.unstubAllGlobals());
+
 const withoutIds = (doc: Node): string =>
   JSON.stringify(doc, (name, value: unknown) => (name === "id" ? undefined : value));
 
@@ -78,14 +96,19 @@ async function runHistory(
   seed: number,
 ): Promise<{ problems: string[]; anomalies: Set<Anomaly>; log: string[] }> {
   const source = { random: dice(seed), word: words() };
+  longTimers.length = 0;
   const users = await bound(source.word, 3);
   const [ledger, log] = [new Ledger(users[0]!), [] as string[]];
-  const closing = dice(seed + 0.5e6);
+  const [closing, waiting] = [dice(seed + 0.5e6), dice(seed + 1e6)];
   for (let step = 0; step < STEPS; step += 1) {
     const [who, other] = [source.random(3), source.random(9)];
     await users[who]!.reopen();
     log.push(`${who}: ${ledger.record(users[who]!, () => act(users[who]!, { ...actions, ...HISTORY }, source))}`);
     await Promise.resolve();
+    if (waiting(6) === 0) {
+      log.push("two seconds pass");
+      for (const run of longTimers.splice(0)) run();
+    }
     if (closing(5) === 0) {
       log.push(`${who} closes the editor`);
       users[who]!.close();

@@ -175,7 +175,7 @@ export interface DocText extends Observable<string, TextChange> {
    * The comparison has a fixed budget; a region too scrambled to compare within it is replaced whole.
    *
    * ```js
-   * area.oninput = () => text.update(area.value);
+   * text.update(text.toString().replaceAll("colour", "color"));
    * ```
    */
   update(text: string): Write;

@@ -23,6 +23,10 @@ export class UndoFace implements UndoManager {
   #isTelling = false;
   /** @internal Whether `startGrouping` holds a step open. */
   isGrouping = false;
+  /** The app's data as JSON, and an editor's selection. A step holds both, with a line break between them. */
+  #attached = ["", ""];
+  /** @internal The selection that was attached to the step last undone or redone. */
+  poppedSelection = "";
 
   constructor(
     private readonly session: Session,
@@ -86,15 +90,27 @@ export class UndoFace implements UndoManager {
     [...this.session.aroundUndo.values()].reduce((inner: () => boolean, around) => () => around(inner), take)();
     if (data !== undefined) {
       this.session.settle();
-      this.#onPop?.(data === "" ? undefined : (JSON.parse(data) as Value), type);
+      const [json = "", selection = ""] = data.split("\n");
+      // The engine keeps the data of this step for the next one.
+      [this.#attached, this.poppedSelection] = [[json, selection], selection];
+      this.#onPop?.(json === "" ? undefined : (JSON.parse(json) as Value), type);
     }
     this.#look();
     return data !== undefined;
   }
 
   attach(data: Value): void {
-    const json = checkedJson(data);
-    this.session.demand((raw) => raw.undoAttach(this.#number, json));
+    this.#attach([checkedJson(data), this.#attached[1]!]);
+  }
+
+  /** @internal Like `attach`, without replacing the app's data. */
+  attachSelection(json: string): void {
+    if (json !== this.#attached[1] && this.#open && !this.session.closed) this.#attach([this.#attached[0]!, json]);
+  }
+
+  #attach(parts: string[]): void {
+    this.session.demand((raw) => raw.undoAttach(this.#number, parts.join("\n")));
+    this.#attached = parts;
   }
 
   startGrouping(): void {

@@ -3,7 +3,7 @@ import type { PartialBlock } from "@blocknote/core";
 import { NodeSelection, TextSelection } from "prosemirror-state";
 import { CellSelection, cellAround, findTable, moveTableColumn, moveTableRow } from "prosemirror-tables";
 
-import { press, select, type BlockNoteUser, type TiptapUser, type User } from "./node.js";
+import { press, select, type BlockNoteUser, type TiptapUser, type User } from "./user.js";
 
 export interface Source {
   /** A number below `n`. */
@@ -39,7 +39,7 @@ export const blockNotePage = (word: () => string): PartialBlock[] => [
 ];
 
 /** The positions between words, in document order. */
-function gaps({ view }: User): number[] {
+export function gaps({ view }: User): number[] {
   const found: number[] = [];
   view.state.doc.descendants((node, pos) => {
     if (!node.isTextblock) return;
@@ -140,8 +140,8 @@ export const BLOCKNOTE: Actions<BlockNoteUser> = {
 };
 
 /** Runs a random action at a random place, and describes it. */
-export function act<U extends User>(user: U, actions: Actions<U>, source: Source): string {
-  const [names, places] = [Object.keys(actions), gaps(user)];
+export function act<U extends User>(user: U, actions: Actions<U>, source: Source, places = gaps(user)): string {
+  const names = Object.keys(actions);
   const [name, place] = [names[source.random(names.length)]!, places[source.random(Math.max(1, places.length))]];
   if (place === undefined) return "nothing";
   select(user, place);

@@ -2,7 +2,7 @@
 import type { Node } from "prosemirror-model";
 
 import { WORD } from "./actions.js";
-import type { User } from "./node.js";
+import type { User } from "./user.js";
 
 /** The anomalies of docs/editors/page-model.md that lose, double or bring back a word. */
 export type Anomaly =
@@ -208,5 +208,9 @@ function causeOfReturn(changes: readonly Change[]): Anomaly | undefined {
   )
     return "back with a block that was deleted while it moved";
   if (races(changes, isDeletion, isRewrite)) return "back through a concurrent rewrite";
-  return changes.some(({ kind }) => kind.startsWith("undone")) ? "back through another user's undo" : undefined;
+  // An undone move must not bring back a word whose deletion its author has received.
+  const isBack =
+    changes.some(({ kind }) => kind === "undone deletion") ||
+    races(changes, isDeletion, ({ kind }) => kind === "undone move");
+  return isBack ? "back through another user's undo" : undefined;
 }

@@ -5,25 +5,14 @@ import { TaskItem, TaskList } from "@tiptap/extension-list";
 import { TableKit } from "@tiptap/extension-table";
 import { UniqueID } from "@tiptap/extension-unique-id";
 import { StarterKit } from "@tiptap/starter-kit";
-import { TextSelection } from "prosemirror-state";
 import type { EditorView } from "prosemirror-view";
 import { afterEach } from "vitest";
 
-import { open, type Doc, type DocText } from "driftwood-sync";
+import { open } from "driftwood-sync";
 import { driftwood, isFromText, redo, trackPosition, undo } from "driftwood-sync/prosemirror";
+import type { BlockNoteUser, TiptapUser, User } from "./user.js";
 
-export interface User {
-  readonly doc: Doc;
-  readonly text: DocText;
-  readonly view: EditorView;
-  readonly errors: string[];
-  /** Destroys the editor's view, and with it the binding. The document stays open. */
-  close(): void;
-  /** Creates a view again, unless there is one. */
-  reopen(): Promise<void>;
-}
-export type TiptapUser = User & { readonly editor: Editor };
-export type BlockNoteUser = User & { readonly editor: BlockNoteEditor };
+export * from "./user.js";
 
 let count = 0;
 const closers: (() => unknown)[] = [];
@@ -166,8 +155,6 @@ export function before({ view }: User, words: string): number {
 }
 
 export const after = (user: User, words: string): number => before(user, words) + words.length;
-export const select = ({ view }: User, anchor: number, head = anchor): void =>
-  view.dispatch(view.state.tr.setSelection(TextSelection.create(view.state.doc, anchor, head)));
 export const linesOf = ({
   view: {
     state: { doc },
@@ -176,18 +163,6 @@ export const linesOf = ({
 
 export function type({ view }: User, words: string): void {
   for (const letter of words) view.dispatch(view.state.tr.insertText(letter));
-}
-
-/** Presses a key such as "Shift-Tab" or "Mod-z". Returns whether a key binding handled it. */
-export function press({ view }: User, name: string): boolean {
-  const parts = name.split("-");
-  const event = new KeyboardEvent("keydown", {
-    key: parts.at(-1)!,
-    shiftKey: parts.includes("Shift"),
-    ctrlKey: parts.includes("Mod"),
-    altKey: parts.includes("Alt"),
-  });
-  return view.someProp("handleKeyDown", (handle) => handle(view, event)) ?? false;
 }
 
 /** Moves the block around a position to the end of the page, as dragging it does. */

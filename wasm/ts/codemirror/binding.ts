@@ -173,7 +173,8 @@ class Binding {
   /** Changes no more than what differs, so that carets stay beside their letters. */
   private restore(): void {
     const changes = this.difference();
-    if (!changes.empty || this.waiting) this.dispatch(changes);
+    if (this.isComposedIn(changes)) this.wait(changes);
+    else if (!changes.empty || this.waiting) this.dispatch(changes);
   }
 
   /** The changes that turn the editor's document into the shared text. */

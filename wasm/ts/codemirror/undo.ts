@@ -1,12 +1,12 @@
 /** Undo and redo of a Driftwood text in a CodeMirror editor: one's own changes, and no one else's. */
-import { Facet, Prec } from "@codemirror/state";
+import { EditorSelection, Facet, Prec } from "@codemirror/state";
 import type { Extension } from "@codemirror/state";
 import { EditorView, ViewPlugin, keymap } from "@codemirror/view";
 import type { Command, ViewUpdate } from "@codemirror/view";
 
-import { endStep, extendStep, managerOf, step } from "../editors/undo.js";
+import { attachSelection, endStep, extendStep, managerOf, poppedSelection, step } from "../editors/undo.js";
 import type { Doc, DocText, UndoManager } from "../types.js";
-import { isUndone } from "./binding.js";
+import { isUndone, offsetIn } from "./binding.js";
 
 const history = Facet.define<{ readonly text: DocText; readonly steps: UndoManager }>();
 
@@ -24,7 +24,13 @@ const redoKey: Command = (view) => redo(view) || !view.state.readOnly;
 export function sharedUndo(doc: Doc<any, any>, text: DocText, steps: UndoManager = managerOf(doc, text)): Extension {
   return [
     history.of({ text, steps }),
-    ViewPlugin.define(() => ({ update: (update) => divide(update, steps) })),
+    ViewPlugin.define(() => ({
+      update(update) {
+        const isOwnEdit = update.transactions.some((one) => one.docChanged && isUndone(one));
+        attachSelection(steps, isOwnEdit ? save(update.view, text, update.startState.selection) : undefined);
+        divide(update, steps);
+      },
+    })),
     // Before CodeMirror's own, which `basicSetup` has.
     Prec.high(
       keymap.of([
@@ -46,12 +52,29 @@ export function sharedUndo(doc: Doc<any, any>, text: DocText, steps: UndoManager
   ];
 }
 
-/** Takes one step, and the caret to where it changed something. */
+/** The cursors of each range's anchor and head. */
+type SavedSelection = (readonly [anchor: string, head: string])[];
+
+/** Returns `undefined` for carets, because an undo puts the caret at its change. */
+function save(view: EditorView, text: DocText, { ranges }: EditorSelection): SavedSelection | undefined {
+  if (ranges.every(({ empty }) => empty)) return undefined;
+  return ranges.map(({ anchor, head, to }) => {
+    const cursor = (position: number): string => text.cursor(Math.min(offsetIn(view, position), text.length), position < to ? "right" : "left");
+    return [cursor(anchor), cursor(head)];
+  });
+}
+
+/** Takes one step, and selects what was selected before it. Without such a selection, the caret goes to the change. */
 function go(view: EditorView, direction: "undo" | "redo"): boolean {
   const [own] = view.state.facet(history);
   if (view.state.readOnly || !own?.steps[direction === "undo" ? "canUndo" : "canRedo"]) return false;
-  const caret = step(own.text, () => own.steps[direction]());
-  if (caret !== undefined) view.dispatch({ selection: { anchor: caret }, scrollIntoView: true });
+  const { text, steps } = own;
+  attachSelection(steps, save(view, text, view.state.selection));
+  const caret = step(text, () => steps[direction]());
+  if (caret === undefined) return true;
+  const ranges = (poppedSelection(steps) as SavedSelection | undefined)?.map(([anchor, head]) => EditorSelection.range(text.resolve(anchor), text.resolve(head)));
+  const selection = ranges?.some(({ empty }) => !empty) ? EditorSelection.create(ranges) : { anchor: caret };
+  view.dispatch({ selection, scrollIntoView: true });
   return true;
 }
 

@@ -22,6 +22,17 @@ export function endStep(manager: UndoManager): void {
   if (!(manager as Partial<UndoFace>).isGrouping) manager.stopGrouping();
 }
 
+/** Gives the next step a selection to restore, as plain JSON. The next step may also be the reverse of an undo. */
+export function attachSelection(manager: UndoManager, selection: unknown): void {
+  (manager as Partial<UndoFace>).attachSelection?.(selection === undefined ? "" : JSON.stringify(selection));
+}
+
+/** The selection of the step that was last undone or redone. */
+export function poppedSelection(manager: UndoManager): unknown {
+  const json = (manager as Partial<UndoFace>).poppedSelection;
+  return json ? JSON.parse(json) : undefined;
+}
+
 /** Takes one step; gives the offset where it last changed something, if it did. */
 export function step(text: DocText, take: () => boolean): number | undefined {
   let caret: number | undefined;

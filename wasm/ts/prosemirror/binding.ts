@@ -8,28 +8,33 @@
 import type { Node, ResolvedPos } from "prosemirror-model";
 import { NodeSelection, Plugin, PluginKey, TextSelection } from "prosemirror-state";
 import type { EditorState, PluginView, Selection, Transaction } from "prosemirror-state";
-import type { Mapping, Transform } from "prosemirror-transform";
+import type { Transform } from "prosemirror-transform";
 import type { EditorView } from "prosemirror-view";
 
 import { report } from "../editors/report.js";
 import { DriftwoodError, asDriftwoodError } from "../error.js";
 import type { TextNode } from "../text.js";
 import type { Doc, DocText, Side, Unsubscribe } from "../types.js";
-import { mapBetween } from "./align.js";
+import { changedRange, mapBetween } from "./align.js";
 import { anchorAt, positionOf, wasMoved } from "./anchors.js";
 import type { Anchor } from "./anchors.js";
 import { watchUndos } from "./headless.js";
+import { Footholds } from "./lagging.js";
 import { Page } from "./page.js";
 import { revertInEditor } from "./reverting.js";
 import { rebase, showIn } from "./show.js";
 import { store } from "./store.js";
 import { renewRepeatedIds } from "./unique-ids.js";
+import { settle } from "./write.js";
 
 /** The local transactions that changed the document since the last view update. */
 type Own = readonly Transaction[];
 
 /** How often to check whether a composition has ended. Phones send no reliable event. */
 const POLL_MS = 50;
+
+/** The least time before an editor stores the edits that have followed a move. Each waits up to twice as long, so that usually only one does. */
+const SETTLE_MS = 1_000;
 
 /** How often in one task plugins may edit in response to a displayed change. A plugin that always does would loop forever. */
 const RESPONSES_MAX = 8;
@@ -68,6 +73,12 @@ export function unwritten(view: EditorView): Own {
   return key.getState(view.state)?.filter((transaction) => !written.has(transaction)) ?? [];
 }
 
+/** The editor's page, if it equals a document. */
+export function pageShowing(view: EditorView, doc: Node): Page | undefined {
+  const page = bindings.get(view)?.current();
+  return page?.doc.eq(doc) ? page : undefined;
+}
+
 /** The text offset of an editor position. */
 export function offsetIn(view: EditorView, position: number): number {
   const page = bindings.get(view)?.current();
@@ -101,6 +112,7 @@ export function revertIn(view: EditorView | undefined, revert: () => boolean): b
 
 class Binding implements PluginView {
   private readonly page: Page;
+  private readonly footholds: Footholds;
   private readonly stops: readonly Unsubscribe[];
   private isWriting = false;
   private isShowing = false;
@@ -116,6 +128,7 @@ class Binding implements PluginView {
   private incoming: Node | undefined;
   /** The selection, and the anchors of its start and its end, or the ID of the block that it selects. */
   private tracked: { selection: Selection; readonly ends: readonly (Anchor | undefined)[]; readonly id?: string | undefined } | undefined;
+  private settling: ReturnType<typeof setTimeout> | undefined;
   private responses = 0;
   private timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -127,6 +140,7 @@ class Binding implements PluginView {
   ) {
     bindings.set(view, this);
     this.page = Page.forEditor(view.state.doc, text);
+    this.footholds = new Footholds(this.page);
     this.stops = [
       (text as TextNode).watchPatches((patches) => this.page.invalidate(patches)),
       text.subscribe((_, { origin }) => {
@@ -138,6 +152,7 @@ class Binding implements PluginView {
     if (!this.matches(view.state.doc) || unwritten(view).length > 0) this.showSoon();
     else this.hasRemote = false;
     this.trackSelection();
+    this.settleSoon();
   }
 
   update(view: EditorView, before?: EditorState): void {
@@ -150,6 +165,7 @@ class Binding implements PluginView {
   destroy(): void {
     bindings.delete(this.view);
     clearTimeout(this.timer);
+    clearTimeout(this.settling);
     for (const stop of this.stops) stop();
   }
 
@@ -248,13 +264,30 @@ class Binding implements PluginView {
     if (this.isNew && transaction.getMeta("appendedTransaction")) return;
     const failed = (): void => this.report(new DriftwoodError("EDIT_CONFLICT", "part of an edit was not stored because the content it applied to has changed; repeat the edit"));
     if (!isCurrent && batch.length > 1) return batch.forEach((one) => this.writeBatch([one]));
-    const edits: readonly Transform[] = isCurrent ? batch : [rebase(transaction, page.doc, failed)];
-    if (!edits[0]!.docChanged) return;
+    const edits: readonly Transform[] = isCurrent ? batch : [this.footholds.relocate(transaction) ?? rebase(transaction, page.doc, failed)];
+    if (!edits[0]!.docChanged) return this.footholds.map(transaction.mapping, this.view.composing);
     watchUndos(this.doc, page);
     store(page, edits.at(-1)!.doc, edits.flatMap(({ mapping }) => mapping.maps), (error) => {
       if (!this.isShowing) this.showSoon();
       this.report(error);
     });
+    if (batch.length === 1) this.footholds.afterWrite(transaction, edits[0]!, this.view.composing);
+    else for (const { mapping } of batch) this.footholds.map(mapping, this.view.composing);
+  }
+
+  /** Stores the page as it is displayed, so that readers without this binding agree with the editors. */
+  private settleSoon(): void {
+    if (!this.page.arrangement || this.settling !== undefined) return;
+    const run = (): void => {
+      this.settling = undefined;
+      if ((this.text as TextNode).session.closed || !this.current().arrangement) return;
+      // Offline, the repair would meet that of other editors.
+      if (this.view.composing || !this.mayRepair || this.doc.status.state === "offline") return this.settleSoon();
+      this.writing(() => settle(this.page));
+      this.show(true);
+    };
+    this.settling = setTimeout(run, SETTLE_MS * (1 + crypto.getRandomValues(new Uint8Array(1))[0]! / 256));
+    (this.settling as { unref?: () => void }).unref?.();
   }
 
   private showSoon(): void {
@@ -276,14 +309,16 @@ class Binding implements PluginView {
     const { state } = view;
     const transaction = showIn(state.tr, this.current().doc);
     page.adopt(transaction.doc);
+    this.settleSoon();
     const { hasRemote } = this;
-    if (transaction.docChanged && canWait && view.composing && !keepsElement(state.selection.$head, transaction.doc, transaction.mapping)) {
+    if (transaction.docChanged && canWait && view.composing && !keepsElement(state.selection.$head, transaction)) {
       this.timer = setTimeout(() => this.show(true), POLL_MS);
       return;
     }
     this.hasRemote = false;
     if (!transaction.docChanged) return;
     const ends = this.keepSelection(transaction);
+    this.footholds.map(transaction.mapping, view.composing);
     unasked(transaction.setStoredMarks(state.storedMarks).setMeta(key, true));
     if (hasRemote || this.isReverting) transaction.setMeta(REMOTE_META, { isChangeOrigin: true, isUndoRedoOperation: this.isReverting });
     // No plugin may filter out a change that is already in the text. ProseMirror has no option for that.
@@ -303,7 +338,7 @@ class Binding implements PluginView {
     }
     // The old anchors are kept, so that a caret in deleted text returns to it when the deletion is undone.
     const { selection } = transaction;
-    if (ends?.every((end) => end && !wasMoved(page, end)) && selection.eq(view.state.selection)) this.tracked = { selection, ends };
+    if (ends?.every((end) => end && !wasMoved(page, end)) && selection.eq(view.state.selection)) this.track(selection, ends);
     else this.trackSelection();
   }
 
@@ -311,15 +346,21 @@ class Binding implements PluginView {
   private trackSelection(): void {
     const { selection, doc } = this.view.state;
     this.tracked = undefined;
-    if (!(selection instanceof TextSelection || selection instanceof NodeSelection) || !this.matches(doc)) return;
+    const shift = this.matches(doc) ? 0 : selection instanceof TextSelection ? this.footholds.shiftOf(doc, selection.from, selection.to) : undefined;
+    if (!(selection instanceof TextSelection || selection instanceof NodeSelection) || shift === undefined) return;
     if (selection instanceof NodeSelection) {
       const id = selection.node.isBlock ? this.page.blocks.all.find(({ pos }) => pos === selection.from)?.id : undefined;
       this.tracked = { selection, id, ends: [selection.node.isBlock ? undefined : anchorAt(this.page, selection.from, "right")] };
       return;
     }
-    const anchor = (pos: number): Anchor | undefined => anchorAt(this.page, pos, pos < selection.to ? "right" : "left");
+    const anchor = (pos: number): Anchor | undefined => anchorAt(this.page, pos + shift, pos < selection.to ? "right" : "left");
     const to = anchor(selection.to);
-    this.tracked = { selection, ends: [selection.empty ? to : anchor(selection.from), to] };
+    this.track(selection, [selection.empty ? to : anchor(selection.from), to]);
+  }
+
+  private track(selection: Selection, ends: readonly (Anchor | undefined)[]): void {
+    this.tracked = { selection, ends };
+    this.footholds.setCaret(this.view.state.doc, selection.to, ends[1]);
   }
 
   /** Sets the selection of a transaction that displays the page. Returns the anchors that it used. */
@@ -354,14 +395,15 @@ function keepNodeSelection(transaction: Transaction, page: Page, selected: Node,
   else if (selection instanceof NodeSelection) transaction.setSelection(TextSelection.between(selection.$from, selection.$from));
 }
 
-/** Whether the textblock around a position is drawn by the same DOM element after a change: it is unchanged, and so is its nesting. */
-function keepsElement($old: ResolvedPos, doc: Node, mapping: Mapping): boolean {
-  const $new = doc.resolve(mapping.map($old.pos, -1));
-  if ($new.depth !== $old.depth || !$new.parent.eq($old.parent)) return false;
-  for (let depth = 1; depth < $old.depth; depth += 1) {
-    if (!$new.node(depth).sameMarkup($old.node(depth)) || mapping.map($old.before(depth), 1) !== $new.before(depth)) return false;
-  }
-  return true;
+/**
+ * Whether the textblock around a position surely keeps its DOM element, and that element its place. The change must lie within another
+ * textblock, or apart from its top-level block. ProseMirror may otherwise move the element, or give it to a new block.
+ */
+function keepsElement($old: ResolvedPos, { before, doc }: Transform): boolean {
+  const { fromA, toA, fromB, toB } = changedRange(before, doc);
+  const [$from, $new] = [before.resolve(fromA), doc.resolve(fromB)];
+  if ($from.parent.inlineContent && toA <= $from.end() && toB <= $new.end()) return !$from.sameParent($old);
+  return $old.depth > 0 && (toA < $old.before(1) || fromA > $old.after(1));
 }
 
 /** Whether a plugin made an edit by itself: in response to a click or a remote change, or to assign IDs. */

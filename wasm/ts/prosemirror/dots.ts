@@ -42,6 +42,8 @@ export interface GapMark {
 export const plus = ({ replica, seq }: Dot, count: number): Dot => ({ replica, seq: seq + count });
 export const formatDot = ({ replica, seq }: Dot): string => `${replica}:${seq}`;
 
+const EMPTY_VERSION = Uint8Array.of(0);
+
 const RUN = /^(?:([0-9a-f]{16}):)?([1-9]\d{0,14})\+([1-9]\d{0,14})$/;
 
 /** Parses a list such as `00000000000000ff:7+3,20+1`, where a run without a replica has that of the previous one. A malformed list is empty. */
@@ -169,9 +171,13 @@ export function markThrough(text: DocText, from: number, last: Dot, name: string
 export function restoredBy<T>(text: DocText, undo: () => T): [result: T, restored: { old: DotRun; now: DotRun }[]] {
   const { session } = text as TextNode;
   const version = session.ask((raw) => raw.version());
-  const result = undo();
-  const runs = parseRuns(session.ask((raw) => raw.restoredSince(version)));
-  return [result, runs.flatMap((old, i) => (i % 2 === 0 ? { old, now: runs[i + 1]! } : []))];
+  return [undo(), allRestored(text, version)];
+}
+
+/** The dots that undos have restored since a version, or ever. */
+export function allRestored(text: DocText, since: Uint8Array = EMPTY_VERSION): { old: DotRun; now: DotRun }[] {
+  const runs = parseRuns((text as TextNode).session.ask((raw) => raw.restoredSince(since)));
+  return runs.flatMap((old, i) => (i % 2 === 0 ? { old, now: runs[i + 1]! } : []));
 }
 
 /** The character that a valid text cursor holds on to, unless it is at an end of the text. */

@@ -116,7 +116,15 @@ export class Edits {
     let growth = 0;
     for (const [offset, { pieces, deleted, deletion, gap }, links] of splices) {
       const [only] = pieces;
-      if (pieces.length === 1 && typeof only!.insert === "string" && !only!.attributes[BLOCK] && !only!.copied)
+      const inside = deletion ? 0 : this.offsetInsideMarks(offset + growth, deleted, pieces);
+      if (inside > 0) {
+        let at = offset + growth + inside;
+        for (const { insert, attributes } of pieces) {
+          this.type(at, insert as string, attributes);
+          at += (insert as string).length;
+        }
+        text.delete(offset + growth, inside);
+      } else if (pieces.length === 1 && typeof only!.insert === "string" && !only!.attributes[BLOCK] && !only!.copied)
         this.type(offset + growth, only!.insert, only!.attributes);
       else if (only) text.applyDelta([{ retain: offset + growth }, ...pieces]);
       for (const {
@@ -130,9 +138,25 @@ export class Edits {
       }
       for (const piece of pieces) growth += lengthOf(piece);
       if (deletion) deleteLines(text, offset + growth, deleted, [deletion, gap], this.random);
-      else if (deleted > 0) text.delete(offset + growth, deleted);
+      else if (deleted > inside) text.delete(offset + growth, deleted - inside);
       growth -= deleted;
     }
+  }
+
+  /**
+   * Text that replaces the start of a marked passage goes after its first character, whose length this returns. It then inherits the
+   * marks. If it set them itself, it would keep a mark that another user has just removed.
+   */
+  private offsetInsideMarks(at: number, deleted: number, pieces: readonly Piece[]): number {
+    const { text, schema } = this;
+    const isPlain = ({ insert, attributes, copied }: Piece): boolean =>
+      typeof insert === "string" && !attributes[BLOCK] && !copied;
+    if (deleted === 0 || pieces.length === 0 || !pieces.every(isPlain)) return 0;
+    const wanted = decodeMarks(schema, pieces[0]!.attributes);
+    if (wanted.length === 0) return 0;
+    const [{ insert, attributes = {} }] = text.toDelta(at, at + deleted) as [DeltaInsert];
+    if (typeof insert !== "string" || !Mark.sameSet(decodeMarks(schema, attributes), wanted)) return 0;
+    return String.fromCodePoint(insert.codePointAt(0)!).length;
   }
 
   /** Inserts text that inherits the registers around it, so that an ordinary keystroke writes no mark. */

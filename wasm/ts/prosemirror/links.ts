@@ -15,6 +15,10 @@ const LINK_LENGTH_MAX = 100_000;
 /** How many deleted characters a cursor passes on its way to a live one. Forged links can form a cycle. */
 const HOPS_MAX = 16;
 
+/** The links that this client has written, the latest last. The text drops a link with the last of its characters, but an undo still needs it. */
+export const ownLinks = new WeakMap<DocText, Value[]>();
+const OWN_LINKS_MAX = 2_000;
+
 type Located = Lineage & { readonly dot: Dot };
 
 export interface Link {
@@ -213,4 +217,7 @@ export function writeLink(
     ...[line, rank].filter((field) => field !== undefined),
   ];
   for (const [from, to] of ranges) text.mark(from, to, COPY, value);
+  const written = ownLinks.get(text) ?? [];
+  if (written.push(value) > OWN_LINKS_MAX) written.shift();
+  ownLinks.set(text, written);
 }

@@ -13,6 +13,7 @@ import { COPY, idOf, moveOf } from "./format.js";
 import type { StoredLine } from "./lines.js";
 import { Links, writeLink } from "./links.js";
 import type { Link } from "./links.js";
+import { traceOutdated } from "./outdated.js";
 import type { Page } from "./page.js";
 import { restoreMarks, traceRemovedMarks } from "./removed-marks.js";
 
@@ -21,16 +22,21 @@ type Restored = Atom & { readonly old: DotRun };
 
 const lastDot = (run: DotRun): Dot => plus(run, run.count - 1);
 
-/** Runs an undo or a redo. Returns its result, and a function that writes the links, which must run outside the undo history. */
-export function traceRestored(page: Page, revert: () => boolean): [isDone: boolean, link: () => void] {
+/**
+ * Runs an undo or a redo. Returns its result, and a function that writes the links, which must run outside the undo history.
+ * That function returns the outdated characters.
+ */
+export function traceRestored(page: Page, revert: () => boolean): [isDone: boolean, link: () => Set<string>] {
   const { text, random } = page;
   const before = new Atoms(text, page.storedLines);
   const rememberMarks = traceRemovedMarks(text, page.storedLines);
+  const findOutdated = traceOutdated(text, before);
   const [isDone, runs] = restoredBy(text, revert);
-  const link = (): void => {
+  const link = (): Set<string> => {
     let restored = restoredAtoms(page, runs);
     if (restoreMarks(text, restored)) restored = restoredAtoms(page, runs);
     rememberMarks();
+    const outdated = findOutdated(restored);
     const links = new Links([
       ...before.links.all.map(({ value }) => value),
       ...linksOf([...new Set(restored.map(({ line }) => line))]),
@@ -40,7 +46,7 @@ export function traceRestored(page: Page, revert: () => boolean): [isDone: boole
     const hasLine = restored.some(
       ({ isTerminator, line }) => isTerminator && (line.length === 1 || restored.length > 1),
     );
-    if (!hasLine && !restored.some(({ old }) => before.winners.find(links.originalOf(old)).length > 0)) return;
+    if (!hasLine && !restored.some(({ old }) => before.winners.find(links.originalOf(old)).length > 0)) return outdated;
     for (const atoms of groups(restored, (a, b) => a.line === b.line)) linkLine(text, atoms, links, before);
     for (const atoms of groups(restored, (a, b) => a.at + a.length === b.at)) {
       const [first, last] = [atoms[0]!, atoms.at(-1)!];
@@ -49,6 +55,7 @@ export function traceRestored(page: Page, revert: () => boolean): [isDone: boole
       const at = Math.max(first.at, Math.min(end, lineageOf(text, first.old)?.offset ?? end));
       coverTombstones(text, [at, end], lastDot(last.old), [...own], random);
     }
+    return outdated;
   };
   return [isDone, link];
 }

@@ -1,6 +1,7 @@
 /** Completes an undo or a redo in a page, so that concurrent edits follow the lines that it restores. */
 import type { TextNode } from "../text.js";
 import type { Doc, DocText } from "../types.js";
+import { deleteOutdated } from "./outdated.js";
 import type { Page } from "./page.js";
 import { traceRestored } from "./restored.js";
 import { keepSurvivors, traceLines } from "./survivors.js";
@@ -20,8 +21,9 @@ function complete(doc: Doc, current: () => Page, revert: () => boolean): boolean
       const former = traceLines(current(), () => {
         const [isDone, link] = traceRestored(current(), revert);
         if (!isChanged) return isDone;
-        doc.transact(link, { undo: false });
+        const outdated = doc.transact(link, { undo: false });
         tidy(current());
+        doc.transact(() => deleteOutdated(current(), outdated), { undo: false });
         return isDone;
       });
       if (isChanged) doc.transact(() => keepSurvivors(current(), former), { undo: false });

@@ -5,9 +5,11 @@ import { Plugin, PluginKey, TextSelection } from "prosemirror-state";
 import type { Command, EditorState } from "prosemirror-state";
 import type { EditorView } from "prosemirror-view";
 
-import { endStep, extendStep, managerOf, step } from "../editors/undo.js";
+import { attachSelection, endStep, extendStep, managerOf, poppedSelection, step } from "../editors/undo.js";
 import type { Doc, DocText, UndoManager } from "../types.js";
-import { positionIn, revertIn, unwritten } from "./binding.js";
+import { pageShowing, positionIn, revertIn, unwritten } from "./binding.js";
+import { restoreSelection, saveSelection } from "./saved-selection.js";
+import type { SavedSelection } from "./saved-selection.js";
 
 interface Steps {
   readonly text: DocText;
@@ -45,7 +47,9 @@ export function sharedUndo(doc: Doc<any, any>, text: DocText, manager: UndoManag
       return {
         update(view, before) {
           const { state } = view;
-          const current: unknown = unwritten(view)[0]?.getMeta("composition");
+          const [edit] = unwritten(view);
+          attachSelection(manager, edit && selectionOf(view, before));
+          const current: unknown = edit?.getMeta("composition");
           if (current !== undefined && current === composition) extendStep(manager);
           composition = current ?? composition;
           // Moving the caret ends the undo step.
@@ -68,12 +72,23 @@ export function sharedUndo(doc: Doc<any, any>, text: DocText, manager: UndoManag
   });
 }
 
-/** Takes one step, and the caret to where it changed something. */
-function go({ text }: Steps, take: () => boolean, state: EditorState, view: EditorView | undefined): void {
+function selectionOf(view: EditorView, { doc, selection }: EditorState): SavedSelection | undefined {
+  const page = selection.empty ? undefined : pageShowing(view, doc);
+  return page && saveSelection(page, selection);
+}
+
+/** Takes one step, and selects what was selected before it. Without such a selection, the caret goes to the change. */
+function go({ text, manager }: Steps, take: () => boolean, state: EditorState, view: EditorView | undefined): void {
   // In a command of Tiptap this is the transaction that it dispatches afterwards, though it was meant for the document of before.
   state.tr.setMeta("preventDispatch", true);
   const before = view?.state;
-  const caret = step(text, () => revertIn(view, take));
+  attachSelection(manager, view && selectionOf(view, view.state));
+  let isTaken = false;
+  const caret = step(text, () => (isTaken = revertIn(view, take)));
+  const saved = isTaken ? (poppedSelection(manager) as SavedSelection | undefined) : undefined;
+  const page = saved && view && pageShowing(view, view.state.doc);
+  const selection = page && restoreSelection(page, view.state.doc, saved);
+  if (selection) return view.dispatch(view.state.tr.setSelection(selection).scrollIntoView());
   if (caret === undefined || !view || !before) return;
   const $caret = view.state.doc.resolve(positionIn(view, caret));
   const previous = caret < text.length && isAfterChangedBlocks($caret, before) ? TextSelection.findFrom($caret.doc.resolve($caret.before()), -1, true) : undefined;

@@ -54,6 +54,15 @@ export function write(page: Page, doc: Node, hunks: readonly Hunk[], newId = ran
   }
 }
 
+/** Stores the page as it is displayed, outside undo. */
+export function settle(page: Page): void {
+  const shown = page.doc;
+  tidy(page);
+  if (page.doc === shown) return;
+  (page.text as TextNode).session.transact(() => repair(page, shown, randomId), false);
+  if (page.doc.eq(shown)) page.adopt(shown);
+}
+
 /**
  * After a merge, the reader may display lines otherwise than they are stored, and an edit nearby can change how it does. Such lines are then
  * stored as `doc` has them: first around the difference, and if that is not enough, in the whole page. Returns whether that has succeeded.

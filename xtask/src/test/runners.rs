@@ -38,7 +38,8 @@ const LOAD_TESTS: [&str; 5] = [
 ];
 
 /// The package's longest test files. Together they take more than half of its tests' time.
-const LONG_PACKAGE_TESTS: [&str; 10] = [
+const LONG_PACKAGE_TESTS: [&str; 11] = [
+    "compositions",
     "editor-commands",
     "editor-histories",
     "intent",

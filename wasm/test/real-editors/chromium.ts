@@ -1,0 +1,61 @@
+/** Runs a bundled page in Chromium for each test of a suite. */
+import { existsSync, readFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { delimiter, join } from "node:path";
+import { chromium, type Browser, type Page } from "playwright-core";
+import { build } from "rolldown";
+import { afterAll, afterEach, beforeAll, beforeEach, expect } from "vitest";
+
+const onPath = (name: string): string[] =>
+  (process.env["PATH"] ?? "").split(delimiter).map((folder) => join(folder, name));
+const executablePath =
+  process.env["CHROMIUM_PATH"] ??
+  ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"].flatMap(onPath).find(existsSync);
+
+export const lacksChromium = !executablePath && !process.env["CI"];
+
+/** `entry` is a module in this folder. A test fails if its page reports an error. */
+export function withPage(entry: string, use: (page: Page) => unknown): void {
+  const files = new Map<string | undefined, [type: string, body: string | Uint8Array]>();
+  const server = createServer(({ url }, response) => {
+    const [type, body] = files.get(url) ?? [
+      "text/html",
+      '<meta charset="utf-8"><script type="module" src="/app.js"></script>',
+    ];
+    response.writeHead(200, { "content-type": type }).end(body);
+  });
+  const errors: Error[] = [];
+  let browser: Browser;
+  let page: Page;
+
+  beforeAll(async () => {
+    if (!executablePath) throw new Error("Chromium was not found");
+    const { output } = await build({
+      input: { app: join(import.meta.dirname, entry) },
+      platform: "browser",
+      write: false,
+    });
+    for (const chunk of output)
+      if (chunk.type === "chunk") files.set(`/${chunk.fileName}`, ["text/javascript", chunk.code]);
+    files.set("/core.wasm", ["application/wasm", readFileSync(join(import.meta.dirname, "../../dist/core.wasm"))]);
+    await new Promise<void>((listening) => server.listen(0, "127.0.0.1", listening));
+    browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+  }, 120_000);
+  afterAll(async () => {
+    await browser?.close();
+    server.close();
+  });
+  beforeEach(async () => {
+    page = await browser.newPage();
+    page.setDefaultTimeout(120_000);
+    page.on("pageerror", (error) => errors.push(error));
+    await page.goto(`http://127.0.0.1:${(server.address() as AddressInfo).port}/`);
+    await page.waitForFunction(() => "app" in globalThis);
+    use(page);
+  });
+  afterEach(async () => {
+    await page.close();
+    expect(errors.splice(0)).toEqual([]);
+  });
+}

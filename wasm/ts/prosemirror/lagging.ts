@@ -1,0 +1,127 @@
+/**
+ * Finds the place of an edit that is made while the editor lags behind the page, as it does during an IME composition.
+ *
+ * A comparison of the two documents cannot tell where a block has moved, or which of two equal cells is which. Anchors can.
+ */
+import type { Node } from "prosemirror-model";
+import { ReplaceStep, Transform } from "prosemirror-transform";
+import type { Mappable } from "prosemirror-transform";
+
+import { anchorAt, positionOf } from "./anchors.js";
+import type { Anchor } from "./anchors.js";
+import type { Page } from "./page.js";
+
+/** A character of the editor's document, with the anchors of its two edges. */
+interface Composed {
+  readonly from: number;
+  readonly to: number;
+  readonly edges: readonly [Anchor, Anchor];
+}
+
+export class Footholds {
+  /** A position in the editor's document, with its anchor in the page. */
+  private caret: { readonly doc: Node; readonly position: number; readonly anchor: Anchor } | undefined;
+  /** What the current composition has typed, in order. Others may have typed between these characters, or deleted some. */
+  private composed: Composed[] = [];
+
+  constructor(private readonly page: Page) {}
+
+  setCaret(doc: Node, position: number, anchor: Anchor | undefined): void {
+    this.caret = anchor && { doc, position, anchor };
+  }
+
+  /** Follows a change of the editor's document. */
+  map(mapping: Mappable, isComposing: boolean): void {
+    const mapped = this.composed.map(({ from, to, edges }) => ({
+      from: mapping.map(from, 1),
+      to: mapping.map(to, -1),
+      edges,
+    }));
+    this.composed = isComposing
+      ? mapped.filter(
+          ({ from, to }, i) =>
+            to - from === widthOf(this.composed[i]!) && !mapping.mapResult(this.composed[i]!.from, 1).deletedAfter,
+        )
+      : [];
+  }
+
+  /** Follows an edit that was stored in the form of `stored`. */
+  afterWrite(edit: Transform, stored: Transform, isComposing: boolean): void {
+    this.map(edit.mapping, isComposing);
+    if (edit === stored && !isComposing) return;
+    const { page } = this;
+    const [[start, end], [, storedEnd]] = [lastChange(edit), lastChange(stored)];
+    const isInline = edit.doc.resolve(end).parent.inlineContent && page.doc.content.size === stored.doc.content.size;
+    this.setCaret(edit.doc, end, isInline ? anchorAt(page, storedEnd, "left") : undefined);
+    const typed = edit.doc.textBetween(start, end);
+    if (!isInline || !isComposing || typed.length !== end - start) return;
+    let from = start;
+    for (const character of typed) {
+      const [to, shift] = [from + character.length, storedEnd - end];
+      const [left, right] = [anchorAt(page, from + shift, "right"), anchorAt(page, to + shift, "left")];
+      if (left && right) this.composed.push({ from, to, edges: [left, right] });
+      from = to;
+    }
+    this.composed.sort((a, b) => a.from - b.from);
+  }
+
+  /** How far a range has moved in the page. Returns `undefined` unless it is in the caret's block, and the text up to the caret is unchanged. */
+  shiftOf(doc: Node, from: number, to: number): number | undefined {
+    if (this.caret?.doc !== doc) return undefined;
+    const { page, caret } = this;
+    const [start, end] = [Math.min(from, caret.position), Math.max(to, caret.position)];
+    const [$old, $now] = [doc.resolve(caret.position), page.doc.resolve(positionOf(page, caret.anchor))];
+    const shift = $now.pos - $old.pos;
+    if (start < $old.start() || end > $old.end() || !$now.parent.inlineContent) return undefined;
+    if (start + shift < $now.start() || end + shift > $now.end()) return undefined;
+    const textOf = (node: Node, by: number): string => node.textBetween(start + by, end + by, "", "\ufffc");
+    return textOf(doc, 0) === textOf(page.doc, shift) ? shift : undefined;
+  }
+
+  /** Applies an edit of inline content at the caret to the page's document. Returns `undefined` for any other edit. */
+  relocate({ steps, before }: Transform): Transform | undefined {
+    const [step] = steps;
+    if (steps.length !== 1 || !(step instanceof ReplaceStep) || step.slice.openStart + step.slice.openEnd > 0)
+      return undefined;
+    const ranges = this.rangesOf(before, step.from, step.to);
+    const relocated = new Transform(this.page.doc);
+    const [first, ...others] = ranges ?? [];
+    if (!first) return undefined;
+    for (const [from, to] of others.reverse()) relocated.delete(from, to);
+    return relocated.maybeStep(new ReplaceStep(...first, step.slice)).failed ? undefined : relocated;
+  }
+
+  /** Where the content of a range is in the page, in order. */
+  private rangesOf(doc: Node, from: number, to: number): [from: number, to: number][] | undefined {
+    const { page } = this;
+    const replaced = this.composed.filter((it) => from <= it.from && it.to <= to);
+    if (from === to || replaced.reduce((sum, it) => sum + widthOf(it), 0) < to - from) {
+      const shift = this.shiftOf(doc, from, to);
+      return shift === undefined ? undefined : [[from + shift, to + shift]];
+    }
+    const places = replaced.map((it) => ({
+      it,
+      start: positionOf(page, it.edges[0]),
+      end: positionOf(page, it.edges[1]),
+    }));
+    const alive = places.filter(
+      ({ it, start, end }) =>
+        end - start === widthOf(it) && page.doc.textBetween(start, end) === doc.textBetween(it.from, it.to),
+    );
+    const ranges: [number, number][] = [];
+    for (const { start, end } of alive.sort((a, b) => a.start - b.start)) {
+      if (ranges.at(-1)?.[1] === start) ranges.at(-1)![1] = end;
+      else ranges.push([start, end]);
+    }
+    return ranges.length > 0 ? ranges : [[places[0]!.start, places[0]!.start]];
+  }
+}
+
+const widthOf = ({ from, to }: Composed): number => to - from;
+
+/** The range that the last step of an edit has inserted. */
+function lastChange({ mapping }: Transform): [from: number, to: number] {
+  let range: [number, number] = [0, 0];
+  mapping.maps.at(-1)?.forEach((_from, _to, from, to) => (range = [from, to]));
+  return range;
+}
