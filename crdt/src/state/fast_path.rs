@@ -212,7 +212,15 @@ impl DocState {
         if replaced.iter().filter(|it| it.is_some()).count() != removals.len() {
             return None;
         }
-        let (before, mut keys) = (self.get(id).body.live_len(), Touched::default());
+        // The general path removes first. If only these values keep the map in its parent, it also reports a change of the parent.
+        let container = self.get(id);
+        let is_linked = |it: &PathSegment| {
+            matches!(it.key, Key::Name(_)) && self.containers.is_linked(container.parent, it)
+        };
+        if container.live == removals.len() && !container.segment.as_ref().is_some_and(is_linked) {
+            return None;
+        }
+        let (before, mut keys) = (container.body.live_len(), Touched::default());
         for (MapItem { key, sibling }, old) in values.iter().zip(replaced) {
             let one = |start| DotRun { start, len: 1 };
             let (old, new) = (old.map(one), OpContent::Value(key.as_str(), sibling));
