@@ -109,6 +109,24 @@ describe.skipIf(lacksChromium)("in Chromium (install it, or set CHROMIUM_PATH)",
     expect(await sync()).toBe("a\nb 😁");
   });
 
+  test("a textarea keeps its text when its form is reset, or a script sets its value", async () => {
+    await page.evaluate(() => app.startPlain("textarea", "one"));
+    await page.evaluate(() => document.forms[0]!.reset());
+    await shows("one");
+    await page.evaluate(() => void (document.querySelector("textarea")!.value = ""));
+    await page.keyboard.type("x");
+    expect(await sync()).toBe("xone");
+  });
+
+  test("a textarea shows the app's own change during a composition", async () => {
+    await page.evaluate(() => app.startPlain("textarea", ""));
+    await compose("the");
+    await page.evaluate(() => void app.plain.own.update(""));
+    await shows("");
+    await commit("next");
+    expect(await sync()).toBe("next");
+  });
+
   test("a textarea stores a repeated letter where it was typed", async () => {
     await page.evaluate(() => app.startPlain("textarea", "aa"));
     await page.evaluate(() => (app.plain.select(0), void app.plain.other.insert(1, "-")));

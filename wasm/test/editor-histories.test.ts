@@ -69,13 +69,13 @@ const KINDS: [string, Kind][] = [
   ],
 ];
 
-/** An editor stores what has followed a move after a second or two. The seed decides when those have passed. */
+/** An editor stores what has followed a move after a delay. The seed decides when that has passed. */
 const longTimers: (() => void)[] = [];
 const cleared = new WeakSet<object>();
 const { setTimeout: realTimeout, clearTimeout: realClear } = globalThis;
 beforeEach(() => {
   vi.stubGlobal("setTimeout", (run: () => void, ms = 0) => {
-    if (ms < 1_000 || ms > 2_000) return realTimeout(run, ms);
+    if (run.name !== "settlePage") return realTimeout(run, ms);
     const timer = realTimeout(() => undefined, ms);
     longTimers.push(() => cleared.has(timer) || run());
     return timer;
@@ -106,7 +106,7 @@ async function runHistory(
     log.push(`${who}: ${ledger.record(users[who]!, () => act(users[who]!, { ...actions, ...HISTORY }, source))}`);
     await Promise.resolve();
     if (waiting(6) === 0) {
-      log.push("two seconds pass");
+      log.push("some seconds pass");
       for (const run of longTimers.splice(0)) run();
     }
     if (closing(5) === 0) {

@@ -143,7 +143,8 @@ test("typing that has followed a move is soon stored in its block", async () => 
   type(ben, "only ");
   await sync(ada, ben);
   const expected = "Water\nFeed\nPay only 10 euros\n";
-  // Both editors do it here, because they sync only afterwards.
+  // The author does it first. Without a sync, the other editor then does it too, and the spare copy must go.
+  await vi.waitFor(() => expect(ben.text.toString()).toBe(expected), 30_000);
   await vi.waitFor(() => expect([ada, ben].map(({ text }) => text.toString())).toEqual([expected, expected]), 30_000);
   await sync(ada, ben);
   await vi.waitFor(() => expect(ada.text.toString()).toBe(expected), 30_000);

@@ -10,7 +10,7 @@ import type { DocText, TextPatch, Unsubscribe } from "./types.js";
 /**
  * Shows a text in a `<textarea>` or a text `<input>`, and stores what the user types. Returns a function that ends the binding.
  *
- * Other changes keep the selection in place, and wait while the user composes with an input method. The text keeps its line ends.
+ * Remote changes keep the selection in place, and wait while the user composes with an input method. The text keeps its line ends.
  *
  * ```js
  * const unbind = bindTextarea(document.querySelector("textarea"), doc.text("body"));
@@ -26,20 +26,21 @@ export function bindTextarea(field: HTMLTextAreaElement | HTMLInputElement, text
   /** The text that the field displays. It lags behind the shared one during a composition. */
   let shown = text.toString();
   let [isComposing, isWriting, isLagging] = [false, false, false];
-  let timer: ReturnType<typeof setTimeout> | undefined;
   field.value = display(shown);
 
-  function show(patches?: readonly TextPatch[]): void {
+  /** After a change by this app, such as an undo, the caret follows the new text. */
+  function show(patches?: readonly TextPatch[], isLocal = false): void {
     const now = text.toString();
     const changes = patches && !isLagging ? patches : patchesBetween(shown, now);
     const [start, end] = [storedOffset(shown, field.selectionStart!), storedOffset(shown, field.selectionEnd!)];
     const { selectionDirection, scrollTop, scrollLeft } = field;
     [shown, isLagging] = [now, false];
     if (field.value === display(now)) return;
-    field.value = display(now);
+    // This ends a composition, not always with an event.
+    [field.value, isComposing] = [display(now), false];
     // A range does not grow over what others type beside it.
-    const to = mapOffset(end, changes, false);
-    const from = Math.min(to, mapOffset(start, changes, start < end));
+    const to = mapOffset(end, changes, isLocal && start === end);
+    const from = Math.min(to, mapOffset(start, changes, isLocal || start < end));
     field.setSelectionRange(
       display(now.slice(0, from)).length,
       display(now.slice(0, to)).length,
@@ -69,22 +70,25 @@ export function bindTextarea(field: HTMLTextAreaElement | HTMLInputElement, text
 
   const listening = new AbortController();
   const on = (type: string, listener: () => void): void => field.addEventListener(type, listener, listening);
+  const showSoon = (): void => void setTimeout(() => isComposing || listening.signal.aborted || show());
   const endComposition = (): void => {
     isComposing = false;
     // Some browsers send the last input only now, and Korean starts its next syllable in the same task.
-    timer = setTimeout(() => isComposing || !isLagging || show());
+    if (isLagging) showSoon();
   };
+  // A form's reset, or a script, sets the value without an event. The next key would store that value.
+  on("beforeinput", () => field.value === display(shown) || show());
+  field.ownerDocument.addEventListener("reset", showSoon, listening);
   on("input", write);
   on("compositionstart", () => (isComposing = true));
   on("compositionend", endComposition);
   on("blur", endComposition);
-  const stop = text.subscribe((_, { patches }) => {
-    if (isComposing || isWriting || isLagging) isLagging = true;
-    else show(patches);
+  const stop = text.subscribe((_, { origin, patches }) => {
+    if (isWriting || (origin === "remote" && (isComposing || isLagging))) isLagging = true;
+    else show(patches, origin === "local");
   });
   return () => {
     listening.abort();
-    clearTimeout(timer);
     stop();
   };
 }

@@ -128,6 +128,7 @@ async function plainText(kind: Kind, content: string) {
   other.text("body").insert(0, content);
   await sync(own, other);
   const common = {
+    own: own.text("body"),
     other: other.text("body"),
     sync: async (): Promise<string> => (await sync(own, other), other.text("body").toString()),
   };
@@ -142,7 +143,7 @@ async function plainText(kind: Kind, content: string) {
       selected: (): string => view.state.sliceDoc(view.state.selection.main.from, view.state.selection.main.to),
     };
   }
-  const field = document.body.appendChild(document.createElement(kind));
+  const field = document.body.appendChild(document.createElement("form")).appendChild(document.createElement(kind));
   bindTextarea(field, own.text("body"));
   field.focus();
   return {

@@ -24,6 +24,7 @@ import { Page } from "./page.js";
 import { revertInEditor } from "./reverting.js";
 import { rebase, showIn } from "./show.js";
 import { store } from "./store.js";
+import { settlingDelay } from "./tidy.js";
 import { renewRepeatedIds } from "./unique-ids.js";
 import { settle } from "./write.js";
 
@@ -33,8 +34,8 @@ type Own = readonly Transaction[];
 /** How often to check whether a composition has ended. Phones send no reliable event. */
 const POLL_MS = 50;
 
-/** The least time before an editor stores the edits that have followed a move. Each waits up to twice as long, so that usually only one does. */
-const SETTLE_MS = 1_000;
+/** How often an editor that may not store the displayed page checks that again. */
+const RETRY_MS = 1_000;
 
 /** How often in one task plugins may edit in response to a displayed change. A plugin that always does would loop forever. */
 const RESPONSES_MAX = 8;
@@ -128,7 +129,7 @@ class Binding implements PluginView {
   private incoming: Node | undefined;
   /** The selection, and the anchors of its start and its end, or the ID of the block that it selects. */
   private tracked: { selection: Selection; readonly ends: readonly (Anchor | undefined)[]; readonly id?: string | undefined } | undefined;
-  private settling: ReturnType<typeof setTimeout> | undefined;
+  private settling: { readonly delay: number; readonly timer: ReturnType<typeof setTimeout> } | undefined;
   private responses = 0;
   private timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -165,7 +166,7 @@ class Binding implements PluginView {
   destroy(): void {
     bindings.delete(this.view);
     clearTimeout(this.timer);
-    clearTimeout(this.settling);
+    clearTimeout(this.settling?.timer);
     for (const stop of this.stops) stop();
   }
 
@@ -277,17 +278,26 @@ class Binding implements PluginView {
 
   /** Stores the page as it is displayed, so that readers without this binding agree with the editors. */
   private settleSoon(): void {
-    if (!this.page.arrangement || this.settling !== undefined) return;
-    const run = (): void => {
+    if (!this.page.arrangement) {
+      clearTimeout(this.settling?.timer);
+      return (this.settling = undefined);
+    }
+    const delay = settlingDelay(this.page.arrangement, this.text, this.doc.replica);
+    if (delay >= (this.settling?.delay ?? Infinity)) return;
+    const settlePage = (): void => {
       this.settling = undefined;
       if ((this.text as TextNode).session.closed || !this.current().arrangement) return;
       // Offline, the repair would meet that of other editors.
-      if (this.view.composing || !this.mayRepair || this.doc.status.state === "offline") return this.settleSoon();
+      if (this.view.composing || !this.mayRepair || this.doc.status.state === "offline") return wait(RETRY_MS);
       this.writing(() => settle(this.page));
       this.show(true);
     };
-    this.settling = setTimeout(run, SETTLE_MS * (1 + crypto.getRandomValues(new Uint8Array(1))[0]! / 256));
-    (this.settling as { unref?: () => void }).unref?.();
+    const wait = (ms: number): void => {
+      clearTimeout(this.settling?.timer);
+      this.settling = { delay: ms, timer: setTimeout(settlePage, ms) };
+      (this.settling.timer as { unref?: () => void }).unref?.();
+    };
+    wait(delay);
   }
 
   private showSoon(): void {

@@ -3,6 +3,7 @@
  *
  * A comparison of the two documents cannot tell where a block has moved, or which of two equal cells is which. Anchors can.
  */
+import { Fragment, Mark, Slice } from "prosemirror-model";
 import type { Node } from "prosemirror-model";
 import { ReplaceStep, Transform } from "prosemirror-transform";
 import type { Mappable } from "prosemirror-transform";
@@ -87,8 +88,9 @@ export class Footholds {
     const relocated = new Transform(this.page.doc);
     const [first, ...others] = ranges ?? [];
     if (!first) return undefined;
+    const slice = withMarksAt(step.slice, marksAt(before, step.from, step.to), marksAt(relocated.doc, ...first));
     for (const [from, to] of others.reverse()) relocated.delete(from, to);
-    return relocated.maybeStep(new ReplaceStep(...first, step.slice)).failed ? undefined : relocated;
+    return relocated.maybeStep(new ReplaceStep(...first, slice)).failed ? undefined : relocated;
   }
 
   /** Where the content of a range is in the page, in order. */
@@ -115,6 +117,16 @@ export class Footholds {
     }
     return ranges.length > 0 ? ranges : [[places[0]!.start, places[0]!.start]];
   }
+}
+
+const marksAt = (doc: Node, from: number, to: number): readonly Mark[] =>
+  from < to ? doc.nodeAt(from)!.marks : doc.resolve(from).marks();
+
+/** Text that has taken the `seen` marks of its place gets the `current` ones, which others may have changed. */
+function withMarksAt(slice: Slice, seen: readonly Mark[], current: readonly Mark[]): Slice {
+  const { firstChild, childCount } = slice.content;
+  const hasInherited = childCount === 1 && firstChild!.isText && Mark.sameSet(firstChild!.marks, seen);
+  return hasInherited ? new Slice(Fragment.from(firstChild!.mark(current)), 0, 0) : slice;
 }
 
 const widthOf = ({ from, to }: Composed): number => to - from;

@@ -1,7 +1,8 @@
 /** Stores a page as it is displayed, before an edit. The text that it moves is linked, so replicas that tidy at once do not double it. */
 import type { TextNode } from "../text.js";
-import type { Attributes } from "../types.js";
+import type { Attributes, DocText } from "../types.js";
 import type { Arrangement, Part } from "./arrangement.js";
+import { runsIn } from "./dots.js";
 import { Edits } from "./edits.js";
 import {
   BLOCK,
@@ -33,6 +34,18 @@ export function tidy(page: Page): void {
     }
   }, false);
   if (page.doc.eq(doc)) page.adopt(doc);
+}
+
+/**
+ * How many milliseconds an open editor waits before it tidies. If two do that at once, the text holds both copies until one tidies again.
+ * So the author of the text goes first, the others follow much later and in an order of their own, and a spare copy goes at once.
+ */
+export function settlingDelay({ shown, hidden }: Arrangement, text: DocText, replica: string): number {
+  const copied = shown.find(({ rewrite }) => rewrite);
+  if (!copied && hidden.length > 0) return 0;
+  const isAuthor =
+    copied?.rewrite === "copy" && runsIn(text, copied.at, copied.at + copied.length)[0]?.replica === replica;
+  return isAuthor ? 500 : 3_000 + (Number.parseInt(replica.slice(-3), 16) || 0);
 }
 
 function store({ schema, text, random }: Page, { shown, hidden, gaps, clock }: Arrangement): void {
