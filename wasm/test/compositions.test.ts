@@ -127,6 +127,21 @@ describe.skipIf(lacksChromium)("in Chromium (install it, or set CHROMIUM_PATH)",
     expect(await sync()).toBe("next");
   });
 
+  test("a drag in a textarea spares what a colleague types in the dragged words", async () => {
+    await page.evaluate(() => app.startPlain("textarea", "one two three"));
+    await page.evaluate(() => app.plain.select(0, 8));
+    await page.dispatchEvent("textarea", "dragstart");
+    await page.evaluate(() => void app.plain.other.insert(4, "new "));
+    await sync();
+    // A drop makes these two inputs.
+    await page.keyboard.press("Delete");
+    await page.keyboard.press("End");
+    await commit("one two ");
+    await page.dispatchEvent("textarea", "dragend");
+    await shows("new threeone two ");
+    expect(await sync()).toBe("new threeone two ");
+  });
+
   test("a textarea stores a repeated letter where it was typed", async () => {
     await page.evaluate(() => app.startPlain("textarea", "aa"));
     await page.evaluate(() => (app.plain.select(0), void app.plain.other.insert(1, "-")));

@@ -20,14 +20,18 @@ import { blockNote, blockNotes, closeAll, sync, tiptap, tiptaps, uniqueIds, type
 import { seedRandomness } from "./seeded.js";
 
 const RUNS = Number(process.env["EDITOR_RUNS"] ?? (process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 500 : 15));
-/** The share of histories that may show each anomaly. */
-const CEILINGS: Record<Anomaly, number> = {
-  "deleted with its row or column": 0.06,
-  "missing from a restored row or column": 0.004,
-  "doubled by an undone deletion": 0.004,
-  "back through another user's undo": 0.05,
-  "back with a block that was deleted while it moved": 0.14,
-  "back through a concurrent rewrite": 0.01,
+/** How many of the first 15 histories, and of the first 500, show each documented anomaly. No history may show another. */
+const CEILINGS: Record<string, Partial<Record<Anomaly, [of15: number, of500: number]>>> = {
+  Tiptap: {
+    "deleted with its row or column": [1, 20],
+    "back through another user's undo": [1, 8],
+    "back with a block that was deleted while it moved": [1, 28],
+  },
+  BlockNote: {
+    "deleted with its row or column": [0, 22],
+    "back through another user's undo": [0, 15],
+    "back with a block that was deleted while it moved": [2, 56],
+  },
 };
 const FIRST_SEED = Number(process.env["EDITOR_SEED"] ?? 1);
 const STEPS = 30;
@@ -186,7 +190,9 @@ describe.each(KINDS)("%s", (name, kind) => {
       console.info(`${name}: the seeds with a documented anomaly, of ${RUNS}: ${JSON.stringify(seeds)}`);
       expect(failures.join("\n\n")).toBe("");
       for (const [anomaly, found] of Object.entries(seeds))
-        expect(found.length, anomaly).toBeLessThanOrEqual(Math.ceil(CEILINGS[anomaly as Anomaly] * RUNS));
+        expect(found.length, anomaly).toBeLessThanOrEqual(
+          CEILINGS[name]![anomaly as Anomaly]?.[FIRST_SEED + RUNS > 16 ? 1 : 0] ?? 0,
+        );
     },
     30_000 * RUNS,
   );

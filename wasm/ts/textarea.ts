@@ -23,9 +23,13 @@ export function bindTextarea(field: HTMLTextAreaElement | HTMLInputElement, text
       'expected a <textarea>, or an <input> whose type has a caret, such as "text"',
     );
   const display = (stored: string): string => stored.replace(/\r\n?|\n/g, field.type === "textarea" ? "\n" : " ");
-  /** The text that the field displays. It lags behind the shared one during a composition. */
+  /** The text that the field displays. It lags behind the shared one during a composition or a drag. */
   let shown = text.toString();
-  let [isComposing, isWriting, isLagging] = [false, false, false];
+  let [isComposing, isDragging, isWriting, isLagging] = [false, false, false, false];
+  /** The selection before the current input. */
+  let selected: [number, number] = [0, 0];
+  /** A drag deletes the selection as it is at the drop, but inserts it as it was at the start. */
+  const isWaiting = (): boolean => isComposing || isDragging;
   field.value = display(shown);
 
   /** After a change by this app, such as an undo, the caret follows the new text. */
@@ -54,37 +58,52 @@ export function bindTextarea(field: HTMLTextAreaElement | HTMLInputElement, text
     if (edit.deleted === 0 && edit.inserted === "") return;
     const [from, to] = [storedOffset(shown, edit.at), storedOffset(shown, edit.at + edit.deleted)];
     const inserted = edit.inserted.replaceAll("\n", /\r?\n/.exec(shown)?.[0] ?? "\n");
-    const unseen = patchesBetween(shown, text.toString());
+    const [seen, unseen] = [shown, patchesBetween(shown, text.toString())];
     shown = shown.slice(0, from) + inserted + shown.slice(to);
     isWriting = true;
     try {
       const [first, ...others] = remainderOf(from, to, unseen);
       for (const [start, end] of others.reverse()) text.delete(start, end - start);
       text.replace(first![0], first![1] - first![0], inserted);
+    } catch (error) {
+      if (!isWaiting()) {
+        shown = seen;
+        field.value = display(seen);
+        field.setSelectionRange(...selected);
+      }
+      throw error;
     } finally {
-      // A schema may have refused the edit, or a subscriber may have answered it.
+      // A subscriber may have answered the edit.
       [isWriting, isLagging] = [false, true];
-      if (!isComposing) show();
+      if (!isWaiting()) show();
     }
   }
 
   const listening = new AbortController();
   const on = (type: string, listener: () => void): void => field.addEventListener(type, listener, listening);
-  const showSoon = (): void => void setTimeout(() => isComposing || listening.signal.aborted || show());
+  const showSoon = (): void => void setTimeout(() => isWaiting() || listening.signal.aborted || show());
   const endComposition = (): void => {
     isComposing = false;
     // Some browsers send the last input only now, and Korean starts its next syllable in the same task.
     if (isLagging) showSoon();
   };
-  // A form's reset, or a script, sets the value without an event. The next key would store that value.
-  on("beforeinput", () => field.value === display(shown) || show());
+  on("beforeinput", () => {
+    // A form's reset, or a script, sets the value without an event. This input would store that value.
+    if (field.value !== display(shown)) show();
+    selected = [field.selectionStart!, field.selectionEnd!];
+  });
+  on("dragstart", () => (isDragging = true));
+  on("dragend", () => {
+    isDragging = false;
+    showSoon();
+  });
   field.ownerDocument.addEventListener("reset", showSoon, listening);
   on("input", write);
   on("compositionstart", () => (isComposing = true));
   on("compositionend", endComposition);
   on("blur", endComposition);
   const stop = text.subscribe((_, { origin, patches }) => {
-    if (isWriting || (origin === "remote" && (isComposing || isLagging))) isLagging = true;
+    if (isWriting || (origin === "remote" && (isWaiting() || isLagging))) isLagging = true;
     else show(patches, origin === "local");
   });
   return () => {
