@@ -9,7 +9,7 @@ declare const app: Harness;
 
 describe.skipIf(lacksChromium)("in Chromium (install it, or set CHROMIUM_PATH)", { timeout: 120_000 }, () => {
   let page: Page;
-  withPage("app.ts", (opened) => (page = opened));
+  const errors = withPage("app.ts", (opened) => (page = opened));
 
   const sync = (): Promise<string> => page.evaluate(() => app.sync());
   const texts = (selector: string): Promise<string[]> => page.locator(`#editor-0 ${selector}`).allTextContents();

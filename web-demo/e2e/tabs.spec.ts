@@ -88,9 +88,9 @@ test.describe("two tabs of one browser", () => {
     await one.expectText("theirs");
     await one.editor.press("Control+z");
     await one.expectText(/^(first lasttheirs|theirsfirst last)$/);
-    // The caret is where something came back.
+    // What came back is selected again.
     await one.page.keyboard.type("!");
-    await one.expectText(/first last!/);
+    await one.expectText(/^(!theirs|theirs!)$/);
     await expect.poll(() => two.text()).toBe(await one.text());
   });
 

@@ -15,8 +15,8 @@ const executablePath =
 
 export const lacksChromium = !executablePath && !process.env["CI"];
 
-/** `entry` is a module in this folder. A test fails if its page reports an error. */
-export function withPage(entry: string, use: (page: Page) => unknown): void {
+/** `entry` is a module in this folder. Returns the errors that the page reports. A test fails if it leaves one there. */
+export function withPage(entry: string, use: (page: Page) => unknown): Error[] {
   const files = new Map<string | undefined, [type: string, body: string | Uint8Array]>();
   const server = createServer(({ url }, response) => {
     const [type, body] = files.get(url) ?? [
@@ -58,4 +58,5 @@ export function withPage(entry: string, use: (page: Page) => unknown): void {
     await page.close();
     expect(errors.splice(0)).toEqual([]);
   });
+  return errors;
 }
