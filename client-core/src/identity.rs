@@ -13,6 +13,7 @@
 //! A document may salt the pool's IDs, so that an app can merge one document into another.
 
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
+use driftwood_sync::family;
 
 /// See [`Trust::WithManyIds`]. Each ID adds up to 16 bytes to the version vector.
 const MANY_IDS: usize = 128;
@@ -153,7 +154,13 @@ impl Identity {
         let lease = opening.lease.filter(|&lease| {
             is_complete && !opening.is_damaged && missing.get(salted(lease, opening.salt)) == 0
         });
-        let current = lease.map_or_else(fresh, |lease| salted(lease, opening.salt));
+        let salt = |lease| salted(lease, opening.salt);
+        let earlier = previous.private.filter(|_| opening.is_volatile);
+        let current = match (lease, earlier.or(opening.lease.map(salt))) {
+            (Some(lease), _) => salt(lease),
+            (None, Some(relative)) => family::member(relative, fresh()),
+            (None, None) => fresh(),
+        };
         let is_trusted = match opening.trust {
             Trust::Always => true,
             Trust::WithManyIds => opening.version.len() > MANY_IDS,
@@ -288,7 +295,7 @@ impl Identity {
         let Some(last) = last_change(self.current, version).filter(|_| self.is_private) else {
             return self.resumable.take();
         };
-        self.switch(fresh(), true);
+        self.switch(family::member(self.current, fresh()), true);
         Some(last)
     }
 
@@ -310,7 +317,8 @@ impl Identity {
 
     /// Switches to a private ID.
     pub fn use_private(&mut self, fresh: Fresh<'_>) {
-        let private = self.spare.take().unwrap_or_else(fresh);
+        let new = || family::member(self.current, fresh());
+        let private = self.spare.take().unwrap_or_else(new);
         self.switch(private, true);
     }
 
@@ -409,6 +417,17 @@ mod tests {
         });
         assert_eq!(identity.used(), [LEASE]);
         assert!(!identity.is_private());
+    }
+
+    #[test]
+    fn a_private_id_stays_in_the_family_of_the_leased_one() {
+        let stored = version(&[]);
+        let salted = Opening {
+            salt: 0xabcd_e000_0000_0000,
+            ..opening(&stored)
+        };
+        let identity = edited(&salted, &PreviousIds::default(), ReplicaId::new(u64::MAX));
+        assert_eq!(identity.current().get(), 0xabcd_efff_ffff_ffff);
     }
 
     #[test]

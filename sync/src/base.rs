@@ -8,6 +8,7 @@ pub mod deletion;
 pub mod encryption;
 pub(crate) mod error;
 pub mod expiry;
+pub mod family;
 pub(crate) mod hash;
 pub(crate) mod ids;
 pub(crate) mod limits;

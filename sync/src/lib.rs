@@ -106,6 +106,7 @@ pub use base::deletion;
 pub use base::encryption;
 pub use base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 pub use base::expiry;
+pub use base::family;
 pub use base::ids::{Channel, DocumentName, LinkId, NameError, NodeId, PeerId, NAME_BYTES_MAX};
 pub use base::limits::{Limits, Rate, RateLimit};
 pub use base::memory::{client_decoded_limit, counted_bytes, Growth, MemoryLimits};

@@ -524,7 +524,7 @@ describe("blame", () => {
     ]);
   });
 
-  test("names the uploader of an offline edit whose document was closed, but cannot verify a replica ID that no connection declares", async () => {
+  test("verifies the author of an offline edit whose document was closed", async () => {
     const { name, ada, commit, past } = await relay.team();
     await commit(ada, () => ada.text("body").insert(0, "online"));
     const device = { relay: relay.url, token: tokenOf("cy"), namespace: "laptop" };
@@ -537,7 +537,7 @@ describe("blame", () => {
     await expect.poll(() => ada.text("body").toString(), { timeout: 60_000 }).toBe("online offline");
     expect(words(ada.text("body"), await past.blame(ada.text("body")))).toEqual([
       ["online", "ada", true],
-      [" offline", "cy", false],
+      [" offline", "cy", true],
     ]);
   });
 

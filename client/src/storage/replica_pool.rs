@@ -14,6 +14,7 @@ use std::time::UNIX_EPOCH;
 
 use driftwood_crdt::ReplicaId;
 use driftwood_store::sync_folder;
+use driftwood_sync::family;
 use fs4::fs_std::FileExt as _;
 
 use crate::error::{Error, Result};
@@ -111,7 +112,8 @@ pub(super) fn is_any_leased(folder: &Path) -> io::Result<bool> {
 }
 
 fn make(folder: &Path) -> io::Result<Lease> {
-    let replica = ReplicaId::new(driftwood_net::random());
+    let new = ReplicaId::new(driftwood_net::random());
+    let replica = relative(folder)?.map_or(new, |it| family::member(it, new));
     let path = folder.join(replica.to_string());
     let mut file = OpenOptions::new()
         .write(true)
@@ -129,6 +131,13 @@ fn make(folder: &Path) -> io::Result<Lease> {
         path,
         file,
     })
+}
+
+/// Returns the lowest ID of the pool. A retired one counts, because its changes may still be unsent.
+fn relative(folder: &Path) -> io::Result<Option<ReplicaId>> {
+    let names = fs::read_dir(folder)?.filter_map(|it| it.ok()?.file_name().into_string().ok());
+    let ids = names.filter_map(|it| u64::from_str_radix(it.split('.').next()?, 16).ok());
+    Ok(ids.min().map(ReplicaId::new))
 }
 
 /// Distinguishes a file from its copies by inode, creation time and boot ID.

@@ -22,10 +22,10 @@ pub(crate) enum Basis {
     Nobody,
     /// The user is the likely author, but the changes may have come from somebody else.
     Unsure,
-    /// The user uploaded the changes under a replica ID that has no owner. They may be the work of a closed tab, or another user's
+    /// The user uploaded the changes under a replica ID that has no owner. They may be an import, or another user's
     /// work that a relay has lost. They are verified only once the user has declared that ID.
     Uploaded,
-    /// The user owns the replica ID, or made the changes over HTTP.
+    /// The user owns the replica ID, has declared one of its [family](crate::family), or made the changes over HTTP.
     Declared,
 }
 
@@ -87,7 +87,7 @@ pub struct Authorship {
     pub last: u64,
     /// The user.
     pub user: Arc<str>,
-    /// Whether the changes were uploaded with this user's token, the user has declared their replica ID, and no relay disagrees.
+    /// Whether the changes were uploaded with this user's token, the user's device has made them, and no relay disagrees.
     pub verified: bool,
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::base::credit::{Basis, Credit};
+use crate::base::family;
 use crate::base::hash::siphash;
 use crate::base::ids::{DocumentKey, LinkId};
 use crate::relay::recovery::RECOVERY_PERIOD;
@@ -47,13 +48,16 @@ pub(crate) fn assign(
     // After a rollback of the store, an upload under a replica ID without an owner may be another user's lost work.
     let is_refilling = document.lost || rollback.is_some_and(|it| cx.now < it + RECOVERY_PERIOD);
 
+    let declared = origin.and_then(|link| document.peers.get(&link)?.own);
+    let is_own = |id| origin.is_none() || declared.is_some_and(|it| family::are_related(it, id));
+
     let (mut credits, nobody) = (Vec::new(), Arc::<str>::default());
     for (replica, _) in to.difference(&document.version) {
         let (basis, user) = match (uploader, document.authors.get(&replica)) {
             (None, _) => (Basis::Nobody, &nobody),
             (Some(user), Some(owner)) if owner != user => (Basis::Unsure, owner),
             (Some(user), Some(_)) => (Basis::Declared, user),
-            (Some(user), None) if origin.is_none() => (Basis::Declared, user),
+            (Some(user), None) if is_own(replica) => (Basis::Declared, user),
             (Some(user), None) if is_refilling => (Basis::Unsure, user),
             (Some(user), None) => (Basis::Uploaded, user),
         };

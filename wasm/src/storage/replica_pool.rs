@@ -5,6 +5,7 @@
 //! and return to the pool when their tab closes, so the pool grows with the peak number of tabs.
 
 use driftwood_crdt::ReplicaId;
+use driftwood_sync::family;
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::prelude::*;
 
@@ -123,7 +124,7 @@ async fn lease_pooled(
     if let Some(place) = wanted.and_then(|wanted| pool.iter().position(|&id| id == wanted)) {
         pool.swap(0, place);
     }
-    for replica in pool {
+    for &replica in &pool {
         match database.try_lock(&lock_name(replica)).await {
             LockResult::Held(lock) => {
                 // Check the pool again: the ID may have been retired between reading the pool and taking the lock.
@@ -140,11 +141,15 @@ async fn lease_pooled(
             LockResult::Unsupported => return Ok(None),
         }
     }
-    mint(database).await
+    let new = random_id();
+    mint(
+        database,
+        pool.first().map_or(new, |&it| family::member(it, new)),
+    )
+    .await
 }
 
-async fn mint(database: &Database) -> Result<Option<Lease>, Failure> {
-    let replica = random_id();
+async fn mint(database: &Database, replica: ReplicaId) -> Result<Option<Lease>, Failure> {
     let LockResult::Held(lock) = database.try_lock(&lock_name(replica)).await else {
         return Ok(None);
     };

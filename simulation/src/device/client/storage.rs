@@ -298,7 +298,9 @@ impl io::Storage for Client {
 
     async fn lease(&self, wanted: Option<ReplicaId>) -> Lease<Rc<()>> {
         let (pool, mut host) = (self.pool(), self.host());
-        let (fresh, now) = (host.rng.replica(), host.now);
+        let (new, now) = (host.rng.replica(), host.now);
+        let relative = host.disk.pool.iter().find(|it| it.0 == pool);
+        let fresh = relative.map_or(new, |it| driftwood_sync::family::member(it.1, new));
         let is_readable = pool.is_some() || !host.disk.is_broken(now);
         let is_writable = host.disk.fault(now).is_none();
         let all = host.disk.pool.iter_mut();
