@@ -1,11 +1,10 @@
 //! Exports metrics and traces over OTLP/HTTP with protobuf.
 //!
-//! A small writer encodes the few messages needed, and tests decode them with the official schema. While the
-//! collector is down, spans beyond the buffer are dropped and the relay is otherwise unaffected.
+//! It does not use the exporter of the OpenTelemetry SDK, which accepts only the SDK's own instruments and so cannot share a snapshot with
+//! `/metrics`. While the collector is down, spans beyond the buffer are dropped and the relay is otherwise unaffected.
 
 mod collector;
-mod metrics;
-mod protobuf;
+mod messages;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +13,14 @@ use driftwood_net::clock::unix_nanos;
 use driftwood_net::random;
 use driftwood_sync::{Backoff, RelayId};
 use futures_util::future::BoxFuture;
+use opentelemetry_proto::tonic::resource::v1::Resource;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, sleep_until, timeout, Instant};
 
 pub(crate) use self::collector::Collector;
-use self::protobuf::Message;
 use super::metrics::{Metrics, Report};
-use super::traces::{Operation, Span, Traces, Value};
+use super::traces::{Span, Traces};
 
 /// Fetches the event loop's gauges.
 pub(crate) type ReportSource = Box<dyn Fn() -> BoxFuture<'static, Option<Report>> + Send + Sync>;
@@ -34,12 +33,6 @@ const BATCH_MAX: usize = 512;
 
 /// The timeout of the final export.
 const LAST_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// OTLP's span kinds, and its status code for an error.
-const INTERNAL: u64 = 1;
-const SERVER: u64 = 2;
-const CLIENT: u64 = 3;
-const FAILED: u64 = 2;
 
 /// An invalid OTLP setting.
 #[derive(Debug, thiserror::Error)]
@@ -84,7 +77,7 @@ impl Running {
 /// Exports metrics and spans for as long as the relay runs.
 pub(crate) struct Exporter {
     collector: Collector,
-    resource: Message,
+    resource: Resource,
     metrics: Arc<Metrics>,
     traces: Traces,
     report: ReportSource,
@@ -110,13 +103,9 @@ impl Exporter {
             ("service.instance.id".into(), relay.to_string()),
         ]);
         said.extend(collector.resource.clone());
-        let said = said.into_iter();
-        let resource = said.fold(Message::new(), |resource, (key, value)| {
-            resource.message(1, &attribute(&key, &Value::Text(value)))
-        });
         Self {
             collector,
-            resource,
+            resource: messages::resource(said),
             traces: metrics.traces().clone(),
             metrics,
             report,
@@ -188,8 +177,8 @@ impl Exporter {
         let Some(destination) = &self.collector.metrics else {
             return Ok(());
         };
-        let metrics = metrics::encode(&self.metrics.snapshot(report), self.begun..unix_nanos());
-        let message = self.wrap(&metrics);
+        let (snapshot, period) = (self.metrics.snapshot(report), self.begun..unix_nanos());
+        let message = messages::metrics(&self.resource, &snapshot, &period);
         destination.post(message).await
     }
 
@@ -205,8 +194,7 @@ impl Exporter {
             if self.sending.is_empty() {
                 return Ok(());
             }
-            let spans: Vec<Message> = self.sending.iter().map(span).collect();
-            let message = self.wrap(&spans);
+            let message = messages::spans(&self.resource, &self.sending);
             let taken = destination.post(message).await;
             if !matches!(
                 taken,
@@ -241,58 +229,6 @@ impl Exporter {
                 self.due = Instant::now() + backoff.next_delay().max(wait);
             }
         }
-    }
-
-    /// Wraps metrics or spans in an export request with one resource and one scope. The protobuf field numbers are the
-    /// same for both.
-    fn wrap(&self, items: &[Message]) -> Message {
-        let scope = Message::new().text(1, env!("CARGO_PKG_NAME"));
-        let scoped = Message::new().message(1, &scope);
-        let scoped = items.iter().fold(scoped, |all, item| all.message(2, item));
-        let all = Message::new()
-            .message(1, &self.resource)
-            .message(2, &scoped);
-        Message::new().message(1, &all)
-    }
-}
-
-/// Encodes an OTLP `KeyValue`.
-fn attribute(key: &str, value: &Value) -> Message {
-    let value = match value {
-        Value::Text(text) => Message::new().text(1, text),
-        Value::Bool(is) => Message::new().varint(2, u64::from(*is)),
-        Value::Number(number) => Message::new().varint(3, *number),
-    };
-    Message::new().text(1, key).message(2, &value)
-}
-
-/// Encodes an OTLP `Span`.
-fn span(span: &Span) -> Message {
-    let kind = match span.what {
-        Operation::Connection | Operation::Request => SERVER,
-        Operation::Gossip | Operation::Survey | Operation::Webhook => CLIENT,
-        Operation::Login | Operation::Commit | Operation::Fsync | Operation::Load => INTERNAL,
-    };
-    let message = Message::new()
-        .bytes(1, &span.id.trace.to_be_bytes())
-        .bytes(2, &span.id.span.to_be_bytes());
-    let message = match span.parent {
-        Some(parent) => message.bytes(4, &parent.to_be_bytes()),
-        None => message,
-    };
-    let message = message
-        .text(5, span.what.name())
-        .varint(6, kind)
-        .fixed(7, span.start)
-        .fixed(8, span.end);
-    let said = span.attributes.iter();
-    let message = said.fold(message, |message, (key, value)| {
-        message.message(9, &attribute(key, value))
-    });
-    if span.failed {
-        message.message(15, &Message::new().varint(3, FAILED))
-    } else {
-        message
     }
 }
 

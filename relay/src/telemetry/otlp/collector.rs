@@ -8,7 +8,6 @@ use percent_encoding::percent_decode_str;
 use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
 use reqwest::Method;
 
-use super::protobuf::Message;
 use super::{ExportError, OtlpError};
 use crate::settings::Options;
 use crate::util::http_client::{Endpoint, FetchError, Outbound};
@@ -63,7 +62,7 @@ impl Collector {
     pub(crate) async fn reach(&self) -> Result<(), String> {
         for destination in [&self.metrics, &self.traces].into_iter().flatten() {
             destination
-                .post(Message::new())
+                .post(Vec::new())
                 .await
                 .map_err(|refusal| refusal.reason)?;
         }
@@ -126,8 +125,7 @@ impl Destination {
         }))
     }
 
-    pub(super) async fn post(&self, message: Message) -> Result<(), ExportError> {
-        let body = message.into_bytes();
+    pub(super) async fn post(&self, body: Vec<u8>) -> Result<(), ExportError> {
         let mut request = self
             .endpoint
             .request()
