@@ -58,9 +58,23 @@ await describe("expiry on doubtful evidence", { concurrency: 3 }, () => {
     const [, id] = await inspects(main, /next run[^]*expiry waits for the changes of relay (\w{16})/);
     await until("the warning", () => relay.log().includes(`expiry waits for the changes of relay ${id}`));
     assert.equal(await body(relay), "Milk");
+    const doctor = await run(["doctor", ...main, "--expire", "notes/:deleted=6m"]);
+    assert.match(doctor.output, new RegExp(`WRONG +relay ${id} used to connect[^]*freed after 6 minutes`));
     assert.match((await run(["expiry", "forget", "../typo", ...main])).output, /does not know a relay/);
     assert.ok((await run(["expiry", "forget", id, ...main])).ok);
     await expired(relay, "notes/old");
+  });
+
+  void it("inspect shows the deadlines under the rules of the latest start", async (t) => {
+    const main = ["--data", scratch()];
+    const first = await startRelay(t, main);
+    await (await deleteNote(t, first)).notes.close();
+    await first.stop();
+    for (const period of ["30d", "90d", "20d"]) {
+      const relay = await startRelay(t, [...main, "--expire", `notes/:deleted=${period}`]);
+      await inspects(main, new RegExp(` ${period} +deleted document notes/old`));
+      await relay.stop();
+    }
   });
 
   void it("a relay waits for a peer whose link is silent but still open", async (t) => {

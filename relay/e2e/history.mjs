@@ -80,7 +80,7 @@ export async function creditsEveryKindOfWrite(t, first, second) {
   await append(ada, "a");
   await shows(bob, "a");
   await append(bob, "bb");
-  // No connection has declared this replica ID, as for a tab that was closed while offline. The relay cannot tell whose work it is.
+  // This replica ID is of another device, so the relay cannot tell whose work it is.
   const closed = await open(NAME, { namespace: randomUUID(), storage: "memory" });
   closed.import(bob.export());
   closed.text("body").insert(3, "ccc");

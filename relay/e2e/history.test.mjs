@@ -237,11 +237,33 @@ await describe("version history", { concurrency: 3 }, () => {
     await relay.write(NAME, 1);
     await routes(relay).name("Kept");
     await relay.stop();
-    for (const flags of [[], ["--history", "other/"]])
+    for (const flags of [[], ["--history", "other/"]]) {
       await assert.rejects(startRelay(t, ["--data", data, ...flags]), /notes\/plan.*--history-drop/);
+      assert.match((await run(["doctor", "--data", data, ...flags])).output, /WRONG +the relay will not start/);
+    }
     assert.equal(histories(data).length, 1);
     await startRelay(t, ["--data", data, "--history-drop"]);
     assert.equal(histories(data).length, 0);
+  });
+
+  void it("takes a note out of the trash when its present version is restored", async (t) => {
+    const relay = await startRelay(t, HISTORY);
+    await relay.write(NAME, 1);
+    const [{ id }, { notes, lists }] = [await routes(relay).name("Final"), await device(t, relay)];
+    await lists(NAME);
+    for (let round = 0; round < 2; round++) {
+      await notes.delete(NAME);
+      await notes.synced();
+      assert.equal((await routes(relay).restore(id)).changed, true);
+      await lists(NAME);
+    }
+    assert.equal((await routes(relay).restore(id)).changed, false);
+  });
+
+  void it("answers 413 to a client that is still sending a large body", async (t) => {
+    const [relay, large] = [await startRelay(t, HISTORY), "x".repeat(20 << 20)];
+    assert.equal((await relay.write(NAME, large)).status, 413);
+    assert.equal((await routes(relay).call("PUT", "/versions/now/name", {}, { label: large })).status, 413);
   });
 
   void it("reports a damaged history, and keeps syncing its document", async (t) => {

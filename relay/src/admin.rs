@@ -52,6 +52,8 @@ pub(crate) enum Request {
         prefixes: Vec<String>,
         bytes_max: u64,
     },
+    /// List the IDs of the relays that are linked to the running one, as a JSON array.
+    LinkedRelays,
     /// Purge (permanently delete) a document or lift its purge, and wait up to `wait` seconds for other relays to confirm.
     Purge {
         document: String,
@@ -104,7 +106,7 @@ pub(crate) fn execute(
             let findings = health::examine((store, builds, shelf), &prefixes, bytes_max)?;
             Ok(serde_json::to_writer(out, &findings).map(|()| true)?)
         }
-        Request::Purge { .. } => unreachable!("the caller handles purges"),
+        Request::LinkedRelays | Request::Purge { .. } => unreachable!("the caller handles it"),
     }
 }
 

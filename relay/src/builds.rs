@@ -5,6 +5,7 @@
 //! never fit is refused. Every function here blocks.
 
 pub(crate) mod first_download;
+pub(crate) mod kept;
 mod lanes;
 mod measure;
 pub(crate) mod sealed_log;
@@ -20,6 +21,7 @@ use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::DocumentName;
 
 use self::first_download::FirstDownloads;
+use self::kept::Kept;
 use self::lanes::Lanes;
 pub(crate) use self::lanes::Reservation;
 use self::measure::{measure, DecodedSize};
@@ -59,6 +61,7 @@ pub(crate) struct Builds {
     /// Serializes checkpoints and trial merges, because both write the same crash-detection record for a document (see
     /// `set_aside`).
     maintenance: Mutex<()>,
+    pub(crate) kept: Kept,
     pub(crate) set_aside: SetAside,
     pub(crate) first_downloads: FirstDownloads,
     pub(crate) stopped_histories: StoppedHistories,
@@ -129,6 +132,7 @@ impl Builds {
             budget: memory / 16 * 9,
             decoded_max,
             maintenance: Mutex::default(),
+            kept: Kept::new(memory),
             set_aside,
             first_downloads: FirstDownloads::default(),
             stopped_histories: StoppedHistories::default(),
@@ -161,7 +165,11 @@ impl Builds {
 
     /// Reserves `bytes`, capped at the budget, and waits until they are free. The caller must hold no other reservation.
     pub(crate) fn reserve(&self, bytes: u64) -> Reservation {
-        self.lanes.reserve(bytes.min(self.budget))
+        let reservation = self.lanes.reserve(bytes.min(self.budget));
+        if bytes > self.memory / 4 {
+            self.kept.clear();
+        }
+        reservation
     }
 
     /// Reserves the worst-case memory for merging `log`. Returns `None` instead of waiting if that much is not free.

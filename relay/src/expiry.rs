@@ -31,13 +31,14 @@ use crate::builds::Builds;
 use crate::history::History;
 use crate::pipeline::handle::Handle;
 use crate::pipeline::purge_status::PeerStates;
-use crate::settings::expiry::Retention;
+use crate::pipeline::siblings::{self, Rules};
+use crate::settings::expiry::{Periods, Retention};
 use crate::telemetry::metrics::Metrics;
 
 /// The longest time between two passes. There are at least four within the shortest retention period.
 const PASS_INTERVAL_MAX: Duration = Duration::from_secs(86_400);
 
-/// The longest wait for the first pass. A relay that was down catches up with its peers and clients meanwhile.
+/// The longest wait for the first pass, before which no period ends. A relay that was down catches up with its peers and clients meanwhile.
 const START_DELAY: Duration = Duration::from_secs(10 * 60);
 
 /// The longest sleep. On a shared database, the notes of other relays are read at this interval.
@@ -67,6 +68,10 @@ pub(crate) struct Sweeper {
     /// The monotonic times of the next pass, and of the next reading of the clock.
     next_pass: Duration,
     next_tick: Duration,
+    /// The monotonic time before which no period ends.
+    caught_up: Duration,
+    /// The rules of the relays on a shared database.
+    siblings: Vec<Rules>,
     /// Whether the stored notes have been applied to the attachments.
     has_started: bool,
     /// Whether the latest reading has failed.
@@ -81,7 +86,7 @@ pub(crate) struct Sweeper {
     timers: BTreeMap<DocumentName, u64>,
     /// The documents to examine again after the next reading of the clock.
     retries: BTreeSet<DocumentName>,
-    /// A hash of the version and the files that each document had when it was last examined.
+    /// A hash of the version, the files, the periods and the note that each document had when it was last examined.
     seen: BTreeMap<PurgeId, u64>,
     /// The documents whose notes have been applied to their attachments.
     applied: BTreeSet<PurgeId>,
@@ -146,6 +151,7 @@ impl Sweeper {
     ) -> Self {
         let interval = retention.shortest().map_or(PASS_INTERVAL_MAX, |it| it / 4);
         let (interval, parts) = (interval.min(PASS_INTERVAL_MAX), Arc::new(parts));
+        let caught_up = monotonic() + interval.min(START_DELAY);
         Self {
             evidence: Evidence::new(Arc::clone(&parts), handle.clone(), interval),
             parts,
@@ -154,7 +160,9 @@ impl Sweeper {
             attachments,
             interval,
             metrics: Arc::clone(metrics),
-            next_pass: monotonic() + interval.min(START_DELAY),
+            next_pass: caught_up,
+            caught_up,
+            siblings: Vec::new(),
             next_tick: monotonic(),
             has_started: false,
             has_failed: false,
@@ -204,6 +212,7 @@ impl Sweeper {
         } else if self.has_periods()
             || self.parts.thins_histories()
             || self.has_failed
+            || self.evidence.knows_peers()
             || !(self.retries.is_empty() && self.timers.is_empty())
         {
             self.next_pass.min(self.next_tick)
@@ -220,6 +229,11 @@ impl Sweeper {
     pub(crate) async fn step(&mut self) {
         if !std::mem::replace(&mut self.has_started, true) {
             self.apply_notes().await;
+            // The rules may have changed, and `inspect` shows the stored deadlines.
+            if self.has_periods() || self.retention.shortest().is_some() {
+                let names = self.candidates().await.unwrap_or_default();
+                self.timers.extend(names.into_iter().map(|it| (it, 0)));
+            }
         }
         self.keep_time().await;
         if self.postponed.is_some() {
@@ -285,7 +299,14 @@ impl Sweeper {
         let (before, _) = self.evidence.time();
         self.evidence.refresh(is_needed).await?;
         self.evidence.report(&mut self.metrics.health.readings());
-        if before > 0 && before != self.evidence.time().0 && self.has_periods() {
+        if self.retention.shortest().is_some() {
+            let notebook = Arc::clone(&self.parts.notebook);
+            let read = move || notebook.database().map(siblings::read).transpose();
+            self.siblings = spawn_blocking(read).await??.unwrap_or_default();
+        }
+        // A crash of the database takes the notes as well as the clock.
+        let had_periods = self.has_periods() || !self.timers.is_empty();
+        if before > 0 && before != self.evidence.time().0 && had_periods {
             // A pass restarts the periods.
             self.next_pass = Duration::ZERO;
         }
@@ -306,8 +327,14 @@ impl Sweeper {
         self.postponed = reason;
     }
 
-    /// Lists the documents of a pass, and drops the notes of all others.
-    async fn list(&mut self) -> Result<BTreeSet<DocumentName>> {
+    /// Returns a document's periods. Of the relays on a database, the one with the longest period decides.
+    fn periods(&self, name: &DocumentName) -> Periods {
+        let others = self.siblings.iter().map(|it| it.retention.of(name));
+        others.fold(self.retention.of(name), Periods::at_least)
+    }
+
+    /// Lists the documents that are deleted or have files.
+    async fn candidates(&self) -> Result<BTreeSet<DocumentName>> {
         let parts = Arc::clone(&self.parts);
         let deleted = spawn_blocking(move || {
             parts.notebook.reload(None);
@@ -315,6 +342,12 @@ impl Sweeper {
         });
         let mut names = BTreeSet::from_iter(deleted.await??);
         names.extend(self.attachments.iter().flat_map(|it| it.documents()));
+        Ok(names)
+    }
+
+    /// Lists the documents of a pass, and drops the notes of all others.
+    async fn list(&mut self) -> Result<BTreeSet<DocumentName>> {
+        let names = self.candidates().await?;
         let ids: BTreeSet<PurgeId> = names.iter().map(PurgeId::of).collect();
         self.seen.retain(|id, _| ids.contains(id));
         self.unsearched.clear();

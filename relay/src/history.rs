@@ -4,6 +4,7 @@
 //! cut can be repeated. The functions of [`History`] block.
 
 mod calendar;
+mod cut;
 mod discard;
 pub(crate) mod erasure;
 pub(crate) mod error;
@@ -17,19 +18,19 @@ pub(crate) mod task;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use driftwood_crdt::{Delta, Timeline, TimelineVersion, VersionVector};
+use driftwood_crdt::{Doc, Timeline, TimelineVersion, VersionVector};
 use driftwood_net::clock;
 use driftwood_store::Store;
-use driftwood_sync::{deletion, expiry, Authors, Credit, DocumentName, PurgeId};
+use driftwood_sync::{Authors, Credit, DocumentName, PurgeId};
 
 use self::calendar::Calendar;
 use self::error::{HistoryError, Result};
 use self::keeper::Keeper;
-use self::limits::Source;
 use self::refill::Refills;
-use self::shelf::{Head, Shelf, Ticket};
+use self::shelf::{Shelf, Ticket};
 use crate::builds::{Builds, Reservation};
 use crate::pipeline::edits::Edits;
+use crate::pipeline::siblings::RUNNING_SECONDS;
 use crate::settings::history::HistorySettings;
 
 const NAMES_MAX: usize = 1_000;
@@ -66,6 +67,8 @@ pub(crate) struct Loaded {
     is_changed: bool,
     /// Whether the cut has recorded changes.
     is_extended: bool,
+    /// The result of [`Timeline::append`], while it is valid.
+    newest: Option<Doc>,
     _reservation: Option<Reservation>,
 }
 
@@ -83,6 +86,7 @@ impl Loaded {
 
     fn retain(&mut self, keep: &[bool]) -> Result<()> {
         let count = self.timeline.versions().len();
+        self.newest.take_if(|_| keep.contains(&false));
         self.timeline = std::mem::take(&mut self.timeline).retain(keep)?;
         self.is_changed |= self.timeline.versions().len() < count;
         Ok(())
@@ -128,8 +132,34 @@ fn now_ms() -> u64 {
     clock::system().as_millis()
 }
 
+/// Returns the stored histories that a relay with these settings deletes at its start. Fails if the relay must not start, because no
+/// erasure would reach them any more, or because another relay keeps them.
+pub(crate) fn to_drop(settings: &HistorySettings, shelf: &Shelf) -> Result<Vec<DocumentName>> {
+    let outside = shelf.outside(&settings.kept_prefixes())?;
+    let Some(first) = outside.first() else {
+        return Ok(outside);
+    };
+    let others = shelf.rules_of_relays()?;
+    let is_kept = |name: &&DocumentName| others.iter().any(|it| it.history.covers(name));
+    if let Some(name) = outside.iter().find(is_kept) {
+        let name = name.as_str().escape_debug();
+        return Err(HistoryError::Setup(format!(
+            "another relay on this database keeps the history of `{name}`; pass the same --history, \
+             or stop all those relays before you pass --history-drop; a killed relay counts for {RUNNING_SECONDS} seconds"
+        )));
+    }
+    if settings.drops {
+        return Ok(outside);
+    }
+    let (count, name) = (outside.len(), first.as_str().escape_debug());
+    Err(HistoryError::Setup(format!(
+        "{count} documents, such as `{name}`, have a history that this relay would not keep up to date; \
+         pass --history with their prefix, or --history-drop to delete those histories"
+    )))
+}
+
 impl History {
-    /// Refuses stored histories that no erasure would reach any more, unless the settings say to delete them.
+    /// Opens the histories, and deletes those of [`to_drop`].
     pub(crate) fn open(
         settings: HistorySettings,
         keeper: Option<Keeper>,
@@ -137,14 +167,7 @@ impl History {
         bytes_max: u64,
     ) -> Result<Arc<Self>> {
         let prefixes = settings.kept_prefixes();
-        let outside = shelf.outside(&prefixes)?;
-        if let Some(name) = outside.first().filter(|_| !settings.drops) {
-            let (count, name) = (outside.len(), name.as_str().escape_debug());
-            return Err(HistoryError::Setup(format!(
-                "{count} documents, such as `{name}`, have a history that this relay would not keep up to date; \
-                 pass --history with their prefix, or --history-drop to delete those histories"
-            )));
-        }
+        let outside = to_drop(&settings, &shelf)?;
         outside
             .iter()
             .try_for_each(|it| shelf.remove(PurgeId::of(it)))?;
@@ -376,103 +399,5 @@ impl History {
             self.edits.put_back(name, period);
         }
         result
-    }
-
-    /// Reads the history. With a time, it also records the document's new changes.
-    fn load(&self, name: &DocumentName, cut: Cut, time_ms: Option<u64>) -> Result<Loaded> {
-        let id = PurgeId::of(name);
-        let version = self.version(name)?;
-        if deletion::is_discarded(&version) {
-            self.shelf.remove(id)?;
-        }
-        if version.is_empty() || deletion::is_discarded(&version) {
-            return Ok(Loaded::default());
-        }
-        let (ticket, head) = self.shelf.head(id)?;
-        let history_bytes = head.as_ref().map_or(0, |it| it.decoded_bytes);
-        let is_current = head.as_ref().map(|it| it.newest) == Some(version.digest());
-        let (log, state, reservation) = if is_current || time_ms.is_none() {
-            let reservation = limits::reserve(&self.builds, history_bytes)?;
-            (Vec::new(), None, reservation)
-        } else {
-            let source = Source::load((&*self.store, &self.builds), name, history_bytes)?;
-            (source.log, source.state, source.reservation)
-        };
-        let stored = self
-            .shelf
-            .read(id)?
-            .map(|it| Head::decode(&it))
-            .transpose()?;
-        let mut timeline = stored.map(|it| it.1).unwrap_or_default();
-        let is_reused =
-            !timeline.versions().is_empty() && discard::is_in(&log, &timeline.version());
-        if is_reused {
-            timeline = Timeline::default();
-        }
-        let recorded = timeline.version();
-        self.refills.note(name, &recorded, &version);
-        let is_new =
-            |record: &[u8]| Delta::span(record).map_or(true, |it| !recorded.includes(&it.1));
-        let is_needed = |record: &Arc<[u8]>| {
-            (cut != Cut::IfErased || Delta::is_erasing(record)) && is_new(record)
-        };
-        let mut is_changed = is_reused || log.iter().rev().any(is_needed);
-        let is_extended = is_changed;
-        if let Some(time_ms) = time_ms.filter(|_| is_extended) {
-            let mut doc = limits::merge(name, &state.map_or(log, |it| vec![it]))?;
-            // A duplicate recovery may hold content that users have erased from the other one. Clients are about to delete it.
-            let duplicates = expiry::duplicates(doc.version());
-            if !duplicates.is_empty() {
-                doc.drop_dots(&duplicates);
-            }
-            // The first version removes nothing, so it needs no deltas.
-            let news = if recorded.is_empty() {
-                Vec::new()
-            } else {
-                self.store.load_since(name, &recorded)?
-            };
-            // A version must hold no change that a crash could still take from the document.
-            self.store.flush()?;
-            timeline = timeline.record(doc, &news, time_ms)?;
-        }
-        if cut.ends_version() {
-            let schedule = self.settings.schedule.checksum();
-            is_changed |= head.is_some_and(|it| {
-                it.due_ms <= self.calendar.certain_ms() || it.schedule != schedule
-            });
-            timeline.close();
-        }
-        Ok(Loaded {
-            timeline,
-            stopped: None,
-            ticket,
-            is_changed,
-            is_extended,
-            _reservation: Some(reservation),
-        })
-    }
-
-    /// Thins a history and writes it. Returns `false` if another relay was faster.
-    fn store(&self, name: &DocumentName, loaded: &mut Loaded) -> Result<bool> {
-        let (schedule, now_ms) = (&self.settings.schedule, self.calendar.certain_ms());
-        let mut keep = schedule.keeps(&loaded.times(), now_ms);
-        for (keep, version) in keep.iter_mut().zip(loaded.timeline.versions()) {
-            *keep |= version.label.is_some();
-        }
-        // An open version is not listed yet, so it cannot take the place of the newest one that is.
-        if let [.., newest_listed, _] = &mut keep[..] {
-            *newest_listed |= loaded.timeline.is_open();
-        }
-        loaded.retain(&keep)?;
-        if loaded.is_extended {
-            limits::admit(loaded, &self.builds, self.bytes_max, now_ms)?;
-        }
-        let due_ms = if loaded.timeline.is_open() {
-            0
-        } else {
-            schedule.next_change_ms(&loaded.times(), now_ms)
-        };
-        let bytes = Head::encode(name, &loaded.timeline, due_ms, schedule.checksum());
-        self.shelf.write(name, loaded.ticket, &bytes)
     }
 }

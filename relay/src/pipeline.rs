@@ -10,4 +10,5 @@ pub(crate) mod handle;
 pub(crate) mod pending;
 pub(crate) mod purge_status;
 pub(crate) mod rollback;
+pub(crate) mod siblings;
 pub(crate) mod startup;

@@ -46,6 +46,7 @@ use crate::pipeline::event_loop::{Budgets, EventLoop};
 use crate::pipeline::handle::{Handle, Request};
 use crate::pipeline::purge_status::PeerStates;
 use crate::pipeline::rollback;
+use crate::pipeline::siblings::Announcement;
 use crate::settings::{Config, Options};
 use crate::telemetry::metrics::Metrics;
 pub use crate::telemetry::otlp::OtlpError;
@@ -58,7 +59,7 @@ use crate::webhook::{Changed, Webhook};
 /// The time that connections get to close during shutdown.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The time that QUIC gets to send its close packets during shutdown.
+/// The time that QUIC gets to send its close packets during shutdown, and a database to learn of it.
 const GOODBYE_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// The pause after a failed accept, which usually means a lack of file descriptors or memory.
@@ -139,6 +140,9 @@ impl Server {
         options: &Options,
         store: Option<Arc<dyn Store>>,
     ) -> Result<Self, ServeError> {
+        for line in setup::describe_periods(options)? {
+            tracing::info!("{line}");
+        }
         if let Some(store) = store {
             let place = Place::Store(store, None);
             return Self::bind_as(config, options, place, RelayId(random())).await;
@@ -201,8 +205,8 @@ impl Server {
         let traces = has_traces.then(Traces::enabled).unwrap_or_default();
         let metrics = Arc::new(Metrics::traced(traces.clone()));
         let (token, identity) = (peers.token()?, setup::identity(config)?);
-        if sessions.is_some() && token.is_none() && has_peers(config, options) {
-            return Err(ServeError::NoPeerToken);
+        if sessions.is_some() {
+            setup::check_peer_token(config, options)?;
         }
         let webhook = setup::webhook(config, &outbound)?;
         let listeners = Listeners::open(config, identity.as_ref()).await?;
@@ -243,7 +247,7 @@ impl Server {
         let attachments = setup::attachments(options, data, &opened, &mut node, &handle, &metrics);
         let attachments = Box::pin(attachments).await?;
         let parts = opened.expiry(data, &budgets.builds, history).await?;
-        let monitor = opened.monitor(data, &metrics);
+        let monitor = opened.monitor(data, &metrics, Announcement::new(relay, options));
         let (writer, done) =
             Box::pin(opened.start(options, &parts, &metrics, attachments.clone())).await?;
         let files = attachments.clone();
@@ -369,6 +373,7 @@ impl Server {
             .connect(&mut tasks, &http.links, replicator, &peer_states, &stopped);
         // The peers must be registered first.
         tasks.spawn(self.sweeper.waiting_for(peer_states).run());
+        let withdrawal = self.monitor.as_ref().and_then(Monitor::withdrawal);
         if let Some(monitor) = self.monitor {
             tasks.spawn(monitor.run());
         }
@@ -397,6 +402,9 @@ impl Server {
         };
         let drained = timeout(DRAIN_TIME_MAX, drained).await.unwrap_or(Ok(()));
         tasks.shutdown().await;
+        if let Some(withdraw) = withdrawal {
+            let _ = timeout(GOODBYE_TIME_MAX, tokio::task::spawn_blocking(withdraw)).await;
+        }
         if let Some(exporter) = exporter {
             exporter.finish(event_loop.report()).await;
         }
@@ -414,10 +422,6 @@ impl Server {
         event_loop.into_storage().close().await;
         served.and(drained).map_err(ServeError::Store)
     }
-}
-
-fn has_peers(config: &Config, options: &Options) -> bool {
-    !config.peers.is_empty() || options.history_at.is_some()
 }
 
 /// Without authentication, a non-loopback address needs `--insecure-allow-anyone`.

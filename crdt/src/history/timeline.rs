@@ -258,28 +258,70 @@ impl Timeline {
         doc.keep_tombstones(false);
 
         let replaced = self.is_open.then(|| self.versions.pop()).flatten();
-        let mut removers = Removers::default();
-        removers.add_recorded(replaced.iter().flat_map(|it| &it.removed));
-        for bytes in log {
-            removers.add_delta(&decode(bytes.as_ref())?.0);
-        }
         let mut tip = replay(&self.versions)?;
-        let steps = replaced.iter().map(TimelineVersion::step);
-        let steps = steps.chain(log.iter().map(|it| step(it.as_ref())));
-        let removers = restorations::follow(removers, (&tip, &doc), steps)?;
-        let previous_ms = self.versions.last().map_or(0, |it| it.time_ms);
-        let is_skew = previous_ms.saturating_sub(time_ms) <= SKEW_MAX_MS;
-        self.versions.push(TimelineVersion {
-            time_ms: time_ms.max(if is_skew { previous_ms } else { 0 }),
-            ..TimelineVersion::between(&mut tip, &doc, &removers)?
-        });
-        self.is_open = true;
-        drop((doc, removers));
+        self.push((&mut tip, &doc), replaced.as_ref(), log, time_ms)?;
+        drop(doc);
 
         let unrecorded = replaced.iter().map(|it| &*it.content);
         let unrecorded: Vec<&[u8]> = unrecorded.chain(log.iter().map(AsRef::as_ref)).collect();
         erasure::redact(&mut self.versions, tip, &before, &unrecorded)?;
         Ok(self)
+    }
+
+    /// Whether [`Self::append`] can record `doc`: the newest version is final, and `doc` is ahead of it and has no erasure.
+    pub fn can_append(&self, doc: &Doc) -> bool {
+        let before = self.version();
+        !self.is_open
+            && !doc.has_erasures()
+            && doc.version().includes(&before)
+            && *doc.version() != before
+    }
+
+    /// Like [`Self::record`], but it decodes no earlier version if it gets `newest`. That is the result of the previous call, which
+    /// is valid until versions are recorded, dropped or redacted in another way.
+    ///
+    /// # Errors
+    /// As [`Self::record`].
+    ///
+    /// # Panics
+    /// Unless [`Self::can_append`].
+    pub fn append(
+        &mut self,
+        (newest, doc): (Option<Doc>, &Doc),
+        log: &[impl AsRef<[u8]>],
+        time_ms: u64,
+    ) -> Result<Doc, JournalError> {
+        assert!(self.can_append(doc), "the document cannot be appended");
+        let newest = newest.filter(|it| *it.version() == self.version());
+        let mut tip = newest.map_or_else(|| replay(&self.versions), Ok)?;
+        self.push((&mut tip, doc), None, log, time_ms)?;
+        Ok(tip)
+    }
+
+    /// Adds the open version that leads from `tip` to `doc`, and advances `tip` by it.
+    fn push(
+        &mut self,
+        (tip, doc): (&mut Doc, &Doc),
+        replaced: Option<&TimelineVersion>,
+        log: &[impl AsRef<[u8]>],
+        time_ms: u64,
+    ) -> Result<(), JournalError> {
+        let mut removers = Removers::default();
+        removers.add_recorded(replaced.iter().flat_map(|it| &it.removed));
+        for bytes in log {
+            removers.add_delta(&decode(bytes.as_ref())?.0);
+        }
+        let steps = replaced.into_iter().map(TimelineVersion::step);
+        let steps = steps.chain(log.iter().map(|it| step(it.as_ref())));
+        let removers = restorations::follow(removers, (tip, doc), steps)?;
+        let previous_ms = self.versions.last().map_or(0, |it| it.time_ms);
+        let is_skew = previous_ms.saturating_sub(time_ms) <= SKEW_MAX_MS;
+        self.versions.push(TimelineVersion {
+            time_ms: time_ms.max(if is_skew { previous_ms } else { 0 }),
+            ..TimelineVersion::between(tip, doc, &removers)?
+        });
+        self.is_open = true;
+        Ok(())
     }
 
     /// Removes from every version the content that `doc` has erased since [`Self::version`], without recording a version. This

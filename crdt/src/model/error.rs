@@ -122,7 +122,8 @@ impl EditError {
 }
 
 impl Limit {
-    pub(crate) const fn edit_error(self) -> EditError {
+    /// Returns the error of an edit that would exceed the limit.
+    pub const fn edit_error(self) -> EditError {
         EditError::Limit {
             what: self.id(),
             max: self.max(),

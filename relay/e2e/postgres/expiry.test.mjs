@@ -15,7 +15,7 @@ import {
   recoversOnceFromSeveralDevices,
 } from "../expiry.mjs";
 import { until } from "../support.mjs";
-import { needsSeaweed, readyRelay, readyRelays, startSeaweed, suite } from "./support.mjs";
+import { announced, needsSeaweed, readyRelay, readyRelays, startSeaweed, startServer, suite } from "./support.mjs";
 
 const EXPIRE = ["--expire", "notes/:deleted=1s,attachments=3s"];
 
@@ -53,6 +53,32 @@ await suite("expiry across relays", 3, (test) => {
   test("a pause holds for a relay that starts later", async (t, server) => {
     const { flags } = await server.createDatabase();
     await pausesAndResumes(t, flags, () => readyRelay(t, [...flags, ...EXPIRE]));
+  });
+
+  test("a note expires after a crash of the database has taken its period", async (t) => {
+    const server = await startServer(t);
+    const relay = await readyRelay(t, [...server.flags, "--expire", "notes/:deleted=4s"]);
+    await (await deleteNote(t, relay)).notes.close();
+    await until(
+      "the period runs",
+      async () =>
+        Number(await server.sql("SELECT count(*) FROM driftwood.expiry")) > 2 ||
+        (await relay.read("notes/old")).text.trim() === "{}",
+    );
+    await server.crash();
+    await server.start();
+    await expired(relay, "notes/old");
+  });
+
+  test("the longest period of the running relays applies", async (t, server) => {
+    const database = await server.createDatabase();
+    const patient = await readyRelay(t, [...database.flags, "--expire", "notes/:deleted=30d"]);
+    await announced(database, 1);
+    const hasty = await readyRelay(t, [...database.flags, ...EXPIRE]);
+    await deleteNote(t, hasty);
+    await inspects(database.flags, /30d +deleted document/);
+    process.kill(patient.pid);
+    await expired(hasty, "notes/old");
   });
 
   test("periods start again when a dump is restored", async (t, server) => {

@@ -1,5 +1,6 @@
 // Version history on relays that share a database.
 import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
 import { erasesAfterMemoryIsLowered, stopsAloudAndStillErases } from "../history-limits.mjs";
 import {
   AUTH,
@@ -15,8 +16,10 @@ import {
   routes,
   WRITERS,
 } from "../history.mjs";
-import { scratch } from "../support.mjs";
+import { scratch, until } from "../support.mjs";
 import {
+  announced,
+  metric,
   needsSeaweed,
   prints,
   readyRelay,
@@ -61,6 +64,27 @@ await suite("version history across relays", 3, (test) => {
       const history = routes(await readyRelay(t, [...flags, ...FLAGS]));
       assert.deepEqual([await history.blame(), await history.list()], [blame, versions]);
     }
+  });
+
+  test("no relay's flags delete the versions that another one keeps", async (t, server) => {
+    const database = await server.createDatabase();
+    const keeper = await readyRelay(t, [...database.flags, ...HISTORY]);
+    await announced(database, 1);
+    const hasty = await readyRelay(t, [...database.flags, ...HISTORY, "--history-keep", "all=1s"]);
+    for (const value of [1, 2, 3]) {
+      await hasty.write(NAME, value);
+      assert.equal((await routes(hasty).list()).length, value);
+      if (value === 2) await sleep(1500);
+    }
+    await refusesToStart(t, [...database.flags, "--history-drop"], /another relay on this database keeps/);
+
+    process.kill(keeper.pid);
+    await until("the shorter schedule applies", async () => (await routes(hasty).list()).length === 1);
+    process.kill(hasty.pid);
+    await until("both relays stop", () => keeper.hasExited() && hasty.hasExited());
+    const last = await readyRelay(t, [...database.flags, "--history-drop"]);
+    assert.equal(await database.sql("SELECT count(*) FROM driftwood.histories"), "0");
+    await until("the stored documents are counted", async () => (await metric(last, "documents")) === 1);
   });
 
   test("concurrent restores are stored once", async (t, server) => {

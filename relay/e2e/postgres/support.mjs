@@ -443,6 +443,13 @@ export async function readyRelay(t, flags, env) {
 export const readyRelays = (t, count, flags, env) =>
   Promise.all(Array.from({ length: count }, () => readyRelay(t, flags, env)));
 
+/** Waits until this many relays have told the others what they keep. @param {Database} database @param {number} count */
+export const announced = ({ sql }, count) =>
+  until(
+    "the announcements",
+    async () => Number(await sql("SELECT count(*) FROM driftwood.expiry WHERE length(id) = 14")) === count,
+  );
+
 /** Returns the error of a relay that must not start. @param {Test} t @param {string[]} flags @param {RegExp} expected @param {object} [env] */
 export async function refusesToStart(t, flags, expected, env) {
   const error = await startRelay(t, flags, env).then(

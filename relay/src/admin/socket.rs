@@ -149,6 +149,14 @@ fn purge(
     Ok(done.is_done())
 }
 
+fn linked_relays(handle: &Handle, out: &mut dyn Write) -> anyhow::Result<bool> {
+    let links = handle.with_node(|node| node.peer_links());
+    let links = tokio::runtime::Handle::current().block_on(links);
+    let links = links.context("the relay is shutting down")?;
+    let ids: Vec<u64> = links.iter().filter_map(|it| Some(it.relay?.0)).collect();
+    Ok(serde_json::to_writer(out, &ids).map(|()| true)?)
+}
+
 fn answer(
     stream: &UnixStream,
     (store, handle): (&dyn Store, &Handle),
@@ -188,6 +196,7 @@ fn answer(
                 &mut out,
             )
         }
+        Request::LinkedRelays => linked_relays(handle, &mut out),
         request => execute(
             request,
             store,

@@ -17,6 +17,15 @@ const URL_FILE: &str = "attachments-url";
 
 /// Opens the attachment store that belongs to a data folder. The caller must already have opened the folder's document store.
 pub(crate) fn open(data: &Path, options: &Options) -> Result<AttachmentStore> {
+    check(data, options)?;
+    match &options.attachments {
+        Some(url) => open_bucket(url, options),
+        None => Ok(AttachmentStore::in_folder(data)?),
+    }
+}
+
+/// Checks that `--attachments` names the place where a data folder has its files.
+pub(crate) fn check(data: &Path, options: &Options) -> Result<()> {
     let wanted = options.attachments.as_deref().map(normalize);
     if let Some(url) = recorded_url(data)? {
         ensure!(
@@ -24,13 +33,11 @@ pub(crate) fn open(data: &Path, options: &Options) -> Result<AttachmentStore> {
             "{} keeps its attachments in a bucket; pass --attachments {url}",
             data.display()
         );
-        return open_bucket(&url, options);
+    } else if wanted.is_some() {
+        ensure!(block_on(AttachmentStore::in_folder(data)?.document_ids())?.is_empty(),
+            "{0} has attachments; copy them to the bucket with `driftwood-relay migrate --from {0} --to NEW-FOLDER --attachments URL`", data.display());
     }
-    let folder = AttachmentStore::in_folder(data)?;
-    let Some(url) = wanted else { return Ok(folder) };
-    ensure!(block_on(folder.document_ids())?.is_empty(),
-        "{0} has attachments; copy them to the bucket with `driftwood-relay migrate --from {0} --to NEW-FOLDER --attachments URL`", data.display());
-    open_bucket(url, options)
+    Ok(())
 }
 
 /// Like [`open`], for a caller that will store files. Records the bucket in the data folder.

@@ -161,3 +161,56 @@ fn write_record(
     }
     std::fs::write(file, content.to_string())
 }
+
+/// Keeps the store's document, as a request does.
+fn keep(builds: &Builds, store: &MemoryStore, name: &DocumentName) -> anyhow::Result<()> {
+    let decoded_bytes = builds.decoded_size(store, name)?;
+    let doc = store.merged(name)?;
+    let merged = kept::Merged { doc, decoded_bytes };
+    builds.kept.put(name, kept::State::Present, merged);
+    Ok(())
+}
+
+#[test]
+fn a_kept_document_follows_the_store_and_yields_to_erasures_and_large_builds() -> anyhow::Result<()>
+{
+    let ((store, name), builds) = (store(2)?, builds(80 * MIB, Place::Memory));
+    let resumed = || {
+        anyhow::Ok(
+            builds
+                .resume(&store, &name, &|_| 0)?
+                .map(|it| it.0.doc.to_value()),
+        )
+    };
+    let mut other = store.merged(&name)?;
+    drop(other.set_replica(ReplicaId::new(2)));
+    let mut write = |change: &dyn Fn(&mut driftwood_crdt::Edit<'_>)| {
+        let mut edit = other.edit(1);
+        change(&mut edit);
+        let delta = edit.commit();
+        store.append(&name, &delta.encode(), delta.to())
+    };
+
+    keep(&builds, &store, &name)?;
+    write(&|edit| edit.text("t").insert(0, "secret").unwrap())?;
+    assert_eq!(resumed()?, Some(store.merged(&name)?.to_value()));
+    assert_eq!(resumed()?, None, "its user has not put it back");
+
+    keep(&builds, &store, &name)?;
+    write(&|edit| edit.text("t").erase(0..6).unwrap())?;
+    assert_eq!(resumed()?, None);
+
+    keep(&builds, &store, &name)?;
+    drop(builds.reserve(30 * MIB));
+    assert_eq!(resumed()?, None);
+    assert_eq!(builds.reserved(), 0);
+    Ok(())
+}
+
+#[test]
+fn a_document_beyond_the_share_of_kept_ones_is_not_kept() -> anyhow::Result<()> {
+    let ((store, name), builds) = (store(8)?, builds(80 * MIB, Place::Memory));
+    keep(&builds, &store, &name)?;
+    assert!(builds.kept.take(&name, kept::State::Present).is_none());
+    Ok(())
+}

@@ -3,6 +3,7 @@
 mod database;
 mod encryption;
 mod histories;
+mod known_peers;
 mod memory;
 mod peer;
 mod web;
@@ -13,12 +14,14 @@ use std::net::ToSocketAddrs as _;
 use driftwood_net::dialer::Address;
 use driftwood_net::secret;
 use driftwood_net::tls::{Identity, Trust};
-use driftwood_store::Kind;
+use driftwood_store::{Kind, StoreError};
 
 use super::{maintenance, print_line};
 use crate::admin::Request;
+use crate::attachments::location;
 use crate::auth::{self, Keys, TokenError};
 use crate::builds::set_aside::Place;
+use crate::history::shelf::Shelf;
 use crate::http::origin::Origins;
 use crate::server::setup;
 use crate::settings::{capacity, Config, Options, QUIC_OFF};
@@ -72,7 +75,7 @@ pub(super) fn run(config: &Config, options: &Options, out: &mut dyn Write) -> an
         None => data(config, options, &mut findings)?,
     }
     if let Some(url) = &options.attachments {
-        match crate::attachments::location::open_bucket(url, options) {
+        match location::open_bucket(url, options) {
             Ok(_) => findings.good(&format!("{url} can store attachments"))?,
             Err(error) => findings.wrong(&format!("{error:#}"))?,
         }
@@ -92,6 +95,9 @@ pub(super) fn run(config: &Config, options: &Options, out: &mut dyn Write) -> an
     };
     for error in errors.into_iter().flatten() {
         findings.wrong(&error.to_string())?;
+    }
+    for line in setup::describe_periods(options).unwrap_or_default() {
+        findings.good(&line)?;
     }
     memory::settings(options, &mut findings)?;
     let outbound = setup::outbound(options).or_else(|error| {
@@ -114,6 +120,9 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
             "{path} does not exist yet; the relay creates it on first start"
         ));
     }
+    if let Err(error) = check_folder(config, options) {
+        return findings.wrong(&format!("{error:#}"));
+    }
     let mut said = Vec::new();
     match maintenance::inspect(config, options, None, &mut said) {
         Ok(whole) => {
@@ -127,7 +136,8 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
             findings.good(&format!("{path}: {sum}, backend `{kind}`"))?;
             near_limits(config, options, findings)?;
             encryption::check(config, options, findings)?;
-            histories::check(config, options, findings)?;
+            histories::check(config, options, &Shelf::in_folder(&config.data), findings)?;
+            known_peers::check(config, findings)?;
             let place = Place::Folder(config.data.clone());
             memory::set_aside(&place, config, options, findings)?;
             let is_hurt = |line: &&str| line.ends_with("DAMAGED") || line.ends_with("HEALING");
@@ -157,6 +167,23 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
         Ok(free) => findings.good(&format!("the disk has {} MiB left", free >> 20)),
         Err(error) => findings.wrong(&format!("{path}: {error}")),
     }
+}
+
+/// Compares the settings with what the data folder has recorded. A running relay has checked only the settings that it started with.
+fn check_folder(config: &Config, options: &Options) -> anyhow::Result<()> {
+    let path = &config.data;
+    // Opening the folder reports one that is unreadable.
+    let found = driftwood_store::kind_of(path).ok().flatten();
+    if let Some((found, wanted)) = found.zip(config.store).filter(|(a, b)| a != b) {
+        let path = path.clone();
+        return Err(StoreError::OtherKind {
+            path,
+            found,
+            wanted,
+        }
+        .into());
+    }
+    found.map_or(Ok(()), |_| location::check(path, options))
 }
 
 fn near_limits(
@@ -205,8 +232,8 @@ fn keys(
         None => {}
     }
     reach(config, keys.is_some(), findings)?;
-    if keys.is_some() && !config.peers.is_empty() && config.peer_token.is_none() {
-        findings.wrong("--peer needs --peer-token when authentication is on")?;
+    if let (Some(_), Err(error)) = (keys, setup::check_peer_token(config, options)) {
+        findings.wrong(&error.to_string())?;
     }
     if let Some(keys) = &keys {
         web::key_set(keys, config, options, findings)?;

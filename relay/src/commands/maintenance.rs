@@ -57,6 +57,7 @@ pub(super) fn backup(
         "{} already exists; choose another name",
         file.display()
     );
+    let source = describe_source(config, options)?;
     let mut partial = file.as_os_str().to_owned();
     partial.push(".partial");
     let partial = Path::new(&partial);
@@ -73,6 +74,7 @@ pub(super) fn backup(
         let _ = fs::remove_file(partial);
     })?;
     print_line(out, &describe(&summary))?;
+    print_line(out, &format!("from {source}"))?;
     if !summary.is_complete() {
         print_line(
             out,
@@ -85,6 +87,21 @@ pub(super) fn backup(
         print_line(out, &text)?;
     }
     Ok(summary.is_complete())
+}
+
+/// Names the store that a command reads, so that an operator notices a wrong one.
+fn describe_source(config: &Config, options: &Options) -> anyhow::Result<String> {
+    if let Some(url) = &options.database_url {
+        let open = OpenDatabase::connect(url, options)?;
+        return Ok(format!("the database {}", open.database.address()));
+    }
+    let state = match admin::ask(&config.data, &Request::LinkedRelays, &mut std::io::sink()) {
+        Ok(None) => "no relay is running on it",
+        // An older relay does not know the request.
+        _ => "a relay is running on it",
+    };
+    let path = std::path::absolute(&config.data)?;
+    Ok(format!("the folder {}; {state}", path.display()))
 }
 
 /// Creates a backup's temporary file. It replaces the leftover of an interrupted backup, whose permissions may be too open.

@@ -213,6 +213,15 @@ impl Evidence {
         readings.clock_doubt = self.parts.thins_histories().then_some(doubt);
     }
 
+    /// Whether this relay dials another one, or has been dialled.
+    pub(super) fn knows_peers(&self) -> bool {
+        let has_callers = self
+            .seen
+            .as_ref()
+            .is_some_and(|it| !it.0.callers.is_empty());
+        has_callers || !self.dialled.unheard(0).is_empty()
+    }
+
     /// Why nothing may be freed, as of the latest reading.
     pub(super) fn hold(&self) -> Option<String> {
         let Some((clock, _)) = &self.seen else {

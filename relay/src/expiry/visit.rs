@@ -1,12 +1,13 @@
 //! Examines one document, and frees what is due in it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, Context as _, Result};
 use driftwood_crdt::{Delta, Dot, VersionVector};
+use driftwood_net::clock::monotonic;
 use driftwood_sync::deletion::{self, Content};
 use driftwood_sync::encryption::DISCARDED_BYTES_MAX;
 use driftwood_sync::{expiry, DocumentName, ErrorCode, PurgeId};
@@ -60,12 +61,9 @@ fn after(since_ms: u64, period: Duration) -> u64 {
     since_ms.saturating_add(period.as_millis() as u64)
 }
 
-fn fingerprint(digest: u64, history: Option<u32>, files: &[Attachment]) -> u64 {
+fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (digest, history).hash(&mut hasher);
-    for file in files {
-        file.sha256.0.hash(&mut hasher);
-    }
+    value.hash(&mut hasher);
     hasher.finish()
 }
 
@@ -182,7 +180,7 @@ impl Sweeper {
             return Ok(());
         }
         let version = stored.map(|it| it.version).unwrap_or_default();
-        let (periods, is_discarded) = (self.retention.of(name), deletion::is_discarded(&version));
+        let (periods, is_discarded) = (self.periods(name), deletion::is_discarded(&version));
         let before = self.parts.notebook.read(|all| all.get(&id).cloned());
         let mut before = before.unwrap_or_default();
         let has_unused = is_discarded || periods.attachments.is_some() || !before.unused.is_empty();
@@ -199,7 +197,9 @@ impl Sweeper {
         let files: Vec<_> = files.into_iter().map(|it| it.0).collect();
 
         let history = self.history_checksum(name, !files.is_empty()).await?;
-        let fingerprint = fingerprint(version.digest(), history, &files);
+        let hashes: Vec<_> = files.iter().map(|it| it.sha256.0).collect();
+        let state = hash((version.digest(), history, hashes, periods));
+        let fingerprint = hash((state, before.is_empty()));
         let (clock, now) = self.evidence.time();
         let hold = self.evidence.hold();
         let has_ended = before.clock == clock && before.deadlines().any(|it| it <= now);
@@ -228,7 +228,8 @@ impl Sweeper {
             search,
         };
         if self.update(visit, before).await? {
-            self.seen.insert(id, fingerprint);
+            let has_no_note = self.parts.notebook.read(|all| !all.contains_key(&id));
+            self.seen.insert(id, hash((state, has_no_note)));
         }
         Ok(())
     }
@@ -359,6 +360,10 @@ impl Sweeper {
         self.refresh(true).await?;
         if let Some(reason) = self.evidence.hold() {
             self.postpone(Some(reason));
+            return Ok(false);
+        }
+        if monotonic() < self.caught_up {
+            // The first pass visits the document again.
             return Ok(false);
         }
         let may_free = self.evidence.time().0 == clock

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::Delta;
+use driftwood_crdt::{Delta, Doc};
 use driftwood_store::Store;
 use driftwood_sync::DocumentName;
 
@@ -51,10 +51,23 @@ pub(super) struct Source {
     pub(super) log: Vec<Arc<[u8]>>,
     /// The merged log, if the log itself is too large for a cut.
     pub(super) state: Option<Arc<[u8]>>,
+    /// The document, if an earlier build has kept it. `log` is then empty.
+    pub(super) kept: Option<Doc>,
+    pub(super) decoded_bytes: u64,
     pub(super) reservation: Reservation,
 }
 
 impl Source {
+    pub(super) fn empty(reservation: Reservation) -> Self {
+        Self {
+            log: Vec::new(),
+            state: None,
+            kept: None,
+            decoded_bytes: 0,
+            reservation,
+        }
+    }
+
     pub(super) fn load(
         (store, builds): (&dyn Store, &Builds),
         name: &DocumentName,
@@ -66,11 +79,18 @@ impl Source {
             exact: true,
             delta: None,
         };
+        if let Some((kept, reservation)) = builds.resume(store, name, needs.memory)? {
+            return Ok(Self {
+                kept: Some(kept.doc),
+                decoded_bytes: kept.decoded_bytes,
+                ..Self::empty(reservation)
+            });
+        }
         match builds.load(store, name, needs) {
             Ok(build) => Ok(Self {
                 log: build.log,
-                state: None,
-                reservation: build.reservation,
+                decoded_bytes: build.size.merged,
+                ..Self::empty(build.reservation)
             }),
             Err(BuildError::TooLarge(_)) => Self::load_merged((store, builds), name, history_bytes),
             Err(error) => Err(error.into()),
@@ -92,6 +112,8 @@ impl Source {
         Ok(Self {
             log: build.log,
             state: Some(state.into()),
+            kept: None,
+            decoded_bytes,
             reservation: builds.reserve(memory(history_bytes, decoded_bytes) + build.size.merged),
         })
     }
@@ -139,7 +161,7 @@ pub(super) fn admit(
 
 #[cfg(test)]
 mod tests {
-    use driftwood_crdt::{Doc, ReplicaId};
+    use driftwood_crdt::ReplicaId;
 
     use super::*;
 

@@ -22,6 +22,7 @@ use driftwood_store::{make_folder, sync_folder};
 use driftwood_sync::{DocumentName, PurgeId};
 
 use super::error::{HistoryError, Result};
+use crate::pipeline::siblings::{self, Rules};
 
 const MAGIC: &[u8; 4] = b"DWH\x1a";
 const FORMAT: u8 = 1;
@@ -45,7 +46,7 @@ pub(crate) struct Head {
 
 impl Head {
     /// Returns the head and the rest of the bytes.
-    fn split(bytes: &[u8]) -> Result<(Self, &[u8])> {
+    pub(super) fn split(bytes: &[u8]) -> Result<(Self, &[u8])> {
         let damaged = || HistoryError::Damaged("its header does not match its checksum".into());
         let rest = bytes.strip_prefix(MAGIC).ok_or_else(damaged)?;
         let (&[format, a, b, c, d], rest) = rest.split_first_chunk().ok_or_else(damaged)?;
@@ -274,6 +275,14 @@ impl Shelf {
         }
     }
 
+    /// Returns the rules of the relays that are running on a shared database.
+    pub(super) fn rules_of_relays(&self) -> Result<Vec<Rules>> {
+        match self {
+            Self::Database(store) => Ok(siblings::read(store)?),
+            Self::Memory(_) | Self::Folder(_) => Ok(Vec::new()),
+        }
+    }
+
     /// Returns the documents that have a history although they are under none of the `prefixes`.
     pub(super) fn outside(&self, prefixes: &[&str]) -> Result<Vec<DocumentName>> {
         let is_covered = |name: &str| prefixes.iter().any(|it| name.starts_with(it));
@@ -316,6 +325,13 @@ impl Shelf {
                 }
                 Ok(())
             }
+            _ => self.check_rights(prefixes),
+        }
+    }
+
+    /// Checks that a database can store the histories under `prefixes`.
+    pub(crate) fn check_rights(&self, prefixes: &[&str]) -> Result<()> {
+        match self {
             Self::Database(store) if !prefixes.is_empty() => match store.history_table()? {
                 (true, true) => Ok(()),
                 (true, false) => Err(HistoryError::Setup("GRANT the user SELECT, INSERT, UPDATE and DELETE on driftwood.histories".into())),

@@ -1,6 +1,6 @@
 //! The HTTP API for backends and scripts: list, read, change and purge documents as JSON. Web pages can read a document.
 //!
-//! Each request loads its document from the store. Changes use a random replica ID per process and document, so a dot
+//! Changes use a random replica ID per process and document, so a dot
 //! is never reused after data loss or a purge. A change is answered once it is durable.
 
 mod apply;
@@ -15,13 +15,14 @@ mod gzip;
 pub(crate) mod history;
 mod last_writes;
 mod problem;
+mod request_body;
 pub(crate) mod revocations;
 
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use axum::body::{to_bytes, Body, HttpBody as _};
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{Extension, Path, Query};
 use axum::http::{header, HeaderMap, HeaderValue, Request, Response, StatusCode};
 use axum::middleware::map_response;
@@ -55,9 +56,6 @@ use crate::util::merge;
 
 /// The largest body of a request.
 const BODY_BYTES_MAX: usize = 1 << 20;
-
-/// The timeout for receiving a body.
-const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The maximum number of concurrent store requests. One user may run at most `USER_TURNS` of them.
 const READERS_MAX: usize = 4;
@@ -306,10 +304,7 @@ async fn write(
         if kind.map(str::trim) != Some("application/json") {
             return Err(Problem::Type);
         }
-        let body = timeout(BODY_TIME_MAX, to_bytes(body, BODY_BYTES_MAX)).await;
-        let body = body
-            .map_err(|_| Problem::Body)?
-            .map_err(|_| Problem::Body)?;
+        let body = request_body::read(body, BODY_BYTES_MAX).await?;
         let principal = caller.principal();
         state
             .api
@@ -484,6 +479,37 @@ fn open(
         memory,
         ..Needs::default()
     };
+    build(store, builds, name, needs)
+}
+
+/// Like [`open`], for a caller that keeps the document afterwards.
+fn resume(
+    store: &dyn Store,
+    builds: &Builds,
+    name: &DocumentName,
+    memory: &dyn Fn(u64) -> u64,
+) -> Result<Built, Problem> {
+    if let Some((kept, reservation)) = builds.resume(store, name, memory)? {
+        return Ok(Built {
+            doc: Some(kept.doc),
+            decoded_bytes: kept.decoded_bytes,
+            _reservation: reservation,
+        });
+    }
+    let needs = Needs {
+        memory,
+        exact: true,
+        delta: None,
+    };
+    build(store, builds, name, needs)
+}
+
+fn build(
+    store: &dyn Store,
+    builds: &Builds,
+    name: &DocumentName,
+    needs: Needs<'_>,
+) -> Result<Built, Problem> {
     let build = builds.load(store, name, needs)?;
     if sealed_log::is_sealed(&build.log) {
         return Err(Problem::NotPlain);

@@ -1,4 +1,5 @@
-//! Reads the free disk space, the time of the last backup and the size of the histories, for `/metrics` and `/readyz`.
+//! Reads the free disk space, the time of the last backup and the amount of stored data, for `/metrics` and `/readyz`.
+//! On a shared database it also repeats the relay's [`Announcement`].
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,10 +14,13 @@ use tokio::time::sleep;
 use crate::admin::last_backup;
 use crate::builds::set_aside::Place;
 use crate::history::shelf::Shelf;
+use crate::pipeline::siblings::Announcement;
 use crate::telemetry::health::Disk;
 use crate::telemetry::metrics::Metrics;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+
+const ANNOUNCEMENT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The interval of the readings that query a database or list a folder.
 const SLOW_INTERVAL: Duration = Duration::from_secs(60);
@@ -28,6 +32,8 @@ pub(super) struct Monitor {
     place: Place,
     shelf: Shelf,
     metrics: Arc<Metrics>,
+    announcement: Option<Announcement>,
+    next_announcement: Instant,
     next_slow: Instant,
     /// The steps whose last attempt has failed. A failure is logged once.
     failing: BTreeSet<&'static str>,
@@ -45,16 +51,32 @@ fn read_disk(folder: &Path) -> Result<Disk> {
 
 impl Monitor {
     /// Reads the disk at once, so that the first readiness check knows it.
-    pub(super) fn new(place: Place, shelf: Shelf, metrics: &Arc<Metrics>) -> Self {
+    pub(super) fn new(
+        place: Place,
+        shelf: Shelf,
+        metrics: &Arc<Metrics>,
+        announcement: Option<Announcement>,
+    ) -> Self {
         let mut this = Self {
             place,
             shelf,
             metrics: Arc::clone(metrics),
+            announcement,
+            next_announcement: Instant::now(),
             next_slow: Instant::now(),
             failing: BTreeSet::new(),
         };
         this.check_disk();
         this
+    }
+
+    /// Returns the blocking step that tells other relays that this one has stopped. If it fails, the announcement lapses.
+    pub(super) fn withdrawal(&self) -> Option<impl FnOnce() + Send + 'static> {
+        let (Place::Database(store), Some(it)) = (self.place.clone(), self.announcement.clone())
+        else {
+            return None;
+        };
+        Some(move || drop(it.withdraw(&store)))
     }
 
     /// Runs until it is dropped.
@@ -69,6 +91,23 @@ impl Monitor {
     fn step(mut self) -> Self {
         self.check_disk();
         let is_slow_due = Instant::now() >= self.next_slow;
+        if let Place::Database(store) = self.place.clone() {
+            if Instant::now() >= self.next_announcement {
+                let sent = self
+                    .announcement
+                    .as_ref()
+                    .map_or(Ok(()), |it| it.send(&store));
+                let step = "tell other relays what this one keeps";
+                if self.checked(step, sent.map_err(Into::into)).is_some() {
+                    self.next_announcement = Instant::now() + ANNOUNCEMENT_INTERVAL;
+                }
+            }
+            if is_slow_due {
+                let count = store.document_count().map_err(Into::into);
+                self.metrics.health.readings().documents =
+                    self.checked("count the documents", count);
+            }
+        }
         if is_slow_due || matches!(self.place, Place::Folder(_)) {
             let time_s = last_backup::read(&self.place);
             // A database that is down has not lost its record.

@@ -107,6 +107,24 @@ pub(crate) fn history(options: &Options) -> Result<HistorySettings, ServeError> 
         .map_err(|(flag, problem)| invalid(flag, problem))
 }
 
+/// States in words when the settings make the relay delete data.
+pub(crate) fn describe_periods(options: &Options) -> Result<Vec<String>, ServeError> {
+    let (mut lines, history) = (retention(options)?.describe(), history(options)?);
+    if !history.kept_prefixes().is_empty() {
+        lines.push(format!("histories keep {}", history.schedule.describe()));
+    }
+    Ok(lines)
+}
+
+/// Checks that a relay with authentication has a token for the relays that it dials.
+pub(crate) fn check_peer_token(config: &Config, options: &Options) -> Result<(), ServeError> {
+    let dials = !config.peers.is_empty() || options.history_at.is_some();
+    if dials && config.peer_token.is_none() {
+        return Err(ServeError::NoPeerToken);
+    }
+    Ok(())
+}
+
 pub(crate) fn memory(options: &Options) -> Result<Memory, ServeError> {
     let total = capacity::memory_bytes(options.memory.as_deref(), memory::TOTAL_BYTES_MIN)
         .map_err(|error| invalid("--memory", error))?;

@@ -25,6 +25,7 @@ use crate::pipeline::committer::{Committer, Done, Task};
 use crate::pipeline::database::{Connections, Executor};
 use crate::pipeline::event_loop::{Budgets, Shared, Storage};
 use crate::pipeline::rollback;
+use crate::pipeline::siblings::Announcement;
 use crate::pipeline::startup::{restore, warn_of_plain_documents};
 use crate::settings::history::HistorySettings;
 use crate::settings::memory::Memory;
@@ -122,10 +123,20 @@ impl Opened {
     }
 
     /// Returns `None` for a caller's own store, of which the relay knows neither the disk nor the backups.
-    pub(super) fn monitor(&self, folder: Option<&Path>, metrics: &Arc<Metrics>) -> Option<Monitor> {
+    pub(super) fn monitor(
+        &self,
+        folder: Option<&Path>,
+        metrics: &Arc<Metrics>,
+        announcement: Option<Announcement>,
+    ) -> Option<Monitor> {
         let place =
             Some(self.place(folder)).filter(|it| !matches!(it, set_aside::Place::Memory))?;
-        Some(Monitor::new(place, self.shelf(folder), metrics))
+        Some(Monitor::new(
+            place,
+            self.shelf(folder),
+            metrics,
+            announcement,
+        ))
     }
 
     /// Refuses a `--plain-prefix` that covers an encrypted document, because one plain edit would make its log unreadable.
@@ -212,6 +223,7 @@ impl Opened {
         let history = Arc::clone(history);
         let purge = move |ids: &[PurgeId]| {
             history.purge(ids).map_err(std::io::Error::other)?;
+            purged.kept.forget(ids);
             purged.set_aside.forget(ids);
             purged.first_downloads.forget();
             notebook.forget(ids);

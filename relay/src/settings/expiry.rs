@@ -11,10 +11,22 @@ use crate::util::duration;
 const PERIOD_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// How long a document's unused data is kept; `None` means for ever.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Periods {
     pub(crate) deleted: Option<Duration>,
     pub(crate) attachments: Option<Duration>,
+}
+
+impl Periods {
+    /// Lengthens each period that is set to the other relay's.
+    pub(crate) fn at_least(self, other: Self) -> Self {
+        Self {
+            deleted: self.deleted.and(self.deleted.max(other.deleted)),
+            attachments: self
+                .attachments
+                .and(self.attachments.max(other.attachments)),
+        }
+    }
 }
 
 /// The periods of each prefix.
@@ -68,6 +80,23 @@ impl Retention {
         let mut rules = self.rules.iter().rev();
         let rule = rules.find(|(prefix, _)| name.as_str().starts_with(*prefix));
         rule.map_or_else(Periods::default, |(_, periods)| *periods)
+    }
+
+    /// Describes each period in words.
+    pub(crate) fn describe(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (prefix, periods) in &self.rules {
+            for (what, period) in [
+                ("deleted documents", periods.deleted),
+                ("unused attachments", periods.attachments),
+            ] {
+                let period = period.map(duration::words);
+                lines.extend(
+                    period.map(|it| format!("{what} under `{prefix}` are freed after {it}")),
+                );
+            }
+        }
+        lines
     }
 
     pub(crate) fn shortest(&self) -> Option<Duration> {

@@ -160,35 +160,43 @@ impl Schedule {
         crc32fast::hash(&numbers.flat_map(u64::to_le_bytes).collect::<Vec<u8>>())
     }
 
-    /// Decides which versions stay, given their times, oldest version first. The last one in each interval stays.
+    /// Decides which versions stay, given their times, oldest version first. The last one in each interval stays. A version's age
+    /// counts from the time at which the next one replaced it.
     pub(crate) fn keeps(&self, times: &[u64], now_ms: u64) -> Vec<bool> {
         let is_for_ever = self.0.last().is_some_and(|it| it.until_ms == u64::MAX);
         let keeps = times.iter().enumerate().map(|(index, &time)| {
-            let tier = self
-                .0
-                .iter()
-                .find(|it| now_ms.saturating_sub(time) < it.until_ms);
             let Some(&next) = times.get(index + 1).filter(|_| index > 0 || !is_for_ever) else {
                 return true;
             };
-            // A version beyond the schedule may have been the present until a moment ago, as before a restore.
-            let is_just_replaced = now_ms.saturating_sub(next) < self.0[0].until_ms;
-            tier.map_or(is_just_replaced, |it| {
-                it.step_ms == 0 || time / it.step_ms != next / it.step_ms
-            })
+            let age_ms = now_ms.saturating_sub(next);
+            let tier = self.0.iter().find(|it| age_ms < it.until_ms);
+            tier.is_some_and(|it| it.step_ms == 0 || time / it.step_ms != next / it.step_ms)
         });
         keeps.collect()
     }
 
     /// When the first of these versions, other than the newest, next enters another tier.
     pub(crate) fn next_change_ms(&self, times: &[u64], now_ms: u64) -> u64 {
-        let older = times.iter().rev().skip(1);
+        let replaced = times.iter().skip(1);
         let changes =
-            older.flat_map(|time| self.0.iter().map(|it| time.saturating_add(it.until_ms)));
-        let is_limited = self.0.last().is_some_and(|it| it.until_ms < u64::MAX);
-        let replaced = times.last().filter(|_| is_limited && times.len() > 1);
-        let changes = changes.chain(replaced.map(|it| it.saturating_add(self.0[0].until_ms)));
+            replaced.flat_map(|time| self.0.iter().map(|it| time.saturating_add(it.until_ms)));
         changes.filter(|&it| it > now_ms).min().unwrap_or(u64::MAX)
+    }
+
+    /// Describes the schedule in words.
+    pub(crate) fn describe(&self) -> String {
+        let words = |ms| duration::words(Duration::from_millis(ms));
+        let tiers = self.0.iter().map(|tier| {
+            let which = match tier.step_ms {
+                0 => "all versions".to_owned(),
+                step_ms => format!("one in {}", words(step_ms)),
+            };
+            match tier.until_ms {
+                u64::MAX => format!("{which} for ever"),
+                until_ms => format!("{which} for {}", words(until_ms)),
+            }
+        });
+        tiers.collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -210,7 +218,7 @@ mod tests {
         ];
         assert_eq!(
             schedule.keeps(&times, 6 * DAY_MS),
-            [false, false, true, true, true]
+            [true, false, true, true, true]
         );
         assert_eq!(
             schedule.keeps(&times, 60 * DAY_MS),
@@ -230,11 +238,11 @@ mod tests {
     }
 
     #[test]
-    fn a_version_beyond_the_schedule_stays_for_the_first_period_after_it_is_replaced() {
+    fn an_old_version_stays_for_the_whole_schedule_after_it_is_replaced() {
         let (schedule, times) = (Schedule::parse("all=1d,1d=3d").unwrap(), [0, 9 * DAY_MS]);
-        assert_eq!(schedule.keeps(&times, 9 * DAY_MS), [true, true]);
-        assert_eq!(schedule.next_change_ms(&times, 9 * DAY_MS), 10 * DAY_MS);
-        assert_eq!(schedule.keeps(&times, 10 * DAY_MS), [false, true]);
+        assert_eq!(schedule.keeps(&times, 12 * DAY_MS - 1), [true, true]);
+        assert_eq!(schedule.next_change_ms(&times, 10 * DAY_MS), 12 * DAY_MS);
+        assert_eq!(schedule.keeps(&times, 12 * DAY_MS), [false, true]);
     }
 
     #[test]

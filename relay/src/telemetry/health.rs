@@ -22,6 +22,8 @@ pub(crate) struct Readings {
     pub(crate) disk: Option<Disk>,
     /// The Unix time at which the last complete backup began. One in the future counts as old, so that it cannot silence an alert.
     pub(crate) last_backup_s: Option<u64>,
+    /// The documents in a shared database.
+    pub(crate) documents: Option<u64>,
     pub(crate) history_bytes: Option<u64>,
     pub(crate) is_expiry_paused: bool,
     pub(crate) unheard_peers: usize,
@@ -38,11 +40,13 @@ impl Health {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn metrics(&self) -> impl Iterator<Item = Metric> {
+    /// `documents` is their number in the relay's own store, if it has one.
+    pub(super) fn metrics(&self, documents: Option<u64>) -> impl Iterator<Item = Metric> {
         let (readings, now_s) = (*self.readings(), clock::system().as_millis() / 1_000);
         let disk = readings.disk;
         #[rustfmt::skip]
         let table = [
+            ("documents", "Stored documents", documents.or(readings.documents)),
             ("disk_free_bytes", "Free space on the disk of the data folder", disk.map(|it| it.free_bytes)),
             ("disk_size_bytes", "Size of the disk of the data folder", disk.map(|it| it.size_bytes)),
             ("disk_full", "Whether writes are refused for lack of disk space", disk.map(|it| it.is_full.into())),

@@ -187,7 +187,6 @@ impl Metrics {
         let table = [
             ("connections", "Open connections", gauges("kind", kinds)),
             ("connections_over", "Open connections by transport", gauges("transport", transports)),
-            ("documents", "Stored documents", gauge(report.documents as u64)),
             ("documents_near_limit", "Documents at 75 % or more of a limit", gauges("kind", limits)),
             ("documents_set_aside", "Documents whose checkpoint is too large or was interrupted", gauge(report.set_aside as u64)),
             ("histories_stopped", "Histories whose last version could not be recorded", gauge(report.histories_stopped as u64)),
@@ -220,7 +219,9 @@ impl Metrics {
             ("attachment_errors", "Failed attachment requests by code", attachments.errors.data("code")),
         ];
         let mut metrics = Vec::from(table.map(|(name, help, data)| Metric { name, help, data }));
-        metrics.extend(self.health.metrics());
+        // On a shared database, the node knows only the documents that are in use.
+        let own = report.database.is_none().then_some(report.documents as u64);
+        metrics.extend(self.health.metrics(own));
         metrics.extend(
             report
                 .database

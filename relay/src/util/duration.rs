@@ -19,3 +19,17 @@ pub(crate) fn format(duration: Duration) -> String {
     let (name, unit) = fitting.unwrap_or(&UNITS[3]);
     format!("{}{name}", seconds.div_ceil(*unit))
 }
+
+/// Formats whole seconds exactly and in words, so that nobody takes `6m` for six months.
+pub(crate) fn words(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    let fitting = UNITS
+        .iter()
+        .position(|(_, unit)| seconds.is_multiple_of(*unit));
+    let index = fitting.unwrap_or(3);
+    let (count, name) = (
+        seconds / UNITS[index].1,
+        ["day", "hour", "minute", "second"][index],
+    );
+    format!("{count} {name}{}", if count == 1 { "" } else { "s" })
+}

@@ -764,3 +764,54 @@ async fn a_body_with_a_byte_order_mark_or_in_utf16_is_accepted() {
     }
     assert_eq!(get(&relay, "n", &[]).await.body, json!({ "body": "aa" }));
 }
+
+#[tokio::test]
+async fn assign_takes_a_text_beyond_the_limit_of_a_value() {
+    let relay = Relay::start(Arc::new(MemoryStore::new())).await;
+    let [first, second] = ["winter ", "summer "].map(|word| word.repeat(90_000));
+    let assign =
+        |at, kind, value| json!([{ "op": "assign", "at": at, "kind": kind, "value": value }]);
+    for (changes, status, expected) in [
+        (
+            assign(json!(["book", "body"]), "text", json!(first)),
+            200,
+            &first,
+        ),
+        (
+            assign(json!(["book"]), "map", json!({ "body": second })),
+            200,
+            &second,
+        ),
+        (
+            assign(json!(["book"]), "map", json!({ "title": first })),
+            422,
+            &second,
+        ),
+    ] {
+        assert_eq!(post(&relay, "book", &[], changes).await.status, status);
+        let read = get(&relay, "book", &[]).await.body;
+        assert!(read == json!({ "book": { "body": expected } }));
+    }
+}
+
+#[tokio::test]
+async fn a_refused_write_leaves_no_trace_in_later_ones() {
+    let config = Config::default();
+    let mut options = driftwood_relay::config::Options::default();
+    options.max_document_bytes = Some("64KiB".into());
+    let relay = Relay::start_with_options(&config, &options, Arc::new(MemoryStore::new())).await;
+    let mut random = vec![0; 150_000];
+    getrandom::fill(&mut random).expect("random bytes");
+    let large: String = random.iter().map(|it| char::from(b'0' + it % 64)).collect();
+    let half_valid = json!([insert("x")[0], { "op": "text", "at": ["body"], "index": 99 }]);
+    for (changes, status) in [
+        (insert("a"), 200),
+        (insert(&large), 507),
+        (insert("b"), 200),
+        (half_valid, 422),
+        (insert("c"), 200),
+    ] {
+        assert_eq!(post(&relay, "trip", &[], changes).await.status, status);
+    }
+    assert_eq!(get(&relay, "trip", &[]).await.body["body"], "cba");
+}

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
-use driftwood_relay::config::Config;
+use driftwood_relay::config::{Config, Options};
 use driftwood_relay::driver::{Client, Host, Notice, Refusal};
 use driftwood_relay::server::{ServeError, Server};
 use driftwood_relay::store::Store;
@@ -339,7 +339,16 @@ impl Relay {
     }
 
     pub(crate) async fn start_with(config: &Config, store: Arc<dyn Store>) -> Self {
-        let server = Server::bind_with(config, store).await.expect("a free port");
+        Self::start_with_options(config, &Options::default(), store).await
+    }
+
+    pub(crate) async fn start_with_options(
+        config: &Config,
+        options: &Options,
+        store: Arc<dyn Store>,
+    ) -> Self {
+        let server = Server::bind_with_options(config, options, Some(store));
+        let server = server.await.expect("a free port");
         let address = server.address();
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(server.serve(async {

@@ -16,6 +16,7 @@ mod log;
 mod pacing;
 mod problem;
 mod purge;
+mod relays;
 mod revocations;
 mod rollback;
 mod schema;

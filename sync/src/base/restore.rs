@@ -5,9 +5,10 @@
 //!
 //! An erasure rewrites past versions. A restore therefore comes with the [`checksum`] of the state that it was prepared from.
 
+use driftwood_crdt::limits::Limit;
 use driftwood_crdt::{Delta, Doc, Dot, EditError, Path, ReplicaId, UndoManager, VersionVector};
 
-use crate::base::deletion::{tag_of, DIGEST_BITS, RESTORER_TAG};
+use crate::base::deletion::{is_deleted, raise, tag_of, DIGEST_BITS, RESTORER_TAG};
 
 /// A relay's decision about a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +29,7 @@ pub fn replica_id(random: u64) -> ReplicaId {
 }
 
 /// Gives `doc` the content of `past`, in the containers at `only` or else in all, and returns that edit. It is empty if nothing
-/// differs. `doc` must have no uncommitted edits, and writes under `replica` from then on.
+/// differs, unless the document is deleted: a restore always takes it out of the trash. `doc` must have no uncommitted edits, and writes under `replica` from then on.
 ///
 /// # Errors
 /// If a limit would be exceeded, or a container is inside a deleted element. `doc` may then hold a part of the edit.
@@ -51,6 +52,12 @@ pub fn edit(
         edit.restore_at(path, past)?;
     }
     let mut delta = edit.commit();
+    if delta.is_empty() && is_deleted(&base) {
+        delta = raise(&base, replica, base.get(replica) + 1);
+        // Only the limit on replica IDs can refuse it.
+        doc.merge(&delta)
+            .map_err(|_| Limit::Replicas.edit_error())?;
+    }
     delta.set_dependencies(&base);
     Ok(delta)
 }

@@ -37,7 +37,11 @@ impl NodeEdit<'_> {
             shape = Shape::empty(self.kind());
         }
         self.check_writable()?;
-        shape.check(self.state.containers.path(self.at).segments().len())?;
+        let depth = self.state.containers.path(self.at).segments().len();
+        if shape.check(depth).is_err() {
+            shape.mark_texts(ItemRef::Container(self.found(), self.kind()));
+            shape.check(depth)?;
+        }
         assign(self.again(), shape)
     }
 

@@ -160,6 +160,31 @@ impl Shape {
         }
     }
 
+    /// Turns each string whose place in `found` holds a text into a text, to which the size limit of a value does not apply.
+    pub(crate) fn mark_texts(&mut self, found: ItemRef<'_>) {
+        let ItemRef::Container(node, kind) = found else {
+            return;
+        };
+        match (&mut *self, kind) {
+            (Self::Plain(Value::String(text)), Kind::Text) => {
+                *self = Self::Text(std::mem::take(text));
+            }
+            (Self::Map(fields), Kind::Map) => {
+                for (key, field) in fields {
+                    if let Some(item) = node.as_map().item(key) {
+                        field.mark_texts(item);
+                    }
+                }
+            }
+            (Self::List(items), Kind::List) => {
+                for (item, found) in items.iter_mut().zip(node.as_list().items()) {
+                    item.mark_texts(found);
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// Checks the shape against the document limits, for a container at `depth`.
     pub(crate) fn check(&self, depth: usize) -> Result<(), AssignError> {
         if self.kind().is_some() && depth > limits::DEPTH_MAX {

@@ -24,6 +24,7 @@ struct Keeper {
     doc: Doc,
     log: Vec<Vec<u8>>,
     timeline: Timeline,
+    newest: Option<Doc>,
 }
 
 struct Change {
@@ -37,8 +38,13 @@ impl Keeper {
     fn new() -> Self {
         let mut doc = Doc::new(ReplicaId::new(0));
         doc.keep_tombstones(true);
-        let (log, timeline) = Default::default();
-        Self { doc, log, timeline }
+        let (log, timeline, newest) = Default::default();
+        Self {
+            doc,
+            log,
+            timeline,
+            newest,
+        }
     }
 
     fn receive(&mut self, delta: &[u8]) {
@@ -61,7 +67,12 @@ impl Keeper {
             std::mem::take(&mut self.timeline),
             std::mem::take(&mut self.log),
         );
+        let (mut appended, newest) = (timeline.clone(), self.newest.take());
         let recorded = timeline.record(self.doc.clone(), &log, 0).unwrap();
+        if appended.can_append(&self.doc) {
+            self.newest = Some(appended.append((newest, &self.doc), &log, 0).unwrap());
+            assert_eq!(appended, recorded);
+        }
         self.timeline = Timeline::from_bytes(&recorded.to_bytes()).unwrap();
         assert_eq!(self.timeline, recorded);
         if is_final {
@@ -70,6 +81,7 @@ impl Keeper {
     }
 
     fn retain(&mut self, keep: &[bool]) {
+        self.newest = None;
         self.timeline = std::mem::take(&mut self.timeline).retain(keep).unwrap();
     }
 

@@ -78,6 +78,6 @@ pub(super) fn check(
     let place = Place::Database(store.into());
     super::memory::set_aside(&place, config, options, findings)?;
     super::encryption::check(config, options, findings)?;
-    super::histories::check(config, options, findings)?;
+    super::histories::check(config, options, &open.shelf(), findings)?;
     super::near_limits(config, options, findings)
 }

@@ -1,15 +1,18 @@
-//! Lists the histories that have stopped or are near a limit.
+//! Checks that a relay can start with the stored histories, and lists those that have stopped or are near a limit.
 
 use super::Findings;
 use crate::admin::Request;
 use crate::commands::maintenance;
 use crate::history::health::Finding;
+use crate::history::shelf::Shelf;
+use crate::history::to_drop;
 use crate::server::setup;
 use crate::settings::{capacity, Config, Options};
 
 pub(super) fn check(
     config: &Config,
     options: &Options,
+    shelf: &Shelf,
     findings: &mut Findings<'_>,
 ) -> anyhow::Result<()> {
     // The check of the settings reports an invalid flag.
@@ -19,6 +22,17 @@ pub(super) fn check(
     ) else {
         return Ok(());
     };
+    match shelf
+        .check_rights(&settings.kept_prefixes())
+        .and_then(|()| to_drop(&settings, shelf))
+    {
+        Ok(dropped) if dropped.is_empty() => {}
+        Ok(dropped) => findings.warn(&format!(
+            "--history-drop deletes the histories of {} documents at the next start",
+            dropped.len()
+        ))?,
+        Err(error) => return findings.wrong(&format!("the relay will not start: {error}")),
+    }
     let prefixes: Vec<String> = settings
         .kept_prefixes()
         .into_iter()

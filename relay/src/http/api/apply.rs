@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use axum::http::HeaderValue;
-use driftwood_crdt::{Doc, Dot, ReplicaId};
+use driftwood_crdt::{Delta, Doc, Dot, ReplicaId};
 use driftwood_net::{clock, random};
 use driftwood_store::{empty_document, Store};
 use driftwood_sync::{serial, DocumentName, ErrorCode};
@@ -15,7 +15,8 @@ use tokio::time::Instant;
 use super::change::Changes;
 use super::etag::EntityTags;
 use super::last_writes::LastWrites;
-use super::{change_memory, open, tag, written, Answer, Problem, TURN_TIME_MAX};
+use super::{change_memory, resume, tag, written, Answer, Problem, TURN_TIME_MAX};
+use crate::builds::kept::{Merged, State};
 use crate::builds::{Builds, BUILD_FACTOR};
 use crate::http::HttpState;
 use crate::pipeline::handle::Commit;
@@ -92,7 +93,7 @@ impl Write {
     ) -> Result<(Option<Commit>, HeaderValue), Problem> {
         let extra = change_memory::estimate(&self.body);
         let memory = |size: u64| size * BUILD_FACTOR + extra;
-        let built = open(store, builds, &self.name, &memory)?;
+        let built = resume(store, builds, &self.name, &memory)?;
         let changes = serde_json::from_str::<Changes>(&self.body);
         let changes = changes.map_err(|error| Problem::Bad(error.to_string()))?;
         let now = built.doc.as_ref().map(Doc::version).map(tag);
@@ -121,6 +122,15 @@ impl Write {
             only_at,
             serial_base: serial_base.map(Box::new),
         });
-        Ok((commit, tag(doc.version())))
+        let tag = tag(doc.version());
+        drop(delta);
+        let decoded = |it: &Commit| Delta::decode_within(&it.delta, usize::MAX).ok()?;
+        let added = commit.as_ref().and_then(decoded).map_or(0, |it| it.1);
+        let decoded_bytes = built.decoded_bytes + added as u64;
+        if !doc.version().is_empty() {
+            let merged = Merged { doc, decoded_bytes };
+            builds.kept.put(&self.name, State::Present, merged);
+        }
+        Ok((commit, tag))
     }
 }

@@ -9,7 +9,7 @@ mod upload;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-use axum::body::{to_bytes, Body};
+use axum::body::Body;
 use axum::extract::{Extension, Query};
 use axum::http::{request, Method, Request};
 use driftwood_sync::{DocumentName, RateLimiter, Right};
@@ -22,7 +22,7 @@ use self::rejection::Rejection;
 use super::caller::Caller;
 use super::problem::Problem;
 use super::{
-    cors, document_body, json_body_response, json_response, Answer, BODY_BYTES_MAX, BODY_TIME_MAX,
+    cors, document_body, json_body_response, json_response, request_body, Answer, BODY_BYTES_MAX,
 };
 use crate::attachments::replication::{Replicator, PEER_HEADER};
 use crate::attachments::{
@@ -228,8 +228,7 @@ impl Call<'_> {
 
     async fn exchange(&self, body: Body) -> Result<serde_json::Value, Problem> {
         self.require_relay()?;
-        let body = timeout(BODY_TIME_MAX, to_bytes(body, BODY_BYTES_MAX)).await;
-        let body = body.ok().and_then(Result::ok).ok_or(Problem::Body)?;
+        let body = request_body::read(body, BODY_BYTES_MAX).await?;
         let request =
             serde_json::from_slice(&body).map_err(|error| Problem::Bad(error.to_string()))?;
         Ok(json!(self.api.replicator.answer(request).await))

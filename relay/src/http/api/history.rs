@@ -8,23 +8,21 @@ mod restore;
 
 use std::sync::Arc;
 
-use axum::body::{to_bytes, Body, HttpBody as _};
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{Extension, Query};
 use axum::http::{header, request, HeaderValue, Method, Request};
-use bytes::Bytes;
 use driftwood_crdt::{limits, Doc, Unit};
 use driftwood_net::connection::Charge;
 use driftwood_store::empty_document;
 use driftwood_sync::{DocumentName, Right};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::timeout;
 
 use self::rejection::Rejection;
 use super::caller::Caller;
 use super::problem::Problem;
 use super::{cors, document, document_body, json_body_response, json_response, open};
-use super::{Answer, BODY_TIME_MAX};
+use super::{request_body, Answer};
 use crate::builds::Builds;
 use crate::history::{Cut, History};
 use crate::http::proxy::Remote;
@@ -139,16 +137,6 @@ pub(crate) async fn handle(
     response
 }
 
-async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
-    let body = timeout(BODY_TIME_MAX, to_bytes(body, bytes_max)).await;
-    let problem = || {
-        Problem::Bad(format!(
-            "the request body is longer than {bytes_max} bytes or timed out"
-        ))
-    };
-    body.ok().and_then(Result::ok).ok_or_else(problem)
-}
-
 async fn route(
     state: HttpState,
     remote: Remote,
@@ -193,7 +181,7 @@ async fn route(
         let resized = charge.resize(charge.bytes() + 2 * bytes_max);
         resized.map_err(Problem::from)?;
     }
-    let body = read_body(body, usize::try_from(bytes_max).unwrap_or(usize::MAX)).await?;
+    let body = request_body::read(body, usize::try_from(bytes_max).unwrap_or(usize::MAX)).await?;
     if head.method != Method::GET {
         state.api.count(
             (remote.address, caller.principal()),

@@ -8,7 +8,7 @@ use driftwood_store::StoreError;
 use driftwood_sync::ProtocolError;
 use serde_json::json;
 
-use super::{change, json_response, Answer, BODY_BYTES_MAX};
+use super::{change, json_response, Answer};
 use crate::builds::BuildError;
 
 #[derive(Debug, thiserror::Error)]
@@ -39,8 +39,10 @@ pub(super) enum Problem {
         "the current version does not satisfy If-Match or If-None-Match; read the document again"
     )]
     Changed,
-    #[error("the request body is longer than {BODY_BYTES_MAX} bytes or timed out")]
-    Body,
+    #[error("the request body is longer than {0} bytes; split it into several requests")]
+    Body(usize),
+    #[error("the request body was cut off or timed out")]
+    IncompleteBody,
     #[error("the body must be JSON, sent with `Content-Type: application/json`")]
     Type,
     #[error("{0}")]
@@ -102,7 +104,8 @@ impl Problem {
             Self::Encrypted | Self::NotPlain => StatusCode::CONFLICT,
             Self::Gone => StatusCode::GONE,
             Self::Changed => StatusCode::PRECONDITION_FAILED,
-            Self::Body | Self::OverMax(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::IncompleteBody => StatusCode::REQUEST_TIMEOUT,
+            Self::Body(_) | Self::OverMax(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::RateLimited(_) | Self::UserBuffers(_) => StatusCode::TOO_MANY_REQUESTS,

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{to_bytes, Body};
+use axum::body::Body;
 use axum::extract::Extension;
 use axum::http::Request;
 use axum::routing::{post, MethodRouter};
 use driftwood_net::clock;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::{json_response, Answer, Caller, Problem, BODY_BYTES_MAX, BODY_TIME_MAX};
+use super::{json_response, request_body, Answer, Caller, Problem, BODY_BYTES_MAX};
 use crate::access::{Access, Action, Revocation};
 use crate::auth::is_global_admin;
 use crate::http::proxy::Remote;
@@ -43,10 +43,7 @@ async fn revoke(
     if !is_global_admin(&login.rights) {
         return Err(Problem::Forbidden);
     }
-    let Ok(Ok(body)) = timeout(BODY_TIME_MAX, to_bytes(request.into_body(), BODY_BYTES_MAX)).await
-    else {
-        return Err(Problem::Body);
-    };
+    let body = request_body::read(request.into_body(), BODY_BYTES_MAX).await?;
     let text =
         driftwood_net::text::decode(&body).map_err(|error| Problem::Bad(error.to_string()))?;
     let revocation = Revocation::parse(&text).map_err(Problem::Bad)?;

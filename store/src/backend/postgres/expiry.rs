@@ -12,6 +12,16 @@ use super::{Param, PostgresStore, Result, LONG, SHORT};
 pub(super) const IS_RELEASED: &str = "(base_bytes = 0 and tail_deltas = 0)";
 
 impl PostgresStore {
+    /// Returns the number of stored documents. O(documents).
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub fn document_count(&self) -> Result<u64> {
+        let sql = "select count(name) from driftwood.documents";
+        let row = self.run(self.database.query_one(sql, &[], LONG))?;
+        Ok(row.get::<_, i64>(0).unsigned_abs())
+    }
+
     /// Returns up to `max` names in ascending order, starting at `from`. They include every deleted document that is not
     /// [released](Self::release_discarded).
     ///

@@ -12,7 +12,7 @@ use futures_util::stream;
 use serde_json::json;
 use tokio::time::{sleep, Instant};
 
-use super::{document, json_response, read_body, Answer, Caller, Problem, Rejection};
+use super::{document, json_response, request_body, Answer, Caller, Problem, Rejection};
 use crate::expiry::content::outside_history;
 use crate::history::keeper::{Keeper, PeerReply, PeerRequest};
 use crate::http::api::BODY_BYTES_MAX;
@@ -69,7 +69,7 @@ pub(super) async fn answer_peer(
     if caller.0.as_ref().is_some_and(|login| !login.rights.relay) {
         return Err(Problem::Forbidden.into());
     }
-    let request = serde_json::from_slice(&read_body(body, BODY_BYTES_MAX).await?);
+    let request = serde_json::from_slice(&request_body::read(body, BODY_BYTES_MAX).await?);
     let request: PeerRequest = request.map_err(|error| Problem::Bad(error.to_string()))?;
     let (api, principal) = (&state.api, caller.principal().cloned());
     let history = Arc::clone(&api.history);
