@@ -242,12 +242,29 @@ impl Core {
         session.call(Call::SetCipher(scope.into(), cipher));
         self.scheduler
             .retry_refused(session, &ErrorCode::depends_on_keys);
-        for name in session.names() {
-            if let Some(progress) = session.update(&name) {
-                let is_lifted =
-                    |it: &mut _| matches!(it, Fault::Protocol(it) if it.code.depends_on_keys());
-                progress.fault.take_if(is_lifted);
-            }
+        for name in self.session.names() {
+            self.lift_key_fault(&name);
+        }
+    }
+
+    /// See [`Node::set_overwrites`]. `version` is that of the copy.
+    pub(crate) fn set_overwrites(
+        &mut self,
+        name: &DocumentName,
+        version: &VersionVector,
+        is_set: bool,
+    ) {
+        if (self.node().unreadable_version(name)).is_some_and(|it| version.includes(it)) {
+            self.lift_key_fault(name);
+        }
+        self.session.call(Call::SetOverwrites(name.clone(), is_set));
+    }
+
+    fn lift_key_fault(&mut self, name: &DocumentName) {
+        if let Some(progress) = self.session.update(name) {
+            let is_lifted =
+                |it: &mut _| matches!(it, Fault::Protocol(it) if it.code.depends_on_keys());
+            progress.fault.take_if(is_lifted);
         }
     }
 
@@ -557,9 +574,17 @@ impl Core {
         }
     }
 
-    /// Returns the documents under a prefix whose changes a relay refuses, each with its error. O(documents).
+    /// Returns the documents under a prefix whose changes a relay refuses, or that the keys fail for, each with its error. O(documents).
     pub fn refusals(&self, prefix: &str) -> Vec<(DocumentName, ProtocolError)> {
-        self.scheduler.refusals(&self.session, prefix)
+        let mut all = self.scheduler.refusals(&self.session, prefix);
+        let mut known = driftwood_crdt::ordered::BTreeSet::new();
+        known.extend(all.iter().map(|it| it.0.clone()));
+        for (name, error) in self.node().locked_documents() {
+            if self.covers(prefix, name) && !known.contains(name) {
+                all.push((name.clone(), error));
+            }
+        }
+        all
     }
 
     /// Returns whether the outbox lists a closed document whose upload has not failed.

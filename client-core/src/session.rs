@@ -50,6 +50,7 @@ pub(crate) enum Call {
     BorrowIds,
     ReturnId(DocumentName, Dot),
     SetCipher(Arc<str>, Arc<dyn Cipher>),
+    SetOverwrites(DocumentName, bool),
 }
 
 #[derive(Debug, Default)]
@@ -199,6 +200,7 @@ impl Session {
             Call::WithdrawAcks(name) => keep(&mut node.withdraw_acks(now, &name)),
             Call::StateTime(link, time) => keep(&mut node.state_time(now, link, time)),
             Call::SetCipher(scope, cipher) => keep(&mut node.set_cipher(now, &scope, cipher)),
+            Call::SetOverwrites(name, is_set) => keep(&mut node.set_overwrites(now, &name, is_set)),
             Call::CheckLinks => keep(&mut node.check_links(now)),
             Call::Relist(all) => keep(&mut node.relist_workspaces(now, all)),
             Call::BorrowIds => keep(&mut node.borrow_replica_ids(now)),

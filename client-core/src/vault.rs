@@ -91,6 +91,7 @@ pub fn encode_key(bytes: &[u8; KEY_BYTES]) -> String {
     encode(VAULT_KEY_PREFIX, bytes)
 }
 
+#[derive(Clone)]
 enum Key {
     /// Covers every name that starts with the scope.
     Vault(Secret),
@@ -147,6 +148,7 @@ pub struct Keys {
     scope: String,
     list: Vec<Key>,
     random: Random,
+    takes_back: bool,
     cache: Mutex<BTreeMap<DocumentName, Arc<[Derived]>>>,
 }
 
@@ -180,8 +182,21 @@ impl Keys {
             scope: scope.to_owned(),
             list,
             random,
+            takes_back: false,
             cache: Mutex::default(),
         })
+    }
+
+    /// Returns a copy that [takes a rotation back](Cipher::takes_back).
+    #[must_use]
+    pub fn confirmed(&self) -> Self {
+        Self {
+            scope: self.scope.clone(),
+            list: self.list.clone(),
+            random: Arc::clone(&self.random),
+            takes_back: true,
+            cache: Mutex::default(),
+        }
     }
 
     /// Returns the scope.
@@ -252,6 +267,10 @@ impl Cipher for Keys {
 
     fn has_key(&self, document: &DocumentName, key: KeyId) -> bool {
         self.derived(document).iter().any(|it| it.id == key)
+    }
+
+    fn takes_back(&self) -> bool {
+        self.takes_back
     }
 
     fn fingerprints(&self) -> Vec<KeyId> {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use driftwood_sync::{DocumentName, DocumentState, FetchedDocument, Keep, Node, WorkspaceEntry};
 
+pub(crate) use self::deletion::discard_unread;
 pub use self::deletion::{Action, Deletion, Readiness};
 pub use self::knowledge::{Knowledge, Purpose};
 pub use self::outcome::Outcome;

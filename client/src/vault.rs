@@ -32,26 +32,23 @@ pub(crate) fn system_random() -> Random {
 ///
 /// A document is encrypted if its name contains `.e2ee/`. Relays then cannot read its content, presence or attachments. The copy in
 /// the data folder is not encrypted. Driftwood never stores or sends a vault's keys, so the app must keep them. Store a key
-/// before you write under it: a document with a change under a lost key stops syncing.
+/// before you write under it, as [`Workspace::rotate`](crate::Workspace::rotate) does.
 ///
 /// ```no_run
 /// use driftwood_client::{generate_key, Options, Repo, Vault};
 ///
-/// # async fn store_keys(_: &[String]) -> driftwood_client::Result<()> { Ok(()) }
+/// # async fn store_keys(_: Vec<String>) -> driftwood_client::Result<()> { Ok(()) }
 /// # async fn example() -> driftwood_client::Result<()> {
-/// let mut keys = vec![generate_key()];
-/// store_keys(&keys).await?; // your function
+/// let keys = vec![generate_key()];
+/// store_keys(keys.clone()).await?; // your function
 /// let vault = Vault::new("teams/7.e2ee/", &keys)?;
 /// let repo = Repo::open_with("data", Options::default().vault(&vault))?;
 /// repo.connect("ws://localhost:4455").await?;
 /// let doc = repo.doc("teams/7.e2ee/plan").await?;
 /// doc.edit(|edit| edit.text("body").insert(0, "Secret"))?;
 ///
-/// // Rotate the key. After `reseal`, the new key alone opens the document.
-/// keys.insert(0, generate_key());
-/// store_keys(&keys).await?;
-/// vault.set_keys(&keys)?;
-/// doc.reseal().await?;
+/// let notes = repo.workspace(vault.scope()).await?;
+/// notes.rotate(&vault, store_keys, |done, total| println!("{done} of {total}")).await?;
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
@@ -125,14 +122,18 @@ impl Vault {
     /// Replaces the keys in every repo that was given this vault, even if a later vault has taken its place. Each edit after this
     /// call is sealed under the new first key, and documents that lacked a key are retried at once.
     ///
+    /// `[old, new]` takes a rotation back, also if the vault was created with that list.
+    ///
     /// # Errors
     /// `INVALID_ARGUMENT` if there are no keys, or one is malformed. The vault is then unchanged.
     pub fn set_keys(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Result<()> {
         let keys = Arc::new(Keys::parse(&self.scope, keys, system_random())?);
         let mut state = self.state();
+        let is_repeated = state.keys.encode() == keys.encode();
+        let confirmed = is_repeated.then(|| Arc::new(keys.confirmed()));
         state.keys = keys;
         for repo in state.repos.iter().filter_map(Weak::upgrade) {
-            repo.raise(&state.keys);
+            repo.raise(confirmed.as_ref().unwrap_or(&state.keys));
         }
         Ok(())
     }

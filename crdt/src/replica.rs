@@ -255,7 +255,7 @@ impl<S: DotStore> Replicated<S> {
         let mut end = head.from.clone();
         end.merge(&head.to);
         self.removals = RemovalLog::after(head.from.clone());
-        self.note_removals(head, Some(&head.from));
+        self.note_removals(head, Some(&head.from), false);
         end == self.version
     }
 
@@ -320,10 +320,10 @@ impl<S: DotStore> Replicated<S> {
         delta: &Delta<S::Items>,
         mut effects: S::Effects,
     ) -> Result<S::Effects, MergeError> {
-        if let Some(plan) = self.prepare(delta, &mut effects)? {
+        if let Some((plan, lists_removals)) = self.prepare(delta, &mut effects)? {
             self.store
                 .join(&delta.items, plan, &self.version, &mut effects);
-            self.note_merged(delta);
+            self.note_seen(delta, self.own_stamp(delta), lists_removals);
         }
         Ok(effects)
     }
@@ -334,21 +334,22 @@ impl<S: DotStore> Replicated<S> {
         mut delta: Delta<S::Items>,
         mut effects: S::Effects,
     ) -> Result<S::Effects, MergeError> {
-        if let Some(plan) = self.prepare(&delta, &mut effects)? {
+        if let Some((plan, lists_removals)) = self.prepare(&delta, &mut effects)? {
             let stamp = self.own_stamp(&delta);
             let items = std::mem::take(&mut delta.items);
             self.store.take(items, plan, &self.version, &mut effects);
-            self.note_seen(&delta, stamp);
+            self.note_seen(&delta, stamp, lists_removals);
         }
         Ok(effects)
     }
 
-    /// Validates a delta and applies its removals. Returns `None` if it has nothing new.
+    /// Validates a delta and applies its removals. Returns `None` if it has nothing new. The flag says that the delta is
+    /// a whole state which lists every removal that it causes here.
     fn prepare(
         &mut self,
         delta: &Delta<S::Items>,
         effects: &mut S::Effects,
-    ) -> Result<Option<S::Plan>, MergeError> {
+    ) -> Result<Option<(S::Plan, bool)>, MergeError> {
         if self.version.includes(&delta.to) {
             return Ok(None);
         }
@@ -374,9 +375,10 @@ impl<S: DotStore> Replicated<S> {
             removed.insert_run(*run);
         }
         let plan = self.store.check(&delta.items, &self.version)?;
+        let listed = (delta.from.is_empty() && !delta.removals.is_empty()).then(|| removed.clone());
         self.add_missing_from(delta, &mut removed);
         self.store.remove(&removed, effects);
-        Ok(Some(plan))
+        Ok(Some((plan, listed.is_some_and(|it| it == removed))))
     }
 
     /// Whether a delta holds exactly the next changes of one other replica.
@@ -398,7 +400,7 @@ impl<S: DotStore> Replicated<S> {
 
     /// Updates the version and the removal log after a merge.
     pub(crate) fn note_merged(&mut self, delta: &Delta<S::Items>) {
-        self.note_seen(delta, self.own_stamp(delta));
+        self.note_seen(delta, self.own_stamp(delta), false);
     }
 
     /// Returns the greatest timestamp among the delta's changes that were made under this replica's ID.
@@ -410,7 +412,12 @@ impl<S: DotStore> Replicated<S> {
     }
 
     /// Updates the version and the removal log after a merge. `stamp` is the result of [`Self::own_stamp`] for the delta.
-    fn note_seen(&mut self, delta: &Delta<S::Items>, stamp: Option<Timestamp>) {
+    fn note_seen(
+        &mut self,
+        delta: &Delta<S::Items>,
+        stamp: Option<Timestamp>,
+        lists_removals: bool,
+    ) {
         let own = self.replica;
         if self.committed == self.version.get(own) {
             self.committed = self.committed.max(delta.to.get(own));
@@ -421,16 +428,25 @@ impl<S: DotStore> Replicated<S> {
                 self.late.advance(replica, seq);
             }
         }
-        self.note_removals(delta, None);
+        self.note_removals(delta, None, lists_removals);
         self.version.merge(&delta.to);
     }
 
     /// Adds to the removal log the delta's removals that are newer than `seen`, which defaults to the current version.
-    fn note_removals(&mut self, delta: &Delta<S::Items>, seen: Option<&VersionVector>) {
+    fn note_removals(
+        &mut self,
+        delta: &Delta<S::Items>,
+        seen: Option<&VersionVector>,
+        lists_removals: bool,
+    ) {
         let seen = seen.unwrap_or(&self.version);
         self.removals.extend(&delta.removals, seen);
         self.trim();
-        if !delta.complete {
+        if !delta.complete && lists_removals {
+            let to = &delta.to.difference(&self.version).collect();
+            let from = &self.version;
+            self.removals.leave_gap(Interval { from, to });
+        } else if !delta.complete {
             self.removals.leave_gap(delta.interval());
         }
     }

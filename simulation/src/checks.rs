@@ -51,6 +51,8 @@ pub(crate) struct Monitor {
     setup: Setup,
     notebooks: [Notebook; 2],
     pub(crate) ledger: Ledger,
+    /// Whether a device has had a key that is not the team's.
+    pub(crate) has_odd_key: bool,
     watches: Vec<Watch>,
     /// The changes that the first release has stored.
     pub(crate) first_release: Versions,
@@ -77,6 +79,7 @@ impl Monitor {
             setup: setup.clone(),
             notebooks: setup.notebooks(),
             ledger: Ledger::default(),
+            has_odd_key: false,
             watches: setup.devices.iter().map(|_| Watch::default()).collect(),
             first_release: Versions::default(),
             abandoned: BTreeMap::new(),

@@ -31,6 +31,8 @@ pub(crate) enum Edit {
     /// Merges a result of [`imported`].
     Import(usize),
     Reseal,
+    /// The part of a discard that removes the content of a log without reading it.
+    ClearUnread,
     /// The part of a discard that removes all content.
     Clear,
     /// The part of a relay's expiry that removes all content.
@@ -167,7 +169,7 @@ pub(crate) fn apply(
             doc.merge(&delta).expect("a whole state has its anchors");
             delta
         }
-        Edit::Reseal | Edit::Mark(..) | Edit::Clear | Edit::Expire => {
+        Edit::Reseal | Edit::Mark(..) | Edit::Clear | Edit::ClearUnread | Edit::Expire => {
             unreachable!("the driver or a relay makes them")
         }
     };
@@ -177,19 +179,35 @@ pub(crate) fn apply(
     (!changes.is_empty()).then_some((delta, changes))
 }
 
-/// Merges a deletion or a restoration.
-pub(crate) fn mark(doc: &mut Doc, mark: Edit, delta: &Delta) -> Vec<Change> {
-    let (base, before) = (doc.version().clone(), text(doc));
+/// Merges a deletion or a restoration. `unread` is the version of an unreadable log, which a discard covers.
+pub(crate) fn mark(
+    doc: &mut Doc,
+    mark: Edit,
+    delta: &Delta,
+    unread: Option<&VersionVector>,
+) -> Vec<Change> {
+    let (mut base, before) = (doc.version().clone(), text(doc));
     doc.merge(delta)
         .expect("the delta starts from this version");
+    unread.inspect(|it| base.merge(it));
     let after = text(doc);
-    let removed = before.chars().filter(|it| !after.contains(*it)).collect();
-    changes(
+    let removed: Vec<_> = before.chars().filter(|it| !after.contains(*it)).collect();
+    let mut all = changes(
         (Edit::Clear, mark),
         doc.replica(),
         (base, doc.version()),
         removed,
-    )
+    );
+    for change in all
+        .iter_mut()
+        .filter(|_| delta.from().is_empty() && !matches!(mark, Edit::Reseal))
+    {
+        let marker = VersionVector::from_iter([(change.last.replica, change.last.seq)]);
+        if driftwood_sync::deletion::reseals(&marker) {
+            change.edit = Edit::ClearUnread;
+        }
+    }
+    all
 }
 
 /// Describes the step between two versions: first the edit under the ID `writer`, if there is one, and then the markers.

@@ -64,6 +64,9 @@ impl Ledger {
             if let Edit::Insert(letter, _) = change.edit {
                 letters.insert(letter, change.last);
             }
+            if matches!(change.edit, Edit::ClearUnread) {
+                letters.retain(|_, it| !change.base.contains(*it));
+            }
             // A restore inserts a letter again, and a removal that has not seen that misses it.
             for letter in &change.removed {
                 if (letters.get(letter)).is_some_and(|&it| change.base.contains(it)) {
@@ -77,7 +80,7 @@ impl Ledger {
     /// Returns whether a version includes a deletion that has seen all of its other changes.
     pub(crate) fn is_deleted(&self, name: &DocumentName, version: &VersionVector) -> bool {
         let changes = self.within(name, version).map(|entry| &entry.change);
-        let changes = changes.filter(|it| !matches!(it.edit, Edit::Reseal));
+        let changes = changes.filter(|it| !matches!(it.edit, Edit::Reseal | Edit::ClearUnread));
         changes
             .clone()
             .filter(|it| is_deletion(it))

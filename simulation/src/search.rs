@@ -67,6 +67,8 @@ pub struct Tally {
     pub upheld_purges: usize,
     /// A relay's log was read with only the key of its last reseal.
     pub reseals: usize,
+    /// A device resealed a log that had a record under a lost key.
+    pub repairs: usize,
     /// A device lacked a key.
     pub missing_keys: usize,
 }

@@ -20,7 +20,7 @@ use crate::device::Request;
 use crate::dialler::Dialler;
 use crate::rng::Rng;
 use crate::story::{Quota, Setup};
-use crate::vault::{self, ROTATIONS_MAX};
+use crate::vault;
 
 /// The longest time that one step of a store thread takes.
 const STORAGE_LATENCY_MAX_MS: u64 = 8;
@@ -307,7 +307,7 @@ impl Server {
     /// Reads a document from the log of the running relay.
     pub(crate) fn read(&self, name: &DocumentName) -> Option<Doc> {
         if self.setup.is_encrypted {
-            let doc = vault::read(name, 0..=ROTATIONS_MAX, &self.log(name)?);
+            let doc = vault::read(name, &vault::all_keys(), &self.log(name)?);
             return Some(doc.expect("a sealed log can be merged"));
         }
         let store = &self.process.as_ref()?.store;

@@ -217,8 +217,12 @@ pub(crate) enum DeviceEvent {
     Clock(i64),
     /// The device adds a new key, which the other devices lack.
     RotateKey,
-    /// The device gets the keys of all others.
+    /// The device gets the keys of all others, and loses a foreign or unstored one.
     LearnKeys,
+    /// The device uses a key of its own instead of the team's.
+    ForeignKey,
+    /// The device adds a new key, which no other will get.
+    UnstoredKey,
 }
 
 /// What happens to a relay. Each number is a duration in milliseconds.

@@ -65,7 +65,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 24] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 25] {
     let Tally {
         collections,
         loans,
@@ -90,6 +90,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 24] {
         shares,
         upheld_purges,
         reseals,
+        repairs,
         missing_keys,
     } = *tally;
     [
@@ -116,6 +117,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 24] {
         ("a user with only shares", shares > 0),
         ("an upheld purge", upheld_purges > 0),
         ("a reseal", reseals > 0),
+        ("a reseal after a lost key", repairs > 0),
         ("a missing key", missing_keys > 0),
     ]
 }

@@ -880,7 +880,7 @@ impl Node {
             }
             Input::Shut { document } => {
                 self.shut(&document);
-                self.workspaces.document_closed(&self.cx, &document);
+                self.workspaces.document_closed(&mut self.cx, &document);
             }
             Input::Mark { mark } => self.purges.restore(&mut self.cx, mark),
             Input::Purge { document, lift } => self.request_purge(&document, lift),

@@ -12,6 +12,7 @@ pub(crate) mod keyring;
 pub(crate) mod link;
 pub(crate) mod link_access;
 pub(crate) mod liveness;
+pub(crate) mod locks;
 pub(crate) mod mesh_link;
 pub(crate) mod outgoing;
 pub(crate) mod outputs;

@@ -6,6 +6,7 @@
 pub(crate) mod downloads;
 pub(crate) mod entry;
 pub(crate) mod index;
+mod locks;
 pub(crate) mod subscription;
 pub(crate) mod uploads;
 
@@ -93,6 +94,7 @@ impl Workspaces {
                 .send_workspace(link, &WorkspaceMessage::Unsubscribe { request });
         }
         self.open.iter_mut().for_each(Workspace::retry_over_limit);
+        cx.keyring.needs_review = true;
     }
 
     pub(crate) fn set_stored(
@@ -144,11 +146,8 @@ impl Workspaces {
         self.open.iter_mut().for_each(|it| it.relist(all));
     }
 
-    pub(crate) fn on_new_keys(&mut self) {
-        self.open.iter_mut().for_each(Workspace::on_new_keys);
-    }
-
-    pub(crate) fn document_closed(&mut self, cx: &Context, name: &DocumentName) {
+    pub(crate) fn document_closed(&mut self, cx: &mut Context, name: &DocumentName) {
+        cx.keyring.needs_review |= cx.keyring.locks.contains_key(name);
         for workspace in self.containing(cx, name) {
             workspace.downloads.unblock(name);
             workspace.changed = true;
@@ -201,7 +200,9 @@ impl Workspaces {
                 workspace.on_listing(cx, status, &stale, &entries);
             }
             WorkspaceMessage::Documents { documents, .. } => {
-                workspace.downloads.receive(cx, documents);
+                workspace
+                    .downloads
+                    .receive(cx, (link, &workspace.index), documents);
             }
             _ => {}
         }
@@ -211,16 +212,19 @@ impl Workspaces {
     /// node.
     pub(crate) fn advance(&mut self, cx: &mut Context) {
         if self.open.is_empty() {
-            return;
+            self.review_locks(cx);
+            return self.review_trials(cx);
         }
         self.choose_relay(cx);
         self.observe_opens(cx);
+        self.review_locks(cx);
         let link = self
             .link
             .filter(|link| cx.links.get(link).is_some_and(|it| !it.is_busy()));
         for workspace in &mut self.open {
             workspace.advance(cx, link, &mut self.last_request);
         }
+        self.review_trials(cx);
         let retry = self.open.iter().filter_map(Workspace::retry_at).min();
         cx.timers.set(Alarm::Downloads, retry);
     }
@@ -278,21 +282,6 @@ impl Workspaces {
             } = event
             {
                 record(document, *link, Some(ErrorCode::Forbidden));
-            }
-        }
-        for output in cx.outputs.pending() {
-            if let Output::Problem {
-                document: Some(name),
-                error,
-                ..
-            } = output
-            {
-                for workspace in self
-                    .containing(cx, name)
-                    .filter(|_| error.code.depends_on_keys())
-                {
-                    workspace.on_locked(name, *error);
-                }
             }
         }
     }

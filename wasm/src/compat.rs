@@ -66,6 +66,19 @@ impl RawDocument {
         self.seed_with(name, fill, false)
     }
 
+    /// As [`Self::seed_masked`], without a mask.
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn seed_with(
+        &self,
+        name: &str,
+        fill: &Function,
+        is_undoable: bool,
+    ) -> Result<Option<Array>, Failure> {
+        self.seed_masked(name, 0, fill, is_undoable)
+    }
+
     /// Restores the content of an encoded earlier state, with an edit that undo managers record. Returns the changes.
     ///
     /// # Errors

@@ -103,7 +103,7 @@ test("reseal starts again after its change was discarded", async () => {
 
 test("the guide's rotation seals nothing under a key that is not stored", async () => {
   const guide = readFileSync(new URL("../../docs/guides/encryption.md", import.meta.url), "utf8");
-  const [, sample] = /^## Rotate$.*?^import .*?$(.*?)^```/ms.exec(guide)!;
+  const [, sample] = /^## Rotate$.*?^```ts$(.*?)^```/ms.exec(guide)!;
   const { vault, name } = newVault();
   const notes = await openWorkspace(vault.scope, { ...device(relay), vault });
   const doc = await notes.open(name);

@@ -90,6 +90,8 @@ export interface Setup {
 
 /** An immutable set of keys. It is called from inside the module, and must not keep the bytes that it is given. */
 export interface Cipher {
+  /** Whether the first key writes again although one of the others has retired it. */
+  readonly takesBack?: boolean;
   /** Six bytes for each generated key, which identify it in any scope. */
   fingerprints(): Uint8Array;
   /** The ID of the writing key, if a key covers the name. */
@@ -451,7 +453,7 @@ export class RawDocument {
   /** `[complete, handle, differences, handle, differences, …]` */
   differences(version: Uint8Array): unknown[];
   /** `undefined` where the seed is there already. `fill` is called three times. */
-  seed(name: string, fill: () => void, isUndoable: boolean): Changes | undefined;
+  seed(name: string, mask: number, fill: () => void, isUndoable: boolean): Changes | undefined;
   /** See `src/runtime/document/savepoint.rs`. */
   openSavepoint(): void;
   releaseSavepoint(): void;

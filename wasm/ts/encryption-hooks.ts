@@ -13,7 +13,7 @@ export interface VaultSupport {
   displaceShared(client: RawClient, name: string): void;
 }
 
-export type HashLabel = "picture" | "import";
+export type HashLabel = "picture" | "import" | "seed";
 
 /** For each connection with a vault, derives 32 bytes from a hexadecimal hash and a document's writing key. */
 export const keyedHashes = new WeakMap<

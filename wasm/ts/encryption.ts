@@ -2,7 +2,7 @@
 import { installFileEncryption } from "./encryption/files.js";
 
 export { generateKey } from "./encryption/keyring.js";
-export { reseal } from "./encryption/reseal.js";
-export { Vault } from "./encryption/vault.js";
+export { reseal, type ResealOptions } from "./encryption/reseal.js";
+export { type RotateOptions, Vault } from "./encryption/vault.js";
 
 installFileEncryption();

@@ -149,7 +149,7 @@ export class Session {
   }
 
   /** Applies a seed. Returns `false` if the document has it already. */
-  seed(name: string, fill: (draft: Session) => void, isUndoable: boolean): boolean {
+  seed(name: string, fill: (draft: Session) => void, isUndoable: boolean, mask = 0): boolean {
     let thrown: { error: unknown } | undefined;
     const once = () => {
       try {
@@ -160,7 +160,7 @@ export class Session {
       }
     };
     try {
-      const changes = this.demand((raw) => raw.seed(name, once, isUndoable));
+      const changes = this.demand((raw) => raw.seed(name, mask, once, isUndoable));
       if (changes !== undefined) this.take("local", changes);
       return changes !== undefined;
     } catch (error) {

@@ -149,6 +149,11 @@ impl<S: Shell> Driver<S> {
             Notice::Event(NodeEvent::Uploaded { ticket, documents }) => {
                 self.batches.on_answer(*ticket, documents);
             }
+            Notice::Event(NodeEvent::ErasureCrossed { document, version }) => {
+                if let Some(document) = self.document(document) {
+                    document.on_erasure_crossed(version.clone());
+                }
+            }
             Notice::Event(NodeEvent::Liveness) => self.emit_all(&Event::Status),
             Notice::Event(NodeEvent::LoginAccepted { link }) if self.options.confirms_refusals => {
                 self.on_login_accepted(*link);

@@ -9,6 +9,7 @@ use driftwood_sync::{deletion, KeyUse, Level, Scope};
 use super::io::{Content, Event, Shell};
 use super::{Document, Driver, Error, State};
 use crate::progress::Access;
+use crate::status::Goal;
 
 impl<S: Shell> Driver<S> {
     /// Installs or replaces the keys of a scope, and retries everything that was refused for its keys.
@@ -35,11 +36,53 @@ impl<S: Shell> Document<S> {
     }
 
     /// Replaces a relay's log with one state under the writing key. It waits for a connection, and then for the acknowledgement.
+    /// If the copy covers the log, the keys need not be able to read it.
     pub async fn reseal(&self) -> Result<(), S::Error> {
-        let client = &self.client;
         if !self.is_encrypted() {
             return Err(Error::NotEncrypted.into());
         }
+        self.set_overwrites(true);
+        let result = self.upload_states().await;
+        self.set_overwrites(false);
+        result
+    }
+
+    /// See [`Node::set_overwrites`](driftwood_sync::Node::set_overwrites).
+    pub(super) fn set_overwrites(&self, is_set: bool) {
+        if self.is_open() {
+            let version = self.content().version().clone();
+            (self.client).update(|core| core.set_overwrites(&self.name, &version, is_set));
+        }
+    }
+
+    /// Uploads one more state, because the relay keeps one that has crossed an erasure.
+    pub(super) fn on_erasure_crossed(&self, crossed: VersionVector) {
+        if self.status().access == Access::Read {
+            return;
+        }
+        let (client, name) = (self.client.retain(), self.name.clone());
+        client.core_mut().acquire(&name, Goal::Upload);
+        self.client.spawn(async move {
+            // Storage reports its own failures, and the next writer that downloads both states repeats this.
+            if let Ok((document, _)) = client.find_or_open(&name).await {
+                let random = client.random();
+                document.commit();
+                let changed = document.change(&mut |doc| {
+                    let later = doc.version().difference(&crossed).collect();
+                    Ok(deletion::reseal(doc.version(), random)
+                        .filter(|_| !deletion::reseals(&later)))
+                });
+                if changed.is_ok() {
+                    let _ = document.finish_storing().await;
+                }
+            }
+            client.update(|core| core.release(&name));
+            client.release();
+        });
+    }
+
+    async fn upload_states(&self) -> Result<(), S::Error> {
+        let client = &self.client;
         let (mut marker, mut covered) = (None, VersionVector::new());
         loop {
             if !self.is_open() {

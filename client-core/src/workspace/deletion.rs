@@ -55,6 +55,30 @@ impl Action {
     }
 }
 
+/// Returns the delta that discards a document together with the changes up to `unread`, which it treats as having no content. It must
+/// stay one delta: a copy with only its first half would look like a synced, empty document.
+pub(crate) fn discard_unread<E: From<EditError> + From<MergeError>>(
+    doc: &Doc,
+    unread: &VersionVector,
+    may_count: bool,
+    (now_ms, random): (u64, u64),
+) -> Result<Option<Delta>, E> {
+    let mut copy = doc.clone();
+    copy.merge(&Delta::without_content(
+        VersionVector::new(),
+        unread.clone(),
+    ))?;
+    if let Some(delta) = Action::Delete.delta::<E>(&copy, Content::Discarded, may_count, now_ms)? {
+        copy.merge(&delta)?;
+    }
+    // Another device's deletion can have the same dots, and would hide this one.
+    if let Some(marker) = deletion::reseal(copy.version(), random) {
+        copy.merge(&marker)?;
+    }
+    // No removal record lists the content that the first merge has dropped.
+    Ok(Some(copy.whole()))
+}
+
 /// Whether an [`Action`] can be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {

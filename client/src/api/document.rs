@@ -222,7 +222,8 @@ impl Document {
     /// Uploads the whole document under its vault's first key, and waits until the relay has it. It stays pending while offline.
     ///
     /// The relay then replaces its log with that upload, after which the document no longer needs the older keys. A deleted
-    /// document stays deleted. Attachments keep their own keys.
+    /// document stays deleted. Attachments keep their own keys. If this device has all of the relay's changes, it need not be able to
+    /// read the relay's log.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if the document is not encrypted. Also if storage fails, there is no relay, or the document is refused.

@@ -10,7 +10,8 @@ use driftwood_client_core::{Action, Purpose};
 use driftwood_sync::deletion::Content;
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, DocumentState, Keep, WorkspaceEntry};
-use futures_util::{stream, StreamExt as _};
+
+mod keys;
 
 use super::Document;
 use crate::engine::worker::Worker;
@@ -21,9 +22,6 @@ use crate::status::WorkspaceStatus;
 
 /// How long [`Workspace::open`] waits for the download of a deleted document.
 const DOWNLOAD_WAIT: Duration = Duration::from_secs(5);
-
-/// How many documents [`Workspace::reseal`] has open at a time.
-const CONCURRENT_RESEALS: usize = 8;
 
 /// All documents whose names start with a prefix. Every method takes and returns full names.
 ///
@@ -254,44 +252,6 @@ impl Workspace {
             Ok(_) | Err(Error::NotFound(_)) => Ok(()),
             Err(error) => Err(error),
         }
-    }
-
-    /// Waits for the relay's listing, and [reseals](Document::reseal) every document. That includes the deleted and discarded ones,
-    /// which stay so. It stays pending while offline.
-    ///
-    /// # Errors
-    /// [`Error::Reseal`] for the first document that fails, after all others have been tried. `INVALID_ARGUMENT` if the workspace is
-    /// not encrypted. Also if there is no relay, or it refuses the prefix.
-    pub async fn reseal(&self) -> Result<()> {
-        let (prefix, worker) = (Arc::clone(&self.0.prefix), &self.0.worker);
-        if !worker.coverage.is_in_scope(&prefix) {
-            return Err(Error::encryption(
-                "INVALID_ARGUMENT",
-                "a plain workspace cannot be resealed; use a prefix within a vault's scope",
-            ));
-        }
-        worker
-            .wait_until(move |engine| engine.is_workspace_listed(&prefix))
-            .await?;
-        let names = self
-            .names_in(&[DocumentState::Live, DocumentState::Deleted])
-            .await?;
-        let mut results = stream::iter(names)
-            .map(|name| self.reseal_document(name))
-            .buffer_unordered(CONCURRENT_RESEALS);
-        let mut outcome = Ok(());
-        while let Some(result) = results.next().await {
-            outcome = outcome.and(result);
-        }
-        outcome
-    }
-
-    async fn reseal_document(&self, name: DocumentName) -> Result<()> {
-        let result = async { self.open(name.as_str()).await?.reseal().await }.await;
-        result.map_err(|cause| Error::Reseal {
-            document: name,
-            cause: Arc::new(cause),
-        })
     }
 
     /// Subscribes to created, changed, deleted and restored documents. Rapid changes to one document are coalesced.

@@ -133,6 +133,9 @@ const COUNT_MAX: u64 = 256;
 /// stores the result in the document permanently.
 const ALIASES_MAX: usize = 1_024;
 
+/// The most removed runs that accompany a whole state. Each takes a few bytes.
+const LATEST_RUNS_MAX: usize = 1_024;
+
 impl RemovalLog {
     /// Creates a log that lacks the removals up to `floor`.
     pub(crate) fn after(floor: VersionVector) -> Self {
@@ -405,6 +408,20 @@ impl RemovalLog {
     /// The version up to which removals may be missing.
     pub(crate) fn floor(&self) -> &VersionVector {
         &self.floor
+    }
+
+    /// Returns the removals of each replica's latest changes, up to [`LATEST_RUNS_MAX`] runs in all.
+    pub(crate) fn latest(&self, now: &VersionVector) -> Removals {
+        let mut latest = Removals::new();
+        for changes in [1 << 8, 1 << 10, 1 << 12, 1 << 14, 1 << 16] {
+            let since = now.iter().filter(|it| it.1 > changes);
+            let more = self.kept_since(&since.map(|it| (it.0, it.1 - changes)).collect(), now);
+            if more.values().map(|it| it.runs.len()).sum::<usize>() > LATEST_RUNS_MAX {
+                break;
+            }
+            latest = more;
+        }
+        latest
     }
 
     /// Returns those removals after `since` that the log still has.

@@ -97,6 +97,12 @@ impl Delta {
         !self.items.erasures.is_empty()
     }
 
+    /// Returns the dots of the delta's erasures.
+    #[doc(hidden)]
+    pub fn erasures(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.items.erasures.iter().map(|it| it.0)
+    }
+
     /// Like [`Self::erases`], for bytes that were validated earlier. O(1) unless they are
     /// compressed. It also holds for a [sealed] state, which replaces earlier records.
     pub fn is_erasing(mut bytes: &[u8]) -> bool {

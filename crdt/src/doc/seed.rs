@@ -48,6 +48,18 @@ impl Doc {
     pub fn seed_by<E: From<SeedError>>(
         &mut self,
         name: &str,
+        fill: impl FnMut(Doc) -> Result<Doc, E>,
+    ) -> Result<Option<(Delta, Changes)>, E> {
+        self.seed_masked(name, 0, fill)
+    }
+
+    /// Like [`Self::seed_by`], but XORs `mask` into the hash of the content. If the name and the mask are derived from the content
+    /// under a key, the replica ID reveals nothing.
+    #[doc(hidden)]
+    pub fn seed_masked<E: From<SeedError>>(
+        &mut self,
+        name: &str,
+        mask: u32,
         mut fill: impl FnMut(Doc) -> Result<Doc, E>,
     ) -> Result<Option<(Delta, Changes)>, E> {
         let mut run = |replica| -> Result<Delta, E> {
@@ -62,7 +74,7 @@ impl Doc {
         if written.is_empty() {
             return Ok(None);
         }
-        let replica = draft.get() | hash(&written.canonical()) & !NAME_HALF;
+        let replica = draft.get() | (hash(&written.canonical()) ^ u64::from(mask)) & !NAME_HALF;
         let other = |id: u64| id & NAME_HALF == draft.get() && id != replica;
         if self.version().iter().any(|(id, _)| other(id.get())) {
             return Err(SeedError::Changed.into());

@@ -1,11 +1,12 @@
 //! Checks that relays get nothing readable of an encrypted document, and that a reseal retires the old keys.
 
 use driftwood_crdt::codec::sealed;
-use driftwood_sync::{deletion, Message};
+use driftwood_sync::{deletion, DocumentName, Message, Right};
 
+use crate::device::Shell;
 use crate::server::history::Backup;
 use crate::story::{DeviceEvent, Op, Use};
-use crate::vault;
+use crate::vault::{self, OddKey};
 use crate::violation::Kind;
 use crate::world::World;
 
@@ -35,15 +36,76 @@ impl World {
     /// Checks that every log in a backup can be decrypted and merged.
     pub(super) fn check_sealed_backup(&mut self, backup: &Backup) {
         for document in &backup.documents {
-            if let Err(reason) =
-                vault::read(&document.name, 0..=vault::ROTATIONS_MAX, &document.log)
-            {
+            if let Err(reason) = vault::read(&document.name, &vault::all_keys(), &document.log) {
                 self.report(self.violation(
                     Kind::UnreadableLog(reason),
                     None,
                     Some(&document.name),
                 ));
             }
+        }
+    }
+
+    /// Gives all devices a new key in place of the odd one.
+    fn rotate_everywhere(&mut self) {
+        for index in 0..self.devices.len() {
+            let event = if index == 0 {
+                DeviceEvent::RotateKey
+            } else {
+                DeviceEvent::LearnKeys
+            };
+            self.apply(Op::Device(index, event), ' ');
+        }
+    }
+
+    /// Returns each device and note whose relay has a log that the team's keys cannot read, and that the device may replace.
+    fn repairs(&self) -> Vec<(usize, usize, DocumentName)> {
+        let mut all = Vec::new();
+        for (index, device) in self.devices.iter().enumerate() {
+            let (host, server) = (&device.host, self.server_of(index));
+            let keys = vault::keys(host.newest_key, OddKey::Absent);
+            for (note, name) in host.notebook().notes.iter().enumerate() {
+                let is_unreadable = |log: Vec<_>| vault::read(name, &keys, &log).is_err();
+                if host.right() == Some(Right::Write)
+                    && server.quota.is_none()
+                    && !self.monitor.is_purged(name)
+                    && host
+                        .disk
+                        .version(host.user, name)
+                        .includes(&server.holds.of(name))
+                    && server.log(name).is_some_and(is_unreadable)
+                {
+                    all.push((index, note, name.clone()));
+                }
+            }
+        }
+        all
+    }
+
+    /// Loses the odd key, and checks that a device which has a whole document makes it readable again. The key is then found, so
+    /// that the other checks also cover the documents that no device has.
+    pub(super) fn check_lost_key(&mut self) {
+        if !self.monitor.has_odd_key {
+            return;
+        }
+        self.log(format_args!("END: the odd key is lost"));
+        self.rotate_everywhere();
+        self.wait(6 * RESEAL_MS);
+        for _ in 0..3 {
+            for (index, note, _) in self.repairs() {
+                self.apply(Op::Note(index, note, Use::Reseal), ' ');
+                self.monitor.tally.repairs += 1;
+                self.wait(2 * RESEAL_MS);
+            }
+        }
+        for (index, _, name) in self.repairs() {
+            let kind = Kind::UnreadableLog("a reseal has not replaced it".into());
+            self.report_on(kind, index, &name);
+        }
+        self.log(format_args!("END: the odd key is found"));
+        for device in &mut self.devices {
+            device.host.odd_key = OddKey::Found;
+            device.with(Shell::set_keys);
         }
     }
 
@@ -56,14 +118,7 @@ impl World {
             return;
         }
         self.log(format_args!("END: device 0 reseals under a new key"));
-        for index in 0..self.devices.len() {
-            let event = if index == 0 {
-                DeviceEvent::RotateKey
-            } else {
-                DeviceEvent::LearnKeys
-            };
-            self.apply(Op::Device(index, event), ' ');
-        }
+        self.rotate_everywhere();
         // Dead connections time out, and abandoned uploads may be resumed.
         self.apply(Op::Note(0, 0, Use::Open), ' ');
         self.wait(6 * RESEAL_MS);
@@ -73,7 +128,7 @@ impl World {
         let newest = self.devices[0].host.newest_key;
         for index in (0..self.servers.len()).filter(|_| !before.is_empty()) {
             let log = self.servers[index].log(&name).unwrap_or_default();
-            let kind = match vault::read(&name, newest..=newest, &log) {
+            let kind = match vault::read(&name, &[newest], &log) {
                 Err(reason) => Some(Kind::UnreadableLog(reason)),
                 Ok(doc) if !doc.version().includes(&before) => {
                     Some(Kind::UnreadableLog("changes are missing".into()))

@@ -45,6 +45,7 @@ impl World {
     pub(crate) fn finish(&mut self) {
         self.log(format_args!("END of the faults"));
         self.heal();
+        self.check_lost_key();
         self.wait_for_visitors();
         let hosts = self.devices.iter().map(|it| &it.host);
         let shared =

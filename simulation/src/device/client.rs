@@ -215,10 +215,13 @@ impl Client {
     /// Gives the driver the app's keys, if its notebook is encrypted.
     pub(super) fn install_keys(&self) {
         let host = self.host();
-        let (scope, newest) = (host.notebook().prefix, host.newest_key);
+        let (scope, keys) = (
+            host.notebook().prefix,
+            vault::keys(host.newest_key, host.odd_key),
+        );
         drop(host);
         if encryption::is_reserved(scope) {
-            self.set_cipher(scope, vault::cipher(scope, 0..=newest, self.rng.fork()));
+            self.set_cipher(scope, vault::cipher(scope, &keys, self.rng.fork()));
             self.exchange_key_history();
         }
     }

@@ -17,6 +17,7 @@ use super::Request;
 use crate::content::{self, Change, Edit};
 use crate::rng::Rng;
 use crate::story::{DeviceSetup, Notebook, Profile, Setup, User, NOTES};
+use crate::vault::OddKey;
 
 /// The longest time that a transaction or a read takes.
 const DISK_LATENCY_MAX_MS: u64 = 50;
@@ -100,6 +101,7 @@ pub(crate) struct Host {
     pub(crate) has_sibling: bool,
     /// The newest generation of the key that the app has. It also has all earlier ones.
     pub(crate) newest_key: u8,
+    pub(crate) odd_key: OddKey,
     notebooks: [Notebook; 2],
     /// For each user, the access right in newly issued tokens.
     pub(crate) rights: [Option<Right>; 2],
@@ -144,6 +146,7 @@ impl Host {
             address: 0,
             has_sibling: false,
             newest_key: 0,
+            odd_key: OddKey::Absent,
             notebooks,
             shares: Default::default(),
             left_out: BTreeSet::new(),
@@ -295,8 +298,14 @@ impl Host {
     }
 
     /// Merges a deletion or a restoration that the driver has computed.
-    pub(super) fn mark(&mut self, name: &DocumentName, doc: &mut Doc, mark: Edit, delta: &Delta) {
-        self.on_edit(name, delta, content::mark(doc, mark, delta));
+    pub(super) fn mark(
+        &mut self,
+        name: &DocumentName,
+        doc: &mut Doc,
+        (mark, delta): (Edit, &Delta),
+        unread: Option<&VersionVector>,
+    ) {
+        self.on_edit(name, delta, content::mark(doc, mark, delta, unread));
     }
 
     fn on_edit(&mut self, name: &DocumentName, delta: &Delta, changes: Vec<Change>) {

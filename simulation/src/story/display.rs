@@ -127,6 +127,8 @@ impl Display for DeviceEvent {
             Self::NewAddress => return f.write_str("loads an app with a new relay address"),
             Self::Idle(ms) => ("closes everything", ms),
             Self::RotateKey => return f.write_str("rotates the key"),
+            Self::ForeignKey => return f.write_str("uses a foreign key"),
+            Self::UnstoredKey => return f.write_str("rotates to a key that it will lose"),
             Self::LearnKeys => return f.write_str("gets all keys"),
             Self::Wipe(ms) => ("is wiped and signed out", ms),
             Self::Cached(ms) => ("has its page cached", ms),

@@ -1,4 +1,4 @@
-//! Encrypts a story's documents, and adds what can make a sealed log unreadable: erasures, imports, rotations and concurrent states.
+//! Encrypts a story's documents, and adds what can make a sealed log unreadable: erasures, imports, rotations, odd keys and concurrent states.
 
 use super::runs::insert_runs;
 use super::{DeviceEvent, Op, Story, Use};
@@ -70,6 +70,19 @@ impl Story {
                     on(device(), Use::Delete),
                 ],
             });
+        }
+        if rng.one_in(3) {
+            let (one, other) = (device(), device());
+            let last = rng.pick(&[Use::Write(0), Use::Reseal, Use::Discard]);
+            runs.push(vec![
+                event(
+                    one,
+                    rng.pick(&[DeviceEvent::ForeignKey, DeviceEvent::UnstoredKey]),
+                ),
+                on(one, Use::Write(0)),
+                (Op::Note(one, 1, Use::Write(0)), pause()),
+                on(rng.pick(&[one, other]), last),
+            ]);
         }
         insert_runs(rng, &mut self.steps, runs);
         self

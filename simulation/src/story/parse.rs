@@ -141,6 +141,8 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
         DeviceEvent::ReopenWorkspace,
         DeviceEvent::RotateKey,
         DeviceEvent::LearnKeys,
+        DeviceEvent::ForeignKey,
+        DeviceEvent::UnstoredKey,
         DeviceEvent::Cached(second),
         DeviceEvent::Offline(second),
         DeviceEvent::SilentlyOffline(second),

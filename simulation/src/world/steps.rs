@@ -12,6 +12,7 @@ use crate::content::{letter, referred, Edit};
 use crate::device::{Removal, Shell};
 use crate::network::End;
 use crate::story::{DeviceEvent, Op, Profile, RelayEvent, Step, Use, DAY_MS};
+use crate::vault::OddKey;
 
 const YEAR_MS: i64 = 365 * DAY_MS.cast_signed();
 
@@ -203,7 +204,18 @@ impl World {
                 let device = &mut self.devices[index];
                 device.host.newest_key =
                     newest.unwrap_or(0) + u8::from(event == DeviceEvent::RotateKey);
+                if device.host.odd_key != OddKey::Found {
+                    device.host.odd_key = OddKey::Absent;
+                }
                 device.with(Shell::set_keys);
+            }
+            DeviceEvent::ForeignKey | DeviceEvent::UnstoredKey => {
+                device.host.odd_key = match event {
+                    DeviceEvent::ForeignKey => OddKey::Foreign,
+                    _ => OddKey::Unstored,
+                };
+                device.with(Shell::set_keys);
+                self.monitor.has_odd_key = true;
             }
             DeviceEvent::ReopenWorkspace => {
                 device.show_page();

@@ -220,8 +220,11 @@ fn marker_ids(version: &VersionVector) -> [ReplicaId; 2] {
 /// The replica ID for a version: `tag` plus a digest of the version. Existing deletion markers are left out
 /// of the digest, so that concurrent deletions do not cancel each other.
 pub(super) fn tagged_id(tag: u64, version: &VersionVector) -> ReplicaId {
-    let edits: VersionVector = version.iter().filter(|&entry| !is_marker(entry)).collect();
-    ReplicaId::new(tag << DIGEST_BITS | edits.digest() >> (64 - DIGEST_BITS))
+    ReplicaId::new(tag << DIGEST_BITS | without_markers(version).digest() >> (64 - DIGEST_BITS))
+}
+
+pub(crate) fn without_markers(version: &VersionVector) -> VersionVector {
+    version.iter().filter(|&entry| !is_marker(entry)).collect()
 }
 
 /// The delta that adds the markers which a version lacks.

@@ -55,7 +55,12 @@ pub trait Cipher: Debug + Send + Sync + RefUnwindSafe {
     /// Identifies the generated keys in their order, whatever the scope. It omits the keys that were shared for one document.
     fn fingerprints(&self) -> Vec<KeyId>;
 
-    /// Encrypts with that key. Returns a new random nonce of 24 bytes, the ciphertext and a tag of 16 bytes, or `None`
+    /// Whether the app has confirmed the order of the keys. The first key then writes again if one of the others has retired it.
+    fn takes_back(&self) -> bool {
+        false
+    }
+
+    /// Encrypts with the writing key. Returns a new random nonce of 24 bytes, the ciphertext and a tag of 16 bytes, or `None`
     /// without a key or randomness.
     fn seal(
         &self,

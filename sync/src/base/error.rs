@@ -278,6 +278,7 @@ impl ProtocolError {
             ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
             ErrorCode::LIMIT_MEMORY => "the user's share of the relay's memory, or the total for all users, is full (# bytes); close connections or documents, or raise the relay's --user-memory or --memory",
             ErrorCode::KEY_MISSING if self.value == 1 => "this device has used a newer key or a longer scope for the document; pass that scope's current vault",
+            ErrorCode::KEY_MISSING if self.value == 2 => "the vault lacks the key of another document, so its own may be outdated; add that key, or reseal or discard that document",
             ErrorCode::KEY_MISSING => "the document needs a key that the vault does not have; add that key",
             ErrorCode::DECRYPTION_FAILED => match self.value {
                 0 => "the relay sent a record that is altered or from another document",

@@ -7,18 +7,19 @@ use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 
 use crate::base::config::Role;
 use crate::base::encryption::{Cipher, KeyId};
-use crate::base::error::ErrorCode;
+use crate::base::error::{ErrorCode, ProtocolError};
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::memory::client_decoded_limit;
 use crate::base::rights::Scope;
 use crate::base::time::Time;
 use crate::node::Node;
+use crate::protocol::event::Event;
 use crate::protocol::output::Output;
 use crate::relay::admission::Arrival;
 use crate::replication::{ack_requests, catch_up, sealing, transfer, uplink};
 use crate::state::key_history::KeyUse;
 use crate::state::keyring::{Refusal, NOT_AUTHENTIC, NOT_MERGEABLE, NO_KEY};
-use crate::state::sealed_log::KeyCheck;
+use crate::state::sealed_log::{KeyCheck, State};
 
 impl Node {
     /// Gives a client the keys for the names that start with `scope`, in place of earlier ones for the same scope. The longest scope
@@ -39,8 +40,49 @@ impl Node {
                 sealing::on_new_keys(&mut self.cx, key);
             }
         }
-        self.workspaces.on_new_keys();
+        self.workspaces.on_new_keys(&mut self.cx);
         self.finish_call()
+    }
+
+    /// Sets whether an open document's next upload replaces a log that its copy covers, even if the keys cannot read that log. A
+    /// discarded copy always does. If that lets a refused document sync, it is tried again.
+    pub fn set_overwrites(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+        overwrites: bool,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        let is_covered = self.covers_unreadable_log(document);
+        if let Some(key) = self.cx.documents.key(document) {
+            if let Some(document) = self.cx.documents.get_mut(key) {
+                document.overwrites = overwrites;
+            }
+            if is_covered {
+                self.cx.keyring.unlock(document);
+                sealing::reopen(&mut self.cx, key);
+            }
+        }
+        self.finish_call()
+    }
+
+    fn covers_unreadable_log(&self, name: &DocumentName) -> bool {
+        let both = self
+            .cx
+            .documents
+            .by_name(name)
+            .zip(self.unreadable_version(name));
+        both.is_some_and(|(document, version)| document.version.includes(version))
+    }
+
+    /// Returns the version of a relay's log that the keys have failed to decrypt. The relay has stated it, and nothing proves it.
+    pub fn unreadable_version(&self, document: &DocumentName) -> Option<&VersionVector> {
+        self.cx.keyring.locks.get(document)?.version.as_ref()
+    }
+
+    /// Returns the documents that do not sync because of the keys, each with its error.
+    pub fn locked_documents(&self) -> impl Iterator<Item = (&DocumentName, ProtocolError)> {
+        (self.cx.keyring.locks.iter()).map(|(name, lock)| (name, lock.error()))
     }
 
     /// Treats documents as plain although their names are [reserved](crate::encryption::is_reserved), unless a cipher's scope covers
@@ -144,7 +186,15 @@ impl Node {
             let Some(document) = document.and_then(|it| self.cx.documents.get(it)) else {
                 break;
             };
-            let (plain, is_current_key) = self.cx.keyring.open_delta(&document.name, record)?;
+            let name = document.name.clone();
+            let (plain, is_current_key) = match self.cx.keyring.open_delta(&name, record) {
+                Ok(opened) => opened,
+                Err(cause) if sealing::on_unreadable(&mut self.cx, link, key, cause, record) => {
+                    continue
+                }
+                Err(_) => break,
+            };
+            self.cx.keyring.note_read(&name, link);
             let log = self.cx.sealed_log(link, key).ok_or(NO_KEY)?;
             let ends_check =
                 std::mem::replace(&mut log.key_check, KeyCheck::Passed) == KeyCheck::Running;
@@ -161,6 +211,16 @@ impl Node {
             };
             if let Some(log) = self.cx.sealed_log(link, key).filter(|_| !is_current_key) {
                 log.under_other_keys.merge(delta.to());
+            }
+            let log = self
+                .cx
+                .sealed_log(link, key)
+                .filter(|_| Delta::is_erasing(record));
+            if let Some(version) = log.and_then(|it| it.crossing(State::of(&delta))) {
+                let document = name;
+                self.cx
+                    .events
+                    .push(Event::ErasureCrossed { document, version });
             }
             ack_requests::remember(&mut self.cx, link, key, record, delta.to());
             self.ingest(link, key, (delta, 0), plain, Arrival::Sealed);

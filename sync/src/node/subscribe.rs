@@ -447,7 +447,7 @@ impl Node {
         fork_detection::check_fork(&mut self.cx, key, &theirs);
         recovery::store_notes(&mut self.cx, key);
         if let Some(log) = self.cx.sealed_log(link, key) {
-            (log.is_verified, log.key_check) = (false, KeyCheck::Due);
+            (log.is_verified, log.key_check, log.overwrites) = (false, KeyCheck::Due, false);
         }
         uplink::check_synced(&mut self.cx, key);
         presence::send_presences(&mut self.cx, link, key);

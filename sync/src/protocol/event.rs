@@ -206,6 +206,14 @@ pub enum Event {
         /// SHA-256 hashes in hexadecimal. Some may be other data.
         hashes: Vec<Arc<str>>,
     },
+    /// A relay keeps a state of an encrypted document that has crossed an erasure or a discard. A writer should
+    /// [reseal](crate::deletion::reseal) the document.
+    ErasureCrossed {
+        /// The document.
+        document: DocumentName,
+        /// The version of the two states. A reseal beyond it has already replaced them.
+        version: VersionVector,
+    },
 }
 
 /// A downloaded document, as delivered by [`Event::Fetched`].

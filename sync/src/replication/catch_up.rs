@@ -79,9 +79,12 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
             continue;
         };
         if let Some(log) = &mut peer.sealed {
-            if since.is_empty() && log.key_check == KeyCheck::Due {
+            let needs_check = (log.key_check == KeyCheck::Due)
+                .then(|| sealing::needs_key_check(&cx.keyring, &document.name, log, &since))
+                .flatten();
+            if needs_check == Some(false) {
                 log.key_check = KeyCheck::Passed;
-            } else if log.is_verified && log.key_check == KeyCheck::Due {
+            } else if needs_check == Some(true) {
                 log.key_check = KeyCheck::Running;
                 let version =
                     sealing::version_for_key_check(&document.version, &since, document.own);

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use driftwood_crdt::codec::sealed::Sealed;
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 
+use crate::algo::peer_version::PeerVersion;
 use crate::base::config::Role;
 use crate::base::deletion;
 use crate::base::error::ErrorCode;
@@ -12,8 +14,12 @@ use crate::protocol::message::Message;
 use crate::replication::{catch_up, packing, presence, uplink};
 use crate::state::context::Context;
 use crate::state::key_history::Operation;
-use crate::state::keyring::{Keyring, Refusal, NOT_MERGEABLE};
-use crate::state::sealed_log::{KeyCheck, SealedLog};
+use crate::state::keyring::{Keyring, Refusal, HELD, NOT_AUTHENTIC, NOT_MERGEABLE, NO_KEY};
+use crate::state::locks::Lock;
+use crate::state::sealed_log::{KeyCheck, SealedLog, State};
+
+/// Above this size of a log, the key history can take the place of a key check, which might download a whole state.
+const CHECKED_BYTES_MAX: u64 = 32 << 10;
 
 /// Seals a delta that is about to be sent. Returns `None` if storage must be read again: after the download, for a state or instead of one.
 pub(crate) fn seal(
@@ -43,12 +49,16 @@ pub(crate) fn seal(
     } else {
         Operation::Seal
     };
+    if !log.overwrites && keyring.holds(name, operation) {
+        return Err(HELD);
+    }
     let record = keyring.seal_delta(name, &delta, is_state, operation)?;
     if is_state {
         if is_requested && !log.confirms_state(record.len()) {
             return Ok(None);
         }
-        log.needs_state = false;
+        (log.needs_state, log.overwrites) = (false, false);
+        log.last_state = Some(State::of(&delta));
         log.sent_state.clone_from(delta.to());
     }
     log.count(record.len(), is_state);
@@ -60,6 +70,20 @@ pub(crate) fn seal(
 fn needs_imported_anchor(log: &SealedLog, delta: &Delta) -> bool {
     log.verified_at.includes(delta.to())
         || !log.forwarded.is_empty() && delta.anchors().iter().any(|&it| log.forwarded.contains(it))
+}
+
+/// Whether the keys must first decrypt a record of a log at `theirs`. `None` while a workspace tries them on its other documents.
+pub(crate) fn needs_key_check(
+    keyring: &Keyring,
+    name: &DocumentName,
+    log: &SealedLog,
+    theirs: &VersionVector,
+) -> Option<bool> {
+    if theirs.is_empty() {
+        let mut untried = keyring.untried.iter();
+        return (!untried.any(|it| name.as_str().starts_with(&**it))).then_some(false);
+    }
+    (log.is_verified).then(|| log.bytes <= CHECKED_BYTES_MAX || !keyring.has_read_copy(name))
 }
 
 /// The version from which a relay at `theirs` sends just one record. The last one of `own` is usually small.
@@ -113,6 +137,45 @@ pub(crate) fn start_uploads(cx: &mut Context, key: DocumentKey) {
     }
 }
 
+/// Handles a record that cannot be decrypted. Returns `true` if the client goes on, because it is about to replace the whole log:
+/// its copy covers the log, and the app has resealed or discarded it.
+pub(crate) fn on_unreadable(
+    cx: &mut Context,
+    link: LinkId,
+    key: DocumentKey,
+    refusal: Refusal,
+    record: &[u8],
+) -> bool {
+    let record = Sealed::read(record).ok();
+    let record = record.filter(|_| refusal == NO_KEY || refusal == NOT_AUTHENTIC);
+    let Some((record, document)) = record.zip(cx.documents.get(key)) else {
+        refuse(cx, link, key, refusal);
+        return false;
+    };
+    let theirs = document.peers.get(&link).and_then(|it| it.theirs.as_ref());
+    let theirs = theirs.map(PeerVersion::version).unwrap_or_default();
+    let (name, ours) = (document.name.clone(), &document.version);
+    if (document.overwrites && cx.keyring.may_overwrite(&name) || deletion::is_discarded(ours))
+        && ours.includes(&theirs)
+        && ours.includes(&record.to)
+    {
+        let log = cx.sealed_log(link, key);
+        if let Some(log) = log.filter(|it| it.key_check == KeyCheck::Running) {
+            (log.key_check, log.needs_state, log.overwrites) = (KeyCheck::Passed, true, true);
+            cx.keyring.unlock(&name);
+            catch_up::schedule(cx, link, key);
+            uplink::check_synced_soon(cx, key);
+        }
+        return true;
+    }
+    let mut lock = Lock::new(refusal, link, cx.now, cx.keyring.locks.get(&name));
+    cx.keyring
+        .describe(&mut lock, (&name, &record), ours, theirs);
+    refuse(cx, link, key, refusal);
+    cx.keyring.lock(&name, lock);
+    false
+}
+
 /// Closes a document on a link, because a record cannot be sealed or read. It is opened again with new keys, and periodically,
 /// because a state can replace that record.
 pub(crate) fn refuse(cx: &mut Context, link: LinkId, key: DocumentKey, (code, value): Refusal) {
@@ -131,23 +194,56 @@ pub(crate) fn refuse(cx: &mut Context, link: LinkId, key: DocumentKey, (code, va
     uplink::retry_later(cx, link, key, code);
     let name = cx.documents.get(key).map(|it| &it.name);
     cx.outputs.problem(name, Some(link), code, value);
+    if let Some(name) = name {
+        cx.keyring
+            .lock(name, Lock::new((code, value), link, cx.now, None));
+    }
 }
 
-/// Opens a refused document again, because its keys have changed.
+/// Ends a document's lock, because it has synced. That says nothing about a relay with further changes.
+pub(crate) fn on_synced(cx: &mut Context, link: LinkId, key: DocumentKey) {
+    let Some(document) = cx.documents.get(key).filter(|_| cx.is_uplink(link)) else {
+        return;
+    };
+    let is_elsewhere = |it: &Lock| {
+        it.link != link
+            && cx.links.contains_key(&it.link)
+            && it
+                .version
+                .as_ref()
+                .is_some_and(|it| !document.version.includes(it))
+    };
+    if !cx
+        .keyring
+        .locks
+        .get(&document.name)
+        .is_none_or(is_elsewhere)
+    {
+        cx.keyring.unlock(&document.name);
+    }
+}
+
+/// Checks the keys again before the next upload, because they have changed.
 pub(crate) fn on_new_keys(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
     document.resumable_upload = None;
+    for peer in document.peers.values_mut() {
+        if let Some(log) = (peer.sealed.as_mut()).filter(|it| it.key_check == KeyCheck::Passed) {
+            (log.key_check, log.overwrites) = (KeyCheck::Due, false);
+        }
+    }
+    reopen(cx, key);
+}
+
+/// Opens a document again on the links on which its keys have failed.
+pub(crate) fn reopen(cx: &mut Context, key: DocumentKey) {
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
     let mut links = Vec::new();
     for (&link, peer) in &mut document.peers {
-        if let Some(log) = peer
-            .sealed
-            .as_mut()
-            .filter(|it| it.key_check == KeyCheck::Passed)
-        {
-            log.key_check = KeyCheck::Due;
-        }
         if peer.refused.take_if(|it| it.depends_on_keys()).is_some() && peer.theirs.is_none() {
             links.push(link);
         }

@@ -85,6 +85,7 @@ pub(crate) fn check_synced(cx: &mut Context, key: DocumentKey) {
     else {
         return;
     };
+    let mut synced = Vec::new();
     for (&link, peer) in peers {
         let checks_key = (peer.sealed.as_ref()).is_some_and(|it| it.key_check == KeyCheck::Running);
         if checks_key
@@ -110,7 +111,11 @@ pub(crate) fn check_synced(cx: &mut Context, key: DocumentKey) {
                 document: name.clone(),
                 link,
             });
+            synced.extend((!cx.keyring.locks.is_empty()).then_some(link));
         }
+    }
+    for link in synced {
+        sealing::on_synced(cx, link, key);
     }
 }
 
@@ -315,7 +320,13 @@ pub(crate) fn retry_due(cx: &mut Context, key: DocumentKey) {
             due.push(link);
         }
     }
+    let lock = cx.keyring.locks.get(&document.name);
+    let futile = lock.filter(|it| it.is_unchanged).map(|it| it.link);
     for link in due {
-        packing::send_open(cx, link, key);
+        if Some(link) == futile && cx.peer_mut(link, key).is_some_and(|it| it.theirs.is_none()) {
+            retry_later(cx, link, key, ErrorCode::KEY_MISSING);
+        } else {
+            packing::send_open(cx, link, key);
+        }
     }
 }

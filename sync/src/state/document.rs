@@ -101,10 +101,13 @@ impl Documents {
 
 /// One document.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Document {
     pub(crate) name: DocumentName,
     /// Whether this node has opened the document. False on a client if only another tab has opened it.
     pub(crate) open: bool,
+    /// See [`Node::set_overwrites`](crate::Node::set_overwrites).
+    pub(crate) overwrites: bool,
     /// The document's version, including deltas that were passed to storage but are not durable yet.
     pub(crate) version: VersionVector,
     /// The base vector that the versions of up-to-date peers share; see `PeerVersion`.
@@ -166,6 +169,7 @@ impl Document {
         Self {
             name,
             open: false,
+            overwrites: false,
             version: VersionVector::new(),
             shared: Weak::new(),
             base: Weak::new(),

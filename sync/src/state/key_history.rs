@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use crate::base::encryption::{Cipher, KeyId};
 use crate::base::hash::fnv1a;
-use crate::base::ids::DocumentName;
+use crate::base::ids::{DocumentName, LinkId};
+use crate::state::locks::Hold;
 
 // Of two concurrent entries for one key, the higher kind applies.
 const RETIRED: u16 = 0;
@@ -17,6 +18,9 @@ const WRITES: u16 = 2;
 
 /// Stands for a vault without keys, with which an app removes a share link.
 const NO_KEY: KeyId = [0; 6];
+
+/// Flips bits in the scope of an entry which says that a vault has listed a key behind its first. Such an entry covers no name.
+const TRAILING: u64 = 0x7a11_7a11_7a11;
 
 /// One entry of a [key history](crate::Node::key_history). It reveals neither a key nor a name.
 ///
@@ -41,6 +45,14 @@ impl KeyUse {
             key,
             stamp: u16::from_be_bytes([high, low]),
         })
+    }
+
+    fn trailing(scope: u64, key: KeyId) -> Self {
+        Self {
+            scope: scope ^ TRAILING,
+            key,
+            stamp: RETIRED,
+        }
     }
 
     fn kind(self) -> u16 {
@@ -80,6 +92,9 @@ pub(crate) struct Vault {
     pub(crate) keys: Vec<KeyId>,
     /// Whether the stored history has been read since the cipher was set.
     pub(crate) is_recorded: bool,
+    /// The latest link from which the cipher has decrypted a record.
+    pub(crate) read_on: Option<LinkId>,
+    pub(crate) hold: Hold,
 }
 
 impl Vault {
@@ -116,7 +131,8 @@ impl KeyHistory {
         }
     }
 
-    /// Records a vault's writing key, and retires its other recorded keys. A retired key returns only with `may_return`.
+    /// Records a vault's writing key, and retires its other recorded keys. A retired key returns only with `may_return`, or if the
+    /// cipher [takes a rotation back](Cipher::takes_back) and has the latest key.
     ///
     /// A key that the vault lacks stays in use, because the vault may simply be wrong.
     pub(crate) fn record(&mut self, vault: &Vault, may_return: bool) {
@@ -125,10 +141,18 @@ impl KeyHistory {
             None => (vault.shared_key().unwrap_or(NO_KEY), SHARED),
         };
         let scope = scope_id(vault.scope.as_str());
+        for &key in vault.keys.iter().skip(1) {
+            self.add(KeyUse::trailing(scope, key));
+        }
         let mut known = self.covering(vault.scope.as_str());
         known.retain(|it| it.scope == scope);
         let own = known.iter().find(|it| it.key == key);
-        if own.is_some_and(|it| it.kind() == RETIRED) && !may_return {
+        let has_latest = |it: &KeyUse| {
+            it.kind() == WRITES && !it.is_displaced(&known) && vault.keys.contains(&it.key)
+        };
+        if own.is_some_and(|it| it.kind() == RETIRED)
+            && !(may_return || vault.cipher.takes_back() && known.iter().any(has_latest))
+        {
             return;
         }
         let next = known.iter().fold(0, |next, it| next.max(it.order() + 1));
@@ -176,6 +200,23 @@ impl KeyHistory {
             }
             _ => vault.keys.contains(&entry.key) || is_retired(entry.key),
         })
+    }
+
+    /// Whether a vault has or has replaced every key that this device has used for a document. It has then read the local copy's records.
+    pub(crate) fn vouches_for(&self, vault: &Vault, name: &DocumentName) -> bool {
+        let is_known = |entry: &KeyUse| match entry.kind() {
+            RETIRED => true,
+            SHARED => entry.key == NO_KEY || vault.cipher.has_key(name, entry.key),
+            _ => vault.keys.contains(&entry.key),
+        };
+        vault.is_recorded && self.covering(name.as_str()).iter().all(is_known)
+    }
+
+    /// Whether a vault may replace a log that it cannot read. It must not be an earlier list than one that this device has had.
+    pub(crate) fn permits_overwrite(&self, vault: &Vault, name: &DocumentName) -> bool {
+        let scope = scope_id(vault.scope.as_str());
+        let has_trailed = |&key| self.entries.contains(&KeyUse::trailing(scope, key));
+        !vault.keys.first().is_none_or(has_trailed) || self.vouches_for(vault, name)
     }
 
     /// Returns the latest entry for each key of each scope that a name starts with.

@@ -5,14 +5,17 @@
 use std::sync::Arc;
 
 use driftwood_crdt::codec::sealed::{self, Sealed};
-use driftwood_crdt::Delta;
+use driftwood_crdt::ordered::BTreeMap;
+use driftwood_crdt::{Delta, VersionVector};
 
+use crate::base::deletion;
 use crate::base::encryption::{is_reserved, Cipher, KeyId, OpenError, Purpose};
 use crate::base::error::ErrorCode;
 use crate::base::hash::{fnv1a, mix};
-use crate::base::ids::{DocumentName, PeerId};
+use crate::base::ids::{DocumentName, LinkId, PeerId};
 use crate::base::rights::Scope;
 use crate::state::key_history::{KeyHistory, KeyUse, Operation, Vault};
+use crate::state::locks::{Doubt, Hold, Lock, UnknownKey};
 
 const PADDED_BYTES_MIN: usize = 32;
 
@@ -24,6 +27,7 @@ pub(crate) type Refusal = (ErrorCode, u64);
 
 pub(crate) const NO_KEY: Refusal = (ErrorCode::KEY_MISSING, 0);
 const OTHER_KEY: Refusal = (ErrorCode::KEY_MISSING, 1);
+pub(crate) const HELD: Refusal = (ErrorCode::KEY_MISSING, 2);
 pub(crate) const NOT_AUTHENTIC: Refusal = (ErrorCode::DECRYPTION_FAILED, 0);
 pub(crate) const NOT_SEALED: Refusal = (ErrorCode::DECRYPTION_FAILED, 1);
 pub(crate) const NOT_MERGEABLE: Refusal = (ErrorCode::DECRYPTION_FAILED, 2);
@@ -31,10 +35,15 @@ pub(crate) const NOT_MERGEABLE: Refusal = (ErrorCode::DECRYPTION_FAILED, 2);
 #[derive(Debug, Default)]
 pub(crate) struct Keyring {
     /// The latest cipher of each scope, the longest scope first.
-    vaults: Vec<Vault>,
+    pub(crate) vaults: Vec<Vault>,
     pub(crate) history: KeyHistory,
     /// The documents that are plain although their names are reserved.
     plain: Vec<Scope>,
+    pub(crate) locks: BTreeMap<DocumentName, Lock>,
+    /// Whether the vaults' holds may no longer follow from the locks.
+    pub(crate) needs_review: bool,
+    /// The prefixes of the workspaces whose new documents wait until the keys have been tried on the listed ones.
+    pub(crate) untried: Vec<Arc<str>>,
 }
 
 impl Keyring {
@@ -58,6 +67,8 @@ impl Keyring {
                 cipher,
                 keys,
                 is_recorded: false,
+                read_on: None,
+                hold: Hold::Nothing,
             },
         );
         for index in (0..=at).rev() {
@@ -119,6 +130,80 @@ impl Keyring {
         covering.find_map(|it| Some((it, it.cipher.key_id(name)?)))
     }
 
+    /// Whether a document's vault has a key.
+    pub(crate) fn has_key(&self, name: &DocumentName, key: &UnknownKey) -> bool {
+        self.vault(name)
+            .is_some_and(|(it, _)| it.scope != key.scope || it.cipher.has_key(name, key.id))
+    }
+
+    /// See [`KeyHistory::vouches_for`].
+    pub(crate) fn has_read_copy(&self, name: &DocumentName) -> bool {
+        self.vault(name)
+            .is_some_and(|(it, _)| self.history.vouches_for(it, name))
+    }
+
+    /// See [`KeyHistory::permits_overwrite`].
+    pub(crate) fn may_overwrite(&self, name: &DocumentName) -> bool {
+        self.vault(name)
+            .is_some_and(|(it, _)| self.history.permits_overwrite(it, name))
+    }
+
+    /// Whether the locks of other documents hold back an upload.
+    pub(crate) fn holds(&self, name: &DocumentName, operation: Operation) -> bool {
+        let least = match operation {
+            Operation::SealFirst => Hold::NewDocuments,
+            _ => Hold::Everything,
+        };
+        !self.locks.is_empty() && self.vault(name).is_some_and(|(it, _)| it.hold >= least)
+    }
+
+    /// Notes that a record from a relay has been decrypted.
+    pub(crate) fn note_read(&mut self, name: &DocumentName, link: LinkId) {
+        let mut covering = self.vaults.iter().filter(|it| it.covers(name.as_str()));
+        if covering.all(|it| it.read_on == Some(link)) {
+            return;
+        }
+        let scope = self.vault(name).map(|it| it.0.scope.clone());
+        for vault in (self.vaults.iter_mut()).filter(|it| Some(&it.scope) == scope.as_ref()) {
+            self.needs_review |= vault.read_on.replace(link).is_none();
+        }
+    }
+
+    /// Completes the lock of a document whose copy is at `ours`, and whose log at `theirs` has an unreadable record.
+    pub(crate) fn describe(
+        &self,
+        lock: &mut Lock,
+        (name, record): (&DocumentName, &Sealed<'_>),
+        ours: &VersionVector,
+        mut theirs: VersionVector,
+    ) {
+        theirs.merge(&record.to);
+        let doubt = if ours.includes(&record.to) {
+            Doubt::Copy
+        } else if ours.iter().any(|(replica, _)| theirs.get(replica) > 0) {
+            Doubt::Rotation
+        } else {
+            Doubt::Stray
+        };
+        let [id @ .., _, _] = record.key_id.to_le_bytes();
+        let vault = self.vault(name).filter(|_| lock.refusal == NO_KEY);
+        lock.key = vault.map(|(vault, _)| UnknownKey {
+            id,
+            scope: vault.scope.clone(),
+            doubt: (!deletion::is_deleted(&theirs)).then_some(doubt),
+        });
+        lock.version = Some(theirs);
+    }
+
+    pub(crate) fn lock(&mut self, name: &DocumentName, lock: Lock) {
+        self.locks.insert(name.clone(), lock);
+        self.needs_review = true;
+    }
+
+    pub(crate) fn unlock(&mut self, name: &DocumentName) {
+        self.needs_review |= self.locks.remove(name).is_some();
+    }
+
     /// Returns a document's cipher, and the ID of its writing key as it is sent.
     fn cipher(
         &self,
@@ -176,7 +261,8 @@ impl Keyring {
         update: (PeerId, u64),
         state: &[u8],
     ) -> Option<Arc<[u8]>> {
-        let (cipher, key_id) = self.cipher(name, Operation::Seal).ok()?;
+        let cipher = self.cipher(name, Operation::Seal).ok();
+        let (cipher, key_id) = cipher.filter(|_| !self.holds(name, Operation::Seal))?;
         let body = cipher.seal(
             name,
             Purpose::Presence,

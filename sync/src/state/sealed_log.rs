@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 
+use crate::base::deletion;
 use crate::base::hash::mix;
 use crate::base::ids::NodeId;
 
@@ -24,7 +25,34 @@ pub(crate) enum KeyCheck {
     Passed,
 }
 
+/// What the crossing of two states depends on.
+#[derive(Debug)]
+pub(crate) struct State {
+    version: VersionVector,
+    /// The changes that have erased or discarded content.
+    removing: VersionVector,
+}
+
+impl State {
+    pub(crate) fn of(state: &Delta) -> Self {
+        let (version, mut removing) = (state.to().clone(), VersionVector::new());
+        if deletion::is_discarded(&version) {
+            removing = deletion::without_markers(&version);
+        }
+        for dot in state.erasures() {
+            removing.advance(dot.replica, dot.seq);
+        }
+        Self { version, removing }
+    }
+
+    /// Whether a relay keeps `other` beside this state, although it may have content that this one has removed.
+    fn misses(&self, other: &Self) -> bool {
+        !self.version.includes(&other.version) && !other.version.includes(&self.removing)
+    }
+}
+
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct SealedLog {
     /// The size that the relay has stated, plus the records since.
     pub(crate) bytes: u64,
@@ -36,6 +64,10 @@ pub(crate) struct SealedLog {
     pub(crate) loads_state: bool,
     /// The version of the latest state that was sent.
     pub(crate) sent_state: VersionVector,
+    /// The latest state that this client has sent or found in its download, until another covers it.
+    pub(crate) last_state: Option<State>,
+    /// Whether the next upload takes the place of a log that this client cannot read.
+    pub(crate) overwrites: bool,
     /// The changes of other replicas that this client has uploaded. They may come from an import.
     pub(crate) forwarded: VersionVector,
     /// Whether the download has been decrypted. Until then nothing is sent, because this client's key may be wrong or retired.
@@ -87,6 +119,18 @@ impl SealedLog {
         for (replica, seq) in to.difference(theirs).filter(|it| Some(it.0) != own) {
             self.forwarded.advance(replica, seq);
         }
+    }
+
+    /// Notes a received state. If the log now needs a further one to lose its erased content, returns the version of both.
+    pub(crate) fn crossing(&mut self, mut state: State) -> Option<VersionVector> {
+        let last = self.last_state.take();
+        if let Some(last) = (last.as_ref()).filter(|it| it.misses(&state) || state.misses(it)) {
+            state.version.merge(&last.version);
+            return Some(state.version);
+        }
+        let last = last.filter(|it| !state.version.includes(&it.version));
+        self.last_state = last.or((!self.is_verified).then_some(state));
+        None
     }
 
     /// Counts a record that was sent or received.

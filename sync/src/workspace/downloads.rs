@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use driftwood_crdt::codec::sealed;
+use driftwood_crdt::codec::sealed::{self, Sealed};
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{Delta, VersionVector};
 
@@ -18,6 +18,8 @@ use crate::protocol::workspace::{
 };
 use crate::replication::uplink;
 use crate::state::context::Context;
+use crate::state::keyring::NO_KEY;
+use crate::state::locks::Lock;
 use crate::workspace::entry::WorkspaceEntry;
 use crate::workspace::index::Index;
 
@@ -117,13 +119,17 @@ impl Downloads {
         self.fetching.contains_key(name) || self.refreshing.contains(name)
     }
 
-    /// Adds a document to `blocked` if it is open or already being downloaded, and returns whether it did.
-    fn block_if_busy(&mut self, cx: &Context, name: &DocumentName) -> bool {
+    /// Returns whether a document can be downloaded now. If it is open or already being downloaded, it is added to `blocked`.
+    fn admits(&mut self, cx: &Context, name: &DocumentName) -> bool {
         let is_busy = self.is_running(name) || cx.documents.by_name(name).is_some_and(|it| it.open);
-        if is_busy {
-            self.blocked.insert(name.clone());
+        let lock = cx.keyring.locks.get(name).filter(|it| it.key.is_some());
+        match lock {
+            Some(lock) if lock.is_unchanged => drop(self.failed.remove(name)),
+            _ if is_busy => drop(self.blocked.insert(name.clone())),
+            Some(lock) if cx.now < lock.retry_at => self.retry_later(cx.now, name, false),
+            _ => return true,
         }
-        is_busy
+        false
     }
 
     /// Starts as many downloads as the limits allow.
@@ -151,7 +157,7 @@ impl Downloads {
                 self.to_refresh.insert(document);
                 break;
             }
-            if !self.block_if_busy(cx, &document) {
+            if self.admits(cx, &document) {
                 self.refreshing.insert(document.clone());
                 cx.events.push(Event::Refresh { document });
             }
@@ -169,7 +175,7 @@ impl Downloads {
                 self.to_fetch.insert(name);
                 break;
             }
-            if !self.block_if_busy(cx, &name) {
+            if self.admits(cx, &name) {
                 batch_bytes += bytes;
                 self.fetching.insert(name.clone(), bytes);
                 names.push(name);
@@ -181,7 +187,12 @@ impl Downloads {
 
     /// Handles the answer to the oldest `Fetch` by passing its documents to the I/O layer. Missing and malformed
     /// documents are queued to be opened and synced instead.
-    pub(super) fn receive(&mut self, cx: &mut Context, logs: Vec<DocumentLog>) {
+    pub(super) fn receive(
+        &mut self,
+        cx: &mut Context,
+        (link, index): (LinkId, &Index),
+        logs: Vec<DocumentLog>,
+    ) {
         if self.requests.is_empty() {
             return;
         }
@@ -192,21 +203,35 @@ impl Downloads {
             self.window / 2
         };
         let mut logs = logs.into_iter().peekable();
-        let mut documents = Vec::new();
+        let (mut documents, mut has_failed) = (Vec::<FetchedDocument>::new(), false);
         for name in names {
-            let deltas = logs
+            let log = logs
                 .next_if(|log| log.0 == name)
-                .and_then(|log| plain_deltas(cx, &name, log.1))
+                .map(|log| log.1)
                 .unwrap_or_default();
+            let deltas = plain_deltas(cx, &name, &log).unwrap_or_default();
             if let Some(version) = version_of(&deltas) {
+                cx.keyring.unlock(&name);
                 documents.push(FetchedDocument {
                     name,
                     version,
                     deltas,
                 });
             } else if self.end_job(&name) {
+                has_failed = true;
+                // A copy may need only the readable end of the log.
+                let has_copy = index.get(&name).is_some_and(WorkspaceEntry::is_stored);
+                if let Some(lock) = (!has_copy)
+                    .then(|| lock_of(cx, link, &name, &log))
+                    .flatten()
+                {
+                    cx.keyring.lock(&name, lock);
+                }
                 self.to_refresh.insert(name);
             }
+        }
+        for document in documents.iter().filter(|_| !has_failed) {
+            cx.keyring.note_read(&document.name, link);
         }
         if !documents.is_empty() {
             cx.events.push(Event::Fetched { documents });
@@ -259,17 +284,39 @@ impl Downloads {
 }
 
 /// Decrypts the log of an encrypted document. After `None` the document is opened, which reports the cause.
-fn plain_deltas(cx: &Context, name: &DocumentName, log: Vec<Arc<[u8]>>) -> Option<Vec<Arc<[u8]>>> {
+fn plain_deltas(cx: &Context, name: &DocumentName, log: &[Arc<[u8]>]) -> Option<Vec<Arc<[u8]>>> {
     if !cx.keyring.is_encrypted(name.as_str()) {
-        return Some(log);
+        return Some(log.to_vec());
     }
     let mut deltas = Vec::new();
-    for entry in &log {
+    for entry in log {
         for record in sealed::records(entry).ok()? {
             deltas.push(cx.keyring.open_delta(name, record).ok()?.0);
         }
     }
     Some(deltas)
+}
+
+/// Returns the lock for a log with a record under an unknown key. Opening the document would only download it again.
+fn lock_of(cx: &Context, link: LinkId, name: &DocumentName, log: &[Arc<[u8]>]) -> Option<Lock> {
+    let mut read = VersionVector::new();
+    for record in log
+        .iter()
+        .flat_map(|it| sealed::records(it).unwrap_or_default())
+    {
+        let sealed = Sealed::read(record).ok()?;
+        match cx.keyring.open_delta(name, record) {
+            Ok(_) => read.merge(&sealed.to),
+            Err(NO_KEY) => {
+                let mut lock = Lock::new(NO_KEY, link, cx.now, cx.keyring.locks.get(name));
+                cx.keyring
+                    .describe(&mut lock, (name, &sealed), &read, version_of(log)?);
+                return lock.key.is_some().then_some(lock);
+            }
+            Err(_) => break,
+        }
+    }
+    None
 }
 
 /// The version that results from merging `deltas`; `None` if there are none or they have a gap. Only the headers

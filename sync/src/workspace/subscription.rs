@@ -7,6 +7,7 @@ use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::VersionVector;
 
 use crate::algo::riblt::Sketch;
+use crate::base::encryption::is_reserved;
 use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::hash::{mix, HashKey};
 use crate::base::ids::{DocumentName, LinkId, NAME_BYTES_MAX};
@@ -17,6 +18,7 @@ use crate::protocol::workspace::{
 };
 use crate::replication::uplink;
 use crate::state::context::Context;
+use crate::state::keyring::HELD;
 use crate::workspace::downloads::Downloads;
 use crate::workspace::entry::{DocumentState, Keep, WorkspaceEntry};
 use crate::workspace::index::{Index, WorkspaceStatus};
@@ -27,6 +29,8 @@ const FIRST_SYMBOLS: usize = 128;
 const SKETCH_GROWTH: usize = 4;
 /// The time after which a refused subscription is requested again.
 const RESUBSCRIBE_DELAY: Duration = Duration::from_secs(30);
+/// The longest time for which new encrypted documents wait while the keys are tried on the listed ones.
+const KEY_TRIAL_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -60,9 +64,8 @@ pub(crate) struct Workspace {
     fetches_updates: bool,
     /// The documents whose copy equalled the relay's until the relay listed a change. They have nothing to upload.
     behind: BTreeSet<DocumentName>,
-    /// The documents that this client has failed to decrypt, and the latest such error.
-    locked: BTreeSet<DocumentName>,
-    lock_error: Option<ProtocolError>,
+    /// See [`Self::is_trying_keys`].
+    key_trial_end: Option<Time>,
 }
 
 impl Workspace {
@@ -94,8 +97,7 @@ impl Workspace {
             unstored: BTreeSet::new(),
             fetches_updates: false,
             behind: BTreeSet::new(),
-            locked: BTreeSet::new(),
-            lock_error: None,
+            key_trial_end: None,
         };
         workspace.set_keep(keep);
         workspace
@@ -105,16 +107,37 @@ impl Workspace {
         cx.keyring.covers(&self.prefix, name.as_str())
     }
 
-    /// Records that a document cannot be decrypted. That is the workspace's error for as long as its copy is outdated.
-    pub(super) fn on_locked(&mut self, name: &DocumentName, error: ProtocolError) {
-        self.locked.insert(name.clone());
-        (self.lock_error, self.changed) = (Some(error), true);
+    pub(super) fn try_keys(&mut self, cx: &Context) {
+        self.key_trial_end = is_reserved(&self.prefix).then_some(cx.now + KEY_TRIAL_TIME);
     }
 
-    pub(super) fn on_new_keys(&mut self) {
-        for name in &std::mem::take(&mut self.locked) {
-            self.schedule(name);
-        }
+    /// Whether the listed documents may yet show that the keys are wrong or outdated. One decrypted record settles that.
+    pub(super) fn is_trying_keys(&mut self, cx: &Context) -> bool {
+        let has_read = || {
+            let mut vaults = cx
+                .keyring
+                .vaults
+                .iter()
+                .filter(|it| it.covers(&self.prefix));
+            (vaults.next().and_then(|it| it.read_on)).is_some_and(|it| cx.links.contains_key(&it))
+        };
+        let is_untried = |it: &WorkspaceEntry| {
+            it.is_listed() && it.is_stale(self.keep) && !cx.keyring.locks.contains_key(it.name())
+        };
+        self.key_trial_end = self.key_trial_end.filter(|&end| match self.phase {
+            _ if cx.now >= end || has_read() => false,
+            Phase::Listing => true,
+            Phase::Live => self.index.entries().any(is_untried),
+            Phase::Unsubscribed | Phase::Refused(_) => false,
+        });
+        self.key_trial_end.is_some()
+    }
+
+    /// Prefers the error of an unreadable document to that of the documents which it holds back.
+    fn lock_error(&self, cx: &Context) -> Option<ProtocolError> {
+        let stale = || (cx.keyring.locks.iter()).filter(|it| self.is_stale(it.0));
+        let cause = stale().find(|it| it.1.refusal != HELD);
+        cause.or_else(|| stale().next()).map(|it| it.1.error())
     }
 
     pub(crate) fn status(&self, cx: &Context) -> WorkspaceStatus {
@@ -129,9 +152,7 @@ impl Workspace {
                 },
                 reporter: Reporter::Peer,
             }),
-            _ => self
-                .lock_error
-                .filter(|_| self.locked.iter().any(|it| self.is_stale(it))),
+            _ => self.lock_error(cx),
         };
         WorkspaceStatus {
             pending,
@@ -217,6 +238,7 @@ impl Workspace {
             }
             (Some(link), Phase::Unsubscribed) => {
                 self.phase = Phase::Listing;
+                self.try_keys(cx);
                 self.subscribe(cx, link, last_request);
             }
             // Asking the same relay again cannot change these answers.
@@ -246,7 +268,11 @@ impl Workspace {
 
     /// When a download or the subscription is next tried again.
     pub(super) fn retry_at(&self) -> Option<Time> {
-        let times = [self.downloads.retry_at, self.resubscribe_at];
+        let times = [
+            self.downloads.retry_at,
+            self.resubscribe_at,
+            self.key_trial_end,
+        ];
         times.into_iter().flatten().min()
     }
 
@@ -387,7 +413,6 @@ impl Workspace {
         purge_epoch: Option<u64>,
     ) {
         self.changed = true;
-        self.locked.remove(name);
         // A relay that denies access does not say whether the purge was lifted.
         if refusal == Some(ErrorCode::Forbidden) && self.lists_as_purged(name) {
             return;
@@ -482,9 +507,6 @@ impl Workspace {
         }
         if !self.is_stale(name) {
             self.downloads.dequeue(name);
-            if changed {
-                self.locked.remove(name);
-            }
         }
         changed
     }
@@ -523,7 +545,7 @@ impl Workspace {
             .is_some_and(|it| it.is_stale(self.keep))
     }
 
-    fn schedule(&mut self, name: &DocumentName) {
+    pub(super) fn schedule(&mut self, name: &DocumentName) {
         self.changed = true;
         match self.index.get(name).filter(|it| it.is_stale(self.keep)) {
             Some(entry) => self.downloads.enqueue(entry, self.is_update(entry)),

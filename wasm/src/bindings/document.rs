@@ -304,18 +304,19 @@ impl RawDocument {
     }
 
     /// Creates deterministic initial content by calling `fill` three times. Returns the changes, or `undefined` if the
-    /// document already has this seed. With `is_undoable`, undo managers record it like an edit.
+    /// document already has this seed. With `is_undoable`, undo managers record it like an edit. `mask` hides the hash of the content.
     ///
     /// # Errors
     /// `SEED_CHANGED`, `SEED_NOT_THE_SAME`, or the error of an edit.
     #[wasm_bindgen(js_name = seed)]
-    pub fn seed_with(
+    pub fn seed_masked(
         &self,
         name: &str,
+        mask: u32,
         fill: &Function,
         is_undoable: bool,
     ) -> Result<Option<Array>, Failure> {
-        self.0.seed(name, is_undoable, || {
+        self.0.seed((name, mask), is_undoable, || {
             match fill.call0(&JsValue::UNDEFINED) {
                 Ok(_) => Ok(()),
                 // The wrapper rethrows the original error.

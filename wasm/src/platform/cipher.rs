@@ -16,6 +16,8 @@ extern "C" {
     fn knows(this: &Keyring, name: &str, id: &[u8]) -> bool;
     #[wasm_bindgen(method, js_name = fingerprints)]
     fn joined_fingerprints(this: &Keyring) -> Vec<u8>;
+    #[wasm_bindgen(method, getter, js_name = takesBack)]
+    fn is_confirmed(this: &Keyring) -> Option<bool>;
     #[wasm_bindgen(method, js_name = seal)]
     fn encrypt(
         this: &Keyring,
@@ -52,6 +54,10 @@ impl Cipher for Keyring {
 
     fn fingerprints(&self) -> Vec<KeyId> {
         self.joined_fingerprints().as_chunks().0.to_vec()
+    }
+
+    fn takes_back(&self) -> bool {
+        self.is_confirmed() == Some(true)
     }
 
     fn seal(

@@ -516,7 +516,7 @@ impl Document {
     /// As for [`Doc::seed`], or the error that `fill` returns.
     pub(crate) fn seed(
         &self,
-        name: &str,
+        (name, mask): (&str, u32),
         is_undoable: bool,
         mut fill: impl FnMut() -> Result<(), Failure>,
     ) -> Result<Option<Array>, Failure> {
@@ -529,7 +529,7 @@ impl Document {
         let (version, mut runs) = (self.version().clone(), 0);
         let nothing = || Doc::new(ReplicaId::new(0));
         let mut doc = self.doc.replace(nothing());
-        let seeded = doc.seed_by(name, |empty| {
+        let seeded = doc.seed_masked(name, mask, |empty| {
             // Only the third run writes the final dots.
             runs += 1;
             let is_new = runs == 3 && version.get(empty.replica()) == 0;

@@ -76,7 +76,7 @@ async fn seeded_initial_content_is_stored_and_not_applied_again_after_a_reload()
             .edit(root(document, "body", Kind::Text), Kind::Text, edit)
             .map(drop)
     };
-    let seed = |document: &Document| document.seed("welcome", false, || fill(document));
+    let seed = |document: &Document| document.seed(("welcome", 0), false, || fill(document));
     let changes: Option<Array> = seed(&document).expect("the write succeeds");
     let known = changes.map(|changes| Array::from(&changes.get(0)).length());
     assert_eq!(known, Some(2));

@@ -3,7 +3,7 @@ import type { Cipher, RawClient } from "../core.js";
 import { keyedHashes, latestVaults, type VaultSupport } from "../encryption-hooks.js";
 import { guarded } from "../load.js";
 import type { Keyring } from "./keyring.js";
-import { coordinate } from "./rotations.js";
+import { coordinate, isRotatedBySibling } from "./rotations.js";
 
 /** The module skips a scope with this cipher. */
 const NO_KEYS: Cipher = {
@@ -20,6 +20,8 @@ export class VaultConnections implements VaultSupport {
   readonly #scope: string;
   /** The connections that were given this vault, including those where another has taken its place. */
   readonly #clients = new Set<RawClient>();
+  /** The connections on which `setKeys` has repeated the present keys. */
+  #confirmed = new WeakSet<RawClient>();
   #keyring: Keyring;
 
   constructor(scope: string, keyring: Keyring) {
@@ -34,11 +36,12 @@ export class VaultConnections implements VaultSupport {
   setKeyring(keyring: Keyring): void {
     const previous = this.#keyring;
     const hasChanged = keyring.texts.join() !== previous.texts.join();
-    if (hasChanged) this.#keyring = keyring;
+    if (hasChanged) [this.#keyring, this.#confirmed] = [keyring, new WeakSet()];
     this.#dropEnded();
     for (const client of this.#clients) {
       const current = latest.get(client)?.get(this.#scope);
       // An app that answers each refusal with the same keys must not cause a retry loop, or bring back displaced shared keys.
+      if (!hasChanged && current === this) this.#confirm(client);
       if (!hasChanged && (current === this || current === undefined)) continue;
       if (current === this) this.#install(client, previous);
       else this.attach(client, true);
@@ -74,6 +77,14 @@ export class VaultConnections implements VaultSupport {
 
   #install(client: RawClient, previous: Keyring | undefined): void {
     guarded((raw) => raw.setCipher(this.#scope, coordinate(raw, this.#keyring, previous)), client);
+  }
+
+  /** Takes back a rotation of an earlier session. Creating the vault does not, because its list may be outdated. */
+  #confirm(client: RawClient): void {
+    const keyring = this.#keyring;
+    if (keyring.texts.length < 2 || this.#confirmed.has(client) || isRotatedBySibling(client, keyring)) return;
+    this.#confirmed.add(client);
+    guarded((raw) => raw.setCipher(this.#scope, { ...coordinate(raw, keyring, keyring), takesBack: true }), client);
   }
 
   #dropEnded(): void {

@@ -24,6 +24,12 @@ function inForce(texts: readonly string[]): ReturnType<typeof parse>[] {
   );
 }
 
+/** Whether a running tab has announced a successor of the writing key. */
+export function isRotatedBySibling(client: RawClient, keyring: Keyring): boolean {
+  const [writing] = keyring.ids();
+  return inForce(client.rotations()).some(({ from }) => from === writing);
+}
+
 /** Announces the keys that a keyring supersedes. Returns a cipher that stops sealing when another tab supersedes its writing key. */
 export function coordinate(client: RawClient, keyring: Keyring, previous: Keyring | undefined): Cipher {
   const [rotations, ids, ignored] = [client.rotations(), keyring.ids(), ignoredBy.get(client) ?? new Set<string>()];

@@ -1,11 +1,23 @@
 import { checkedCharacters, checkedText } from "../check.js";
-import { outsideVaultError, vaults } from "../encryption-hooks.js";
+import { latestVaults, outsideVaultError, vaults } from "../encryption-hooks.js";
 import { DriftwoodError } from "../error.js";
 import { opaque } from "../opaque.js";
 import { isReserved } from "../reserved-names.js";
+import { internals } from "../workspace/internals.js";
+import type { Workspace } from "../workspace/types.js";
 import { VaultConnections } from "./connections.js";
-import { Keyring } from "./keyring.js";
+import { generateKey, Keyring } from "./keyring.js";
+import { checkKeys, reseal, type ResealOptions } from "./reseal.js";
 import { unwrapKeys, wrapKeys } from "./wrapping.js";
+
+/** Options of {@link Vault.rotate}. */
+export interface RotateOptions extends ResealOptions {
+  /**
+   * Must resolve once the new list is durable, and the other devices can fetch it. Nothing is sealed under the new key before that.
+   * It must reject if the stored list is not `keys.slice(1)`, because this vault may be outdated.
+   */
+  readonly storeKeys: (keys: string[]) => Promise<unknown>;
+}
 
 /**
  * The keys of the documents whose names start with a scope. Pass it to `open` or `workspace` as `vault`.
@@ -54,9 +66,39 @@ export class Vault {
     return this.#connections.keyring.texts;
   }
 
-  /** Replaces the keys, makes this the latest vault on its connections, and retries the refused documents at once. After an `INVALID_ARGUMENT` the previous keys stay. */
+  /** Replaces the keys, makes this the latest vault on its connections, and retries the refused documents at once. `[old, new]` takes a rotation back. After an `INVALID_ARGUMENT` the previous keys stay. */
   setKeys(keys: readonly string[]): void {
     this.#connections.setKeyring(new Keyring(this.#scope, keys));
+  }
+
+  /**
+   * Generates a key, stores the new list, and then {@link reseal | reseals} the workspace under it. It stays pending while offline.
+   *
+   * Resolves to the older keys. They can be dropped after one more `reseal`, once every device has the new list.
+   *
+   * Before the keys change, it rejects with `INVALID_ARGUMENT` unless the workspace's prefix is the scope, with `KEY_MISSING` if the
+   * vault cannot read a document, or with the error of `storeKeys`. After a later failure, `reseal` finishes the rotation.
+   */
+  async rotate<S, T>(workspace: Workspace<S, T>, options: RotateOptions): Promise<string[]> {
+    const publisher = internals.get(workspace)?.publisher;
+    if (publisher === undefined || workspace.prefix !== this.#scope || typeof options?.storeKeys !== "function")
+      throw new DriftwoodError(
+        "INVALID_ARGUMENT",
+        `rotate needs a workspace with the prefix "${this.#scope}", and { storeKeys }`,
+      );
+    publisher.checkOpen();
+    const client = publisher.raw.client();
+    this.#connections.attach(client, true);
+    await checkKeys(workspace, publisher);
+    publisher.checkOpen();
+    const [key, older] = [generateKey(), [...this.keys]];
+    await options.storeKeys([key, ...older]);
+    this.setKeys([key, ...older]);
+    await reseal(workspace, options);
+    const latest = latestVaults.get(client)?.get(this.#scope);
+    if (!(latest instanceof VaultConnections) || latest.keyring.texts[0] !== key)
+      throw new DriftwoodError("KEY_MISSING", "the keys were replaced during the rotation; keep them all, and reseal");
+    return older;
   }
 
   /** Returns keys that open only this document and its files, for `new Vault(name, keys)`. Keys that are added later must be shared again. */

@@ -51,9 +51,19 @@ async function stretch(
   salt: Uint8Array,
 ): Promise<{ key: Uint8Array; check: Uint8Array }> {
   const asyncTick = globalThis.document?.hidden ? HIDDEN_SLICE_MS : SLICE_MS;
-  const secret = await argon2idAsync(encoder.encode(passphrase.normalize("NFC")), salt, { ...ARGON2, asyncTick });
+  const secret = await inBackground(() =>
+    argon2idAsync(encoder.encode(passphrase.normalize("NFC")), salt, { ...ARGON2, asyncTick }),
+  );
   const bytes = derive(secret, "wrap", scope, KEY_BYTES + CHECK_BYTES);
   return { key: bytes.subarray(0, KEY_BYTES), check: bytes.subarray(KEY_BYTES) };
+}
+
+/** Argon2id yields with `scheduler.yield()`. That resumes ahead of timers and IndexedDB, unless it inherits a lower priority. */
+function inBackground<T>(work: () => Promise<T>): Promise<T> {
+  const { scheduler } = globalThis as {
+    scheduler?: { postTask?(task: () => Promise<T>, options: { priority: "background" }): Promise<T> };
+  };
+  return scheduler?.postTask?.(work, { priority: "background" }) ?? work();
 }
 
 function wrongPassphrase(scope: string): DriftwoodError {

@@ -7,6 +7,7 @@
 import { type Fields, isFields, own, type Step } from "../assign.js";
 import { DriftwoodError } from "../error.js";
 import { decodeVersion } from "../inspector/version.js";
+import { seedIdentity } from "../keyed-hash.js";
 import { type AnyNode, ContainerNode } from "../node.js";
 import { isSameValue } from "../same-value.js";
 import type { Session } from "../session.js";
@@ -66,7 +67,8 @@ export class RowSeeds {
     this.#replicas ??= decodeVersion(session.ask((raw) => raw.version())).size;
     // A seed that the document already has belongs to a row that was deleted since.
     for (let generation = 0; this.#replicas < REPLICAS_MAX; generation++) {
-      if (!isApplied(() => session.seed(JSON.stringify(["row", path, additive, generation]), fill, true))) continue;
+      const { name, mask } = seedIdentity(session, JSON.stringify(["row", path, additive, generation]), sortKey(row));
+      if (!isApplied(() => session.seed(name, fill, true, mask))) continue;
       this.#replicas += 1;
       if (session.guard !== undefined) session.guard.hasWritten = true;
       return true;

@@ -42,7 +42,7 @@ export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "per
   readonly stored: number;
   /** The number of documents, open or closed, with an edit, deletion or attachment that no relay has acknowledged. */
   readonly unsent: number;
-  /** The documents, open or closed, whose changes the relay refuses, sorted by name. Each has the relay's error code and its message. */
+  /** The documents, open or closed, whose changes the relay refuses, and the encrypted ones that the keys fail for. They are sorted by name, and each has the error's code and message. */
   readonly refused: readonly { readonly name: string; readonly code: string; readonly message: string }[];
   /** The approximate size of the local copies, including deleted documents and excluding attachments. */
   readonly bytes: number;

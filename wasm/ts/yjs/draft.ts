@@ -10,7 +10,7 @@ import { bytesToHex } from "@noble/hashes/utils.js";
 import type { RawDocument } from "../core.js";
 import { decodeVersion } from "../inspector/version.js";
 import type { Session } from "../session.js";
-import { keyedHash } from "./keyed-hash.js";
+import { keyedHash } from "../keyed-hash.js";
 
 /** The high half of every import's replica ID: "yjs1" in ASCII. */
 const TAG = 0x796a7331;

@@ -5,6 +5,7 @@ import { checkOptions } from "../check.js";
 import { DocumentFace } from "../document.js";
 import { DriftwoodError } from "../error.js";
 import type { Session } from "../session.js";
+import { seedIdentity } from "../keyed-hash.js";
 import { untilPoisoned } from "../trap.js";
 import type { DocText } from "../types.js";
 import { findErased, findMissing, findPossibleCopies, type PossibleCopy } from "./audit.js";
@@ -87,8 +88,14 @@ export async function importDocument(
     const replica = changed ? edit.apply() : undefined;
     // Which empty roots a Y.Doc has depends on the process, so they must not affect the import's replica ID.
     if (isFirst && mayWrite(session))
-      for (const [name, kind] of merger.emptyRoots)
-        doc.seed(emptyRootSeed(name, kind), (seed) => createEmpty(seed[kind](name)));
+      for (const [root, kind] of merger.emptyRoots) {
+        const { name, mask } = seedIdentity(session, emptyRootSeed(root, kind));
+        session.checked(() => {
+          session.guard?.beginSeed();
+          session.seed(name, (empty) => createEmpty(empty.root(root, kind)), false, mask);
+        });
+        session.settle();
+      }
     watch(doc, session, replica);
     return {
       changed: changed || reconciled.changed,

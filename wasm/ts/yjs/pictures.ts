@@ -5,7 +5,7 @@ import { hashOf, readerOf } from "../attachments/hash.js";
 import { encode } from "../encryption/base64.js";
 import { pictureSource } from "../prosemirror/picture-source.js";
 import type { Session } from "../session.js";
-import { keyedHash } from "./keyed-hash.js";
+import { keyedHash } from "../keyed-hash.js";
 import { partsOf, type Shared, type Source } from "./source.js";
 
 /** A `data:` URL that is no picture stays in place for as long as it fits into a value. */

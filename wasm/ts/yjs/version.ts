@@ -1,5 +1,6 @@
 /** What the version vector says about a document: whether it still takes imports, and whether a user has edited it. */
 import { decodeVersion } from "../inspector/version.js";
+import { seedIdentity } from "../keyed-hash.js";
 import type { Session } from "../session.js";
 import { isImport } from "./draft.js";
 import type { Ledger } from "./ledger.js";
@@ -25,7 +26,9 @@ export const emptyRootSeed = (name: string, kind: string): string => `yjs:${kind
 
 /** Whether only imports have written to the document. Moving it to the trash and back is no edit. */
 export function isUnedited(session: Session): boolean {
-  const seeds = [...rootsOf(session)].map(([name, { kind }]) => seedPrefix(emptyRootSeed(name, kind)));
+  // Version 0.1.3 gives an encrypted document the plain names too.
+  const names = [...rootsOf(session)].map(([name, { kind }]) => emptyRootSeed(name, kind));
+  const seeds = names.flatMap((name) => [name, seedIdentity(session, name).name]).map(seedPrefix);
   const prefixes = [MARKER_PREFIX, RESTORE_PREFIX, ...seeds];
   return [...decodeVersion(session.ask((raw) => raw.version())).keys()].every(
     (replica) => isImport(replica) || prefixes.some((prefix) => replica.startsWith(prefix)),

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use driftwood_crdt::Doc;
+use driftwood_crdt::{Doc, VersionVector};
 use driftwood_sync::deletion::Content as Kept;
 use driftwood_sync::{expiry, DocumentName, ErrorCode, Time};
 
@@ -11,7 +11,7 @@ use super::Workspace;
 use crate::driver::io::{Content as _, Shell};
 use crate::driver::{Document, Error, State};
 use crate::status::Goal;
-use crate::workspace::{Action, Deletion, Knowledge, Purpose, Readiness};
+use crate::workspace::{discard_unread, Action, Deletion, Knowledge, Purpose, Readiness};
 
 /// How long a relay may stay silent before a task that needs its answer fails.
 const ANSWER_TIME: Duration = Duration::from_secs(20);
@@ -206,21 +206,34 @@ impl<S: Shell> Workspace<S> {
     ) -> Result<Option<bool>, S::Error> {
         self.check_open(is_cancelled)?;
         let name = &document.name;
+        // A discard needs only the version of the relay's log, and not its content.
+        let unreadable = || match task {
+            Task::Mark(Action::Delete, Kept::Discarded) => {
+                self.client.node().unreadable_version(name).cloned()
+            }
+            _ => None,
+        };
         let wait = match task {
             Task::Store | Task::Create | Task::Upload => None,
             Task::Exchange => Some(Deletion::after_download(name.clone())),
             Task::Mark(action, _) => {
                 let wait = Deletion::new(name.clone(), action, &document.version());
                 // The relay may grant more than the listing shows.
-                Some(wait.preferring_sync(self.is_read_only(name)))
+                Some(wait.preferring_sync(self.is_read_only(name) || unreadable().is_some()))
             }
             Task::Prepare(purpose) => self.wait_before(name, purpose),
             Task::Recover => Some(Deletion::after_sync(name.clone())),
         };
         let mut has_changed = false;
         if let Some(wait) = wait {
-            self.wait_until_ready(document, (task, &wait), is_cancelled)
-                .await?;
+            let waited = self
+                .wait_until_ready(document, (task, &wait), is_cancelled)
+                .await;
+            let unread = unreadable();
+            match unread {
+                Some(_) => self.check_open(is_cancelled)?,
+                None => waited?,
+            }
             let mut copy = None;
             if matches!(task, Task::Recover) && document.is_open() {
                 copy = document.read_expired().await?;
@@ -232,7 +245,10 @@ impl<S: Shell> Workspace<S> {
                 if self.is_read_only(name) {
                     return Err(Error::Forbidden(name.clone()).into());
                 }
-                has_changed = document.edit(task, copy)?;
+                has_changed = document.edit(task, copy, unread.as_ref())?;
+                if unread.is_some() {
+                    document.set_overwrites(false);
+                }
             }
         }
         if matches!(task, Task::Upload) {
@@ -339,8 +355,14 @@ fn has_random_id(name: &str) -> bool {
 }
 
 impl<S: Shell> Document<S> {
-    /// Returns whether there was anything to do. `copy` is the state to recover from.
-    fn edit(&self, task: Task, mut copy: Option<Doc>) -> Result<bool, S::Error> {
+    /// Returns whether there was anything to do. `copy` is the state to recover from, and `unread` the version of an unreadable
+    /// log to discard.
+    fn edit(
+        &self,
+        task: Task,
+        mut copy: Option<Doc>,
+        unread: Option<&VersionVector>,
+    ) -> Result<bool, S::Error> {
         let (content, client) = (self.content(), &self.client);
         content.commit();
         if matches!(task, Task::Mark(Action::Restore, _)) && expiry::is_expired(&content.version())
@@ -355,7 +377,10 @@ impl<S: Shell> Document<S> {
         let may_count = client.node().may_count_deletions();
         let offline_ms = (!client.node().is_synced(&self.name)).then_some(now_ms);
         content.change(&mut |doc| match (task, copy.take()) {
-            (Task::Mark(action, kept), _) => action.delta(doc, kept, may_count, now_ms),
+            (Task::Mark(action, kept), _) => match unread {
+                Some(version) => discard_unread(doc, version, may_count, (now_ms, client.random())),
+                None => action.delta(doc, kept, may_count, now_ms),
+            },
             (_, Some(copy)) => expiry::recover_with(doc, copy, offline_ms),
             _ => Ok(None),
         })

@@ -343,3 +343,68 @@ fn a_later_process_with_an_outer_or_older_vault_uploads_nothing() -> Result<()> 
     }
     Ok(())
 }
+
+#[test]
+fn a_stray_document_is_discarded_without_its_key_before_a_rotation() -> Result<()> {
+    run(async |dir| {
+        let (relay, vault) = (Relay::start(dir).await?, new_vault());
+        let repo = device(&relay, "a", &vault).await?;
+        upload(&repo, PLAN, "plan").await?;
+        upload(&device(&relay, "b", &new_vault()).await?, SIBLING, "stray").await?;
+        let (notes, before) = (repo.workspace(SCOPE).await?, vault.keys());
+        until(async || Ok(notes.unreadable().await?.len() == 1)).await?;
+
+        let (mut stored, mut progress) = (Vec::new(), Vec::new());
+        let mut store = async |keys| {
+            stored.push(keys);
+            Ok::<(), driftwood_client::Error>(())
+        };
+        assert_eq!(
+            code(notes.rotate(&vault, &mut store, |_, _| {}).await),
+            "KEY_MISSING"
+        );
+        notes.discard(SIBLING).await?;
+        notes.synced().await?;
+        let on_progress = |done, total| progress.push((done, total));
+        assert_eq!(notes.rotate(&vault, &mut store, on_progress).await?, before);
+        assert_eq!(
+            (stored, progress),
+            (vec![vault.keys()], vec![(1, 2), (2, 2)])
+        );
+
+        let newest = Vault::new(SCOPE, &vault.keys()[..1])?;
+        let other = device(&relay, "c", &newest).await?;
+        assert_eq!(download(&other, PLAN).await?, "plan");
+        assert_eq!(download(&other, SIBLING).await?, "");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_later_process_takes_a_rotation_back_and_replaces_a_change_under_a_lost_key() -> Result<()> {
+    run(async |dir| {
+        let (relay, vault) = (Relay::start(dir).await?, new_vault());
+        let repo = device(&relay, "a", &vault).await?;
+        let doc = upload(&repo, PLAN, "one").await?;
+        rotate(&vault)?;
+        prepend(&doc, "two ")?;
+        doc.saved(Level::Relay).await?;
+        repo.close().await?;
+
+        let staged = Vault::new(SCOPE, vault.keys().iter().rev())?;
+        let repo = device(&relay, "a", &staged).await?;
+        let doc = repo.doc(PLAN).await?;
+        staged.set_keys(staged.keys())?;
+        prepend(&doc, "three ")?;
+        doc.saved(Level::Relay).await?;
+
+        staged.set_keys([generate_key()])?;
+        prepend(&doc, "four ")?;
+        assert_eq!(code(doc.saved(Level::Relay).await), "KEY_MISSING");
+        doc.reseal().await?;
+        let newest = Vault::new(SCOPE, &staged.keys()[..1])?;
+        let other = device(&relay, "b", &newest).await?;
+        assert_eq!(download(&other, PLAN).await?, "four three two one");
+        Ok(())
+    })
+}

@@ -167,15 +167,21 @@ impl io::Content<Client> for Content {
         let mut after = self.version().clone();
         after.merge(delta.to());
         let state = |it: &VersionVector| (deletion::is_deleted(it), deletion::is_discarded(it));
-        let mark = if deletion::reseals(delta.to()) && state(&after) == state(&self.version()) {
+        let unread = self.client.node().unreadable_version(&self.name).cloned();
+        let unread = unread.filter(|it| after.includes(it) && !self.version().includes(it));
+        let is_reseal = deletion::reseals(&after.difference(&self.version()).collect());
+        let mark = if is_reseal && unread.is_none() && state(&after) == state(&self.version()) {
             Edit::Reseal
         } else {
             self.client.calls.mark(self)
         };
         self.prepare_for_expiry(&delta);
-        self.client
-            .host()
-            .mark(&self.name, &mut self.doc.borrow_mut(), mark, &delta);
+        self.client.host().mark(
+            &self.name,
+            &mut self.doc.borrow_mut(),
+            (mark, &delta),
+            unread.as_ref(),
+        );
         self.record(&delta);
         self.submit_local(delta.encode().into());
         Ok(true)
