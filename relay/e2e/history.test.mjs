@@ -153,6 +153,17 @@ await describe("version history", { concurrency: 3 }, () => {
     assert.deepEqual([versions.length, await routes(again).list()], [3, versions]);
   });
 
+  void it("ends reads of a version by its ID when the schedule drops it", async (t) => {
+    const relay = await startRelay(t, [...HISTORY, ...AUTH, "--history-keep", "all=1s"]);
+    const history = routes(relay);
+    const doc = await signedIn(t, relay, "ada");
+    await doc.text("body").insert(0, "old").saved("relay");
+    const [{ id }] = await history.list();
+    await doc.text("body").insert(0, "new ").saved("relay");
+    await history.list();
+    await until("the version is gone", async () => (await history.call("GET", `/versions/${id}`)).status === 404);
+  });
+
   void it("gives a document the changes that only its history has", async (t) => {
     const [data, backup, restored] = [scratch(), scratch(), scratch()];
     const relay = await startRelay(t, [...HISTORY, "--data", data]);

@@ -227,6 +227,21 @@ impl History {
         self.update(name, cut, |_| Ok(())).map(|it| it.0)
     }
 
+    /// Returns the recorded versions that the schedule still keeps, without ending the current one.
+    pub(crate) fn read_kept(&self, name: &DocumentName) -> Result<Loaded> {
+        let (_, head) = self.shelf.head(PurgeId::of(name))?;
+        let is_due = head.is_some_and(|it| (1..=self.calendar.certain_ms()).contains(&it.due_ms));
+        let thin = |loaded: &mut Loaded| {
+            loaded.is_changed |= !loaded.timeline.versions().is_empty();
+            Ok(())
+        };
+        // On a full disk the versions stay readable, and the sweep thins them later.
+        match is_due.then(|| self.update(name, Cut::IfErased, thin)) {
+            Some(Ok((loaded, ()))) => Ok(loaded),
+            _ => self.read(name, Cut::IfErased),
+        }
+    }
+
     /// Names a version or the present, or removes the name. Returns the version once that is durable.
     pub(crate) fn name(
         &self,

@@ -170,7 +170,7 @@ impl Opened {
             .map_err(|_panic| ServeError::Opening)?
             .map_err(|error| ServeError::Setting {
                 flag: "--history",
-                problem: error.to_string(),
+                problem: format!("does not fit the store: {error}"),
             })
     }
 

@@ -312,7 +312,7 @@ impl Call {
     }
 
     fn read(&self, id: &str, charge: Charge) -> Result<Answer, Rejection> {
-        let loaded = self.history.read(&self.name, Cut::IfErased)?;
+        let loaded = self.history.read_kept(&self.name)?;
         let doc = loaded
             .timeline
             .at(loaded.find(id)?)
@@ -370,7 +370,7 @@ impl Call {
     }
 
     fn diff(&self, charge: &mut Charge) -> Result<Vec<u8>, Rejection> {
-        let loaded = self.history.read(&self.name, Cut::IfErased)?;
+        let loaded = self.history.read_kept(&self.name)?;
         let to = loaded.find(required(self.parameters.to.as_ref(), "to")?)?;
         let from = self
             .parameters
@@ -415,7 +415,7 @@ impl Call {
             let built = open(store, builds, &self.name, &|_| 0)?;
             return blame(built.doc.as_ref().unwrap_or(&empty_document()));
         };
-        let loaded = self.history.read(&self.name, Cut::IfErased)?;
+        let loaded = self.history.read_kept(&self.name)?;
         blame(
             &loaded
                 .timeline
