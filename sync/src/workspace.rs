@@ -225,7 +225,7 @@ impl Workspaces {
             workspace.advance(cx, link, &mut self.last_request);
         }
         self.review_trials(cx);
-        let retry = self.open.iter().filter_map(Workspace::retry_at).min();
+        let retry = self.open.iter().filter_map(|it| it.retry_at(cx.now)).min();
         cx.timers.set(Alarm::Downloads, retry);
     }
 

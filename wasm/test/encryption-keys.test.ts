@@ -100,6 +100,18 @@ test("a device that missed a rotation uploads neither a note from its time offli
   expect([await readWith(fresh, vault.keys.slice(0, 1)), await readWith(b, vault.keys)]).toEqual(["new", "text?"]);
 });
 
+test("a new device with a wrong key keeps the note that it writes before its first listing", async () => {
+  const [{ vault, a, b, fresh }, proxy] = [await team(), await startProxy(relay)];
+  const notes = await openWorkspace(vault.scope, {
+    ...device(proxy),
+    storage: fileStorage(temporaryFolder()),
+    vault: new Vault(vault.scope, [generateKey()]),
+  });
+  (await notes.open(fresh)).text("body").insert(0, "Welcome");
+  await eventually(() => expect(refused(notes)).toEqual([a, b, fresh]));
+  expect(uploads(proxy)).toEqual([]);
+});
+
 test("a stray note stops no uploads, and can be discarded without its key", async () => {
   const { vault, notes, a, fresh } = await team();
   const stray = `${vault.scope}stray`;
@@ -156,11 +168,17 @@ test.each([false, true])("reseal replaces a change under a lost key (with an uns
 test("a discard without the key also removes what this device had read", async () => {
   const { vault, notes, a } = await team();
   const other = new Vault(vault.scope, [generateKey(), ...vault.keys]);
-  await append(await syncedDoc(a, { ...device(relay), vault: other }), "!");
+  const theirs = await syncedDoc(a, { ...device(relay), vault: other });
+  await append(theirs, "!?");
   await eventually(() => expect(refused(notes)).toEqual([a]));
   await notes.delete(a, { discard: true });
   await notes.synced();
   expect(await readWith(a, vault.keys)).toBe("");
+
+  // This edit is anchored to a tombstone that the relay's log lacks.
+  await eventually(() => expect(body(theirs)).toBe(""));
+  await append(theirs, "again");
+  expect(await readWith(a, other.keys)).toBe("again");
 });
 
 test("reseal does not return to a key that an earlier list had behind a newer one", async () => {

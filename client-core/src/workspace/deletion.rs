@@ -72,7 +72,7 @@ pub(crate) fn discard_unread<E: From<EditError> + From<MergeError>>(
         copy.merge(&delta)?;
     }
     // Another device's deletion can have the same dots, and would hide this one.
-    if let Some(marker) = deletion::reseal(copy.version(), random) {
+    if let Some(marker) = deletion::reseal_unread(copy.version(), random) {
         copy.merge(&marker)?;
     }
     // No removal record lists the content that the first merge has dropped.

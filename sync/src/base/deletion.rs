@@ -34,6 +34,8 @@ pub(crate) const COUNTED: ReplicaId = ReplicaId::new(RESTORE_TAG << DIGEST_BITS 
 /// The top 40 bits of the marker that [`reseal`] adds.
 const RESEAL_TAG: u64 = MARKER_TAG << 16 | 0x5ea1;
 const RESEAL_BITS: u32 = 24;
+/// The next bits of the marker that [`reseal_unread`] adds.
+const UNREAD_BITS: u32 = 10;
 
 /// A document takes this many markers before its deletions are counted.
 const MARKERS_MAX: usize = 8;
@@ -123,10 +125,26 @@ pub fn restore(version: &VersionVector) -> Option<Delta> {
 
 /// The change that makes a client upload an [encrypted](crate::encryption) document as a whole state; `None` if it is empty.
 /// It is a marker that matches no version. A marker is no edit, so even a concurrent deletion holds.
-pub fn reseal(version: &VersionVector, mut random: u64) -> Option<Delta> {
+pub fn reseal(version: &VersionVector, random: u64) -> Option<Delta> {
+    reseal_marker(version, random, 0)
+}
+
+/// Like [`reseal`], for a discard of changes that this client could not read. Its state lacks their tombstones.
+pub fn reseal_unread(version: &VersionVector, random: u64) -> Option<Delta> {
+    reseal_marker(version, random, !(u64::MAX >> UNREAD_BITS))
+}
+
+/// Whether a version may include a [`reseal_unread`].
+pub(crate) fn has_unread(version: &VersionVector) -> bool {
+    let tag = RESEAL_TAG << UNREAD_BITS | ((1 << UNREAD_BITS) - 1);
+    (version.iter()).any(|(id, _)| id.get() >> (RESEAL_BITS - UNREAD_BITS) == tag)
+}
+
+fn reseal_marker(version: &VersionVector, mut random: u64, fixed: u64) -> Option<Delta> {
     loop {
         // The ID is even, because two adjacent markers mean a discard.
-        let id = ReplicaId::new(RESEAL_TAG << RESEAL_BITS | random >> (64 - RESEAL_BITS) & !1);
+        let id =
+            ReplicaId::new(RESEAL_TAG << RESEAL_BITS | (random | fixed) >> (64 - RESEAL_BITS) & !1);
         if version.get(id) == 0 {
             return (!version.is_empty()).then(|| raise(version, id, 1));
         }

@@ -6,6 +6,7 @@ use driftwood_crdt::codec::sealed::{self, Sealed};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 
 use crate::base::config::Role;
+use crate::base::deletion;
 use crate::base::encryption::{Cipher, KeyId};
 use crate::base::error::{ErrorCode, ProtocolError};
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
@@ -216,7 +217,8 @@ impl Node {
                 .cx
                 .sealed_log(link, key)
                 .filter(|_| Delta::is_erasing(record));
-            if let Some(version) = log.and_then(|it| it.crossing(State::of(&delta))) {
+            let crossed = log.and_then(|it| it.crossing(State::of(&delta)));
+            if let Some(version) = crossed.or_else(|| self.crossed_discard(key, delta.to())) {
                 let document = name;
                 self.cx
                     .events
@@ -230,6 +232,15 @@ impl Node {
             }
         }
         Ok(())
+    }
+
+    /// Returns a state's version if it discards unread changes, and lacks some that may be anchored to them.
+    fn crossed_discard(&self, key: DocumentKey, state: &VersionVector) -> Option<VersionVector> {
+        let ours = &self.cx.documents.get(key)?.version;
+        let is_crossed = deletion::has_unread(state)
+            && !state.includes(ours)
+            && deletion::has_unread(&state.difference(ours).collect());
+        is_crossed.then(|| state.clone())
     }
 
     /// Handles a sealed delta that the I/O layer could not merge. Returns `false` if the ordinary handling applies.

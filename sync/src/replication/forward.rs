@@ -8,6 +8,7 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, VersionVector};
 
 use crate::base::config::Role;
+use crate::base::deletion;
 use crate::base::ids::{DocumentKey, LinkId};
 use crate::protocol::input::LinkKind;
 use crate::protocol::output::Frame;
@@ -58,11 +59,12 @@ pub(crate) fn broadcast(
         }
         let is_ready = !session.is_busy_with(key) && !needs_order && theirs.includes(from);
         if session.kind == LinkKind::Up && cx.keyring.is_encrypted(document.name.as_str()) {
-            // Other replicas' changes may be imported, so they go through storage, which adds their anchors.
+            // Storage adds the anchors, which the log may lack after an import or a discard without the key.
             let is_own = to.iter().all(|(replica, _)| Some(replica) == document.own);
+            let has_anchors = is_own && !deletion::has_unread(&document.version);
             let log = peer.sealed.get_or_insert_default();
             let is_small = Delta::uncompressed_len(delta) <= cx.config.limits.chunk_bytes / 2;
-            if is_ready && is_own && is_small && !log.wants_state(cx.config.node) {
+            if is_ready && has_anchors && is_small && !log.wants_state(cx.config.node) {
                 let sealed = sealing::seal(&cx.keyring, &document.name, log, delta, false);
                 if let Ok(Some(record)) = sealed {
                     peer.sent(to, false);

@@ -31,6 +31,8 @@ const SKETCH_GROWTH: usize = 4;
 const RESUBSCRIBE_DELAY: Duration = Duration::from_secs(30);
 /// The longest time for which new encrypted documents wait while the keys are tried on the listed ones.
 const KEY_TRIAL_TIME: Duration = Duration::from_secs(10);
+/// How long the trial waits for downloads to be switched on. A tab does that once it is elected, which can follow the listing.
+const ELECTION_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -66,6 +68,7 @@ pub(crate) struct Workspace {
     behind: BTreeSet<DocumentName>,
     /// See [`Self::is_trying_keys`].
     key_trial_end: Option<Time>,
+    election_end: Option<Time>,
 }
 
 impl Workspace {
@@ -98,6 +101,7 @@ impl Workspace {
             fetches_updates: false,
             behind: BTreeSet::new(),
             key_trial_end: None,
+            election_end: None,
         };
         workspace.set_keep(keep);
         workspace
@@ -109,6 +113,7 @@ impl Workspace {
 
     pub(super) fn try_keys(&mut self, cx: &Context) {
         self.key_trial_end = is_reserved(&self.prefix).then_some(cx.now + KEY_TRIAL_TIME);
+        self.election_end = None;
     }
 
     /// Whether the listed documents may yet show that the keys are wrong or outdated. One decrypted record settles that.
@@ -121,8 +126,13 @@ impl Workspace {
                 .filter(|it| it.covers(&self.prefix));
             (vaults.next().and_then(|it| it.read_on)).is_some_and(|it| cx.links.contains_key(&it))
         };
+        if self.key_trial_end.is_some() && self.phase == Phase::Live {
+            self.election_end.get_or_insert(cx.now + ELECTION_TIME);
+        }
+        let may_be_elected = self.election_end.is_some_and(|it| cx.now < it);
+        let keep = if may_be_elected { Keep::All } else { self.keep };
         let is_untried = |it: &WorkspaceEntry| {
-            it.is_listed() && it.is_stale(self.keep) && !cx.keyring.locks.contains_key(it.name())
+            it.is_listed() && it.is_stale(keep) && !cx.keyring.locks.contains_key(it.name())
         };
         self.key_trial_end = self.key_trial_end.filter(|&end| match self.phase {
             _ if cx.now >= end || has_read() => false,
@@ -267,12 +277,13 @@ impl Workspace {
     }
 
     /// When a download or the subscription is next tried again.
-    pub(super) fn retry_at(&self) -> Option<Time> {
-        let times = [
-            self.downloads.retry_at,
-            self.resubscribe_at,
-            self.key_trial_end,
-        ];
+    pub(super) fn retry_at(&self, now: Time) -> Option<Time> {
+        let trial = (self.key_trial_end).map(|end| {
+            self.election_end
+                .filter(|it| *it > now)
+                .map_or(end, |it| it.min(end))
+        });
+        let times = [self.downloads.retry_at, self.resubscribe_at, trial];
         times.into_iter().flatten().min()
     }
 
