@@ -155,8 +155,14 @@ impl Workspaces {
     }
 
     pub(crate) fn job_done(&mut self, cx: &Context, name: &DocumentName, ok: bool) {
+        // The lock reports this failure, and a discard or a key ends it at once.
+        let is_locked = cx
+            .keyring
+            .locks
+            .get(name)
+            .is_some_and(|it| it.key.is_some());
         for workspace in self.containing(cx, name) {
-            workspace.job_done(cx.now, name, ok);
+            workspace.job_done(cx.now, name, ok || is_locked);
         }
     }
 

@@ -107,7 +107,9 @@ test("a new device with a wrong key keeps the note that it writes before its fir
     storage: fileStorage(temporaryFolder()),
     vault: new Vault(vault.scope, [generateKey()]),
   });
-  (await notes.open(fresh)).text("body").insert(0, "Welcome");
+  const doc = await notes.open(fresh);
+  doc.text("body").insert(0, "Welcome");
+  await doc.close();
   await eventually(() => expect(refused(notes)).toEqual([a, b, fresh]));
   expect(uploads(proxy)).toEqual([]);
 });

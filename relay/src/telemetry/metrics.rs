@@ -432,6 +432,7 @@ mod tests {
                 size_bytes: 2,
                 is_full: true,
             }),
+            documents: Some(1),
             last_backup_s: Some(1),
             history_bytes: Some(1),
             clock_doubt: Some(Duration::ZERO),
