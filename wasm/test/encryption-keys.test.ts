@@ -114,6 +114,23 @@ test("a new device with a wrong key keeps the note that it writes before its fir
   expect(uploads(proxy)).toEqual([]);
 });
 
+test.each(["workspace", "document"])("closing the unreadable %s does not end the hold", async (target) => {
+  const [{ vault, a, fresh }, proxy] = [await team(), await startProxy(relay)];
+  const options = { ...device(proxy), vault: new Vault(vault.scope, [generateKey()]) };
+  const doc = await syncedDoc(fresh, options);
+  const unreadable = await (target === "workspace" ? workspace(vault.scope, options) : open(a, options));
+  await expect(unreadable.synced()).rejects.toMatchObject(KEY_MISSING);
+  await unreadable.close();
+  await expect(doc.text("body").insert(0, "new").saved("relay", { rejectOnRefusal: true })).rejects.toMatchObject(
+    KEY_MISSING,
+  );
+  expect(uploads(proxy)).toEqual([]);
+
+  options.vault.setKeys(vault.keys);
+  await doc.saved("relay");
+  expect(await readWith(fresh, vault.keys)).toBe("new");
+});
+
 test("a stray note stops no uploads, and can be discarded without its key", async () => {
   const { vault, notes, a, fresh } = await team();
   const stray = `${vault.scope}stray`;

@@ -194,7 +194,9 @@ pub(crate) fn refuse(cx: &mut Context, link: LinkId, key: DocumentKey, (code, va
     uplink::retry_later(cx, link, key, code);
     let name = cx.documents.get(key).map(|it| &it.name);
     cx.outputs.problem(name, Some(link), code, value);
-    if let Some(name) = name {
+    // The lock of another relay's log may be the cause of the hold.
+    let is_cause = |it: &Lock| (code, value) == HELD && it.key.is_some();
+    if let Some(name) = name.filter(|it| !cx.keyring.locks.get(*it).is_some_and(is_cause)) {
         cx.keyring
             .lock(name, Lock::new((code, value), link, cx.now, None));
     }

@@ -2,6 +2,7 @@
 
 use std::mem::take;
 
+use crate::base::encryption::is_reserved;
 use crate::base::ids::{DocumentKey, DocumentName};
 use crate::replication::{catch_up, sealing, uplink};
 use crate::state::context::Context;
@@ -49,6 +50,7 @@ impl Workspaces {
             lock.is_unchanged =
                 digest.is_some() && digest == entry.and_then(WorkspaceEntry::listed_digest);
             entry.is_some()
+                || self.upholds(cx, name, lock)
                 || cx.documents.by_name(name).is_some_and(|it| it.open)
                     && !uplink::is_purged(cx, name)
         });
@@ -62,8 +64,19 @@ impl Workspaces {
             self.release(cx, &|_, _, lock| lock.refusal == HELD);
         }
         for workspace in &mut self.open {
-            workspace.changed |= crate::encryption::is_reserved(&workspace.prefix);
+            workspace.changed |= is_reserved(&workspace.prefix);
         }
+    }
+
+    /// Whether a lock is evidence for a running hold. Closing its document or workspace must not end that, unlike a listing without it.
+    fn upholds(&self, cx: &Context, name: &DocumentName, lock: &Lock) -> bool {
+        let key = lock.key.as_ref().filter(|it| it.doubt.is_some());
+        let holds =
+            |it: &Vault| it.hold != Hold::Nothing && key.is_some_and(|key| key.scope == it.scope);
+        let mut listings = self.open.iter().filter(|it| it.contains(cx, name));
+        cx.keyring.vaults.iter().any(holds)
+            && !uplink::is_purged(cx, name)
+            && listings.all(|it| it.index.get(name).is_some_and(|it| it.is_stale(Keep::All)))
     }
 
     /// A stray document alone must not stop a team, so it counts only on a device that can read no other.

@@ -77,7 +77,7 @@ export class Vault {
    * Resolves to the older keys. They can be dropped after one more `reseal`, once every device has the new list.
    *
    * Before the keys change, it rejects with `INVALID_ARGUMENT` unless the workspace's prefix is the scope, with `KEY_MISSING` if the
-   * vault cannot read a document, or with the error of `storeKeys`. After a later failure, `reseal` finishes the rotation.
+   * vault cannot read a download, or with the error of `storeKeys`. After a later failure, `reseal` finishes the rotation.
    */
   async rotate<S, T>(workspace: Workspace<S, T>, options: RotateOptions): Promise<string[]> {
     const publisher = internals.get(workspace)?.publisher;
