@@ -75,7 +75,7 @@ await test("the deployment pages lead to a backup of the service's documents", {
   const revocation = sample(ACCESS, "/api/revocations").replace("relay.example", service.host);
   assert.match(await shell(revocation), /recheck. needs --authorize-url/);
 
-  const backup = await shell(sample(CHECKLIST, " backup "));
+  const backup = await shell(`exec 2>&1\n${sample(CHECKLIST, " backup ")}`);
   assert.ok(backup.includes(moved("from the folder /var/lib/driftwood; a relay is running on it")), backup);
   await service.stop();
   const restored = await start(`${serve} --data ./trial`, home);

@@ -370,9 +370,9 @@ await suite("features across relays", 5, (test) => {
     const clients = await Promise.all(["a", "b", "c"].map((name) => client(t, first, name)));
     for (const each of clients) await each.save("value", 1);
     const holds = (/** @type {import("./support.mjs").Relay} */ relay, /** @type {number} */ count) =>
-      until(`${count} documents are held`, async () => (await metric(relay, "documents")) === count);
+      until(`${count} documents are held`, async () => (await metric(relay, "documents_tracked")) === count);
     await holds(first, 3);
-    assert.equal(await metric(second, "documents"), 0);
+    assert.equal(await metric(second, "documents_tracked"), 0);
     assert.ok((await metric(first, "deltas_stored_total")) >= 3);
     assert.match((await first.request("/metrics")).text, /^driftwood_database_\w+\S* [1-9]/m);
 

@@ -86,7 +86,7 @@ await suite("operations", 4, (test) => {
       assert.equal(JSON.parse((await relay.request("/api/documents?prefix=copy/&limit=10")).text).documents.length, 10);
       // The measurement includes one round of the relay's periodic work.
       await sleep(POLL_MS + 500);
-      assert.equal(await metric(relay, "documents"), 1);
+      assert.equal(await metric(relay, "documents_tracked"), 1);
       const bytes = 1024 * Number(execFileSync("ps", ["-o", "rss=", "-p", `${relay.pid}`], { encoding: "utf8" }));
       await relay.stop();
       t.diagnostic(

@@ -74,7 +74,8 @@ pub(super) fn backup(
         let _ = fs::remove_file(partial);
     })?;
     print_line(out, &describe(&summary))?;
-    print_line(out, &format!("from {source}"))?;
+    // Scripts read the summary on the standard output.
+    print_line(&mut std::io::stderr(), &format!("from {source}"))?;
     if !summary.is_complete() {
         print_line(
             out,

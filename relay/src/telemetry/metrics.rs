@@ -188,6 +188,7 @@ impl Metrics {
             ("connections", "Open connections", gauges("kind", kinds)),
             ("connections_over", "Open connections by transport", gauges("transport", transports)),
             ("documents_near_limit", "Documents at 75 % or more of a limit", gauges("kind", limits)),
+            ("documents_tracked", "Documents whose version the relay has in memory", gauge(report.documents as u64)),
             ("documents_set_aside", "Documents whose checkpoint is too large or was interrupted", gauge(report.set_aside as u64)),
             ("histories_stopped", "Histories whose last version could not be recorded", gauge(report.histories_stopped as u64)),
             ("histories_deleted", "Histories deleted since the start, because an erasure could not be applied", gauge(report.histories_deleted)),
