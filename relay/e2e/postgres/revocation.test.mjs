@@ -58,7 +58,8 @@ await suite("revocations", 4, (test) => {
       await revokeEve(relay);
       for (const { doc } of authors) await doc.close();
       const [online, offline] = [scratch(), scratch()];
-      const totals = /^1 documents in \d+ deltas, 1 ownership records, 1 purge records, 2 revocations\n$/;
+      const totals =
+        /^1 documents in \d+ deltas, 1 ownership records, 1 purge records, 2 revocations\n(from the .+\n)?$/;
       assert.match(await succeeds("backup", online, ...source.flags), totals);
       await relay.stop();
       assert.match(await succeeds("backup", offline, ...source.flags), totals);
