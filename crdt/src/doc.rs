@@ -211,7 +211,7 @@ impl Doc {
     pub fn delta_with_anchors(&self, since: &VersionVector, anchors: &[Dot]) -> Delta {
         let mut delta = self.inner.delta_since(since);
         if anchors.is_empty() {
-            // Without garbage collection, a state may stand in for deltas that a peer has missed. Diffs and undo need their removals.
+            // An encrypted document's state replaces the relay's deltas. Include their removals, which diffs and undo need.
             let is_state = delta.from.is_empty() && !delta.is_empty() && !delta.complete;
             if is_state && self.inner.store().keeps_tombstones() {
                 delta.removals = self.inner.removals().latest(self.version());

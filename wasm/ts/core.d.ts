@@ -90,7 +90,7 @@ export interface Setup {
 
 /** An immutable set of keys. It is called from inside the module, and must not keep the bytes that it is given. */
 export interface Cipher {
-  /** Whether the first key writes again although one of the others has retired it. */
+  /** Whether this list takes a rotation back, so that a retired first key may write. */
   readonly takesBack?: boolean;
   /** Six bytes for each generated key, which identify it in any scope. */
   fingerprints(): Uint8Array;

@@ -55,7 +55,7 @@ pub trait Cipher: Debug + Send + Sync + RefUnwindSafe {
     /// Identifies the generated keys in their order, whatever the scope. It omits the keys that were shared for one document.
     fn fingerprints(&self) -> Vec<KeyId>;
 
-    /// Whether the app has confirmed the order of the keys. The first key then writes again if one of the others has retired it.
+    /// Whether the app has set this list again to take a rotation back. A retired first key may then write.
     fn takes_back(&self) -> bool {
         false
     }

@@ -25,7 +25,7 @@ pub(crate) enum KeyCheck {
     Passed,
 }
 
-/// What the crossing of two states depends on.
+/// The versions of an uploaded state, which show whether a concurrent state still has erased content.
 #[derive(Debug)]
 pub(crate) struct State {
     version: VersionVector,

@@ -35,7 +35,7 @@ impl Workspaces {
         cx.keyring.needs_review = true;
     }
 
-    /// Drops the locks that no longer matter, and derives each vault's hold from the others.
+    /// Removes outdated locks, and recomputes which uploads each vault holds back.
     pub(super) fn review_locks(&mut self, cx: &mut Context) {
         let has_news = !cx.keyring.locks.is_empty() && self.open.iter().any(|it| it.changed);
         if !take(&mut cx.keyring.needs_review) && !has_news {
