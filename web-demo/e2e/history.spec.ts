@@ -84,6 +84,10 @@ test("without history on the relay, the journal's versions survive a second tab 
   for (const notes of [one, tab]) await notes.expectText("good bad");
   await saveVersion(tab, "Longer");
   await tab.page.close();
+  // Beside another tab, the switch would move this one to an empty journal.
+  await expect
+    .poll(() => one.page.evaluate(async () => (await navigator.locks.query()).held?.map(({ name }) => name).join()))
+    .not.toMatch(/demo-device.*demo-device/);
 
   await one.goOffline(true);
   await one.page.reload();

@@ -85,6 +85,34 @@ test("a tab that works offline does so until somebody ends it, also over a reloa
   await expect(notes.connection).toHaveText("Connected");
 });
 
+test("one of two tabs works offline as a second device, whose edits merge, also after it has closed", async ({ openNotes, relay, context }) => {
+  const one = await openNotes({ relay, context });
+  const two = await openNotes({ relay, context });
+  await one.newNote("Plan");
+  await one.type("middle");
+  await expect(one.badge).toHaveText("Saved on a relay");
+  await two.openNote("Plan");
+
+  await Promise.all([two.page.waitForEvent("load"), two.offline.click()]);
+  await expect(two.connection).toHaveText("Offline");
+  await expect(two.page.getByRole("heading", { name: /^Device 2/ })).toBeVisible();
+  await two.expectText("middle");
+  await two.type(" end");
+  await one.typeAtStart("start ");
+  await expect(one.badge).toHaveText("Saved on a relay");
+  await expect(two.badge).toHaveText("Saved on this device");
+  expect([await one.text(), await two.text()]).toEqual(["start middle", "middle end"]);
+  await two.goOffline(false);
+  for (const notes of [one, two]) await notes.expectText("start middle end");
+
+  await two.goOffline(true);
+  await two.type("!");
+  await expect(two.badge).toHaveText("Saved on this device");
+  await two.page.close();
+  await one.page.reload();
+  await one.expectText("start middle end!");
+});
+
 test("a network that goes silent is noticed, and nothing is shown as saved on a relay meanwhile", async ({ openNotes, relay }) => {
   const one = await openNotes({ relay });
   await one.newNote("Tunnel");

@@ -13,8 +13,8 @@ const PAGE = `
   <p>We take the <strong>Friday ferry</strong> and walk north to the lighthouse. There is <em>no signal</em> past the harbour.</p>
   <h2>Things to try</h2>
   <ul>
-    <li>Open this page in a second browser, and type in both.</li>
-    <li>Turn on <strong>Work offline</strong>, paste a picture, then reconnect.</li>
+    <li>Open this page in a second tab, and type in both.</li>
+    <li>Turn on <strong>Work offline</strong>, edit in both, then reconnect.</li>
     <li>Drag the pages in the sidebar to reorder or nest them.</li>
   </ul>
   <blockquote>Every edit is saved on this device first.</blockquote>`;

@@ -12,6 +12,7 @@ import { isSwitchedOff, Notebook } from "./notebook";
 import type { NoteSummary } from "./notebook";
 import { keepPage } from "./page-cache";
 import { connectionOptions, noteInHash, readSettings } from "./settings";
+import { registerTab } from "./tab-device";
 import { openingTrouble } from "./words";
 import "./styles/base.css";
 import "./styles/layout.css";
@@ -26,6 +27,7 @@ import "./styles/history.css";
 const root = createRoot(document.getElementById("root")!);
 const settings = readSettings(location.search);
 const identity = new IdentityStore(localStorageOrNull());
+registerTab();
 
 /** The previewed list of notes, once the page shows it. */
 let earlyNotes: readonly NoteSummary[] | undefined;

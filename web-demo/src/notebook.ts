@@ -6,6 +6,7 @@
  */
 import { open, persist, unsent, workspace } from "driftwood-sync";
 import type { Doc, DocSnapshot, Value, Workspace } from "driftwood-sync";
+import { prefetchAttachments } from "driftwood-sync/attachments";
 import type { Vault } from "driftwood-sync/encryption";
 import { addDefaultColumns } from "./board/board";
 import { PREVIEW_VERSION, previewOf } from "./content";
@@ -21,9 +22,10 @@ import type { NoteSummary } from "./note-summary";
 import { OpenNotes } from "./open-notes";
 import { PageStatusStore } from "./page-status";
 import { SearchIndex } from "./search";
-import { connectionOptions, login, rememberToken } from "./settings";
+import { connectionOptions, login, noteInHash, rememberToken } from "./settings";
 import type { Settings } from "./settings";
 import { Store } from "./store";
+import { leaveSiblings, namespaceOption, takeJoining, uploadClosedDevices } from "./tab-device";
 import { PageTree } from "./tree/page-tree";
 import type { TreeRow } from "./tree/page-tree";
 import { Typed } from "./typed";
@@ -33,6 +35,8 @@ export type { NoteSummary };
 
 /** A key in the tab's session storage. */
 const OFFLINE = "driftwood-offline";
+/** A new device goes offline after this time even if its download is incomplete. */
+const JOIN_MS = 20_000;
 
 export class Notebook {
   readonly tree: PageTree;
@@ -54,14 +58,21 @@ export class Notebook {
   static async open(settings: Settings, identity: IdentityStore = new IdentityStore(null), vault?: Vault): Promise<Notebook> {
     const options = { ...connectionOptions(settings), ...(vault && { vault }) };
     const doc = await open(vault ? `${vault.scope}notebook` : settings.notebook, { ...options, view: true });
+    const isJoining = takeJoining();
     // The workspace shares this connection, so cut it before the workspace can send anything.
-    if (isSwitchedOff()) doc.offline(true);
+    if (isSwitchedOff() && !isJoining) doc.offline(true);
     const status = new PageStatusStore();
     status.watch(doc);
     // The shared prefix is empty because the CLI lets users choose any name. A new app would use one such as "notes/".
     const prefix = vault?.scope ?? "";
     const documents = await workspace<DocSnapshot, Preview>(prefix, { ...options, keep: "all", summarize: previewOf, summaryVersion: PREVIEW_VERSION });
-    await status.watchWorkspace(documents, async () => (await unsent(login())).filter((name) => scopeOf(name) === prefix));
+    if (isJoining) {
+      // The documents report a refusal themselves.
+      await Promise.race([download(doc, documents).catch(() => undefined), new Promise((resolve) => setTimeout(resolve, JOIN_MS))]);
+      doc.offline(isSwitchedOff());
+    }
+    if (!vault && settings.relays.length > 0 && !isSwitchedOff()) uploadClosedDevices((device) => upload({ ...options, ...device })).catch(status.showError);
+    await status.watchWorkspace(documents, async () => (await unsent({ ...login(), ...namespaceOption() })).filter((name) => scopeOf(name) === prefix));
     return new Notebook(doc, documents, status, identity);
   }
 
@@ -96,8 +107,11 @@ export class Notebook {
 
   /** Cuts or restores the link to the relays. The choice survives a reload of this tab. */
   workOffline(off: boolean): void {
+    // A new device needs the relay for its first download. A reload would lock a private notebook, and a namespace would not keep accounts apart.
+    const canLeave = this.doc.status.state === "online" && this.workspace.prefix === "" && login().token === undefined;
     rememberOffline(off);
     this.workspace.offline(off);
+    if (off && canLeave) void leaveSiblings();
   }
 
   /** Logs in for the lifetime of this tab. */
@@ -188,6 +202,22 @@ export class Notebook {
     const isSame = notes.length === before.length && notes.every((note, index) => note === before[index]);
     this.#notes.set(isSame ? before : notes);
   }
+}
+
+/** Downloads all notes, and the pictures of the note in the address. */
+async function download(notebook: Doc, documents: Workspace<DocSnapshot, Preview>): Promise<void> {
+  await Promise.all([notebook.synced(), documents.synced()]);
+  const id = noteInHash(location.hash);
+  if (id === null || !documents.has(id)) return;
+  const note = await documents.open(id);
+  await prefetchAttachments(note).finally(() => note.close());
+}
+
+/** Uploads the unsent changes of another namespace. */
+async function upload(options: ReturnType<typeof connectionOptions>): Promise<void> {
+  if ((await unsent(options)).length === 0) return;
+  const documents = await workspace("", { ...options, keep: "opened" });
+  await documents.synced().finally(() => documents.close());
 }
 
 export function randomName(kind: string): string {

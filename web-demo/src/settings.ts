@@ -1,5 +1,6 @@
 /** The settings in the URL of the page: the notebook, the relays, and the note that is open. The tab's token is kept here too. */
 import { sessionStorageOrNull } from "./identity";
+import { deviceNumber, namespaceOption } from "./tab-device";
 
 export interface Settings {
   /** The document with the list of notes. */
@@ -24,8 +25,8 @@ export function readSettings(search: string): Settings {
 }
 
 /** The options with which documents are opened and previewed. */
-export function connectionOptions({ relays }: Settings): { relay?: readonly string[]; token?: string } {
-  return relays.length > 0 ? { relay: relays, ...login() } : {};
+export function connectionOptions({ relays }: Settings): { relay?: readonly string[]; token?: string; namespace?: string } {
+  return relays.length > 0 ? { relay: relays, ...login(), ...namespaceOption() } : namespaceOption();
 }
 
 export function login(): { token?: string } {
@@ -40,7 +41,8 @@ export function rememberToken(token: string): void {
 /** What to call the notebook on the page. */
 export function notebookTitle({ notebook, isPrivate }: Settings): string {
   if (isPrivate) return "Private notebook";
-  return notebook === DEFAULT_NOTEBOOK ? "Driftwood notes" : notebook;
+  const title = notebook === DEFAULT_NOTEBOOK ? "Driftwood notes" : notebook;
+  return deviceNumber() === 1 ? title : `Device ${deviceNumber()} · ${title}`;
 }
 
 /** The note named in the address's fragment, or null. */

@@ -7,10 +7,10 @@ export function OfflineSwitch({ off, onChange }: { off: boolean; onChange: (off:
       role="switch"
       aria-checked={off}
       aria-label="Work offline"
-      title="Cut this tab’s link to the relays; changes wait on this device until it, or another tab, has one"
+      title="Disconnect this tab. Its changes merge when you reconnect."
       onClick={() => onChange(!off)}
     >
-      <span className="words">Work offline</span>
+      <span>Work offline</span>
       <span className="track" />
     </button>
   );
