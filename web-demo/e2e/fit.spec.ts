@@ -54,6 +54,7 @@ for (const width of [360, 768]) {
       await expect(text).toBeVisible();
       expect(await text.evaluate((box) => box.scrollWidth - box.clientWidth), `${words} is not cut off`).toBeLessThan(1);
     }
+    expect((await bar.locator(".waiting").boundingBox())!.height, "the count takes one line").toBeLessThan(20);
     expect(await bar.boundingBox(), "the note keeps its room").toEqual(before);
     expect(await notes.connection.evaluate((words) => words.clientWidth), "the connection has room").toBeGreaterThan(40);
   });

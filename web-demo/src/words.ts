@@ -185,10 +185,11 @@ export function connectionWords(state: PageStatus["state"], switchedOff: boolean
   }
 }
 
-export function waitingWords({ unsaved, unsentNotes }: PageStatus): string {
+/** The count and its noun, which a narrow screen leaves out. */
+export function waitingWords({ unsaved, unsentNotes }: PageStatus): [count: string, noun: string] {
   // A closed note has at least one.
-  if (unsentNotes > 0) return `${(unsaved + unsentNotes).toLocaleString()}+ changes waiting`;
-  return unsaved === 1 ? "1 change waiting" : `${unsaved.toLocaleString()} changes waiting`;
+  if (unsentNotes > 0) return [`${(unsaved + unsentNotes).toLocaleString()}+`, "changes"];
+  return [unsaved.toLocaleString(), unsaved === 1 ? "change" : "changes"];
 }
 
 function codeOf(error: unknown): string | null {

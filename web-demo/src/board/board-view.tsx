@@ -60,7 +60,10 @@ export function BoardView({ doc }: { doc: Doc }): ReactNode {
       </div>
       <footer>
         <AddField label="Add a column" onAdd={(text) => addColumn(doc, text)} />
-        <p id="board-help">Drag a card, or focus its handle and press the arrow keys.</p>
+        <p id="board-help">
+          <span className="with-keys">Drag a card, or focus its handle and press the arrow keys.</span>
+          <span className="with-touch">Tap a card’s handle to move it.</span>
+        </p>
       </footer>
       <p className="unseen" aria-live="polite">
         {announcement}
