@@ -1,6 +1,7 @@
 import { useRef, useState } from "react";
 import type { ReactNode } from "react";
 import type { Doc } from "driftwood-sync";
+import { useSnapshot } from "driftwood-sync/react";
 import { Dialog } from "../components/dialog";
 import type { NoteKind } from "../content";
 import { JournalPreview } from "./journal-preview";
@@ -22,6 +23,13 @@ export function HistoryDialog({ doc, kind, onClose }: { doc: Doc; kind: NoteKind
   const footer = useRef<HTMLFormElement>(null);
   const { entries = [], fallback } = timeline;
   const selected = entries.find((entry) => entry.key === key) ?? entries[0];
+  // The relay's latest version is the present until the note changes, because listing ends the current version.
+  const content = useSnapshot(doc);
+  const [listedContent] = useState(content);
+  const isPresent =
+    selected?.source === "journal"
+      ? selected.version.join() === doc.version().join()
+      : selected !== undefined && selected === entries[0] && content === listedContent;
 
   const save = (event: Submit): void => {
     event.preventDefault();
@@ -93,10 +101,12 @@ export function HistoryDialog({ doc, kind, onClose }: { doc: Doc; kind: NoteKind
           <p>
             {fallback
               ? `${fallback} These are the versions on this device.`
-              : "A restore reaches everyone, and the current version stays in the history."}
+              : isPresent
+                ? "This is the current version."
+                : "A restore reaches everyone, and the current version stays in the history."}
           </p>
         )}
-        <button className="button primary" disabled={!selected || isRestoring}>
+        <button className="button primary" disabled={!selected || isPresent || isRestoring}>
           Restore this version
         </button>
       </form>
