@@ -121,6 +121,7 @@ test("the tutorial ends with an app that has sign-in, a shared list and an edito
   await expect(ada.getByRole("status")).toContainText("1 unsent");
   await ada.reload();
   await expect(ada.getByRole("status")).toContainText("1 unsent");
+  await expect(ada.getByRole("listitem")).toContainText(["Fix the gangway", "Paint the hull"]);
   await project.start(relay.command);
   await ben.getByRole("listitem").filter({ hasText: "Paint the hull" }).getByRole("button", { name: "Delete" }).click();
   await expect(ada.getByRole("listitem")).toHaveCount(1);
@@ -128,6 +129,7 @@ test("the tutorial ends with an app that has sign-in, a shared list and an edito
   await app.stop();
   await Promise.all([ada.goto("about:blank"), ben.goto("about:blank")]);
   await follow(project, "editor");
+  await project.run("npx tsc");
   const { url } = await project.start(app.command);
   for (const tab of [ada, ben]) {
     await tab.goto(url);
