@@ -100,6 +100,35 @@ test("a device that missed a rotation uploads neither a note from its time offli
   expect([await readWith(fresh, vault.keys.slice(0, 1)), await readWith(b, vault.keys)]).toEqual(["new", "text?"]);
 });
 
+/** A device that has met a rotation in a note which it has closed since, and holds back a new note. */
+async function holding() {
+  const [{ vault, notes, a, fresh }, proxy] = [await team(), await startProxy(relay)];
+  const outdated = new Vault(vault.scope, vault.keys);
+  const options = { ...device(proxy), storage: fileStorage(temporaryFolder()), vault: outdated };
+  const [met, held] = [await open(a, options), await syncedDoc(fresh, options)];
+  await met.synced();
+  await vault.rotate(notes, { storeKeys: async () => {} });
+  await eventually(() => expect(met.status.refusal).toMatchObject(KEY_MISSING));
+  await met.close();
+  held.text("body").insert(0, "new");
+  await eventually(() => expect(held.status.refusal).toMatchObject(KEY_MISSING));
+  return { vault, outdated, options, proxy, held, a };
+}
+
+test.each([
+  ["the same keys", ({ outdated }) => outdated.setKeys(outdated.keys)],
+  ["a new workspace", ({ outdated, options }) => openWorkspace(outdated.scope, { ...options, keep: "opened" })],
+])("a hold outlasts %s", async (_, act) => {
+  const setup = await holding();
+  const { vault, outdated, options, proxy, held, a } = setup;
+  await act(setup);
+  await expect((await openDoc(a, options)).synced()).rejects.toMatchObject(KEY_MISSING);
+  expect(uploads(proxy)).toEqual([]);
+  outdated.setKeys(vault.keys);
+  await held.saved("relay");
+  expect(await readWith(held.name, vault.keys.slice(0, 1))).toBe("new");
+});
+
 test("a new device with a wrong key keeps the note that it writes before its first listing", async () => {
   const [{ vault, a, b, fresh }, proxy] = [await team(), await startProxy(relay)];
   const notes = await openWorkspace(vault.scope, {

@@ -195,6 +195,9 @@ impl<S: Shell> Driver<S> {
         if let Some(document) = &document {
             document.store_origin();
         }
+        if error.is_held() {
+            self.retry_unreadable();
+        }
         let relay = link.and_then(|link| self.relay_of(link));
         // Tabs have no login. One refuses another only if the browser has dropped the first message between them.
         let is_between_tabs = link.is_some() && relay.is_none();

@@ -23,6 +23,33 @@ impl<S: Shell> Driver<S> {
         self.core_mut().merge_key_history(entries, is_stored);
     }
 
+    /// Downloads the closed documents again whose unreadable logs hold back an upload, because a writer may have replaced those logs.
+    /// A workspace does that itself.
+    pub(super) fn retry_unreadable(&self) {
+        let node = self.node();
+        let causes = node.locked_documents().filter(|it| !it.1.is_held());
+        let mut names: Vec<_> = causes.map(|it| it.0.clone()).collect();
+        drop(node);
+        names.retain(|it| self.is_at_rest(it) && self.workspace_for(it).is_none());
+        for name in names {
+            let client = self.retain();
+            client.core_mut().acquire(&name, Goal::Upload);
+            self.spawn(async move {
+                if let Ok((document, _)) = client.find_or_open(&name).await {
+                    let is_waiting = || {
+                        let status = document.status();
+                        document.is_open() && status.state == State::Online && !status.synced
+                    };
+                    while is_waiting() {
+                        client.next_event().await;
+                    }
+                }
+                client.update(|core| core.release(&name));
+                client.release();
+            });
+        }
+    }
+
     /// See [`Node::allow_plain`](driftwood_sync::Node::allow_plain).
     pub fn allow_plain(&self, scope: Scope) {
         self.core_mut().allow_plain(scope);

@@ -205,6 +205,12 @@ pub enum Denial {
 }
 
 impl ProtocolError {
+    /// Whether this client holds back an upload, because it cannot read another document.
+    #[doc(hidden)]
+    pub fn is_held(&self) -> bool {
+        (self.code, self.value) == (ErrorCode::KEY_MISSING, 2)
+    }
+
     /// The reason for `UNAUTHENTICATED` or `FORBIDDEN`; `None` for other codes.
     pub fn denial(&self) -> Option<Denial> {
         let reason = match self.value {
@@ -242,7 +248,7 @@ impl ProtocolError {
             ErrorCode::UnsupportedVersion => "no common protocol version; upgrade the older side",
             ErrorCode::BadFrame => "malformed message at byte #",
             ErrorCode::FrameTooLarge => "a message exceeds the limit of # bytes",
-            ErrorCode::Forbidden => "permission denied for this document or change",
+            ErrorCode::Forbidden => "permission denied for this document or change; check the token and the relay's --auth-rule",
             ErrorCode::Gap => "a delta depends on missing changes",
             ErrorCode::NeedSkeleton => "a delta references garbage-collected elements",
             ErrorCode::DotConflict | ErrorCode::ReplicaForked => "a replica ID was reused; continue with a new ID",

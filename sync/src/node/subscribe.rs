@@ -238,6 +238,11 @@ impl Node {
             // The relay will not send a `Shut` message for it.
             return;
         }
+        let peer = known.and_then(|key| self.cx.documents.get(key)?.peers.get(&link));
+        if peer.is_some_and(|it| it.is_shut) {
+            // The reply has crossed this client's `Shut` message.
+            return;
+        }
         if !session.knows_encryption() && self.cx.keyring.is_encrypted(name.as_str()) {
             if session.kind != LinkKind::Up {
                 self.cx

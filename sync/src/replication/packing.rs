@@ -35,6 +35,7 @@ pub(crate) fn send_open(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let is_large = packs && version.len() > PLAIN_ENTRIES_MAX;
     let (mut packed, mut cells) = (None, Vec::new());
     if let Some(peer) = document.peers.get_mut(&link) {
+        peer.is_shut = false;
         if RELAY && cx.config.role() == Role::Relay {
             packed = peer.pack(&version);
             if packed.is_none() {

@@ -179,6 +179,7 @@ pub(crate) fn on_unreadable(
 /// Closes a document on a link, because a record cannot be sealed or read. It is opened again with new keys, and periodically,
 /// because a state can replace that record.
 pub(crate) fn refuse(cx: &mut Context, link: LinkId, key: DocumentKey, (code, value): Refusal) {
+    let is_uplink = cx.is_uplink(link);
     let Some(peer) = cx.peer_mut(link, key) else {
         return;
     };
@@ -186,6 +187,7 @@ pub(crate) fn refuse(cx: &mut Context, link: LinkId, key: DocumentKey, (code, va
         return;
     };
     (peer.target, peer.synced, peer.packing, peer.sealed) = (None, false, None, None);
+    peer.is_shut = is_uplink;
     if let Some(session) = cx.links.get_mut(&link) {
         session.channels.remove(&channel);
     }

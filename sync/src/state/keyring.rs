@@ -55,6 +55,8 @@ impl Keyring {
         let previous = self.vaults.iter().position(|it| it.scope == scope);
         let previous = previous.map(|at| self.vaults.remove(at));
         let keys = cipher.fingerprints();
+        // The hold ends when the new keys lift its locks.
+        let hold = previous.as_ref().map_or(Hold::Nothing, |it| it.hold);
         // Moving the writing key down the list takes a rotation back on purpose.
         let writing = previous.and_then(|it| it.keys.first().copied());
         let may_return = writing.is_some_and(|it| keys.contains(&it) && keys[0] != it);
@@ -68,7 +70,7 @@ impl Keyring {
                 keys,
                 is_recorded: false,
                 read_on: None,
-                hold: Hold::Nothing,
+                hold,
             },
         );
         for index in (0..=at).rev() {

@@ -31,6 +31,8 @@ pub(crate) struct Peer {
     /// The peer's declared replica ID.
     pub(crate) own: Option<ReplicaId>,
     pub(crate) open_sent: bool,
+    /// Whether this client has closed the document on the link because its keys have failed, and has not opened it again.
+    pub(crate) is_shut: bool,
     /// The peer's version, including the deltas sent to it; `None` before its `Open` message and after a refusal.
     pub(crate) theirs: Option<PeerVersion>,
     /// The error with which the peer last refused the document. It applies while `theirs` is `None`.

@@ -73,7 +73,7 @@ impl Workspaces {
         let key = lock.key.as_ref().filter(|it| it.doubt.is_some());
         let holds =
             |it: &Vault| it.hold != Hold::Nothing && key.is_some_and(|key| key.scope == it.scope);
-        let mut listings = self.open.iter().filter(|it| it.contains(cx, name));
+        let mut listings = (self.open.iter()).filter(|it| it.is_listed() && it.contains(cx, name));
         cx.keyring.vaults.iter().any(holds)
             && !uplink::is_purged(cx, name)
             && listings.all(|it| it.index.get(name).is_some_and(|it| it.is_stale(Keep::All)))

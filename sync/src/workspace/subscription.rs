@@ -111,14 +111,20 @@ impl Workspace {
         cx.keyring.covers(&self.prefix, name.as_str())
     }
 
+    /// Whether the index has the relay's listing, rather than a stored one.
+    pub(super) fn is_listed(&self) -> bool {
+        self.phase == Phase::Live
+    }
+
     pub(super) fn try_keys(&mut self, cx: &Context) {
         self.key_trial_end = is_reserved(&self.prefix).then_some(cx.now + KEY_TRIAL_TIME);
         self.election_end = None;
     }
 
-    /// Whether the listed documents may yet show that the keys are wrong or outdated. One decrypted record settles that.
+    /// Whether the listed documents may yet show that the keys are wrong or outdated. One decrypted record shows that they are not
+    /// wrong. A rotation may have reached only some documents, so each outdated copy must be tried.
     pub(super) fn is_trying_keys(&mut self, cx: &Context) -> bool {
-        let has_read = || {
+        let has_read = {
             let mut vaults = cx
                 .keyring
                 .vaults
@@ -132,10 +138,13 @@ impl Workspace {
         let may_be_elected = self.election_end.is_some_and(|it| cx.now < it);
         let keep = if may_be_elected { Keep::All } else { self.keep };
         let is_untried = |it: &WorkspaceEntry| {
-            it.is_listed() && it.is_stale(keep) && !cx.keyring.locks.contains_key(it.name())
+            it.is_listed()
+                && it.is_stale(keep)
+                && (it.is_stored() || !has_read)
+                && !cx.keyring.locks.contains_key(it.name())
         };
         self.key_trial_end = self.key_trial_end.filter(|&end| match self.phase {
-            _ if cx.now >= end || has_read() => false,
+            _ if cx.now >= end => false,
             Phase::Listing => true,
             Phase::Live => self.index.entries().any(is_untried),
             Phase::Unsubscribed | Phase::Refused(_) => false,
