@@ -36,6 +36,7 @@ mod options;
 mod outbox;
 mod recovery;
 mod removal;
+mod repair;
 mod restart;
 mod retained;
 mod setup;

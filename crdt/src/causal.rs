@@ -62,6 +62,14 @@ pub trait DotStore: Default {
 
     /// Removes the given dots, ignoring those that are not live.
     fn remove(&mut self, dots: &DotSet, effects: &mut Self::Effects);
+
+    /// Keeps the links from copies to their originals, which are among the removals of a merged delta.
+    #[doc(hidden)]
+    fn learn_links(&mut self, _removals: &Removals, _to: &VersionVector) {}
+
+    /// Adds the links of the live copies in an interval to the removals of a delta.
+    #[doc(hidden)]
+    fn add_links(&self, _interval: Interval<'_>, _removals: &mut Removals) {}
 }
 
 /// One of the concurrent values of a register.

@@ -18,7 +18,8 @@ mod undo;
 
 use crate::causal::DotStore;
 use crate::container::Changes;
-use crate::model::{Dot, DotSet, Kind, MergeError, Path, ReplicaId, Value, VersionVector};
+use crate::model::VersionVector;
+use crate::model::{Dot, DotSet, Interval, Kind, MergeError, Path, ReplicaId, Value};
 use crate::replica::{Delta, Replicated};
 use crate::state::{DocState, EventLog};
 pub use cursor::Cursor;
@@ -215,6 +216,8 @@ impl Doc {
             let is_state = delta.from.is_empty() && !delta.is_empty() && !delta.complete;
             if is_state && self.inner.store().keeps_tombstones() {
                 delta.removals = self.inner.removals().latest(self.version());
+                let (from, to) = (&delta.from, &delta.to);
+                (self.inner.store()).add_links(Interval { from, to }, &mut delta.removals);
             }
             return delta;
         }
@@ -239,7 +242,9 @@ impl Doc {
     /// Returns bytes that are equal for all replicas at the same version. They hold the live
     /// content and only the tombstones that it depends on.
     pub fn canonical(&self) -> Vec<u8> {
-        snapshot::prune(self.whole(), &DotSet::new()).canonical()
+        let mut whole = snapshot::prune(self.whole(), &DotSet::new());
+        whole.removals.clear();
+        whole.canonical()
     }
 
     /// Encodes the whole state as a delta, without the tombstones that only later edits could need.
@@ -247,7 +252,7 @@ impl Doc {
         snapshot::prune(self.whole(), &DotSet::new()).encode()
     }
 
-    /// Returns the whole state as one delta, without removal records.
+    /// Returns the whole state as one delta. Its only removal records are the links of copies.
     #[doc(hidden)]
     pub fn whole(&self) -> Delta {
         let mut whole = self.whole_head();

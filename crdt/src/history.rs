@@ -371,12 +371,13 @@ impl Journal {
     }
 
     /// Removes erased content from all recorded deltas.
-    fn redact(&mut self, dots: DotSet) -> Result<(), JournalError> {
+    fn redact(&mut self, mut dots: DotSet) -> Result<(), JournalError> {
         let mut tip = self.state_after(self.entries.len())?;
         let mut deltas = self.with_explicit_path(&tip)?;
         tip.keep_tombstones(false);
         let earlier = self.erased.clone();
         self.erased.extend(&dots);
+        dots.extend(&tip.deleted_copies_of_erased());
         let mut redaction = Redaction::of(dots, earlier);
         for delta in &deltas {
             redaction.look_at(delta);

@@ -208,8 +208,15 @@ impl<S: DotStore> Replicated<S> {
             removals: self.removals.between(own, before, last),
             complete: true,
         };
-        head.omit_transient_removals(&self.version);
+        self.finish_head(&mut head);
         head
+    }
+
+    fn finish_head(&self, head: &mut Delta<S::Items>) {
+        head.omit_transient_removals(&self.version);
+        let (from, to) = (&head.from, &head.to);
+        self.store
+            .add_links(Interval { from, to }, &mut head.removals);
     }
 
     /// Returns the uncommitted dots, if any.
@@ -301,7 +308,7 @@ impl<S: DotStore> Replicated<S> {
             complete: removals.is_some() && self.removals.has_all_since(since),
             removals: removals.unwrap_or_default(),
         };
-        head.omit_transient_removals(&self.version);
+        self.finish_head(&mut head);
         head
     }
 
@@ -441,6 +448,7 @@ impl<S: DotStore> Replicated<S> {
     ) {
         let seen = seen.unwrap_or(&self.version);
         self.removals.extend(&delta.removals, seen);
+        self.store.learn_links(&delta.removals, &delta.to);
         self.trim();
         if !delta.complete && lists_removals {
             let to = &delta.to.difference(&self.version).collect();

@@ -7,6 +7,7 @@ mod arena;
 mod chunk_cache;
 mod chunks;
 mod container_tree;
+mod copies;
 mod dot_index;
 mod erasures;
 mod events;
@@ -27,6 +28,7 @@ use arena::Children;
 use chunk_cache::ChunkCache;
 use container_tree::ContainerTree;
 pub(crate) use container_tree::{Ancestors, ChildCursor, Visible};
+use copies::Copies;
 use dot_index::DotIndex;
 use erasures::Erasures;
 pub(crate) use events::EventLog;
@@ -62,6 +64,7 @@ pub(crate) struct DocState {
     pub(crate) dot_index: DotIndex,
     pub(crate) recent_deletes: RecentDeletes,
     erasures: Erasures,
+    pub(crate) copies: Copies,
     /// Whether erased containers keep their tombstones, so that concurrent changes that reference them can still be merged.
     keeps_tombstones: bool,
     chunk_cache: ChunkCache,
@@ -150,6 +153,12 @@ impl DocState {
             self.unindex(dots.runs(), Some(id));
         }
         self.recount(id, before, events);
+    }
+
+    /// Removes dots from any containers, for a local edit.
+    pub(crate) fn delete(&mut self, dots: &DotSet, events: &mut EventLog) {
+        crate::causal::DotStore::remove(self, dots, events);
+        self.flush_deferred(events);
     }
 
     /// Remembers the keys and values that are about to be deleted, so that `Doc::changes_since` can report them.

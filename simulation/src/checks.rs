@@ -8,6 +8,7 @@ mod files;
 mod history;
 mod purges;
 mod removals;
+mod repairs;
 mod status;
 mod versions;
 mod waits;
@@ -70,6 +71,8 @@ pub(crate) struct Monitor {
     pub(crate) has_loss: bool,
     removed: Vec<Removed>,
     purges: BTreeMap<DocumentName, Purge>,
+    /// The documents that a writer has merged since their last undo, redo or revert.
+    repaired: BTreeSet<DocumentName>,
     pub(crate) tally: Tally,
 }
 
@@ -91,6 +94,7 @@ impl Monitor {
             has_loss: false,
             removed: Vec::new(),
             purges: BTreeMap::new(),
+            repaired: BTreeSet::new(),
             tally: Tally::default(),
         }
     }

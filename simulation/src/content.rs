@@ -22,6 +22,14 @@ pub(crate) enum Edit {
     WriteSecret(usize, char, usize),
     /// Erases the secrets at a place, if there are any.
     EraseSecret(usize),
+    DeleteSecret(usize),
+    /// Undoes the last edit of a secret.
+    Undo,
+    Redo,
+    /// Brings the secrets back to their state before the last [`Self::DeleteSecret`].
+    Revert,
+    /// The driver erases the copies of erased secrets.
+    Repair,
     /// Adds a reference to the file with this letter.
     Refer(char),
     /// Removes the reference to the file with this letter.
@@ -48,6 +56,8 @@ pub(crate) struct Change {
     pub(crate) last: Dot,
     /// The letters that it removed from the text, or those of the secrets that it erased.
     pub(crate) removed: Vec<char>,
+    /// The letters of the secrets that it may have written again.
+    pub(crate) copied: Vec<char>,
 }
 
 impl Change {
@@ -100,7 +110,7 @@ pub(crate) fn imported(copy: usize) -> Delta {
 
 /// Applies and commits an edit, unless it changes nothing.
 pub(crate) fn apply(
-    doc: &mut Doc,
+    (doc, editor): (&mut Doc, &mut secrets::Editor),
     edit: Edit,
     now_ms: u64,
     rng: &Rng,
@@ -134,8 +144,12 @@ pub(crate) fn apply(
             edits.commit()
         }
         Edit::WriteSecret(place, letter, bytes) => {
-            secrets::write(doc, now_ms, (place, letter, bytes), rng)
+            editor.write(doc, now_ms, (place, letter, bytes), rng)
         }
+        Edit::DeleteSecret(place) => editor.delete(doc, now_ms, place),
+        Edit::Undo => editor.undo(doc, now_ms)?,
+        Edit::Redo => editor.redo(doc, now_ms)?,
+        Edit::Revert => editor.revert(doc, now_ms)?,
         Edit::EraseSecret(place) => {
             removed.extend(Some(secrets::at(doc, place)).filter(|it| !it.is_empty())?);
             secrets::erase(doc, now_ms, place)
@@ -169,13 +183,23 @@ pub(crate) fn apply(
             doc.merge(&delta).expect("a whole state has its anchors");
             delta
         }
-        Edit::Reseal | Edit::Mark(..) | Edit::Clear | Edit::ClearUnread | Edit::Expire => {
+        Edit::Reseal
+        | Edit::Repair
+        | Edit::Mark(..)
+        | Edit::Clear
+        | Edit::ClearUnread
+        | Edit::Expire => {
             unreachable!("the driver or a relay makes them")
         }
     };
     let after = text(doc);
     removed.extend(before.chars().filter(|it| !after.contains(*it)));
-    let changes = changes((edit, edit), doc.replica(), (base, doc.version()), removed);
+    let mut changes = changes((edit, edit), doc.replica(), (base, doc.version()), removed);
+    if let (Edit::Undo | Edit::Redo | Edit::Revert, [change]) = (edit, &mut changes[..]) {
+        let bytes = delta.canonical();
+        change.copied.extend(secrets::all(doc));
+        change.copied.retain(|&it| secrets::is_in(&bytes, it));
+    }
     (!changes.is_empty()).then_some((delta, changes))
 }
 
@@ -193,7 +217,14 @@ pub(crate) fn mark(
     let after = text(doc);
     let removed: Vec<_> = before.chars().filter(|it| !after.contains(*it)).collect();
     let mut all = changes(
-        (Edit::Clear, mark),
+        (
+            if let Edit::Repair = mark {
+                mark
+            } else {
+                Edit::Clear
+            },
+            mark,
+        ),
         doc.replica(),
         (base, doc.version()),
         removed,
@@ -224,6 +255,7 @@ pub(crate) fn changes(
             base: base.clone(),
             last,
             removed,
+            copied: Vec::new(),
         });
         base.advance(writer, last.seq);
     }
@@ -232,6 +264,7 @@ pub(crate) fn changes(
         base: base.clone(),
         last: Dot::new(replica, seq),
         removed: Vec::new(),
+        copied: Vec::new(),
     }));
     all
 }

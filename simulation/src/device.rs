@@ -19,6 +19,7 @@ pub(crate) use self::host::{Effect, Host, TabNotice};
 use crate::content::{self, Edit};
 use crate::dialler::Dialler;
 use crate::rng::Rng;
+use crate::secrets::Editor;
 use crate::story::{DeviceSetup, Profile, Setup};
 
 pub(crate) struct Process {
@@ -220,7 +221,11 @@ impl Device {
     pub(crate) fn edit_with_first_release(&mut self, name: &DocumentName, edit: Edit) {
         let host = &mut self.host;
         let copy = host.disk.copy(host.user, name).cloned().unwrap_or_default();
-        if let Some(delta) = host.edit(name, &mut copy.load(host.rng.replica()), edit) {
+        if let Some(delta) = host.edit(
+            name,
+            (&mut copy.load(host.rng.replica()), &mut Editor::default()),
+            edit,
+        ) {
             let write = Write::Delta(delta.encode().into(), delta.to().clone());
             host.disk.put(host.user, name, write);
             let is_stored = host.disk.commit(host.now).is_some();

@@ -69,6 +69,8 @@ pub struct Tally {
     pub reseals: usize,
     /// A device resealed a log that had a record under a lost key.
     pub repairs: usize,
+    /// A device erased a copy of erased content.
+    pub erased_copies: usize,
     /// A device lacked a key.
     pub missing_keys: usize,
 }

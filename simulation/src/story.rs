@@ -4,6 +4,7 @@
 
 mod ageing;
 mod apps;
+mod copies;
 mod display;
 mod encryption;
 mod generate;
@@ -164,6 +165,13 @@ pub(crate) enum Use {
     WriteSecret(usize, usize),
     /// Erases the secrets at a place.
     EraseSecret(usize),
+    /// Deletes them.
+    DeleteSecret(usize),
+    /// Undoes the last edit of a secret since the document was opened.
+    Undo,
+    Redo,
+    /// Brings the secrets back to their state before the last deletion since then.
+    Revert,
     /// Names the present version on the device's relay.
     NameVersion,
     ReadVersions,

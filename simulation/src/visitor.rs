@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::content::{self, Change, Edit};
 use crate::light::{Client, Content};
 use crate::rng::Rng;
+use crate::secrets::Editor;
 use crate::story::{User, Visit};
 
 /// Something that a visitor did.
@@ -119,7 +120,12 @@ impl Visitor {
             return;
         };
         self.document.edit(|doc| {
-            let applied = content::apply(doc, Edit::Insert(letter, 0), now, &self.rng);
+            let applied = content::apply(
+                (doc, &mut Editor::default()),
+                Edit::Insert(letter, 0),
+                now,
+                &self.rng,
+            );
             let (delta, changes) = applied.expect("an insertion is a change");
             self.deeds.extend(changes.into_iter().map(Deed::Changed));
             delta

@@ -65,7 +65,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 25] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 26] {
     let Tally {
         collections,
         loans,
@@ -91,6 +91,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 25] {
         upheld_purges,
         reseals,
         repairs,
+        erased_copies,
         missing_keys,
     } = *tally;
     [
@@ -118,6 +119,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 25] {
         ("an upheld purge", upheld_purges > 0),
         ("a reseal", reseals > 0),
         ("a reseal after a lost key", repairs > 0),
+        ("an erased copy", erased_copies > 0),
         ("a missing key", missing_keys > 0),
     ]
 }

@@ -351,8 +351,8 @@ export interface Doc<S = DocSnapshot, P = unknown> {
   /** Storage and traffic figures for diagnostics. No event reports their changes. */
   stats(): DocStats;
   /**
-   * Deletes a container with all in it for good: no undo brings it back, and no journal shows it any more, here or
-   * where the change arrives. Containers have an `erase` for parts of them.
+   * Permanently deletes a container on all replicas, also from their undo stacks and histories. That includes the copies
+   * that a concurrent undo, restore or move makes. Containers have an `erase` for parts of them.
    *
    * ```js
    * await doc.erase(doc.text("diary")).saved("relay");

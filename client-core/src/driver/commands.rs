@@ -58,6 +58,7 @@ impl<S: Shell> Driver<S> {
                 if self.core().sends_unstored(&document.name) {
                     self.note_written(&document.name);
                 }
+                document.repair_soon();
             }
             Command::Export {
                 document: name,
@@ -130,6 +131,7 @@ impl<S: Shell> Driver<S> {
                     document.store_origin();
                     document.mark_if_empty();
                 }
+                document.repair_soon();
                 document.emit(Event::Status);
             }
             Notice::Forked { document, replica } => self.on_fork(document, *replica),
@@ -164,6 +166,7 @@ impl<S: Shell> Driver<S> {
                 | NodeEvent::Replication { document },
             ) => {
                 if let Some(document) = self.document(document) {
+                    document.repair_soon();
                     document.emit(Event::Status);
                 }
             }

@@ -49,6 +49,10 @@ pub struct Document<S: Shell> {
     pub(super) acks_due: Cell<bool>,
     /// Whether that change has withdrawn some.
     pub(super) has_withdrawal: Cell<bool>,
+    /// Whether a merge has called for a [repair](super::repair) that has not been made yet.
+    pub(super) needs_repair: Cell<bool>,
+    /// Whether that repair is scheduled.
+    pub(super) is_repairing: Cell<bool>,
     /// The keys of the stored outbox entries whose changes this document contains.
     pub(super) outbox: RefCell<Vec<Rc<str>>>,
     /// The keys of such entries for other relays. Only an acknowledgement ends them, and this client needs an entry of its own too.
@@ -113,6 +117,8 @@ impl<S: Shell> Document<S> {
             has_metadata: Cell::new(false),
             acks_due: Cell::new(false),
             has_withdrawal: Cell::new(false),
+            needs_repair: Cell::new(false),
+            is_repairing: Cell::new(false),
             outbox: RefCell::default(),
             foreign_entries: RefCell::default(),
             origin: RefCell::default(),

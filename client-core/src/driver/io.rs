@@ -493,8 +493,11 @@ pub trait Content<S: Shell>: Deref<Target = Document<S>> + 'static {
     /// Makes later edits use this replica ID. There are no pending edits.
     fn set_replica(&self, replica: ReplicaId);
 
-    /// Merges a peer's delta.
+    /// Merges a peer's delta, with [`Doc::merge_as_writer`].
     fn merge_remote(&self, delta: &Arc<[u8]>) -> Result<(), MergeRefusal>;
+
+    /// Calls [`Doc::newly_needs_repair`].
+    fn newly_needs_repair(&self) -> bool;
 
     /// Merges a stored copy.
     fn merge_decoded(&self, decoded: S::Decoded) -> Result<(), S::Error>;

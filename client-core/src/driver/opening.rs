@@ -232,6 +232,7 @@ impl<S: Shell> Document<S> {
             self.submit_local(delta);
         }
         self.restore_retained();
+        self.repair_soon();
         if let Some(failure) = failure {
             content.emit(Event::Storage(failure));
             client.schedule_recovery();

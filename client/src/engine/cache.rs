@@ -444,7 +444,7 @@ impl Cache {
         }
         let is_first_download = replica.doc.version().is_empty();
         let authors = authors(replica.doc.version(), delta.to());
-        let changes = replica.doc.merge(&delta).map_err(|error| {
+        let changes = replica.doc.merge_as_writer(&delta).map_err(|error| {
             let refusal = MergeRefusal::from(error);
             entry.restores_tombstones |= refusal.code == ErrorCode::NeedSkeleton;
             refusal

@@ -28,6 +28,31 @@ async fn wait_for_body(doc: &Document, expected: &str) {
 }
 
 #[test]
+fn erasure_covers_the_copy_of_a_concurrent_undo() -> Result<()> {
+    run(async |dir| {
+        let relay = Relay::start(dir).await?;
+        let repo = relay.repo("a").await?;
+        let (doc, remote) = (
+            repo.doc("trip").await?,
+            relay.repo("b").await?.doc("trip").await?,
+        );
+        prepend(&remote, "code 4471")?;
+        wait_for_body(&doc, "code 4471").await;
+
+        repo.disconnect();
+        let undo = doc.undo_manager(ungrouped(&[]))?;
+        undo.edit(|edit| edit.text("body").delete(0..9))?;
+        undo.undo()?;
+        remote.edit(|edit| edit.text("body").erase(5..9))?;
+        prepend(&doc, "a ")?;
+        repo.connect(&relay.url()).await?;
+        wait_for_body(&doc, "a code ").await;
+        wait_for_body(&remote, "a code ").await;
+        Ok(())
+    })
+}
+
+#[test]
 fn undo_and_redo_are_reported_stored_and_sent() -> Result<()> {
     run(async |dir| {
         let relay = Relay::start(dir).await?;

@@ -15,6 +15,14 @@ pub struct Removal {
     pub runs: Vec<DotRun>,
 }
 
+impl Removal {
+    /// Separates the runs that the change removed from those at the end which it lists twice, to link a copy to its originals.
+    pub(crate) fn split_links(&self) -> (&[DotRun], &[DotRun]) {
+        let pairs = self.runs.rchunks_exact(2).take_while(|it| it[0] == it[1]);
+        self.runs.split_at(self.runs.len() - 2 * pairs.count())
+    }
+}
+
 /// Removals, keyed by the dot of the removing change.
 pub type Removals = BTreeMap<Dot, Removal>;
 

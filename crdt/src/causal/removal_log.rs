@@ -369,7 +369,8 @@ impl RemovalLog {
                 } else if before > 0 {
                     former.len = 0;
                 }
-                if former.len > 0 {
+                // A link lists its original twice.
+                if former.len > 0 && all.parts_in(former).next() != Some(former) {
                     found += 1;
                     open.push(former);
                     all.insert_run(former);

@@ -220,6 +220,13 @@ impl TextBody {
         empty.cloned().collect()
     }
 
+    /// Returns the marks around a tombstone that cover no character.
+    pub(crate) fn empty_marks_at(&self, tombstone: Dot) -> DotSet {
+        let at = self.chars.span_of(tombstone).map(|it| it.0.chars);
+        let spans = at.map(|at| self.empty_marks(at)).unwrap_or_default();
+        spans.iter().flat_map(|it| self.marks.dots_at(it)).collect()
+    }
+
     fn drop_marks(&mut self, spans: BTreeSet<MarkSpan>, by: Dot, change: &mut Change) {
         for span in spans {
             if let (Some(dropped), Some(register)) =

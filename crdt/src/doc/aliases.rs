@@ -29,6 +29,13 @@ impl Doc {
         erased
     }
 
+    /// Returns the deleted copies of erased content that no erasure lists, because its author did not know them.
+    pub(crate) fn deleted_copies_of_erased(&self) -> DotSet {
+        let state = self.inner.store();
+        let copies = state.unerased_copies();
+        copies.difference(&state.alive(&copies))
+    }
+
     /// Whether the dot is live in any container.
     pub(crate) fn is_alive(&self, dot: Dot) -> bool {
         let home = self.inner.store().body_of_dot(dot);
@@ -43,28 +50,23 @@ impl Doc {
         mut each: impl FnMut(DotRun, Dot),
     ) {
         let state = self.inner.store();
-        for (replica, last) in self.version().difference(since) {
-            let seen = since.get(replica);
-            let (start, len) = (Dot::new(replica, seen + 1), last - seen);
-            let removals = self.inner.removals();
-            removals.each_of(DotRun { start, len }, &mut |by, _, old| {
-                // Both a restore and a move log older dots as removed. For a move, those dots are the element's earlier moves
-                // and not its old ID, so skip moves.
-                let is_element = |cells: &Sequence<Cells>| {
-                    let cell = cells.cell(by);
-                    cell.is_some_and(|cell| cell.place().is_none())
-                };
-                let is_back = match state.body_of_dot(by) {
-                    Some(Body::Text(text)) => text.chars.knows(by),
-                    Some(Body::List(list)) => is_element(&list.cells),
-                    Some(Body::Tree(tree)) => is_element(&tree.cells),
-                    _ => false,
-                };
-                if is_back {
-                    each(old, by);
-                }
-                true
-            });
+        let removals = self.inner.removals().kept_since(since, self.version());
+        for (&by, removal) in &removals {
+            // Both a restore and a move log older dots as removed. For a move, those dots are the element's earlier moves
+            // and not its old ID, so skip moves.
+            let is_element = |cells: &Sequence<Cells>| {
+                let cell = cells.cell(by);
+                cell.is_some_and(|cell| cell.place().is_none())
+            };
+            let is_back = match state.body_of_dot(by) {
+                Some(Body::Text(text)) => text.chars.knows(by),
+                Some(Body::List(list)) => is_element(&list.cells),
+                Some(Body::Tree(tree)) => is_element(&tree.cells),
+                _ => false,
+            };
+            if let (true, &[old]) = (is_back, removal.split_links().0) {
+                each(old, by);
+            }
         }
     }
 }

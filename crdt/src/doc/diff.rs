@@ -45,7 +45,10 @@ impl Doc {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn changes_since(&self, since: &VersionVector) -> ChangesSince {
-        let removals = self.inner.removals_since(since);
+        let mut removals = self.inner.removals_since(since);
+        for removal in removals.iter_mut().flat_map(BTreeMap::values_mut) {
+            removal.runs.truncate(removal.split_links().0.len());
+        }
         let state = self.inner.store();
         let interval = Interval {
             from: since,

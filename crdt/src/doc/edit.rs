@@ -8,6 +8,7 @@ mod inverse;
 pub(crate) mod late_edits;
 pub(super) mod list;
 mod recovery;
+mod repair;
 mod revert;
 pub(super) mod text;
 pub(super) mod tree;
@@ -442,7 +443,10 @@ impl NodeEdit<'_> {
             }
         };
         self.state.containers.note(self.at, change, self.events);
-        let part = self.with_record(|record, path| record.take_part(path, made.into()));
+        let mut part = self.with_record(|record, path| record.take_part(path, made.into()));
+        if let Some(part) = part.as_mut().filter(|it| it.lost.is_empty()) {
+            part.note_keys(&self.state.get(self.at).body);
+        }
         let mut marks: Vec<RecordedWrite> = Vec::new();
         if !self.state.containers.is_ready(self.at) {
             let unmarked = self.state.containers.unmarked(chain);

@@ -9,7 +9,9 @@ use super::edit::text::{check_mark, TextEdit};
 use super::read::TextRef;
 use super::Doc;
 use crate::container::{Body, BodyPayload, Changes, TableEntry};
-use crate::model::{Anchor, Dot, DotRun, DotSet, EditError, Side, Value, VersionVector};
+use crate::model::{
+    Anchor, Dot, DotRun, DotSet, EditError, MergeError, Side, Value, VersionVector,
+};
 use crate::replica::Delta;
 use crate::sequence::Unit;
 use crate::state::ROOT;
@@ -164,11 +166,25 @@ impl TextEdit<'_> {
 }
 
 impl Doc {
-    /// Returns the characters that `delta` inserts as linked copies of characters which this replica has deleted. Call it
-    /// before merging the delta, and pass the result to [`Self::delete_characters`] afterwards. `pending` holds the earlier
-    /// results that have not been passed there yet.
+    /// Like [`Self::merge`], for a replica that [repairs copies](crate::Edit::repair_copies). It also notes the characters of a page
+    /// that the delta copies although this replica has deleted their originals.
+    ///
+    /// # Errors
+    /// See [`Self::merge`].
     #[doc(hidden)]
-    pub fn deleted_copies(&self, delta: &Delta, pending: &DotSet) -> DotSet {
+    pub fn merge_as_writer(&mut self, delta: &Delta) -> Result<Changes, MergeError> {
+        let deleted = self.deleted_copies(delta);
+        let changes = self.merge(delta)?;
+        if let Some(deleted) = deleted {
+            let copies = &mut self.inner.store_mut().copies;
+            copies.late_deletions.extend(&deleted);
+            copies.is_unchecked = true;
+        }
+        Ok(changes)
+    }
+
+    /// Returns those characters before the merge, or `None` if the delta has no new link.
+    fn deleted_copies(&self, delta: &Delta) -> Option<DotSet> {
         let (state, seen) = (self.inner.store(), self.version());
         let (mut found, mut ids) = (DotSet::new(), Vec::new());
         for (number, items) in &delta.items.bodies {
@@ -186,40 +202,10 @@ impl Doc {
                 }
             }
             if let Some(Body::Text(text)) = ids[*number as usize].map(|id| &state.get(id).body) {
-                text.find_deleted_copies(items, seen, pending, &mut found);
+                text.find_deleted_copies(items, seen, &state.copies.late_deletions, &mut found);
             }
         }
-        found
-    }
-
-    /// Deletes the live characters among `dots`, and erases those whose originals are erased. The edit is left uncommitted.
-    /// Returns the events.
-    #[doc(hidden)]
-    pub fn delete_characters(&mut self, dots: &DotSet, now_ms: u64) -> Changes {
-        let state = self.inner.store();
-        let (mut parts, mut erased) = (Vec::new(), DotSet::new());
-        for (run, id) in dots.runs().flat_map(|run| state.dot_index.of(run)) {
-            if let Body::Text(text) = &state.get(id).body {
-                for part in text.chars.alive_in(run) {
-                    parts.push((state.containers.path(id), part));
-                }
-                if state.has_erasures() {
-                    let copies = text.copies(false);
-                    let deleted = copies.of(state.erased_dots()).intersection(dots);
-                    erased.extend(&copies.family(&deleted).difference(state.erased_dots()));
-                }
-            }
-        }
-        let mut edit = self.edit(now_ms).watch();
-        for (path, part) in parts {
-            let mut text = TextEdit::from(edit.at(&path));
-            if let Some(at) = text.body().chars.offset_of(part.start) {
-                // The range is in bounds, so this fails only in a deleted container, whose text nobody sees.
-                let _ = text.delete(at.chars..at.chars + part.len as usize);
-            }
-        }
-        edit.erase_dots(&erased);
-        edit.into_changes()
+        (!ids.is_empty()).then_some(found)
     }
 
     /// Returns each run of elements that an undo has restored after `since`, with the new dot of its first element.

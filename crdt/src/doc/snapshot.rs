@@ -39,10 +39,17 @@ impl Doc {
     pub fn save_for(&self, behind: &VersionVector) -> Vec<u8> {
         let head = (!behind.is_empty()).then(|| self.inner.head_since(behind));
         // Skip the removals if `from` is empty: the peer is either up to date or needs the whole state anyway.
-        let removals = head.as_ref().filter(|head| !head.from.is_empty());
-        codec::save(removals, |out| {
-            self.encode_all(self.whole_head(), true, out);
-        })
+        self.save_with(head.filter(|head| !head.from.is_empty()))
+    }
+
+    fn save_with(&self, mut removals: Option<Delta>) -> Vec<u8> {
+        let mut state = self.whole_head();
+        // A state with chunks cannot have removals, so the links take the place of the removal log if that is free.
+        if removals.is_none() && !state.removals.is_empty() {
+            removals = Some(state.clone());
+            state.removals.clear();
+        }
+        codec::save(removals.as_ref(), |out| self.encode_all(state, true, out))
     }
 
     /// Like [`Self::save`], with the whole removal log.
@@ -52,9 +59,7 @@ impl Doc {
         let to = version.difference(log.floor()).collect();
         let mut head = Delta::without_content(log.floor().clone(), to);
         (head.removals, head.complete) = (log.kept_since(log.floor(), version), false);
-        codec::save((!head.removals.is_empty()).then_some(&head), |out| {
-            self.encode_all(self.whole_head(), true, out);
-        })
+        self.save_with(Some(head).filter(|head| !head.removals.is_empty()))
     }
 
     /// Appends the encoding of the whole state. Large texts are written as separate, lazily decoded chunks. If

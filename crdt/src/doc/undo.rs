@@ -3,7 +3,7 @@
 //! An undo is a new change that inverts one of this replica's changes, so peers need no special
 //! support. This follows Stewen and Kleppmann, "Undo and Redo Support for Replicated Registers",
 //! `PaPoC` 2024, except that undo never overwrites another replica's later write. It removes such a
-//! write only together with a record whose creation it undoes.
+//! write only at a key that the step wrote in a map which it created.
 //!
 //! Restored content gets new dots, and [`Aliases`] maps old dots to new ones for older steps. Map
 //! values and marks keep their original timestamp, capped at the current time, so they rank as
@@ -16,7 +16,7 @@ use super::Doc;
 use crate::container::Changes;
 use crate::model::{Dot, DotRun, DotSet, Key, Path, PathSegment, VersionVector};
 use crate::replica::Delta;
-use crate::state::RecordedWrite;
+use crate::state::{DocState, RecordedWrite};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
 /// Configuration of an [`UndoManager`].
@@ -66,6 +66,35 @@ impl UndoStep {
     /// Whether inverting the step would change the document. An app may ask after every change, so overwritten writes are
     /// examined only once.
     fn has_effect(&mut self, doc: &Doc, names: &Aliases, erased: &DotSet) -> bool {
+        if !self.would_write(doc, names, erased) {
+            return false;
+        }
+        let unwanted = self.unwanted(doc.inner.store(), names);
+        unwanted.is_empty() || self.clone().would_write(doc, names, &unwanted)
+    }
+
+    /// Returns the removed content that must not be restored, because it has a live copy or its original is erased.
+    fn unwanted(&self, state: &DocState, names: &Aliases) -> DotSet {
+        let (copies, mut lost) = (&state.copies, DotSet::new());
+        if copies.is_empty() {
+            return lost;
+        }
+        let parts = || self.writes.iter().flat_map(|write| &write.parts);
+        parts().for_each(|part| part.lost.add_own_dots(&mut lost));
+        let originals = copies.with_originals(&lost);
+        let mut live = state.alive(&copies.copies_of(&originals));
+        if !live.is_empty() {
+            // The inverse removes the copies that the step itself wrote.
+            let made = parts().flat_map(|part| part.made.dots());
+            live = live.difference(&made.map(|dot| names.now(dot)).collect());
+        }
+        let mut unwanted = copies.with_originals(&live);
+        unwanted.extend(&originals.intersection(state.covering_erasures()));
+        unwanted.extend(&copies.copies_of(&unwanted));
+        unwanted.intersection(&lost)
+    }
+
+    fn would_write(&mut self, doc: &Doc, names: &Aliases, erased: &DotSet) -> bool {
         let (state, writes) = (doc.inner.store(), &mut self.writes);
         let all = 0..writes.len();
         let mut check = |index: usize| {
@@ -184,8 +213,8 @@ impl UndoManager {
     }
 
     /// Undoes the latest step that still has an effect, or returns `None`. Later writes by other
-    /// replicas are preserved, except inside a *record* that the step created: a nested map to which
-    /// it gave several keys. Undo removes a record whole, and redo restores it whole.
+    /// replicas are preserved, with one exception. If the step created a nested map, the plain values at
+    /// the keys that it wrote there go too, whoever wrote them last. Redo restores them.
     ///
     /// The cost is proportional to the step, plus the removals logged since the previous call.
     pub fn undo(&mut self, doc: &mut Doc, now_ms: u64) -> Option<Undone> {
@@ -367,6 +396,7 @@ impl UndoManager {
         let mut data = None;
         while let Some(mut step) = steps(self).0.pop() {
             step.forget(&self.erased);
+            step.forget(&step.unwanted(edit.state(), &self.names));
             let is_seen = (step.writes.iter().rev()).any(|it| edit.has_effect(it, &self.names));
             let mut writes = Vec::new();
             for write in step.writes.iter().rev() {
@@ -375,8 +405,10 @@ impl UndoManager {
             if writes.is_empty() {
                 continue;
             }
-            let fragments = edit.remove_fragments(&step.writes, &writes, &self.names);
-            writes.extend(fragments);
+            if is_seen {
+                let fragments = edit.remove_fragments(&step.writes, &writes, &self.names);
+                writes.extend(fragments);
+            }
             let back = UndoStep {
                 writes,
                 data: std::mem::replace(&mut self.data, step.data.clone()),

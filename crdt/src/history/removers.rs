@@ -40,7 +40,7 @@ impl Removers {
         for (&dot, removal) in removals {
             let minute = removal.minute;
             let by = Some(Author { dot, minute });
-            for &run in &removal.runs {
+            for &run in removal.split_links().0 {
                 self.add(Removed { run, by, last: by });
             }
         }

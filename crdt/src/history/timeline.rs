@@ -6,7 +6,7 @@ mod erasure;
 use super::compare::Comparison;
 use super::removers::{Removed, Removers};
 use super::{restorations, JournalError};
-use crate::causal::{DotStore as _, Removal, Removals};
+use crate::causal::{DotStore as _, Removal};
 use crate::container::Body;
 use crate::doc::Doc;
 use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, Minute, ReplicaId, VersionVector};
@@ -53,7 +53,7 @@ pub struct TimelineVersion {
     pub label: Option<String>,
     /// The IDs of the changes since the previous version.
     changes: Vec<DotRun>,
-    /// An encoded delta with the surviving content of those changes, and no removals.
+    /// An encoded delta with the surviving content of those changes. Its only removals are the links of copies.
     content: Vec<u8>,
     decoded_bytes: u64,
     /// The content of the previous version that this one lacks.
@@ -107,6 +107,8 @@ impl TimelineVersion {
                 len: last + 1 - first,
             });
         let changes = changes.collect();
+        let (from, to) = (&delta.from, &delta.to);
+        new.add_links(Interval { from, to }, &mut delta.removals);
 
         // `older` may lack tombstones that the new content refers to, because they were erased or collected.
         let mut anchors = Vec::new();
@@ -153,7 +155,7 @@ fn step(bytes: &[u8]) -> Result<(Delta, DotSet), JournalError> {
     let removed = delta
         .removals
         .values()
-        .flat_map(|it| &it.runs)
+        .flat_map(|it| it.split_links().0)
         .copied()
         .collect();
     Ok((delta, removed))
@@ -163,12 +165,10 @@ fn merge(doc: &mut Doc, mut delta: Delta, removed: &[Removed]) -> Result<(), Mer
     // A merge needs only the removed dots, so one change stands in for all the removing ones.
     let by = delta.to.iter().next().filter(|_| !removed.is_empty());
     if let Some((replica, seq)) = by {
-        let removal = Removal {
-            minute: Minute::default(),
-            runs: removed.iter().map(|it| it.run).collect(),
-        };
-        delta.removals = Removals::new();
-        delta.removals.insert(Dot::new(replica, seq), removal);
+        let (minute, runs) = (Minute::default(), Vec::new());
+        let removal = delta.removals.entry(Dot::new(replica, seq));
+        let runs = &mut removal.or_insert(Removal { minute, runs }).runs;
+        runs.splice(..0, removed.iter().map(|it| it.run));
     }
     doc.take(delta, EventLog::silent()).map(drop)
 }

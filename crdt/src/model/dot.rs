@@ -46,6 +46,12 @@ pub struct DotRun {
 }
 
 impl DotRun {
+    /// Given that the dot `from` corresponds to `to`, returns the run that corresponds to this one.
+    pub(crate) fn translate(self, from: Dot, to: Dot) -> Self {
+        let start = to.plus(self.start.seq - from.seq);
+        Self { start, ..self }
+    }
+
     /// Iterates over the dots. Avoid this on untrusted runs, which can be extremely long.
     pub fn dots(self) -> impl Iterator<Item = Dot> {
         plain((0..self.len).map(move |i| self.start.plus(i)))

@@ -77,7 +77,7 @@ pub enum EditError {
     },
     /// The container would replace a plain value; see
     /// [`Edit::keep_values`](crate::Edit::keep_values).
-    #[error("the key holds a plain value, not a container; delete it first")]
+    #[error("the key holds a plain value, not a container; delete it first, or store it as a map (`assign` with `depth`)")]
     ValueThere,
     /// The list element or tree node was deleted, or the container is inside one that was deleted.
     #[error("the element, tree node or its parent container was deleted")]

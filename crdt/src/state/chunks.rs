@@ -24,9 +24,10 @@ type SnapshotParts<'a> = (Tabulated<PayloadView<'a>>, Vec<(u32, Arc<Chunk>)>);
 
 impl DocState {
     /// Appends the encoding of the whole state. Large texts are written as separate, lazily decoded chunks. If
-    /// `all_kinds` is set, so are large lists and maps.
+    /// `all_kinds` is set, so are large lists and maps. The format has no chunks beside removals.
     pub(crate) fn encode_chunked(&self, head: Delta, all_kinds: bool, out: &mut Vec<u8>) {
-        let Some(((table, bodies), chunks)) = self.chunked(head.interval(), all_kinds) else {
+        let chunked = (head.removals.is_empty()).then(|| self.chunked(head.interval(), all_kinds));
+        let Some(((table, bodies), chunks)) = chunked.flatten() else {
             return self.encode_with(head, out);
         };
         let rest = FullDelta {

@@ -5,19 +5,28 @@ use crate::model::VersionVector;
 use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, ReplicaId, Timestamp};
 use crate::util::ordered::BTreeMap;
 
-/// The dots that each erasure covers. Entries hold no content and are permanent.
+/// The dots that each erasure lists. Entries hold no content and are permanent.
+///
+/// An erasure that lists its own dot also covers the copies of its other dots. Any other erasure may list a tombstone whose copy its
+/// author has seen and kept.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Erasures {
     records: BTreeMap<Dot, Vec<DotRun>>,
     /// The dots erased by any of the erase operations in `records`.
     dots: DotSet,
+    /// Those of them whose copies are covered too.
+    covering: DotSet,
 }
 
 impl Erasures {
     /// Records that the operation `by` erased `runs`, which must be sorted and neither overlapping nor adjacent.
     pub(crate) fn insert(&mut self, by: Dot, runs: Vec<DotRun>) {
+        let covers_copies = runs.iter().any(|run| run.contains(by));
         for run in &runs {
             self.dots.insert_run(*run);
+            if covers_copies {
+                self.covering.insert_run(*run);
+            }
         }
         self.records.insert(by, runs);
     }
@@ -44,6 +53,11 @@ impl Erasures {
     /// All erased dots.
     pub(crate) fn dots(&self) -> &DotSet {
         &self.dots
+    }
+
+    /// The erased dots whose copies must be erased too.
+    pub(crate) fn covering(&self) -> &DotSet {
+        &self.covering
     }
 }
 

@@ -26,6 +26,11 @@ impl DocState {
         self.erasures.dots()
     }
 
+    /// Returns the erased dots whose copies must be erased too.
+    pub(crate) fn covering_erasures(&self) -> &DotSet {
+        self.erasures.covering()
+    }
+
     /// Returns the erase operations of `first`'s replica whose dots are `first` or later, each with the dots that it erased.
     pub(crate) fn erased_after(&self, first: Dot) -> Vec<(Dot, Vec<DotRun>)> {
         self.erasures.after(first)

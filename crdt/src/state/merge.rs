@@ -6,7 +6,7 @@ use super::container_tree::ChildCursor;
 use super::erasures::Erasures;
 use super::events::EventLog;
 use super::{ContainerId, DocState, ROOT};
-use crate::causal::DotStore;
+use crate::causal::{DotStore, Removals};
 use crate::container::{Body, BodyPayload, ChangeKind, DeltaPayload, MergePlan, TableEntry};
 use crate::model::{Dot, DotRun, DotSet, Interval, Kind, MarkSpan, MergeError, ReplicaId};
 use crate::model::{Timestamp, VersionVector};
@@ -189,6 +189,7 @@ impl DocState {
                 .clear(&mut self.containers.gc_candidates);
             self.queue_gc_of(runs);
         }
+        self.copies.is_unchecked |= !items.erasures.is_empty();
         self.erasures.join(&items.erasures, (), seen, &mut ());
         self.flush_deferred(events);
     }
@@ -452,5 +453,13 @@ impl DotStore for DocState {
             }
         }
         self.erasures.remove(dots, &mut ());
+    }
+
+    fn learn_links(&mut self, removals: &Removals, to: &VersionVector) {
+        self.read_links(removals, to);
+    }
+
+    fn add_links(&self, interval: Interval<'_>, removals: &mut Removals) {
+        self.write_links(interval, removals);
     }
 }

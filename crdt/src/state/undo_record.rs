@@ -4,7 +4,7 @@ use crate::container::{Body, Cell, Cells, TextBody};
 use crate::model::{Anchor, Dot, DotRun, DotSet, Kind, MarkSpan, Path, Side, Timestamp, Value};
 use crate::sequence::{Chars, Content, RestorePoint, Sequence, Visibility};
 use crate::types::{MapItem, Tally};
-use crate::util::{ordered, plain};
+use crate::util::{ordered, plain, KeyString};
 
 /// The undo record of one write: its effect on the written container, followed by its effect on each container that it deleted.
 #[derive(Clone, Debug)]
@@ -29,6 +29,8 @@ pub(crate) struct ContainerWrite {
     pub(crate) kept: u8,
     /// Whether the write added the map entry of a deleted container that its content had kept visible. That is no creation.
     pub(crate) relinks: bool,
+    /// The map keys to which the write gave their first plain value.
+    pub(crate) new_keys: Vec<KeyString>,
 }
 
 impl RecordedWrite {
@@ -91,6 +93,15 @@ impl ContainerWrite {
             vanished: false,
             kept: 0,
             relinks: false,
+            new_keys: Vec::new(),
+        }
+    }
+
+    /// Sets [`Self::new_keys`] from the container, directly after the write.
+    pub(crate) fn note_keys(&mut self, body: &Body) {
+        if let Body::Map(map) = body {
+            let values = map.values.named(&self.made);
+            self.new_keys = values.map(|(_, key)| key.clone()).collect();
         }
     }
 
@@ -187,6 +198,25 @@ impl RemovedContent {
             Self::Counter { tallies, .. } => dots.extend(tallies.iter().map(|tally| tally.dot)),
         }
         dots
+    }
+
+    /// Adds the dots of the removed content itself, except for list elements and tree nodes, which return under their own IDs.
+    pub(crate) fn add_own_dots(&self, dots: &mut DotSet) {
+        match self {
+            Self::Nothing | Self::Cells { .. } => {}
+            Self::Map(entries) => entries.iter().for_each(|it| dots.insert(it.dot)),
+            Self::Set(values) => values.iter().for_each(|it| dots.insert(it.0)),
+            Self::Counter { tallies, .. } => tallies.iter().for_each(|it| dots.insert(it.dot)),
+            Self::Text { pieces, marks, .. } => {
+                for (spot, chars) in pieces {
+                    let (start, len) = (spot.dot, chars.extent().chars as u64);
+                    dots.insert_run(DotRun { start, len });
+                }
+                for mark in marks {
+                    dots.insert(mark.sibling.dot);
+                }
+            }
+        }
     }
 
     /// Drops the erased content.

@@ -25,6 +25,10 @@ pub(crate) enum Act {
     Redo(usize),
     /// An undoable edit: the replica, the kind of edit, and three random parameters.
     Edit(usize, u8, [usize; 3]),
+    /// Reverts a replica to the state in which the fork began.
+    Revert(usize),
+    /// Erases the first root container of a replica.
+    Erase(usize),
     Other(support::Step),
 }
 
@@ -65,6 +69,8 @@ struct Fork {
     /// may remove.
     typed_again: BTreeMap<(usize, ReplicaId), usize>,
     paths: Vec<Path>,
+    /// The documents when the fork began.
+    starts: Vec<Doc>,
     now: u64,
 }
 
@@ -83,6 +89,7 @@ impl World {
         let mut fork = Fork {
             paths: paths.map(|place| path_of(&self.history, place)).collect(),
             typed_again: BTreeMap::new(),
+            starts: chosen.iter().map(|&i| self.peers[i].doc.clone()).collect(),
             undos: chosen.iter().map(|&i| self.peers[i].undo.clone()).collect(),
             world: support::World::going_on(
                 chosen.iter().map(|&i| self.peers[i].doc.clone()),
@@ -98,6 +105,14 @@ impl World {
             fork.act(act);
         }
         fork.world.settle();
+        if fork.world.docs[0].needs_repair() {
+            let mut edit = fork.world.docs[0].edit(fork.now);
+            edit.repair_copies().expect("no limit is near");
+            let delta = edit.commit();
+            fork.send(&delta);
+            assert!(!fork.world.docs[0].needs_repair(), "one repair is enough");
+            fork.world.settle();
+        }
     }
 
     /// Undoes and redoes every step whose result the model can predict.
@@ -158,8 +173,30 @@ impl Fork {
                 let delta = support::edit(doc, |doc| doc.edit_recorded(now, undo), what, a, b, c);
                 self.world.deltas.extend(delta.map(|delta| delta.encode()));
             }
+            Act::Revert(who) => {
+                let (doc, start) = (&mut self.world.docs[who % count], &self.starts[who % count]);
+                // The revert fails only at the limit of a counter.
+                let is_done = doc.edit(self.now).restore(start).is_ok();
+                let delta = doc.edit(self.now).commit();
+                if is_done && !doc.has_erasures() {
+                    assert_eq!(doc.to_value(), start.to_value(), "reverted");
+                }
+                self.send(&delta);
+            }
+            Act::Erase(who) => {
+                let mut edit = self.world.docs[who % count].edit(self.now);
+                if let Some(path) = self.paths.first() {
+                    edit.erase(path).expect("no limit is near");
+                }
+                let delta = edit.commit();
+                self.send(&delta);
+            }
             Act::Other(ref step) => self.world.step(step),
         }
+    }
+
+    fn send(&mut self, delta: &driftwood_crdt::Delta) {
+        (self.world.deltas).extend((!delta.is_empty()).then(|| delta.encode()));
     }
 
     /// Undoes or redoes one step. Returns `false` if there was no step to undo or redo.

@@ -229,7 +229,9 @@ fn step(rng: &mut Rng, habits: &Habits, clock: u64) -> Step {
 
 fn act(rng: &mut Rng) -> Act {
     let (who, which) = (rng.below(840), rng.below(840));
-    match rng.below(16) {
+    match rng.below(19) {
+        16 | 17 => Act::Revert(who),
+        18 => Act::Erase(who),
         0..=4 => Act::Undo(who),
         5 | 6 => Act::Redo(who),
         7..=9 => {

@@ -290,7 +290,7 @@ impl World {
             }
         }
         let made = peer.doc.version().get(peer.doc.replica());
-        if erases && made > peer.model.seq(&self.history) {
+        while erases && made > peer.model.seq(&self.history) {
             Edit::again(&mut self.history, &mut peer.model).erased();
         }
         let Some(delta) = delta else { return };

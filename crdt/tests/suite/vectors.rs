@@ -97,7 +97,7 @@ fn cases() -> Vec<Case> {
     let mut cases = Vec::from(small());
     cases.extend(sequences());
     cases.extend([tree(), erasure(), removals()]);
-    cases.extend([seed(), skeletons(), page()]);
+    cases.extend([seed(), skeletons(), page(), copies()]);
     cases
 }
 
@@ -242,6 +242,34 @@ fn tree() -> Case {
         .ben(|e| e.tree("tree").delete(z).map(drop))
 }
 
+fn adas_dots(seq: u64, len: u64) -> driftwood_crdt::DotSet {
+    let start = driftwood_crdt::Dot::new(ReplicaId::new(ADA), seq);
+    [driftwood_crdt::DotRun { start, len }]
+        .into_iter()
+        .collect()
+}
+
+fn copies() -> Case {
+    let case = Case::new("an erasure covers the copies of a concurrent revert")
+        .ada(|e| {
+            e.map("m").set("secret", "42")?;
+            e.text("t").insert(0, "name: Ada, 36")
+        })
+        .meet();
+    let past = case.ben.clone();
+    case.ben(|e| e.map("m").set("secret", "none"))
+        .ben(|e| e.text("t").delete(0..9))
+        .ben(|e| e.restore(&past))
+        .ada(|e| e.map("m").erase("secret").map(drop))
+        .ada(|e| e.text("t").erase(6..9))
+        .meet()
+        .ada(|e| {
+            e.repair_copies()?;
+            e.map("m").set("open", "yes")
+        })
+}
+
+/// Erasures that do not cover copies.
 fn erasure() -> Case {
     Case::new("what was erased is gone, elsewhere too")
         .ada(|e| {
@@ -250,8 +278,14 @@ fn erasure() -> Case {
             e.text("t").insert(0, "name: Ada, 36")
         })
         .meet()
-        .ada(|e| e.map("m").erase("secret").map(drop))
-        .ada(|e| e.text("t").erase(6..9))
+        .ada(|e| {
+            e.map("m").delete("secret")?;
+            e.try_erase_dots(&adas_dots(1, 1)).map(drop)
+        })
+        .ada(|e| {
+            e.text("t").delete(6..9)?;
+            e.try_erase_dots(&adas_dots(10, 3)).map(drop)
+        })
         .ben(|e| e.text("t").insert(13, " years"))
 }
 

@@ -7,7 +7,7 @@ use driftwood_client_core::Action;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_relay::simulation::sha256;
 use driftwood_sync::deletion::{self, Content};
-use driftwood_sync::{expiry, restore, DocumentName};
+use driftwood_sync::{expiry, DocumentName};
 
 use crate::content::{self, referred, text, Change, Edit};
 use crate::ledger::Entry;
@@ -144,10 +144,6 @@ impl World {
                 self.monitor.tally.recoveries += 1;
                 let mut letters: Vec<_> = text(&doc).chars().collect();
                 letters.sort_unstable();
-                // A restore writes letters again under new dots. If the copy has one of them, the recovery brings back the original too.
-                if restore::progress(doc.version()) > 0 {
-                    letters.dedup();
-                }
                 if merged.is_err() || !letters.iter().eq(&expected) {
                     let what = format!("{letters:?} instead of {expected:?}, {:?}", merged.err());
                     wrong.push((Kind::NotRecovered(what), index, name.clone()));

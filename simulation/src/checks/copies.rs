@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use driftwood_crdt::{Doc, Dot, ReplicaId};
 use driftwood_sync::{DocumentName, DocumentState, WorkspaceEntry};
 
-use crate::content::text;
+use crate::content::{text, Edit};
 use crate::device::Effect;
 use crate::ledger::Entry;
 use crate::story::User;
@@ -20,6 +20,8 @@ impl World {
                 self.log(format_args!("Device({device}) changes {name}: {change:?}"));
                 self.monitor.on_changed(&name, &change);
                 self.monitor.allow_unsent(device);
+                self.monitor.tally.erased_copies +=
+                    usize::from(matches!(change.edit, Edit::Repair));
                 self.monitor.tally.guest_edits += usize::from(user == User::Guest);
                 let entry = Entry {
                     user: Some(user),
@@ -100,11 +102,13 @@ impl World {
             // Until the client applies a removal, the app may hold the removed copy, whose versions go with it.
             .filter(|_| !device.host.disk.has_new_removals())
         {
-            let has_restorations = self.monitor.ledger.has_several_restorations(name);
+            let ledger = &self.monitor.ledger;
+            // A journal stores such a delta as the difference from its newest version.
+            let may_combine = ledger.has_several_restorations(name)
+                || ledger.has_crossed_erasure(name, doc.version());
             let journaled = &mut self.monitor.watches[index].journaled;
             for version in journaled.entry(name.clone()).or_default().drain(..) {
-                // A journal stores a delta that overlaps an erasure or a restoration as the difference from its newest version.
-                if journal.at(&version).is_err() && !has_restorations && !doc.whole().erases() {
+                if journal.at(&version).is_err() && !may_combine {
                     found.push(Kind::JournalGap);
                 }
             }

@@ -100,6 +100,7 @@ impl World {
         }
         self.check_busy_wait();
         self.check_idle_upload();
+        self.check_repairs();
         self.check_downloads();
         self.check_copies();
         self.check_recoveries();

@@ -59,6 +59,10 @@ impl World {
             let listed = names.iter().filter(|it| shown.contains(it));
             found.extend(listed.map(|name| (Kind::UnsentWithoutEdit, name)));
         }
+        // A client closes an unreadable document, and so misses the acknowledgement of the part that it could read.
+        if shell.core().node().locked_documents().next().is_some() {
+            self.monitor.allow_unsent(index);
+        }
         for (kind, name) in found {
             self.report_on(kind, index, name);
         }

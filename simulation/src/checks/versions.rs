@@ -106,7 +106,8 @@ impl World {
     ) -> Option<Kind> {
         let (ledger, held) = (&self.monitor.ledger, server.holds.of(name));
         let mut erased = ledger.erasures(name, &held).flat_map(|it| &it.removed);
-        if let Some(letter) = erased.find(|it| holds_secret(timeline, **it)) {
+        let is_kept = |&&it: &&char| !self.awaits_repair(name, it) && holds_secret(timeline, it);
+        if let Some(letter) = erased.find(is_kept) {
             return Some(Kind::ErasedContentStays(format!("a version has {letter}")));
         }
         if !timeline.versions().is_empty() {
@@ -160,7 +161,9 @@ impl World {
         }
         (0..PLACES).find_map(|place| {
             let (was, is) = (secrets::at(then, place), secrets::at(&now, place));
-            let is_erased = erasures.iter().any(|it| it.erased_place() == Some(place));
+            let is_erased = erasures.iter().any(|it| it.erased_place() == Some(place))
+                || ledger.may_erase_copies(name, then.version(), held)
+                    && (ledger.erasures(name, held)).any(|it| it.erased_place() == Some(place));
             let is_right = was == is || is_erased && is.is_subset(&was);
             (!is_right).then(|| format!("place {place} has {is:?} instead of {was:?}"))
         })
@@ -195,7 +198,10 @@ impl World {
             // A device that has not seen an erasure can upload the content again, so later records may have it.
             let earlier = erasures.iter().filter(|it| !version.contains(it.last));
             let (mut erased, bytes) = (earlier.flat_map(|it| &it.removed), delta.canonical());
-            if let Some(letter) = erased.find(|it| secrets::is_in(&bytes, **it)) {
+            let is_kept = |&&it: &&char| {
+                !self.awaits_repair(&document.name, it) && secrets::is_in(&bytes, it)
+            };
+            if let Some(letter) = erased.find(is_kept) {
                 return Some(Kind::ErasedContentStays(format!(
                     "a backup's log has {letter}"
                 )));
@@ -203,7 +209,11 @@ impl World {
             version.merge(delta.to());
         }
         let mut erased = erasures.iter().flat_map(|it| &it.removed);
-        if let Some(letter) = erased.find(|it| history.is_some_and(|all| holds_secret(all, **it))) {
+        let is_kept = |&&it: &&char| {
+            !self.awaits_repair(&document.name, it)
+                && history.is_some_and(|all| holds_secret(all, it))
+        };
+        if let Some(letter) = erased.find(is_kept) {
             return Some(Kind::ErasedContentStays(format!(
                 "a backup's history has {letter}"
             )));

@@ -16,6 +16,7 @@ use super::disk::{Disk, Removal, Write};
 use super::Request;
 use crate::content::{self, Change, Edit};
 use crate::rng::Rng;
+use crate::secrets::Editor;
 use crate::story::{DeviceSetup, Notebook, Profile, Setup, User, NOTES};
 use crate::vault::OddKey;
 
@@ -291,7 +292,12 @@ impl Host {
     }
 
     /// Edits a document of the current user, and returns the delta unless nothing changed.
-    pub(super) fn edit(&mut self, name: &DocumentName, doc: &mut Doc, edit: Edit) -> Option<Delta> {
+    pub(super) fn edit(
+        &mut self,
+        name: &DocumentName,
+        doc: (&mut Doc, &mut Editor),
+        edit: Edit,
+    ) -> Option<Delta> {
         let (delta, changes) = content::apply(doc, edit, self.wall_ms(), &self.rng)?;
         self.on_edit(name, &delta, changes);
         Some(delta)

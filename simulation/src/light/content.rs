@@ -52,6 +52,11 @@ impl io::Content<Client> for Content {
     }
 
     /// No other client writes to the storage.
+    /// The ledger would not learn of a repair.
+    fn newly_needs_repair(&self) -> bool {
+        false
+    }
+
     fn merge_decoded(&self, _: Doc) -> Result<(), Failure> {
         Ok(())
     }

@@ -107,6 +107,10 @@ impl Display for Use {
                 return write!(f, "writes secret {place} with {bytes} bytes in")
             }
             Self::EraseSecret(place) => return write!(f, "erases secret {place} in"),
+            Self::DeleteSecret(place) => return write!(f, "deletes secret {place} in"),
+            Self::Undo => "undoes in",
+            Self::Redo => "redoes in",
+            Self::Revert => "reverts the secrets of",
             Self::Import(copy) => return write!(f, "imports copy {copy} into"),
             Self::Reseal => "reseals",
             Self::RestoreVersion => "restores a version of",

@@ -4,10 +4,7 @@ use super::runs::insert_runs;
 use super::{DeviceEvent, Op, Story, Use};
 use crate::content::IMPORTS;
 use crate::rng::Rng;
-use crate::secrets::PLACES;
-
-/// The place of the secrets that form a text, so that they have tombstones.
-const TEXT: usize = PLACES - 1;
+use crate::secrets::TEXT;
 
 /// Six values of this size make a log that its writer replaces with a state.
 const LARGE_SECRET_BYTES: usize = 30_000;
@@ -85,6 +82,7 @@ impl Story {
             ]);
         }
         insert_runs(rng, &mut self.steps, runs);
+        super::copies::add(rng, setup.devices.len(), 0, &mut self.steps);
         self
     }
 }

@@ -99,4 +99,5 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
         runs.push(run);
     }
     insert_runs(rng, steps, runs);
+    super::copies::add(rng, devices.len(), note, steps);
 }

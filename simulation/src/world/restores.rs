@@ -54,6 +54,7 @@ fn changes(base: &Doc, edit: &Delta) -> Vec<Change> {
             base,
             last: Dot::new(replica, seq),
             removed: std::mem::take(&mut removed),
+            copied: Vec::new(),
         }
     };
     edits.into_iter().zip(seqs).map(change).collect()

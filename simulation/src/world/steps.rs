@@ -95,6 +95,10 @@ impl World {
                 return self.edit(index, name, Edit::WriteSecret(place, letter, bytes))
             }
             Use::EraseSecret(place) => return self.edit(index, name, Edit::EraseSecret(place)),
+            Use::DeleteSecret(place) => return self.edit(index, name, Edit::DeleteSecret(place)),
+            Use::Undo => return self.edit(index, name, Edit::Undo),
+            Use::Redo => return self.edit(index, name, Edit::Redo),
+            Use::Revert => return self.edit(index, name, Edit::Revert),
             Use::Import(copy) => return self.edit(index, name, Edit::Import(copy)),
             Use::Reseal => {
                 self.open(index, name);

@@ -134,6 +134,7 @@ where
     if markers.is_empty() {
         replaced = drop_recovered(doc, &mut copy, &dots);
     }
+    copy.drop_dots(&doc.copied_from(&copy));
     // Without the later content, the recovery would remove it.
     copy.add_later_content(doc)?;
     copy.drop_dots(&replaced);
@@ -236,7 +237,8 @@ fn lost(doc: &Doc, copy: &Doc) -> DotSet {
     if deletion::is_discarded(doc.version()) {
         return DotSet::new();
     }
-    missing(copy, doc.version()).difference(&doc.live_dots(false))
+    let dots = missing(copy, doc.version()).difference(&doc.live_dots(false));
+    dots.difference(&doc.copied_from(copy))
 }
 
 /// Removes from `copy` what earlier recoveries have brought back, which leaves the `lost` dots and those that `doc` has too.

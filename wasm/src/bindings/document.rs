@@ -284,7 +284,7 @@ impl RawDocument {
                 .import(bytes)
                 .map_err(|_| Failure::new("BAD_BYTES", error.to_string()))?,
         }
-        self.0.follow_deletions();
+        self.0.repair_copies();
         Ok(())
     }
 

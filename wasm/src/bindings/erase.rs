@@ -8,6 +8,7 @@ use crate::bindings::document::RawDocument;
 use crate::platform::convert;
 use crate::platform::error::Failure;
 use crate::runtime::document::handles::Handle;
+use crate::runtime::document::sink::Event;
 
 #[wasm_bindgen]
 impl RawDocument {
@@ -26,11 +27,11 @@ impl RawDocument {
         reason = "the method path is not general enough over lifetimes"
     )]
     pub fn erase(&self, handle: Handle) -> Result<f64, Failure> {
-        let erased = self
+        let (is_found, receipt) = self
             .document()
             .edit_at(handle, None, |edits, path| edits.erase(path))?;
-        self.document().forget_erased();
-        Ok(erased.1)
+        self.after_erasing(is_found);
+        Ok(receipt)
     }
 
     /// Erases a map key and its content.
@@ -40,9 +41,7 @@ impl RawDocument {
     #[wasm_bindgen(js_name = mapErase)]
     pub fn map_erase(&self, handle: Handle, key: &JsString) -> Result<f64, Failure> {
         let key = convert::string(key)?;
-        self.erase_in(handle, Kind::Map, |node| {
-            MapEdit::from(node).erase(&key).map(drop)
-        })
+        self.erase_in(handle, Kind::Map, |node| MapEdit::from(node).erase(&key))
     }
 
     /// Erases `count` list elements, starting at `index`.
@@ -52,7 +51,8 @@ impl RawDocument {
     #[wasm_bindgen(js_name = listErase)]
     pub fn list_erase(&self, handle: Handle, index: usize, count: usize) -> Result<f64, Failure> {
         self.erase_in(handle, Kind::List, |node| {
-            ListEdit::from(node).erase(index..index.saturating_add(count))
+            let range = index..index.saturating_add(count);
+            ListEdit::from(node).erase(range).map(|()| count > 0)
         })
     }
 
@@ -63,7 +63,8 @@ impl RawDocument {
     #[wasm_bindgen(js_name = textErase)]
     pub fn text_erase(&self, handle: Handle, at: usize, count: usize) -> Result<f64, Failure> {
         self.erase_in(handle, Kind::Text, |node| {
-            TextEdit::from(node).erase_utf16(at..at.saturating_add(count))
+            let range = at..at.saturating_add(count);
+            TextEdit::from(node).erase_utf16(range).map(|()| count > 0)
         })
     }
 
@@ -77,7 +78,7 @@ impl RawDocument {
         self.erase_in(handle, Kind::Set, |node| {
             value
                 .as_ref()
-                .map_or(Ok(()), |it| SetEdit::from(node).erase(it).map(drop))
+                .map_or(Ok(false), |it| SetEdit::from(node).erase(it))
         })
     }
 
@@ -88,9 +89,7 @@ impl RawDocument {
     #[wasm_bindgen(js_name = treeErase)]
     pub fn tree_erase(&self, handle: Handle, node: &str) -> Result<f64, Failure> {
         let node = crate::platform::convert::parse_dot(node)?;
-        self.erase_in(handle, Kind::Tree, |tree| {
-            TreeEdit::from(tree).erase(node).map(drop)
-        })
+        self.erase_in(handle, Kind::Tree, |tree| TreeEdit::from(tree).erase(node))
     }
 }
 
@@ -99,10 +98,20 @@ impl RawDocument {
         &self,
         handle: Handle,
         kind: Kind,
-        erase: impl FnOnce(NodeEdit<'_>) -> Result<(), EditError>,
+        erase: impl FnOnce(NodeEdit<'_>) -> Result<bool, EditError>,
     ) -> Result<f64, Failure> {
-        let receipt = self.write(handle, kind, erase)?;
-        self.document().forget_erased();
+        let mut is_found = false;
+        let receipt = self.write(handle, kind, |node| erase(node).map(|it| is_found = it))?;
+        self.after_erasing(is_found);
         Ok(receipt)
+    }
+
+    fn after_erasing(&self, is_found: bool) {
+        self.document().forget_erased();
+        if !is_found {
+            let message = "erase found nothing; content that was deleted earlier stays in the history until you call forget";
+            let warning = Failure::new("NOTHING_ERASED", message);
+            self.document().tell(Event::Warning(warning));
+        }
     }
 }

@@ -8,7 +8,6 @@ pub(crate) mod gc;
 pub(crate) mod handles;
 pub(crate) mod journal;
 pub(crate) mod merging;
-mod moves;
 pub(crate) mod observation;
 mod parking;
 mod restore;
@@ -28,9 +27,7 @@ use driftwood_client_core::driver;
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::restore::Restore;
 use driftwood_client_core::undo::UndoManagers;
-use driftwood_crdt::{
-    Delta, Doc, DotSet, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId,
-};
+use driftwood_crdt::{Delta, Doc, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId};
 use driftwood_sync::{DocumentName, Level};
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
@@ -153,8 +150,6 @@ pub(crate) struct Document {
     pub(crate) written: RefCell<Option<Written>>,
     /// Whether a merged change has had a hash, whose file another tab may be uploading.
     pub(crate) has_merged_hashes: Cell<bool>,
-    /// The characters of moved lines that are still to be deleted; see [`Self::follow_deletions`].
-    deleted_copies: RefCell<DotSet>,
     pub(crate) undo: RefCell<UndoManagers>,
     /// The restore that waits for the relay's admission.
     pub(crate) restore: RefCell<Option<Restore>>,
@@ -204,7 +199,6 @@ impl Document {
             damaged,
             has_erased,
             backups,
-            deleted_copies,
         } = decoded.loaded;
         let format = state.client.format_of(&state.name);
         doc.keep_tombstones(format == Format::Encrypted);
@@ -235,7 +229,6 @@ impl Document {
             emits_deltas: Cell::new(false),
             written: RefCell::default(),
             has_merged_hashes: Cell::new(false),
-            deleted_copies: RefCell::new(deleted_copies),
             undo: RefCell::default(),
             restore: RefCell::default(),
             journal: RefCell::default(),

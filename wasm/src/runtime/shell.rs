@@ -26,8 +26,6 @@ impl io::Shell for Client {
         decoded: Box<Decoded>,
         sink: Option<Sink>,
     ) -> Document {
-        let document = Document::new(me, state, *decoded, sink);
-        document.follow_deletions_soon();
-        document
+        Document::new(me, state, *decoded, sink)
     }
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use driftwood_client_core::Acks;
 use driftwood_crdt::codec::{Reader, Writer};
-use driftwood_crdt::{Delta, Doc, DotSet, LoadError, MergeError, ReplicaId, VersionVector};
+use driftwood_crdt::{Delta, Doc, LoadError, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::deletion;
 
 use crate::platform::error::Failure;
@@ -58,8 +58,6 @@ pub(crate) struct Loaded {
     /// Whether the records may still contain content that one of them erases.
     pub(crate) has_erased: bool,
     pub(crate) backups: Backups,
-    /// See [`Doc::deleted_copies`]. The records may have been stored without being merged.
-    pub(crate) deleted_copies: DotSet,
 }
 
 /// The backups that loading found. A backup is the snapshot from before a garbage collection.
@@ -146,8 +144,7 @@ fn load_records(
 
     let is_in_snapshot = |(_, _, delta): &(_, _, Delta)| doc.version().includes(delta.to());
     let has_late_delta = deltas.iter().any(is_in_snapshot);
-    let mut deleted_copies = DotSet::new();
-    let lacks_tombstones = merge_all(&mut doc, &deltas, &mut deleted_copies);
+    let lacks_tombstones = merge_all(&mut doc, &deltas);
     for (key, size, delta) in &deltas {
         if doc.version().includes(delta.to()) {
             merged.insert((*key).clone(), *size);
@@ -170,7 +167,6 @@ fn load_records(
         merged,
         damaged,
         has_erased,
-        deleted_copies,
         backups: Backups {
             keys: backups,
             are_needed: with_backups || lacks_tombstones,
@@ -179,11 +175,7 @@ fn load_records(
 }
 
 /// Merges deltas in causal order, with all of their tombstones. Returns whether a delta references tombstones that none provides.
-fn merge_all(
-    doc: &mut Doc,
-    deltas: &[(&Rc<str>, usize, Delta)],
-    deleted_copies: &mut DotSet,
-) -> bool {
+fn merge_all(doc: &mut Doc, deltas: &[(&Rc<str>, usize, Delta)]) -> bool {
     let mut ready: Vec<usize> = (0..deltas.len()).rev().collect();
     // `waiting` holds the deltas that depend on a change which is not merged yet, and `blocked` those that lack tombstones.
     let mut waiting: Vec<(ReplicaId, u64, usize)> = Vec::new();
@@ -207,8 +199,7 @@ fn merge_all(
                 .to()
                 .iter()
                 .any(|(replica, _)| held.get(replica) > delta.from().get(replica));
-            let copies = doc.deleted_copies(delta, deleted_copies);
-            let mut result = doc.merge(delta).map(|_| deleted_copies.extend(&copies));
+            let mut result = doc.merge_as_writer(delta).map(drop);
             if overlaps {
                 result = result.and_then(|()| doc.restore_tombstones(delta).map(drop));
             }

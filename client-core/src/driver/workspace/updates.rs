@@ -2,11 +2,11 @@
 //!
 //! The shell reads the copies, passes each to [`Workspace::merge_update`] and appends the results, all in one transaction. It then
 //! reports every document to [`Workspace::download_ended`]. Only plain edits take this path. A document that needs any decision
-//! is opened instead: one with unsent changes, a deletion, an erasure, an expiry or a missing tombstone.
+//! is opened instead: one with unsent changes, a deletion, an erasure, an expiry, a repair or a missing tombstone.
 
 use std::sync::Arc;
 
-use driftwood_crdt::{Delta, Doc, DotSet};
+use driftwood_crdt::{Delta, Doc};
 use driftwood_sync::{deletion, DocumentName, Level};
 
 use super::{DownloadResult, Workspace};
@@ -65,15 +65,14 @@ impl<S: Shell> Workspace<S> {
                 continue;
             }
             let decoded = Delta::decode(&delta).ok()?;
-            // An open document repeats its own deletions in a block that another user has moved.
-            let needs_edit = !doc.deleted_copies(&decoded, &DotSet::new()).is_empty();
-            if needs_edit || deletion::may_change_state(&to) || Delta::is_erasing(&delta) {
+            if deletion::may_change_state(&to) || Delta::is_erasing(&delta) {
                 return None;
             }
-            doc.merge(&decoded).ok()?;
+            doc.merge_as_writer(&decoded).ok()?;
             deltas.push(delta);
         }
         acks.add(Level::Relay, &fetched.version);
-        (*doc.version() == fetched.version && !deltas.is_empty()).then_some(deltas)
+        let is_done = *doc.version() == fetched.version && !doc.newly_needs_repair();
+        (is_done && !deltas.is_empty()).then_some(deltas)
     }
 }

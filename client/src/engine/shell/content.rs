@@ -90,6 +90,10 @@ impl io::Content<Shell> for Content {
         self.client.cache.borrow_mut().merge(&self.name, delta)
     }
 
+    fn newly_needs_repair(&self) -> bool {
+        (self.loaded()).is_some_and(|it| it.lock().doc.newly_needs_repair())
+    }
+
     fn merge_decoded(&self, version: VersionVector) -> Result<()> {
         self.include(&version);
         Ok(())

@@ -72,14 +72,6 @@ fn after(run: DotRun, skipped: u64) -> DotRun {
     }
 }
 
-/// Given that the dot `from` corresponds to `to`, returns the run that corresponds to `part`.
-fn translate(part: DotRun, from: Dot, to: Dot) -> DotRun {
-    DotRun {
-        start: to.plus(part.start.seq - from.seq),
-        len: part.len,
-    }
-}
-
 /// Each run of copies in a text, with the dot of its first original.
 pub(crate) struct Copies(Vec<(DotRun, Dot)>);
 
@@ -89,7 +81,7 @@ impl Copies {
         let mut copies = DotSet::new();
         for &(own, start) in &self.0 {
             for part in originals.parts_in(DotRun { start, ..own }) {
-                copies.insert_run(translate(part, start, own.start));
+                copies.insert_run(part.translate(start, own.start));
             }
         }
         copies
@@ -100,7 +92,7 @@ impl Copies {
         let mut family = dots.clone();
         for &(own, start) in &self.0 {
             for part in dots.parts_in(own) {
-                family.insert_run(translate(part, own.start, start));
+                family.insert_run(part.translate(own.start, start));
             }
         }
         family.extend(&self.of(&family));
@@ -125,6 +117,20 @@ impl TextPayload {
 impl TextBody {
     /// Reads the links of the live copies, and those that deletion marks keep for deleted ones.
     pub(crate) fn copies(&self, with_terminators: bool) -> Copies {
+        self.copies_where(&|_| with_terminators)
+    }
+
+    /// Returns the copies of `originals`. A terminator counts only with the rest of its line, which has a new neighbour now.
+    pub(crate) fn moved_copies(&self, originals: &DotSet) -> DotSet {
+        let is_listed = |&(own, start): &(DotRun, Dot)| {
+            let mut parts = originals.parts_in(DotRun { start, ..own });
+            parts.next().is_some_and(|it| it.len == own.len)
+        };
+        self.copies_where(&|link| link.copies.iter().all(is_listed))
+            .of(originals)
+    }
+
+    fn copies_where(&self, has_terminator: &dyn Fn(&Link<'_>) -> bool) -> Copies {
         let mut copies = Vec::new();
         for (span, register) in self.marks.iter() {
             for value in register.siblings().iter().map(|sibling| &sibling.value) {
@@ -135,8 +141,9 @@ impl TextBody {
                     let Some(mut link) = Link::parse(value) else {
                         continue;
                     };
-                    if let Some((last, _)) = link.line.and(link.copies.last_mut()) {
-                        last.len -= u64::from(!with_terminators);
+                    let spared = link.line.filter(|_| !has_terminator(&link));
+                    if let Some((last, _)) = spared.and(link.copies.last_mut()) {
+                        last.len -= 1;
                     }
                     copies.extend(link.copies.into_iter().filter(|(run, _)| run.len > 0));
                 }
@@ -179,7 +186,7 @@ impl TextBody {
                 }
                 has_survivors |= !alive.is_empty();
                 for part in DotSet::from_iter([originals]).difference(&alive).runs() {
-                    deleted.insert_run(translate(part, start, own.start));
+                    deleted.insert_run(part.translate(start, own.start));
                 }
             }
             // A line that is gone as a whole may have been moved without a link. Deleting its copy could lose both.
@@ -203,7 +210,7 @@ impl TextBody {
                     for &(own, original) in Link::parse(value).iter().flat_map(|it| &it.copies) {
                         let alive: DotSet = self.chars.alive_in(own).into_iter().collect();
                         for part in alive.difference(pending).runs() {
-                            copied.insert_run(translate(part, own.start, original));
+                            copied.insert_run(part.translate(own.start, original));
                         }
                     }
                 } else if let Some(map) = value.as_map().filter(|_| span.name.starts_with(DELETED))

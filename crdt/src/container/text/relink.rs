@@ -216,3 +216,10 @@ impl TextBody {
         self.typed = 0;
     }
 }
+
+impl TextBody {
+    /// Returns each run of an earlier text with the same content whose characters have other dots here, and the first of those dots.
+    pub(crate) fn renamed_since(&self, then: &Self) -> Vec<(DotRun, Dot)> {
+        Renamed::new(then, self).0
+    }
+}

@@ -3,9 +3,10 @@
 //! An erasure is a permanent, replicated list of dots, without content. A replica that merges it drops the affected
 //! containers, and a [`Journal`](crate::Journal) removes the content from its deltas.
 //!
-//! An erasure covers only dots that its author can still find: overwritten values in the removal log, and
-//! tombstones that are not yet garbage-collected. Dots that are already erased are skipped. Otherwise each erasure
-//! would repeat the dots of its neighbours, and the total size would grow quadratically.
+//! An erasure covers the copies of the content that it removes; see [`super::repair`]. Beyond that, it covers only
+//! dots that its author can still find: overwritten values in the removal log, and tombstones that are not yet
+//! garbage-collected. Dots that are already erased are skipped. Otherwise each erasure would repeat the dots of its
+//! neighbours, and the total size would grow quadratically.
 
 use std::ops::Range;
 
@@ -82,23 +83,45 @@ impl Edit<'_> {
             dead.insert_run(run);
         }
         let dead = dead.difference(&self.inner.store().living_of(&dead));
-        let mut node = self.at(&Path::top());
-        node.erased(node.change.last(), dead)
+        self.at(&Path::top()).record_erasure(dead, false)
     }
 }
 
 impl NodeEdit<'_> {
-    /// Records an erasure of `dots` and of everything that this edit removed after sequence number `first`.
+    /// Erases `dots`, everything that this edit removed after sequence number `first`, and the originals and copies of all that.
     /// Returns `false` if there is nothing to erase.
     pub(super) fn erased(&mut self, first: u64, mut dots: DotSet) -> Result<bool, EditError> {
         let removed = self.change.removed_after(0, first);
         removed.for_each(|run| dots.insert_run(run));
+        let mut dots = self.state.with_copies(&dots);
+        dots.extend(&self.delete_anywhere(&dots)?);
+        self.record_erasure(dots, true)
+    }
+
+    /// Erases the earlier deletions in a range, but not their copies, which may lie outside it. It spares those that have a live copy.
+    fn erase_tombstones(&mut self, dots: &DotSet) -> Result<(), EditError> {
+        let copies = &self.state.copies;
+        let spared = copies.with_originals(&self.state.alive(&copies.copies_of(dots)));
+        let dots = dots.difference(&spared);
+        self.record_erasure(dots.difference(self.state.erased_dots()), false)
+            .map(drop)
+    }
+
+    /// Records an erasure of deleted dots. Returns `false` if there are none.
+    pub(super) fn record_erasure(
+        &mut self,
+        mut dots: DotSet,
+        covers_copies: bool,
+    ) -> Result<bool, EditError> {
         if dots.is_empty() {
             return Ok(false);
         }
         // Check the replica and change limits here. If the content was already deleted, no earlier write has checked them.
         self.change.check_room()?;
         let by = self.change.dot();
+        if covers_copies {
+            dots.insert(by);
+        }
         self.state.erase(by, dots.runs().collect());
         Ok(true)
     }
@@ -199,15 +222,13 @@ impl ListEdit<'_> {
         let gone = gone
             .dots()
             .filter(|&element| list.by_dot(element).is_none());
-        let gap: DotSet = gone.collect();
-        known.extend(&self.0.known_at(gap.dots().map(Key::from)));
-        known.extend(&gap);
-        let mut known = known.difference(self.0.state.erased_dots());
+        let mut gap: DotSet = gone.collect();
+        gap.extend(&self.0.known_at(gap.dots().map(Key::from)));
         // Erase the requested elements even if their IDs are already marked as erased. A restored element keeps its original
         // ID, which an earlier erasure may cover.
         known.extend(&elements.into_iter().collect());
         self.0.erased(first, known)?;
-        Ok(())
+        self.0.erase_tombstones(&gap)
     }
 
     fn erase_element(&mut self, element: Dot) -> Result<bool, EditError> {
@@ -247,18 +268,20 @@ impl TextEdit<'_> {
             .resolve_range(unit, range.clone())?;
         // The deletion drops the links that cover nothing else.
         let copies = text::text(&self.0).copies(true);
+        let removed = text::text(&self.0).dots_in(unit, range.clone());
         self.replace_in(unit, range, "")?;
         let chars = &text::text(&self.0).chars;
         let mut dead = dead_after(chars, start.chars.checked_sub(1));
         // A page's moved characters are erased at their former places too. The tombstones of a line that has only moved
         // away are spared, because undoing the move must restore them.
         let family = copies.family(&dead).difference(&dead);
-        dead.extend(&family.dots().filter(|&dot| chars.knows(dot)).collect());
+        dead.extend(&self.0.state.indexed(&family));
         let spared = copies.family(&self.0.state.living_of(&family));
         let dead = dead.difference(&spared);
+        let covered = self.0.state.indexed(&copies.family(&removed));
         self.0
-            .erased(first, dead.difference(self.0.state.erased_dots()))?;
-        Ok(())
+            .erased(first, covered.difference(&self.0.state.alive(&covered)))?;
+        self.0.erase_tombstones(&dead)
     }
 }
 

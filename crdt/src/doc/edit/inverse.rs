@@ -14,7 +14,8 @@ use crate::doc::undo::Aliases;
 use crate::limits::COUNTER_MAX;
 use crate::model::{Anchor, Dot, DotRun, DotSet, MarkSpan, ReplicaId, Value};
 use crate::sequence::{Chars, Content, Extent, RestorePoint};
-use crate::state::{ContainerWrite, EntryContent, RecordedWrite, RemovedContent, RemovedEntry};
+use crate::state::{ContainerWrite, DocState, EntryContent, RecordedWrite};
+use crate::state::{RemovedContent, RemovedEntry};
 use crate::types::{MapItem, OrSet, PnCounter, Tally};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
@@ -57,12 +58,15 @@ impl Edit<'_> {
             else {
                 continue;
             };
-            let taken = self.at(&at).remove_created(&gone);
+            let mut node = self.at(&at);
+            let taken = node.remove_created(&gone);
             let lost = if replaced.is_empty() { taken } else { replaced };
-            parts.push(ContainerWrite {
+            let mut inverse = ContainerWrite {
                 relinks: part.relinks,
                 ..ContainerWrite::new(at, new, lost)
-            });
+            };
+            inverse.note_keys(&node.state.get(node.at).body);
+            parts.push(inverse);
         }
         parts.reverse();
         for part in &mut parts {
@@ -73,24 +77,36 @@ impl Edit<'_> {
         done.then_some(RecordedWrite { parts })
     }
 
+    pub(crate) fn state(&self) -> &DocState {
+        self.inner.store()
+    }
+
     /// Whether [`Self::reverse`] would change what readers see.
     pub(crate) fn has_effect(&self, write: &RecordedWrite, names: &Aliases) -> bool {
         super::effect::has_effect(self.inner.store(), self.inner.replica(), write, names)
     }
 
-    /// Logs each restored dot as replacing its original dot. Erasing the new dot then also erases the original, and
-    /// other replicas do not restore the original a second time.
+    /// Logs each restored dot as replacing its previous dot, so that the undo steps of other replicas follow it, and links it to its
+    /// earliest original.
     pub(crate) fn record_restored(&mut self, news: Vec<(Dot, DotRun)>) {
-        for (new, old) in news {
-            if self.inner.store().is_element(new) {
-                self.inner.change().removed(new, [old]);
-                continue;
+        let (state, change) = self.inner.editing();
+        let mut links = Vec::new();
+        for (mut new, old) in news {
+            let (mut previous, is_sequence) = (old.start, state.is_element(new));
+            for mut original in state.copies.earliest(old) {
+                while original.len > 0 {
+                    let len = if is_sequence { original.len } else { 1 };
+                    let start = previous;
+                    change.removed(new, [DotRun { start, len }]);
+                    links.push((new, DotRun { len, ..original }));
+                    (new, previous) = (new.plus(len), previous.plus(len));
+                    (original.start, original.len) = (original.start.plus(len), original.len - len);
+                }
             }
-            for (i, start) in (0..).zip(old.dots()) {
-                self.inner
-                    .change()
-                    .removed(new.plus(i), [DotRun { start, len: 1 }]);
-            }
+        }
+        state.prune_links();
+        for (copy, original) in links {
+            state.copies.link(copy, original, change);
         }
     }
 }

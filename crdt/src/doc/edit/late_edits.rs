@@ -1,20 +1,17 @@
 //! Repeats a replica's *late edits* in recovered content. This serves the sync crate, and is not part of the public API.
 //!
 //! A recovery writes expired content under new dots. Edits that the recovered copy lacked still name the old dots, so their deletions
-//! have no effect and their insertions lie among tombstones. A replica that has its own copy from before the expiry can repair that.
+//! have no effect and their insertions lie among tombstones. A replica that has its own copy from before the expiry can repair that,
+//! because the recovery links its content to the originals.
 
-mod alignment;
-
-use self::alignment::Alignment;
 use super::list::{list, ListEdit};
 use super::text::{text, TextEdit};
 use super::{Edit, NodeEdit};
 use crate::container::{Body, ChangeKind, ListBody, TextBody, TextPatch};
 use crate::doc::Doc;
-use crate::model::{Dot, DotSet, EditError, Key, Kind, Path, PathSegment};
-use crate::model::{ReplicaId, VersionVector};
+use crate::model::{Dot, DotRun, DotSet, EditError, Kind, Path, ReplicaId, VersionVector};
 use crate::sequence::Visibility;
-use crate::state::ROOT;
+use crate::state::{DocState, ROOT};
 use crate::util::ordered::BTreeMap;
 
 /// The edits that one copy from before an expiry has, and a recovered copy lacked.
@@ -27,70 +24,57 @@ pub struct LateEdits<'a> {
     pub recovery: ReplicaId,
     /// The version of the recovered copy.
     pub base: &'a VersionVector,
-    /// Whether `copy` has seen all recovered content. Only then is a missing value a deleted one.
-    pub has_seen_all: bool,
     /// Whether to move insertions and marks too. Unlike a deletion, a move must not be repeated by a second replica.
     pub moves: bool,
 }
 
 impl LateEdits<'_> {
-    /// Returns the dots that late edits have removed, as far as the copy's removal log has them.
-    fn removed(&self) -> DotSet {
-        let log = self.copy.inner.removals();
-        let removals = log.kept_since(self.base, self.copy.version());
-        let mut dots = DotSet::new();
-        for removal in removals.values() {
-            removal.runs.iter().for_each(|&run| dots.insert_run(run));
-        }
-        dots
-    }
-
-    /// Adds the recovered dots of a container whose originals the copy lacks. It leaves a text that still has content to [`Alignment`].
-    fn find_removed(&self, now: &Body, path: &Path, found: &mut DotSet) {
-        let (state, seen) = (self.copy.inner.store(), self.copy.version());
-        let is_new = |it: &PathSegment| matches!(it.key, Key::Element(id) if !seen.contains(id));
-        if path.segments().iter().any(is_new) {
-            return;
-        }
-        let at = state.containers.find(path.segments());
-        let at = at.filter(|&at| state.containers.has_live_dots(at));
-        let is_old = |dot| self.base.contains(dot);
-        let stays = |dot: Dot| {
-            let Some(at) = at else {
-                return Some(false);
-            };
-            Some(match (now, &state.get(at).body) {
-                (Body::Map(now), Body::Map(then)) => match now.children.key_of(dot) {
-                    Some(&(ref key, kind)) => {
-                        let key = key.as_str().into();
-                        state.containers.has_slot(at, &PathSegment { key, kind })
-                    }
-                    None => then.values.dots_at(now.values.key_of(dot)?).any(is_old),
-                },
-                (Body::Set(now), Body::Set(then)) => then.has(now.elements().key_of(dot)?),
-                (Body::List(now), Body::List(then)) => {
-                    let element = now.cells.cell(dot)?.about()?;
-                    !seen.contains(element) || then.by_dot(element).is_some()
-                }
-                (Body::Tree(now), Body::Tree(then)) => {
-                    let node = now.cell(dot)?.about()?;
-                    !seen.contains(node) || then.shape().has(node)
-                }
-                _ => true,
-            })
-        };
-        for dot in now.live().dots() {
-            if dot.replica == self.recovery && stays(dot) == Some(false) {
-                found.insert(dot);
+    /// Returns each of the recovered `dots` with its direct original.
+    fn originals(&self, now: &DocState, dots: &DotSet) -> Vec<(Dot, Dot)> {
+        let mut all = Vec::new();
+        for run in dots.runs().filter(|it| it.start.replica == self.recovery) {
+            for (copies, originals) in now.copies.overlapping(run) {
+                let pairs = copies.dots().zip(originals[0].dots());
+                all.extend(pairs.filter(|it| run.contains(it.0)));
             }
         }
+        all
     }
+}
+
+/// Returns each late character of `then` that lies among tombstones in `now`, and the offset at which it belongs. The offsets ascend.
+fn misplaced(
+    (now, then): (&TextBody, &TextBody),
+    renamed: &BTreeMap<Dot, Dot>,
+    base: &VersionVector,
+) -> Vec<(Dot, usize)> {
+    let (mut all, mut typed, mut start) = (Vec::new(), Vec::new(), 0);
+    let mut place = |typed: &mut Vec<(Dot, usize)>, start, end: Option<usize>| {
+        let gap = start..end.unwrap_or(usize::MAX);
+        if typed.iter().any(|it| !gap.contains(&it.1)) {
+            all.extend(typed.iter().map(|it| (it.0, end.unwrap_or(start))));
+        }
+        typed.clear();
+    };
+    // The document also has the place of each late character among the edits that only the recovered copy had.
+    let has_all = renamed.keys().all(|&it| now.chars.knows(it));
+    let order = if has_all { now } else { then };
+    for dot in order.chars.ordered_runs().flat_map(DotRun::dots) {
+        if let Some((before, after)) = renamed.get(&dot).and_then(|&it| now.chars.span_of(it)) {
+            place(&mut typed, start, Some(before.chars));
+            start = after.chars;
+        } else if !base.contains(dot) && now.chars.is_alive(dot) && then.chars.is_alive(dot) {
+            typed.extend(now.chars.offset_of(dot).map(|at| (dot, at.chars)));
+        }
+    }
+    place(&mut typed, start, None);
+    all
 }
 
 #[doc(hidden)]
 impl Doc {
-    /// Whether this document has collected only some of the characters of a text in an earlier state. [`Edit::repeat`] could then trace
-    /// recovered characters to the wrong originals.
+    /// Whether this document has collected only some of the characters of a text in an earlier state. Clients of 0.1.3 follow no links, and could then
+    /// trace recovered characters to the wrong originals.
     pub fn has_partly_collected(&self, earlier: &Self) -> bool {
         let (now, then) = (self.inner.store(), earlier.inner.store());
         let known = now.containers.known_in(&now.containers.subtree(ROOT));
@@ -112,80 +96,55 @@ impl Edit<'_> {
     /// # Errors
     /// If the document cannot take another change from this replica.
     pub fn repeat(&mut self, late: LateEdits<'_>) -> Result<(), EditError> {
-        let (removed, erased) = (late.removed(), late.copy.erased_since(late.base));
         let (now, copy) = (self.inner.store(), late.copy.inner.store());
-        let (mut unwanted, mut sequences) = (DotSet::new(), Vec::new());
+        let (erased, kept) = (
+            late.copy.erased_since(late.base),
+            late.copy.live_dots(false),
+        );
+        let (mut deleted, mut secret, mut sequences) = (DotSet::new(), DotSet::new(), Vec::new());
         for id in now.containers.subtree(ROOT) {
             let (body, path) = (&now.get(id).body, now.containers.path(id));
-            if late.has_seen_all {
-                late.find_removed(body, &path, &mut unwanted);
+            let then = copy.containers.find(path.segments());
+            let then = then.filter(|&it| copy.containers.has_live_dots(it));
+            // An addition replaces a tally, which is no deletion.
+            if body.kind() == Kind::Counter && then.is_some() {
+                continue;
             }
-            if matches!(body.kind(), Kind::Text | Kind::List) && body.live_len() > 0 {
-                sequences.push(path);
+            let mut renamed = BTreeMap::new();
+            for (new, old) in late.originals(now, &body.known()) {
+                if erased.contains(old) && !now.erased_dots().contains(new) {
+                    secret.insert(new);
+                } else if late.copy.version().contains(old) && !kept.contains(old) {
+                    deleted.insert(new);
+                }
+                renamed.insert(old, new);
+            }
+            if let Some(then) = then.filter(|_| late.moves && body.live_len() > 0) {
+                sequences.push((path, &copy.get(then).body, renamed));
             }
         }
-        for path in sequences {
-            let then = copy.containers.find(path.segments());
-            match then.map(|id| &copy.get(id).body) {
-                Some(Body::Text(then)) => {
-                    let mut node = self.at(&path);
-                    let alignment = Alignment::new(late, text(&node), then, &removed);
-                    if late.moves {
-                        node.move_late_text(&alignment, then, late.base)?;
-                    }
-                    node.remove_characters(&alignment.replacements_of(&erased), true)?;
-                    node.remove_characters(&alignment.replacements_of(&removed), false)?;
-                    node.remove_characters(&alignment.surplus, !erased.is_empty())?;
-                }
-                Some(Body::List(then)) if late.moves => {
-                    self.at(&path).move_late_elements(then, late)?;
-                }
+        for (path, then, renamed) in sequences {
+            match then {
+                Body::Text(then) => self.at(&path).move_late_text(renamed, then, late.base)?,
+                Body::List(then) => self.at(&path).move_late_elements(then, late)?,
                 _ => {}
             }
         }
-        let unwanted = self
-            .inner
-            .store()
-            .living_of(&unwanted)
-            .intersection(&unwanted);
-        if !unwanted.is_empty() {
-            self.delete_dots(&unwanted)?;
-            // An erasure names no key, so it may have been any of these deletions.
-            if !erased.is_empty() {
-                self.try_erase_dots(&unwanted)?;
-            }
-        }
-        Ok(())
+        self.at(&Path::top()).erase_copies(secret)?;
+        self.delete_dots(&deleted)
     }
 }
 
 impl NodeEdit<'_> {
-    fn remove_characters(&mut self, dots: &DotSet, erases: bool) -> Result<(), EditError> {
-        let first = self.change.last();
-        for mut run in self.state.living_of(dots).intersection(dots).runs() {
-            while run.len > 0 {
-                let chars = &text(self).chars;
-                let at = chars.offset_of(run.start).expect("the character is live");
-                let len = chars.side_by_side(run);
-                TextEdit(self.again()).delete(at.chars..at.chars + len as usize)?;
-                (run.start, run.len) = (run.start.plus(len), run.len - len);
-            }
-        }
-        if erases {
-            self.erased(first, dots.difference(self.state.erased_dots()))?;
-        }
-        Ok(())
-    }
-
     /// Rewrites misplaced characters inside the recovered text, and anchors the late marks there.
     fn move_late_text(
         &mut self,
-        alignment: &Alignment,
+        mut renamed: BTreeMap<Dot, Dot>,
         then: &TextBody,
         base: &VersionVector,
     ) -> Result<(), EditError> {
-        let mut renamed: BTreeMap<Dot, Dot> = alignment.pairs.iter().copied().collect();
-        for group in alignment.misplaced.chunk_by(|a, b| a.1 == b.1).rev() {
+        let misplaced = misplaced((text(self), then), &renamed, base);
+        for group in misplaced.chunk_by(|a, b| a.1 == b.1).rev() {
             let at = group[0].1;
             let content = group.iter().filter_map(|it| then.chars.content_of(it.0, 1));
             TextEdit(self.again()).insert(at, &content.collect::<String>())?;
@@ -203,7 +162,13 @@ impl NodeEdit<'_> {
                 Ok(((), ChangeKind::Text(patches.into())))
             })?;
         }
-        self.remove_characters(&alignment.misplaced.iter().map(|it| it.0).collect(), false)
+        self.delete_anywhere(&misplaced.iter().map(|it| it.0).collect())?;
+        for (start, _) in misplaced {
+            for original in self.state.copies.earliest(DotRun { start, len: 1 }) {
+                (self.state.copies).link(renamed[&start], original, self.change);
+            }
+        }
+        Ok(())
     }
 
     /// Moves each element that a late edit has placed before its recovered successor.

@@ -1,7 +1,7 @@
 //! Operations on sets of dots, for the recovery of expired documents in the sync crate. They are not part of the public API.
 
 use super::text::text;
-use super::{Edit, NodeEdit};
+use super::NodeEdit;
 use crate::causal::DotStore as _;
 use crate::container::{Body, Cell, ChangeKind, ListBody, RestoreOp, TextBody, TextPatch};
 use crate::doc::Doc;
@@ -23,27 +23,25 @@ impl Doc {
         dots
     }
 
+    /// Returns the live dots of an earlier state that this document has deleted, and has brought back under other dots. A counter's
+    /// tallies do not count, because one copy adds up several. O(document) if it has copies.
+    pub fn copied_from(&self, earlier: &Self) -> DotSet {
+        let (now, then) = (self.inner.store(), earlier.inner.store());
+        if now.copies.is_empty() {
+            return DotSet::new();
+        }
+        let live = self.live_dots(false);
+        let mut back = now.copies.with_originals(&live);
+        back.extend(&then.copies.copies_of(&back));
+        let lost = earlier.live_dots(false).difference(&live);
+        (lost.intersection(&back)).difference(&earlier.live_dots(true))
+    }
+
     /// Removes dots without a change. The result is no state of any replica, and serves only as the target of [`Edit::recover`].
     pub fn drop_dots(&mut self, dots: &DotSet) {
         let state = self.inner.store_mut();
         state.remove(dots, &mut EventLog::silent());
         state.sweep();
-    }
-}
-
-#[doc(hidden)]
-impl Edit<'_> {
-    /// Deletes live dots in any containers, as one change that no undo manager records.
-    ///
-    /// # Errors
-    /// If the document cannot take another change from this replica.
-    pub fn delete_dots(&mut self, dots: &DotSet) -> Result<(), EditError> {
-        let (state, change) = self.inner.editing();
-        change.check_room()?;
-        let by = change.dot();
-        change.removed(by, dots.runs());
-        state.remove(dots, &mut self.events);
-        Ok(())
     }
 }
 

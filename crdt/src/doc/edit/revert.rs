@@ -3,6 +3,8 @@
 //! Dots that are live in both states are untouched. Newer content is deleted, and deleted content
 //! is reinserted under new dots. List elements and tree nodes keep their IDs.
 
+mod links;
+
 use std::ops::Range;
 
 use super::list::ListEdit;
@@ -47,8 +49,7 @@ impl Edit<'_> {
     /// # Errors
     /// See [`Doc::revert_to`].
     pub fn restore(&mut self, old: &Doc) -> Result<(), EditError> {
-        let then = PastContainer::top(old, Purpose::Revert);
-        self.at(&Path::top()).restore(then)
+        self.restore_for(Purpose::Revert, &Path::top(), old)
     }
 
     /// Like [`Self::restore`], for the container at `path`. A counter that the earlier state lacks is set to 0 if its map stays.
@@ -57,9 +58,7 @@ impl Edit<'_> {
     /// # Errors
     /// See [`Doc::revert_to`]. It also fails if the container is inside a deleted list element or tree node.
     pub fn restore_at(&mut self, path: &Path, old: &Doc) -> Result<(), EditError> {
-        let top = PastContainer::top(old, Purpose::Restore);
-        let then = path.segments().iter().fold(top, PastContainer::child);
-        self.at(path).restore(then)
+        self.restore_for(Purpose::Restore, path, old)
     }
 
     /// Like [`Self::restore`], but characters and list elements return at their own tombstones. The parts that several replicas bring
@@ -69,8 +68,7 @@ impl Edit<'_> {
     /// See [`Doc::revert_to`].
     #[doc(hidden)]
     pub fn recover(&mut self, old: &Doc) -> Result<(), EditError> {
-        let then = PastContainer::top(old, Purpose::Recover);
-        self.at(&Path::top()).restore(then)
+        self.restore_for(Purpose::Recover, &Path::top(), old)
     }
 
     /// Like [`Self::restore`], for the root containers with one name.
@@ -78,8 +76,29 @@ impl Edit<'_> {
     /// # Errors
     /// See [`Doc::revert_to`].
     pub fn restore_root(&mut self, name: &str, old: &Doc) -> Result<(), EditError> {
-        let then = PastContainer::top(old, Purpose::Revert);
-        self.at(&Path::top()).restore_key(name, then)
+        let then = self.past(old, Purpose::Revert);
+        let mut node = self.at(&Path::top());
+        let first = node.change.last();
+        node.restore_key(name, then)?;
+        node.link_copies(then, first);
+        node.erase_restored(first)
+    }
+
+    fn restore_for(&mut self, purpose: Purpose, path: &Path, old: &Doc) -> Result<(), EditError> {
+        let top = self.past(old, purpose);
+        let mut node = self.at(path);
+        let first = node.change.last();
+        node.restore(path.segments().iter().fold(top, PastContainer::child))?;
+        node.erase_restored(first)
+    }
+
+    fn past<'a>(&self, old: &'a Doc, purpose: Purpose) -> PastContainer<'a> {
+        PastContainer {
+            state: old.inner.store(),
+            at: Some(ROOT),
+            purpose,
+            is_known: self.inner.version().includes(old.version()),
+        }
     }
 }
 
@@ -106,17 +125,11 @@ struct PastContainer<'a> {
     state: &'a DocState,
     at: Option<ContainerId>,
     purpose: Purpose,
+    /// Whether the document has all changes of that state. A link must not name an unknown dot.
+    is_known: bool,
 }
 
 impl<'a> PastContainer<'a> {
-    fn top(old: &'a Doc, purpose: Purpose) -> Self {
-        Self {
-            state: old.inner.store(),
-            at: Some(ROOT),
-            purpose,
-        }
-    }
-
     /// Whether the revert leaves a root as it is. Removing all import records is safe, because that ends the imports.
     fn leaves_root(self, name: &str) -> bool {
         match name {
@@ -154,6 +167,7 @@ impl<'a> PastContainer<'a> {
 impl NodeEdit<'_> {
     /// Reverts the container recursively. The container depth limit bounds the recursion.
     fn restore(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        let first = self.change.last();
         match self.state.get(self.at).body.kind() {
             Kind::Map => self.restore_map(then),
             Kind::List => self.restore_list(then),
@@ -161,7 +175,9 @@ impl NodeEdit<'_> {
             Kind::Set => self.restore_set(then),
             Kind::Counter => self.restore_counter(then),
             Kind::Tree => self.restore_tree(then),
-        }
+        }?;
+        self.link_copies(then, first);
+        Ok(())
     }
 
     /// Removes leftover moves of deleted elements or nodes that are about to be restored. Such moves were
@@ -178,6 +194,7 @@ impl NodeEdit<'_> {
             state: self.state,
             at: Some(self.at),
             purpose: Purpose::Revert,
+            is_known: true,
         }
     }
 

@@ -27,6 +27,7 @@ pub(super) fn redact(
         return Ok(false);
     }
     let mut dots: DotSet = erasures.into_iter().flat_map(|(_, runs)| runs).collect();
+    dots.extend(&now.deleted_copies_of_erased());
 
     let replaced = replaced_by(&dots, versions, unrecorded)?;
     let (mut omitted, mut nodes) = (OmittedPaths::default(), Nodes::default());
@@ -95,7 +96,7 @@ fn replaced_by(
     for bytes in unrecorded {
         let (delta, _) = decode(bytes)?;
         for (_, removal) in delta.removals.iter().filter(|it| dots.contains(*it.0)) {
-            removal.runs.iter().for_each(|&it| replaced.insert_run(it));
+            replaced.extend(&removal.split_links().0.iter().copied().collect());
         }
     }
     Ok(replaced)

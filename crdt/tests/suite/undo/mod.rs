@@ -5,6 +5,7 @@ mod copies;
 mod effect;
 mod erased;
 mod laws;
+mod links;
 mod names;
 mod order;
 mod others;

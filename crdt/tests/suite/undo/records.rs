@@ -1,4 +1,4 @@
-//! Undoing the creation of a record removes it whole. Undoing the first write to a collection does not.
+//! Undoing the creation of a record removes the later values of its fields. What other replicas have added stays.
 
 use crate::testing::test;
 use driftwood_crdt::{Doc, Edit, Kind, MapEdit, Value};
@@ -30,31 +30,52 @@ fn count(doc: &Doc) -> usize {
 }
 
 #[test]
-fn undoing_a_creation_removes_a_record_that_another_replica_changed_and_redo_restores_it() {
-    let changes: [fn(&mut MapEdit<'_>); 4] = [
-        |shape| shape.set("x", 50).unwrap(),
-        |shape| shape.set("colour", "red").unwrap(),
-        |shape| shape.text("label").insert(4, " and theirs").unwrap(),
-        |shape| shape.map("style").set("width", 2).unwrap(),
+fn undoing_a_creation_removes_its_fields_and_keeps_additions_and_redo_restores_it() {
+    type Change = fn(&mut MapEdit<'_>);
+    let changes: [(Change, Change); 4] = [
+        (|shape| shape.set("x", 50).unwrap(), |_| ()),
+        (
+            |shape| shape.set("colour", "red").unwrap(),
+            |rest| rest.set("colour", "red").unwrap(),
+        ),
+        (
+            |shape| shape.text("label").insert(4, "theirs").unwrap(),
+            |rest| rest.text("label").insert(0, "theirs").unwrap(),
+        ),
+        (
+            |shape| shape.map("style").set("width", 2).unwrap(),
+            |rest| rest.map("style").set("width", 2).unwrap(),
+        ),
     ];
     for kind in [Kind::Map, Kind::List, Kind::Tree] {
-        for change in changes {
+        for (index, (change, rest)) in changes.into_iter().enumerate() {
             let (mut a, mut b) = pair(|_| ());
             with_shape(&mut a, kind, true, create);
             exchange(&mut a, &mut b);
             with_shape(&mut b, kind, false, change);
             exchange(&mut a, &mut b);
-            let expected = seen(&a.doc);
+            let (expected, mut left) = (seen(&a.doc), Copy::new(3));
+            with_shape(&mut left, kind, true, rest);
             for _ in 0..2 {
                 a.undo().unwrap();
                 exchange(&mut a, &mut b);
-                assert_eq!(count(&b.doc), 0, "{kind:?}");
-                assert!(!b.undo.can_undo_in(&b.doc));
+                assert_eq!(count(&b.doc), usize::from(index > 0), "{kind:?}");
+                if index > 0 {
+                    assert_eq!(shape(&b.doc, kind), shape(&left.doc, kind));
+                }
                 a.redo().unwrap();
                 exchange(&mut a, &mut b);
                 assert_eq!(seen(&b.doc), expected, "{kind:?}");
             }
         }
+    }
+}
+
+fn shape(doc: &Doc, kind: Kind) -> Value {
+    match kind {
+        Kind::Map => doc.map("m").map_at("shape").to_value(),
+        Kind::List => doc.list("l").child(0, Kind::Map).to_value(),
+        _ => doc.tree("t").data(doc.tree("t").nodes()[0]).to_value(),
     }
 }
 
@@ -97,7 +118,8 @@ fn fill(keys: &[&str], value: &Value) -> impl FnOnce(&mut Edit<'_>) {
 #[test]
 fn undoing_the_first_write_to_a_collection_keeps_the_entries_of_others() {
     let (scalar, object) = (Value::from(true), Value::List(vec![1.into()]));
-    let cases: [(&[&str], &[&str], &Value); 3] = [
+    let cases: [(&[&str], &[&str], &Value); 4] = [
+        (&["a", "b"], &["x", "y"], &scalar),
         (&["a"], &["x"], &scalar),
         (&["a", "b"], &["x", "y", "z"], &scalar),
         (&["a", "b"], &["x"], &object),

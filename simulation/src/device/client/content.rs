@@ -16,12 +16,14 @@ use super::{Client, Failure, Handle};
 use crate::content::Edit;
 use crate::device::disk::{StoredCopy, Write};
 use crate::device::Effect;
+use crate::secrets::Editor;
 use crate::story::{DiskFault, Profile, User};
 
 pub(in crate::device) struct Content {
     state: Document<Client>,
     pub(in crate::device) doc: RefCell<Doc>,
     pub(in crate::device) journal: RefCell<Option<Journal>>,
+    editor: RefCell<Editor>,
     /// How many parts of the app have the document open.
     pub(in crate::device) users: Cell<usize>,
 }
@@ -44,6 +46,7 @@ impl Content {
             state,
             doc: RefCell::new(doc),
             journal: RefCell::new(journal),
+            editor: RefCell::default(),
             users: Cell::new(0),
         }
     }
@@ -84,7 +87,7 @@ impl Content {
 
     fn merge(&self, delta: &Delta) -> Result<(), MergeError> {
         self.prepare_for_expiry(delta);
-        self.doc.borrow_mut().merge(delta)?;
+        self.doc.borrow_mut().merge_as_writer(delta)?;
         self.record(delta);
         Ok(())
     }
@@ -103,10 +106,11 @@ impl Content {
 
     pub(in crate::device) fn edit(&self, edit: Edit) {
         self.choose_id(self);
-        let delta = self
-            .client
-            .host()
-            .edit(&self.name, &mut self.doc.borrow_mut(), edit);
+        let delta = self.client.host().edit(
+            &self.name,
+            (&mut self.doc.borrow_mut(), &mut self.editor.borrow_mut()),
+            edit,
+        );
         if let Some(delta) = delta {
             self.record(&delta);
             self.submit_local(delta.encode().into());
@@ -141,6 +145,10 @@ impl io::Content<Client> for Content {
         Ok(self.merge(&Delta::decode(delta).map_err(ImportError::from)?)?)
     }
 
+    fn newly_needs_repair(&self) -> bool {
+        self.doc.borrow_mut().newly_needs_repair()
+    }
+
     fn merge_decoded(&self, copy: StoredCopy) -> Result<(), Failure> {
         if !self.version().includes(&copy.version) {
             self.merge(&copy.load(ReplicaId::new(0)).whole())?;
@@ -172,6 +180,10 @@ impl io::Content<Client> for Content {
         let is_reseal = deletion::reseals(&after.difference(&self.version()).collect());
         let mark = if is_reseal && unread.is_none() && state(&after) == state(&self.version()) {
             Edit::Reseal
+        } else if delta.erases() && !deletion::may_change_state(delta.to()) {
+            let is_deleted = deletion::is_deleted(&self.version());
+            assert!(!is_deleted, "a repair lists a deleted document again");
+            Edit::Repair
         } else {
             self.client.calls.mark(self)
         };

@@ -31,7 +31,6 @@ pub(super) fn repeat(doc: &mut Doc, copy: &Doc, moves: bool) -> Result<(), EditE
             copy,
             recovery: recovery.id,
             base: &recovery.base,
-            has_seen_all: recovery.is_within(copy.version()),
             moves,
         })?;
     }

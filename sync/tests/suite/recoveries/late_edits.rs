@@ -69,7 +69,9 @@ fn late_removals_apply_without_a_second_recovery() {
         before.merge(late.doc.version());
         late.sync(&mut relay);
         assert_eq!(relay.to_value(), expected.to_value());
-        assert!(late.copy.is_none() && relay.has_erasures_since(&before));
+        assert!(late.copy.is_none());
+        // A recovery that has seen the erasures does not write their content.
+        assert_eq!(relay.has_erasures_since(&before), !is_late_seen);
         assert!(!format!("{:?}", relay.whole()).contains("SECRET"));
     }
 }

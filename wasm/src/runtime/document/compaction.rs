@@ -52,7 +52,7 @@ fn are_too_many(records: &SortedMap<Rc<str>, usize>) -> bool {
 
 /// Whether a copy needs no repair or compaction, which only an open document does.
 pub(crate) fn is_plain(loaded: &crate::storage::loading::Loaded) -> bool {
-    let needs_repair = !loaded.damaged.is_empty() || !loaded.deleted_copies.is_empty();
+    let needs_repair = !loaded.damaged.is_empty() || loaded.doc.needs_repair();
     !(needs_repair
         || loaded.has_erased
         || loaded.backups.are_needed

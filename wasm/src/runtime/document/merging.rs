@@ -133,10 +133,7 @@ impl Document {
     /// Merges a delta and emits its changes, but leaves the journal to the caller. Returns whether it was this document's restore.
     pub(super) fn apply_unrecorded(&self, delta: &Delta) -> Result<bool, MergeError> {
         self.prepare_for_expiry(delta.to());
-        let copies = (self.doc.borrow()).deleted_copies(delta, &self.deleted_copies.borrow());
-        let changes = self.doc.borrow_mut().merge(delta)?;
-        self.deleted_copies.borrow_mut().extend(&copies);
-        self.follow_deletions_soon();
+        let changes = self.doc.borrow_mut().merge_as_writer(delta)?;
         let is_own = self.adopt_restore() && delta.to().len() == 1;
         if is_own {
             self.tell(Event::Restored(self.changes_to_js(&changes)));

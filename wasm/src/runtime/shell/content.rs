@@ -7,7 +7,7 @@ use std::sync::Arc;
 use driftwood_client_core::attachments::Written;
 use driftwood_client_core::driver::io::{Content, Event as DriverEvent, MakeChange, Stage, Write};
 use driftwood_client_core::MergeRefusal;
-use driftwood_crdt::{Doc, Dot, DotSet, Journal, ReplicaId, VersionVector};
+use driftwood_crdt::{Doc, Dot, Journal, ReplicaId, VersionVector};
 
 use crate::net::tabs::Notice;
 use crate::platform::error::Failure;
@@ -52,6 +52,10 @@ impl Content<Client> for Document {
         Ok(())
     }
 
+    fn newly_needs_repair(&self) -> bool {
+        self.doc.borrow_mut().newly_needs_repair()
+    }
+
     fn merge_decoded(&self, decoded: Box<Decoded>) -> Result<(), Failure> {
         let damaged = decoded.loaded.damaged.clone();
         if !self.merge_loaded(decoded.loaded) {
@@ -79,6 +83,9 @@ impl Content<Client> for Document {
         // Merging the delta yields the change events.
         self.prepare_for_expiry(delta.to());
         let changes = self.doc.borrow_mut().merge(&delta)?;
+        if delta.erases() {
+            self.forget_erased();
+        }
         self.emit_changes(&changes);
         self.submit(&delta);
         Ok(true)
@@ -124,7 +131,6 @@ impl Content<Client> for Document {
             merged: std::mem::take(&mut stored.records),
             damaged: std::mem::take(&mut stored.damaged),
             has_erased: stored.has_erased,
-            deleted_copies: DotSet::new(),
             backups: Backups {
                 keys: self.collector.backups.take(),
                 are_needed: false,
@@ -208,10 +214,7 @@ impl Content<Client> for Document {
 
     fn emit(&self, event: DriverEvent<Failure>) {
         self.tell(match event {
-            DriverEvent::Status => {
-                self.follow_deletions_soon();
-                Event::Status
-            }
+            DriverEvent::Status => Event::Status,
             DriverEvent::Storage(failure) => Event::Storage(failure),
             DriverEvent::StorageRecovered(was_in_memory) => {
                 let message = if was_in_memory {

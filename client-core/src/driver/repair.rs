@@ -1,0 +1,69 @@
+//! Repeats erasures and deletions in the copies that other replicas have made concurrently; see [`Edit::repair_copies`].
+//!
+//! It happens here and not in an editor binding, because offline edits usually sync while no editor is open.
+//!
+//! [`Edit::repair_copies`]: driftwood_crdt::Edit::repair_copies
+
+use driftwood_crdt::{Delta, Doc, EditError};
+use driftwood_sync::deletion;
+
+use super::io::{Content as _, Event, Shell};
+use super::Document;
+use crate::progress::Access;
+use crate::status::Goal;
+
+fn repair_delta(doc: &Doc, now_ms: u64) -> Result<Option<Delta>, EditError> {
+    if !doc.needs_repair() {
+        return Ok(None);
+    }
+    let mut repaired = doc.clone();
+    repaired.edit(now_ms).repair_copies()?;
+    repaired.commit_without_delta();
+    Ok(Some(repaired.delta_since(doc.version())))
+}
+
+impl<S: Shell> Document<S> {
+    /// A relay would refuse a reader's edit, and all later ones with it. An edit also lists a deleted document again, so the repair waits
+    /// for a running download, which may bring a deletion.
+    fn must_repair(&self) -> bool {
+        let (client, content) = (&self.client, self.content());
+        if content.newly_needs_repair() {
+            self.needs_repair.set(true);
+        }
+        self.needs_repair.get()
+            && self.is_open()
+            && self.status().access == Access::Write
+            && (!client.has_relay_link() || client.node().is_synced(&self.name))
+            && !deletion::is_deleted(&content.version())
+    }
+
+    /// Repairs the document, outside undo, if that is due and allowed. The driver must not be running.
+    pub fn repair_copies(&self) {
+        if !self.must_repair() {
+            return;
+        }
+        let (content, now_ms) = (self.content(), self.client.system_time().as_millis());
+        self.needs_repair.set(false);
+        content.commit();
+        self.remembers_ids.set(true);
+        self.choose_id(&content);
+        if let Err(error) = content.change(&mut |doc| Ok(repair_delta(doc, now_ms)?)) {
+            content.emit(Event::Error(error));
+        }
+    }
+
+    /// Schedules [`Self::repair_copies`], and keeps a background document open for it.
+    pub(super) fn repair_soon(&self) {
+        if !self.must_repair() || self.is_repairing.replace(true) {
+            return;
+        }
+        let (client, document) = (self.client.retain(), self.content());
+        client.core_mut().acquire(&self.name, Goal::Upload);
+        self.client.spawn(async move {
+            document.is_repairing.set(false);
+            document.repair_copies();
+            client.update(|core| core.release(&document.name));
+            client.release();
+        });
+    }
+}

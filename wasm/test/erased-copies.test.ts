@@ -1,0 +1,38 @@
+/** An erasure covers the copies that other devices make concurrently. */
+import { expect, test } from "vitest";
+
+import { body, device, eventually, newVault, startRelay, syncedDoc } from "./encryption-support.js";
+
+const relay = await startRelay();
+
+test.each([
+  ["plain", () => ({ name: "wiki" })],
+  ["encrypted", newVault],
+])("an offline undo does not bring erased text back into a %s document", async (_, setup) => {
+  const { name, ...options } = setup();
+  const connect = () => syncedDoc(name, { ...device(relay), ...options });
+  const eraser = await connect();
+  await eraser.text("body").insert(0, "code 4471").saved("relay");
+  const undoer = await connect();
+  const undo = undoer.undoManager();
+  undoer.offline(true);
+  undoer.text("body").delete(0, 9);
+  undo.undo();
+  await eraser.text("body").erase(5, 4).saved("relay");
+
+  undoer.offline(false);
+  await eventually(() => expect([body(eraser), body(undoer)]).toEqual(["code ", "code "]));
+  await Promise.all([eraser.saved("relay"), undoer.saved("relay")]);
+  expect(body(await connect())).toBe("code ");
+});
+
+test("an erasure warns only if it finds nothing", async () => {
+  const [doc, warnings] = [await syncedDoc("fields", device(relay)), []];
+  doc.on("warning", ({ code }) => warnings.push(code));
+  doc.map("fields").assign({ pin: 1, code: 2 });
+  await doc.map("fields").erase("pin").saved("relay");
+  expect(warnings).toEqual([]);
+  doc.map("fields").delete("code");
+  doc.map("fields").erase("code");
+  await eventually(() => expect(warnings).toEqual(["NOTHING_ERASED"]));
+});
