@@ -250,7 +250,7 @@ fn adas_dots(seq: u64, len: u64) -> driftwood_crdt::DotSet {
 }
 
 fn copies() -> Case {
-    let case = Case::new("an erasure covers the copies of a concurrent revert")
+    let case = Case::new("a restore links its copies, and an erasure covers them")
         .ada(|e| {
             e.map("m").set("secret", "42")?;
             e.text("t").insert(0, "name: Ada, 36")
@@ -260,13 +260,10 @@ fn copies() -> Case {
     case.ben(|e| e.map("m").set("secret", "none"))
         .ben(|e| e.text("t").delete(0..9))
         .ben(|e| e.restore(&past))
+        .meet()
         .ada(|e| e.map("m").erase("secret").map(drop))
         .ada(|e| e.text("t").erase(6..9))
-        .meet()
-        .ada(|e| {
-            e.repair_copies()?;
-            e.map("m").set("open", "yes")
-        })
+        .ada(|e| e.map("m").set("open", "yes"))
 }
 
 /// Erasures that do not cover copies.
