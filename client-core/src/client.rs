@@ -247,6 +247,11 @@ impl Core {
         }
     }
 
+    /// See [`Node::expect_workspaces`].
+    pub(crate) fn expect_workspaces(&mut self, prefixes: Vec<Arc<str>>) {
+        self.session.call(Call::ExpectWorkspaces(prefixes));
+    }
+
     /// See [`Node::set_overwrites`]. `version` is that of the copy.
     pub(crate) fn set_overwrites(
         &mut self,

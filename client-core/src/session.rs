@@ -51,6 +51,7 @@ pub(crate) enum Call {
     ReturnId(DocumentName, Dot),
     SetCipher(Arc<str>, Arc<dyn Cipher>),
     SetOverwrites(DocumentName, bool),
+    ExpectWorkspaces(Vec<Arc<str>>),
 }
 
 #[derive(Debug, Default)]
@@ -201,6 +202,7 @@ impl Session {
             Call::StateTime(link, time) => keep(&mut node.state_time(now, link, time)),
             Call::SetCipher(scope, cipher) => keep(&mut node.set_cipher(now, &scope, cipher)),
             Call::SetOverwrites(name, is_set) => keep(&mut node.set_overwrites(now, &name, is_set)),
+            Call::ExpectWorkspaces(prefixes) => keep(&mut node.expect_workspaces(now, prefixes)),
             Call::CheckLinks => keep(&mut node.check_links(now)),
             Call::Relist(all) => keep(&mut node.relist_workspaces(now, all)),
             Call::BorrowIds => keep(&mut node.borrow_replica_ids(now)),

@@ -10,6 +10,8 @@ mod locks;
 pub(crate) mod subscription;
 pub(crate) mod uploads;
 
+use std::sync::Arc;
+
 use driftwood_crdt::VersionVector;
 
 use crate::algo::timer::Alarm;
@@ -29,6 +31,8 @@ use crate::workspace::subscription::Workspace;
 #[derive(Debug, Default)]
 pub(crate) struct Workspaces {
     open: Vec<Workspace>,
+    /// The encrypted prefixes whose workspaces are still reading the storage, and will then try their keys.
+    pub(crate) loading: Vec<Arc<str>>,
     /// The relay that provides the listings.
     link: Option<LinkId>,
     /// Whether relays are connected and none of them supports workspaces.

@@ -1,4 +1,5 @@
 /** Wrong, outdated and lost keys, and the ways out of them. */
+import { setTimeout as delay } from "node:timers/promises";
 import { createCollection } from "@tanstack/db";
 import { expect, test } from "vitest";
 import * as Y from "yjs";
@@ -37,6 +38,14 @@ const write = (notes: Workspace, names: string[], text: string) =>
 const readWith = async (name: string, keys: readonly string[]) =>
   body(await syncedDoc(name, { ...device(relay), vault: new Vault(name, keys) }));
 const refused = (notes: Workspace) => notes.status.refused.map(({ name }) => name);
+
+/** A storage connection whose transactions take longer than a relay's answer. */
+const slowed = (connection) => ({
+  epoch: connection.epoch,
+  transact: (run) => delay(20).then(() => connection.transact(run)),
+  tryLock: (name) => connection.tryLock(name),
+  close: () => connection.close(),
+});
 
 /** A synced workspace with the notes `a` and `b`. */
 async function team() {
@@ -101,10 +110,10 @@ test("a device that missed a rotation uploads neither a note from its time offli
 });
 
 /** A device that has met a rotation in a note which it has closed since, and holds back a new note. */
-async function holding() {
+async function holding(storage) {
   const [{ vault, notes, a, fresh }, proxy] = [await team(), await startProxy(relay)];
   const outdated = new Vault(vault.scope, vault.keys);
-  const options = { ...device(proxy), storage: fileStorage(temporaryFolder()), vault: outdated };
+  const options = { ...device(proxy), storage, vault: outdated };
   const [met, held] = [await open(a, options), await syncedDoc(fresh, options)];
   await met.synced();
   await vault.rotate(notes, { storeKeys: async () => {} });
@@ -116,10 +125,11 @@ async function holding() {
 }
 
 test.each([
-  ["the same keys", ({ outdated }) => outdated.setKeys(outdated.keys)],
-  ["a new workspace", ({ outdated, options }) => openWorkspace(outdated.scope, { ...options, keep: "opened" })],
-])("a hold outlasts %s", async (_, act) => {
-  const setup = await holding();
+  ["a list without the new key", true, ({ outdated }) => outdated.setKeys([...outdated.keys, generateKey()])],
+  ["a new workspace", true, ({ outdated, options }) => openWorkspace(outdated.scope, { ...options, keep: "opened" })],
+  ["the loss of the copy that showed the rotation", false, () => {}],
+])("a hold outlasts %s", async (_, isStored, act) => {
+  const setup = await holding(isStored ? fileStorage(temporaryFolder()) : "memory");
   const { vault, outdated, options, proxy, held, a } = setup;
   await act(setup);
   await expect((await openDoc(a, options)).synced()).rejects.toMatchObject(KEY_MISSING);
@@ -127,6 +137,24 @@ test.each([
   outdated.setKeys(vault.keys);
   await held.saved("relay");
   expect(await readWith(held.name, vault.keys.slice(0, 1))).toBe("new");
+});
+
+test("after a restart, the outbox waits until a workspace on slow storage has tried its keys", async () => {
+  const [{ vault, notes, a, b, fresh }, proxy] = [await team(), await startProxy(relay)];
+  const files = fileStorage(temporaryFolder());
+  const options = { ...device(proxy), storage: files, vault: new Vault(vault.scope, vault.keys) };
+  const before = await workspace(vault.scope, options);
+  await before.synced();
+  before.offline(true);
+  await write(before, [fresh], "new");
+  await before.close();
+  await vault.rotate(notes, { storeKeys: async () => {} });
+
+  // Another name gives the same folder a new client.
+  const storage = { name: `${files.name}-restarted`, open: async (namespace) => slowed(await files.open(namespace)) };
+  const after = await openWorkspace(vault.scope, { ...options, storage });
+  await eventually(() => expect(refused(after)).toEqual([a, b, fresh]));
+  expect(uploads(proxy)).toEqual([]);
 });
 
 test("a new device with a wrong key keeps the note that it writes before its first listing", async () => {

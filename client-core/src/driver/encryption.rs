@@ -24,13 +24,9 @@ impl<S: Shell> Driver<S> {
     }
 
     /// Downloads the closed documents again whose unreadable logs hold back an upload, because a writer may have replaced those logs.
-    /// A workspace does that itself.
     pub(super) fn retry_unreadable(&self) {
-        let node = self.node();
-        let causes = node.locked_documents().filter(|it| !it.1.is_held());
-        let mut names: Vec<_> = causes.map(|it| it.0.clone()).collect();
-        drop(node);
-        names.retain(|it| self.is_at_rest(it) && self.workspace_for(it).is_none());
+        let mut names = self.node().unreadable_to_retry();
+        names.retain(|it| self.document(it).is_none());
         for name in names {
             let client = self.retain();
             client.core_mut().acquire(&name, Goal::Upload);

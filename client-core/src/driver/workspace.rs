@@ -19,6 +19,7 @@ use std::rc::Rc;
 
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::VersionVector;
+use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, Keep, WorkspaceEntry};
 
 pub use self::actions::Task;
@@ -32,6 +33,7 @@ pub use self::waiting::SyncWait;
 use super::io::{Event, HostEvent, Index as _, Shell, WorkspaceEvent};
 use super::tasks::Activity;
 use super::{Driver, Error, Owner, RemovalKind};
+use crate::client::Core;
 use crate::workspace::Knowledge;
 
 /// The app's subscription to the documents under a prefix. Those of one client with the same prefix share one listing.
@@ -88,7 +90,19 @@ impl<S: Shell> Workspace<S> {
         });
         let open = &workspace.client.workspaces;
         open.borrow_mut().push(workspace.clone());
+        workspace.report_loading(&mut workspace.client.core_mut());
         workspace
+    }
+
+    /// Tells the core which encrypted workspaces have yet to start, so that the outbox does not overtake their trial of the keys.
+    fn report_loading(&self, core: &mut Core) {
+        if is_reserved(&self.prefix) {
+            let mut all = self.client.workspaces();
+            all.retain(|it| {
+                is_reserved(&it.prefix) && it.staged.borrow().is_some() && !it.has_ended()
+            });
+            core.expect_workspaces(all.iter().map(|it| it.prefix.as_str().into()).collect());
+        }
     }
 
     /// Returns whether a name belongs to the workspace.
@@ -269,6 +283,7 @@ impl<S: Shell> Workspace<S> {
                 core.open_workspace(&self.prefix, keep, is_leading, entries);
                 core.set_takes_updates(&self.prefix, takes_updates);
             }
+            self.report_loading(core);
         });
     }
 

@@ -86,6 +86,28 @@ impl Node {
         (self.cx.keyring.locks.iter()).map(|(name, lock)| (name, lock.error()))
     }
 
+    /// Returns the unreadable documents for which another download is due, because a writer may have replaced their logs.
+    #[doc(hidden)]
+    pub fn unreadable_to_retry(&self) -> Vec<DocumentName> {
+        let locks = self.cx.keyring.locks.iter();
+        locks
+            .filter(|(_, it)| it.key.is_some() && !it.is_unchanged && it.retry_at <= self.cx.now)
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    /// Sets the encrypted prefixes whose workspaces are about to open. Their new documents wait until the keys have been tried.
+    #[doc(hidden)]
+    pub fn expect_workspaces(
+        &mut self,
+        now: Time,
+        prefixes: Vec<Arc<str>>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.workspaces.loading = prefixes;
+        self.finish_call()
+    }
+
     /// Treats documents as plain although their names are [reserved](crate::encryption::is_reserved), unless a cipher's scope covers
     /// them. Call it before they are opened, on the clients and on the relays.
     pub fn allow_plain(&mut self, scope: Scope) {

@@ -56,6 +56,7 @@ pub(crate) fn on_refusal(cx: &mut Context, link: LinkId, key: DocumentKey, code:
 
 /// Records that a relay has reported a document as purged.
 pub(crate) fn on_purged(cx: &mut Context, link: LinkId, name: &DocumentName) {
+    cx.keyring.unlock(name);
     if let Some(epoch) = cx.links.get(&link).and_then(|it| it.epoch) {
         cx.purge_epochs.insert(name.clone(), epoch);
     }

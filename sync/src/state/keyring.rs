@@ -180,14 +180,19 @@ impl Keyring {
         mut theirs: VersionVector,
     ) {
         theirs.merge(&record.to);
-        let doubt = if ours.includes(&record.to) {
+        let [id @ .., _, _] = record.key_id.to_le_bytes();
+        // A client without storage has dropped the copy that the earlier attempt compared with the log.
+        let earlier = self.locks.get(name).and_then(|it| it.key.as_ref());
+        let earlier = earlier.filter(|it| it.id == id && ours.is_empty());
+        let doubt = if let Some(doubt) = earlier.and_then(|it| it.doubt) {
+            doubt
+        } else if ours.includes(&record.to) {
             Doubt::Copy
         } else if ours.iter().any(|(replica, _)| theirs.get(replica) > 0) {
             Doubt::Rotation
         } else {
             Doubt::Stray
         };
-        let [id @ .., _, _] = record.key_id.to_le_bytes();
         let vault = self.vault(name).filter(|_| lock.refusal == NO_KEY);
         lock.key = vault.map(|(vault, _)| UnknownKey {
             id,

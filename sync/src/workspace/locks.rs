@@ -110,7 +110,7 @@ impl Workspaces {
 
     /// Lets the new documents of the workspaces upload that have finished trying their keys.
     pub(super) fn review_trials(&mut self, cx: &mut Context) {
-        let mut untried = Vec::new();
+        let mut untried = self.loading.clone();
         for workspace in &mut self.open {
             untried.extend(
                 workspace
