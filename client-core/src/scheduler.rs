@@ -345,9 +345,12 @@ impl Scheduler {
             return;
         }
         while self.in_flight.len() < window {
-            let Some(document) = self.queued.pop_first() else {
+            // A waiting document must not take the place of one that the trial needs.
+            let is_ready = |it: &&_| !session.node.awaits_key_trial(it);
+            let Some(document) = self.queued.iter().find(is_ready).cloned() else {
                 return;
             };
+            self.queued.remove(&document);
             if let Some(job) = self.jobs.get_mut(&document) {
                 job.awaited = Some(Awaited::Load);
                 self.in_flight.insert(document.clone());

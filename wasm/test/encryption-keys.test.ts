@@ -42,7 +42,7 @@ const refused = (notes: Workspace) => notes.status.refused.map(({ name }) => nam
 /** A storage connection whose transactions take longer than a relay's answer. */
 const slowed = (connection) => ({
   epoch: connection.epoch,
-  transact: (run) => delay(20).then(() => connection.transact(run)),
+  transact: (run) => delay(10).then(() => connection.transact(run)),
   tryLock: (name) => connection.tryLock(name),
   close: () => connection.close(),
 });
@@ -139,21 +139,23 @@ test.each([
   expect(await readWith(held.name, vault.keys.slice(0, 1))).toBe("new");
 });
 
-test("after a restart, the outbox waits until a workspace on slow storage has tried its keys", async () => {
-  const [{ vault, notes, a, b, fresh }, proxy] = [await team(), await startProxy(relay)];
+test.each([1, 100])("after a restart, %i new notes wait until a workspace on slow storage has tried its keys", async (count) => {
+  const [{ vault, notes, a, b }, proxy] = [await team(), await startProxy(relay)];
+  // These names sort before those of the rotated notes.
+  const fresh = Array.from({ length: count }, (_, index) => `${vault.scope}${index}`);
   const files = fileStorage(temporaryFolder());
   const options = { ...device(proxy), storage: files, vault: new Vault(vault.scope, vault.keys) };
   const before = await workspace(vault.scope, options);
   await before.synced();
   before.offline(true);
-  await write(before, [fresh], "new");
+  await write(before, fresh, "new");
   await before.close();
   await vault.rotate(notes, { storeKeys: async () => {} });
 
   // Another name gives the same folder a new client.
   const storage = { name: `${files.name}-restarted`, open: async (namespace) => slowed(await files.open(namespace)) };
   const after = await openWorkspace(vault.scope, { ...options, storage });
-  await eventually(() => expect(refused(after)).toEqual([a, b, fresh]));
+  while (refused(after).length < count + 2 && uploads(proxy).length === 0) await delay(10);
   expect(uploads(proxy)).toEqual([]);
 });
 

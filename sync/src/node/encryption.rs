@@ -96,6 +96,12 @@ impl Node {
             .collect()
     }
 
+    /// Returns whether a new document's upload waits until a workspace has tried the keys on other documents.
+    #[doc(hidden)]
+    pub fn awaits_key_trial(&self, document: &DocumentName) -> bool {
+        self.workspaces.awaits_trial(&self.cx, document)
+    }
+
     /// Sets the encrypted prefixes whose workspaces are about to open. Their new documents wait until the keys have been tried.
     #[doc(hidden)]
     pub fn expect_workspaces(

@@ -80,8 +80,7 @@ pub(crate) fn needs_key_check(
     theirs: &VersionVector,
 ) -> Option<bool> {
     if theirs.is_empty() {
-        let mut untried = keyring.untried.iter();
-        return (!untried.any(|it| name.as_str().starts_with(&**it))).then_some(false);
+        return (!keyring.is_untried(name)).then_some(false);
     }
     (log.is_verified).then(|| log.bytes <= CHECKED_BYTES_MAX || !keyring.has_read_copy(name))
 }

@@ -159,6 +159,11 @@ impl Keyring {
         !self.locks.is_empty() && self.vault(name).is_some_and(|(it, _)| it.hold >= least)
     }
 
+    /// Whether a document's first upload waits until a workspace has tried the keys.
+    pub(crate) fn is_untried(&self, name: &DocumentName) -> bool {
+        (self.untried.iter()).any(|it| name.as_str().starts_with(&**it))
+    }
+
     /// Notes that a record from a relay has been decrypted.
     pub(crate) fn note_read(&mut self, name: &DocumentName, link: LinkId) {
         let mut covering = self.vaults.iter().filter(|it| it.covers(name.as_str()));
@@ -180,19 +185,16 @@ impl Keyring {
         mut theirs: VersionVector,
     ) {
         theirs.merge(&record.to);
-        let [id @ .., _, _] = record.key_id.to_le_bytes();
-        // A client without storage has dropped the copy that the earlier attempt compared with the log.
-        let earlier = self.locks.get(name).and_then(|it| it.key.as_ref());
-        let earlier = earlier.filter(|it| it.id == id && ours.is_empty());
-        let doubt = if let Some(doubt) = earlier.and_then(|it| it.doubt) {
-            doubt
-        } else if ours.includes(&record.to) {
+        let doubt = if ours.includes(&record.to) {
             Doubt::Copy
         } else if ours.iter().any(|(replica, _)| theirs.get(replica) > 0) {
             Doubt::Rotation
         } else {
-            Doubt::Stray
+            // A client without storage has dropped the copy that an earlier attempt compared with the log.
+            let earlier = self.locks.get(name).and_then(|it| it.key.as_ref()?.doubt);
+            earlier.unwrap_or(Doubt::Stray)
         };
+        let [id @ .., _, _] = record.key_id.to_le_bytes();
         let vault = self.vault(name).filter(|_| lock.refusal == NO_KEY);
         lock.key = vault.map(|(vault, _)| UnknownKey {
             id,

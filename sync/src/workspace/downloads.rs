@@ -132,8 +132,15 @@ impl Downloads {
         false
     }
 
-    /// Starts as many downloads as the limits allow.
-    pub(super) fn start(&mut self, cx: &mut Context, index: &Index, link: LinkId, request: u64) {
+    /// Starts as many downloads as the limits allow. `only_listed` leaves out the new documents, which would take the places of those
+    /// that try the keys.
+    pub(super) fn start(
+        &mut self,
+        cx: &mut Context,
+        index: &Index,
+        (link, request): (LinkId, u64),
+        only_listed: bool,
+    ) {
         while self.requests.len() <= self.window
             && self.fetching.len() < UNSTORED_DOCUMENTS_MAX
             && self.fetching_bytes < UNSTORED_BYTES_MAX
@@ -147,16 +154,18 @@ impl Downloads {
                 .send_workspace(link, &WorkspaceMessage::Fetch { request, names });
         }
         while self.refreshing.len() < REFRESHES_MAX {
-            let Some(document) = self.to_refresh.pop_first() else {
+            let is_due =
+                |it: &&_| !only_listed || index.get(it).is_some_and(WorkspaceEntry::is_listed);
+            let Some(document) = self.to_refresh.iter().find(is_due).cloned() else {
                 break;
             };
             let is_large = index
                 .get(&document)
                 .is_some_and(|it| it.bytes() > SMALL_BYTES);
             if is_large && self.refreshing.len() >= LARGE_REFRESHES_MAX {
-                self.to_refresh.insert(document);
                 break;
             }
+            self.to_refresh.remove(&document);
             if self.admits(cx, &document) {
                 self.refreshing.insert(document.clone());
                 cx.events.push(Event::Refresh { document });

@@ -108,6 +108,12 @@ impl Workspaces {
         }
     }
 
+    /// Whether a document could not upload now, because no listing has it and a workspace is trying the keys.
+    pub(crate) fn awaits_trial(&self, cx: &Context, name: &DocumentName) -> bool {
+        let mut entries = self.open.iter().filter_map(|it| it.index.get(name));
+        cx.keyring.is_untried(name) && !entries.any(WorkspaceEntry::is_listed)
+    }
+
     /// Lets the new documents of the workspaces upload that have finished trying their keys.
     pub(super) fn review_trials(&mut self, cx: &mut Context) {
         let mut untried = self.loading.clone();

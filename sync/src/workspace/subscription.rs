@@ -149,7 +149,9 @@ impl Workspace {
             Phase::Live => self.index.entries().any(is_untried),
             Phase::Unsubscribed | Phase::Refused(_) => false,
         });
+        // A busy link delays the subscription, with which the trial begins.
         self.key_trial_end.is_some()
+            || self.phase == Phase::Unsubscribed && is_reserved(&self.prefix)
     }
 
     /// Prefers the error of an unreadable document to that of the documents which it holds back.
@@ -275,7 +277,10 @@ impl Workspace {
                 self.resubscribe_at
                     .get_or_insert(cx.now + RESUBSCRIBE_DELAY);
             }
-            (Some(link), Phase::Live) => self.downloads.start(cx, &self.index, link, self.request),
+            (Some(link), Phase::Live) => {
+                let only_listed = self.key_trial_end.is_some() && self.is_trying_keys(cx);
+                (self.downloads).start(cx, &self.index, (link, self.request), only_listed);
+            }
             _ => {}
         }
         if std::mem::take(&mut self.changed) {
