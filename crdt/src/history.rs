@@ -154,7 +154,8 @@ impl Journal {
     /// order they were applied. O(delta), or O(journal) for an erasure.
     ///
     /// # Errors
-    /// [`JournalError::Gap`] if an earlier delta is missing.
+    /// [`JournalError::Gap`] if an earlier delta is missing, and [`JournalError::Merge`] if the delta edits an erased container. In both
+    /// cases, call [`Self::catch_up`].
     pub fn record(&mut self, delta: &Delta) -> Result<bool, JournalError> {
         if self.version.includes(&delta.to) {
             return Ok(false);
@@ -170,6 +171,11 @@ impl Journal {
             let mut doc = self.state_after(self.entries.len())?;
             doc.merge(&delta)?;
             delta = self.news_of(&doc)?;
+        } else if !self.erased.is_empty()
+            && delta.anchors().iter().any(|&it| self.erased.contains(it))
+        {
+            // The entries have lost the tombstones of an erased container, although the document may still have them.
+            self.state_after(self.entries.len())?.merge(&delta)?;
         }
         self.entries.push(JournalEntry::of(&delta));
         let before = self.version.clone();

@@ -8,7 +8,6 @@ use driftwood_sync::deletion::Content;
 use driftwood_sync::DocumentName;
 
 use crate::content::{Change, Edit};
-use crate::secrets::TEXT;
 use crate::story::User;
 
 pub(crate) struct Entry {
@@ -119,30 +118,6 @@ impl Ledger {
     pub(crate) fn is_copied(&self, name: &DocumentName, letter: char) -> bool {
         let mut entries = self.0.get(name).into_iter().flatten();
         entries.any(|it| it.change.copied.contains(&letter))
-    }
-
-    /// Returns whether a version has an erasure of the text of secrets, and a change of a secret that is concurrent with it.
-    pub(crate) fn has_crossed_erasure(&self, name: &DocumentName, version: &VersionVector) -> bool {
-        let changes = self.within(name, version).map(|it| &it.change);
-        let mut erasures = changes.clone().filter(|it| {
-            matches!(
-                it.edit,
-                Edit::EraseSecret(TEXT) | Edit::Repair | Edit::Revert
-            )
-        });
-        erasures.any(|erasure| {
-            changes.clone().any(|it| {
-                matches!(
-                    it.edit,
-                    Edit::WriteSecret(TEXT, ..)
-                        | Edit::Undo
-                        | Edit::Redo
-                        | Edit::Revert
-                        | Edit::Import(_)
-                ) && it.last != erasure.last
-                    && !(it.base.contains(erasure.last) || erasure.base.contains(it.last))
-            })
-        })
     }
 
     /// Returns whether a version has a repair or a revert that `earlier` lacks. Either can erase copies at any place.

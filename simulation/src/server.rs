@@ -308,6 +308,11 @@ impl Server {
     pub(crate) fn read(&self, name: &DocumentName) -> Option<Doc> {
         if self.setup.is_encrypted {
             let doc = vault::read(name, &vault::all_keys(), &self.log(name)?);
+            // A discard without the key drops the anchors of a concurrent edit, until that edit's author replaces the log.
+            let (none, held) = (VersionVector::new(), self.holds.of(name));
+            if doc.is_err() && driftwood_sync::deletion::was_discarded_between(&none, &held) {
+                return Some(driftwood_store::empty_document());
+            }
             return Some(doc.expect("a sealed log can be merged"));
         }
         let store = &self.process.as_ref()?.store;

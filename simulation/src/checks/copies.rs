@@ -36,6 +36,11 @@ impl World {
                     self.report_on(Kind::DotReused, device, &name);
                 }
             }
+            Effect::Overlapped(name) => {
+                for tab in self.monitor.tabs(device) {
+                    self.monitor.watches[tab].journaled.remove(&name);
+                }
+            }
             Effect::Reached(name, version) => {
                 if let Some(versions) = self.monitor.watches[device].journaled.get_mut(&name) {
                     versions.push(version);
@@ -102,10 +107,7 @@ impl World {
             // Until the client applies a removal, the app may hold the removed copy, whose versions go with it.
             .filter(|_| !device.host.disk.has_new_removals())
         {
-            let ledger = &self.monitor.ledger;
-            // A journal stores such a delta as the difference from its newest version.
-            let may_combine = ledger.has_several_restorations(name)
-                || ledger.has_crossed_erasure(name, doc.version());
+            let may_combine = self.monitor.ledger.has_several_restorations(name);
             let journaled = &mut self.monitor.watches[index].journaled;
             for version in journaled.entry(name.clone()).or_default().drain(..) {
                 if journal.at(&version).is_err() && !may_combine {

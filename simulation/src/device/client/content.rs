@@ -87,7 +87,19 @@ impl Content {
 
     fn merge(&self, delta: &Delta) -> Result<(), MergeError> {
         self.prepare_for_expiry(delta);
+        let before = self.doc.borrow().version().clone();
+        let secrets = crate::secrets::at(&self.doc.borrow(), crate::secrets::TEXT);
         self.doc.borrow_mut().merge_as_writer(delta)?;
+        let repeats =
+            |(replica, seq): (_, u64)| delta.from().get(replica) < seq.min(before.get(replica));
+        let edits_secrets =
+            || crate::secrets::at(&self.doc.borrow(), crate::secrets::TEXT) != secrets;
+        let may_combine =
+            delta.to().iter().any(repeats) || self.journal.borrow().is_none() && edits_secrets();
+        if self.doc.borrow().has_erasures() && may_combine {
+            let overlapped = Effect::Overlapped(self.name.clone());
+            self.client.host().effects.push(overlapped);
+        }
         self.record(delta);
         Ok(())
     }
