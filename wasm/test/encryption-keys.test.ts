@@ -139,25 +139,28 @@ test.each([
   expect(await readWith(held.name, vault.keys.slice(0, 1))).toBe("new");
 });
 
-test.each([1, 100])("after a restart, %i new notes wait until a workspace on slow storage has tried its keys", async (count) => {
-  const [{ vault, notes, a, b }, proxy] = [await team(), await startProxy(relay)];
-  // These names sort before those of the rotated notes.
-  const fresh = Array.from({ length: count }, (_, index) => `${vault.scope}${index}`);
-  const files = fileStorage(temporaryFolder());
-  const options = { ...device(proxy), storage: files, vault: new Vault(vault.scope, vault.keys) };
-  const before = await workspace(vault.scope, options);
-  await before.synced();
-  before.offline(true);
-  await write(before, fresh, "new");
-  await before.close();
-  await vault.rotate(notes, { storeKeys: async () => {} });
+test.each([1, 100])(
+  "after a restart, %i new notes wait until a workspace on slow storage has tried its keys",
+  async (count) => {
+    const [{ vault, notes }, proxy] = [await team(), await startProxy(relay)];
+    // These names sort before those of the rotated notes.
+    const fresh = Array.from({ length: count }, (_, index) => `${vault.scope}${index}`);
+    const files = fileStorage(temporaryFolder());
+    const options = { ...device(proxy), storage: files, vault: new Vault(vault.scope, vault.keys) };
+    const before = await workspace(vault.scope, options);
+    await before.synced();
+    before.offline(true);
+    await write(before, fresh, "new");
+    await before.close();
+    await vault.rotate(notes, { storeKeys: async () => {} });
 
-  // Another name gives the same folder a new client.
-  const storage = { name: `${files.name}-restarted`, open: async (namespace) => slowed(await files.open(namespace)) };
-  const after = await openWorkspace(vault.scope, { ...options, storage });
-  while (refused(after).length < count + 2 && uploads(proxy).length === 0) await delay(10);
-  expect(uploads(proxy)).toEqual([]);
-});
+    // Another name gives the same folder a new client.
+    const storage = { name: `${files.name}-restarted`, open: async (namespace) => slowed(await files.open(namespace)) };
+    const after = await openWorkspace(vault.scope, { ...options, storage });
+    while (refused(after).length < count + 2 && uploads(proxy).length === 0) await delay(10);
+    expect(uploads(proxy)).toEqual([]);
+  },
+);
 
 test("a new device with a wrong key keeps the note that it writes before its first listing", async () => {
   const [{ vault, a, b, fresh }, proxy] = [await team(), await startProxy(relay)];

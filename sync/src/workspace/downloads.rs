@@ -60,6 +60,8 @@ pub(crate) struct Downloads {
     to_retry: Names,
     /// The documents in `to_retry` whose download failed.
     failed: Names,
+    /// During a trial of the keys, the documents that have been read. One that a user keeps editing is always outdated.
+    pub(super) tried: Option<Names>,
     retry_delay: Duration,
     pub(super) retry_at: Option<Time>,
 }
@@ -221,6 +223,9 @@ impl Downloads {
             let deltas = plain_deltas(cx, &name, &log).unwrap_or_default();
             if let Some(version) = version_of(&deltas) {
                 cx.keyring.unlock(&name);
+                if let Some(tried) = &mut self.tried {
+                    tried.insert(name.clone());
+                }
                 documents.push(FetchedDocument {
                     name,
                     version,

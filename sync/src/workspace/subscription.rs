@@ -119,6 +119,7 @@ impl Workspace {
     pub(super) fn try_keys(&mut self, cx: &Context) {
         self.key_trial_end = is_reserved(&self.prefix).then_some(cx.now + KEY_TRIAL_TIME);
         self.election_end = None;
+        self.downloads.tried = self.key_trial_end.map(|_| BTreeSet::new());
     }
 
     /// Whether the listed documents may yet show that the keys are wrong or outdated. One decrypted record shows that they are not
@@ -137,11 +138,21 @@ impl Workspace {
         }
         let may_be_elected = self.election_end.is_some_and(|it| cx.now < it);
         let keep = if may_be_elected { Keep::All } else { self.keep };
+        let mut tried = self.downloads.tried.take().unwrap_or_default();
+        for key in cx
+            .documents
+            .open()
+            .take_while(|_| self.key_trial_end.is_some())
+        {
+            let name = cx.documents.get(key).map(|it| &it.name);
+            tried.extend(name.filter(|it| uplink::is_synced(cx, it)).cloned());
+        }
         let is_untried = |it: &WorkspaceEntry| {
             it.is_listed()
                 && it.is_stale(keep)
                 && (it.is_stored() || !has_read)
                 && !cx.keyring.locks.contains_key(it.name())
+                && !tried.contains(it.name())
         };
         self.key_trial_end = self.key_trial_end.filter(|&end| match self.phase {
             _ if cx.now >= end => false,
@@ -149,6 +160,7 @@ impl Workspace {
             Phase::Live => self.index.entries().any(is_untried),
             Phase::Unsubscribed | Phase::Refused(_) => false,
         });
+        self.downloads.tried = self.key_trial_end.map(|_| tried);
         // A busy link delays the subscription, with which the trial begins.
         self.key_trial_end.is_some()
             || self.phase == Phase::Unsubscribed && is_reserved(&self.prefix)
