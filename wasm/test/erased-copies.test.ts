@@ -36,3 +36,20 @@ test("an erasure warns only if it finds nothing", async () => {
   doc.map("fields").erase("code");
   await eventually(() => expect(warnings).toEqual(["NOTHING_ERASED"]));
 });
+
+test("the eraser's own views and subscribers lose a second copy too", async () => {
+  const [ada, ben] = await Promise.all([1, 2].map(() => syncedDoc("doubled", device(relay))));
+  await ada.text("body").insert(0, "code 4471.").saved("relay");
+  await eventually(() => expect(body(ben)).toBe("code 4471."));
+  for (const doc of [ada, ben]) {
+    const undo = doc.undoManager();
+    doc.text("body").delete(5, 4);
+    undo.undo();
+  }
+  await eventually(() => expect(body(ada)).toBe("code 44714471."));
+  const seen = [];
+  ada.text("body").subscribe(() => seen.push(body(ada)));
+  ada.text("body").erase(9, 4);
+  expect([body(ada), ada.toJSON(), seen]).toEqual(["code .", { body: "code ." }, ["code ."]]);
+  await eventually(() => expect(body(ben)).toBe("code ."));
+});

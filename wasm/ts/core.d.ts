@@ -465,6 +465,8 @@ export class RawDocument {
   /** Whether anything in the document was ever erased. */
   hasErasures(): boolean;
   erase(handle: Handle): Mark;
+  /** Erases the live copies of what the last call has erased. */
+  eraseCopies(): Changes | undefined;
   mapErase(handle: Handle, key: string): Mark;
   listErase(handle: Handle, index: number, count: number): Mark;
   textErase(handle: Handle, at: number, count: number): Mark;

@@ -379,7 +379,7 @@ export class DocumentFace implements Doc {
     const node = container as AnyNode;
     // All under a node goes with its data.
     if (node.outer instanceof TreeContainer) return node.outer.erase(node.key as string);
-    return this.#session.checked(() => this.#session.write(node, (raw) => raw.erase(node.handle), {}, [node]));
+    return this.#session.erase(() => this.#session.write(node, (raw) => raw.erase(node.handle), {}, [node]));
   }
 
   undoManager(options?: UndoOptions): UndoManager {

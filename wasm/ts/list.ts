@@ -55,7 +55,7 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
   }
 
   erase(index: number, count = 1): Write {
-    return this.#remove(index, count, (raw, at, deleted) => raw.listErase(this.handle, at, deleted));
+    return this.session.erase(() => this.#remove(index, count, (raw, at, deleted) => raw.listErase(this.handle, at, deleted)));
   }
 
   #remove(index: number, count: number, call: (raw: RawDocument, at: number, deleted: number) => Mark): Write {

@@ -66,7 +66,7 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
 
   erase(key: string): Write {
     this.session.guard?.checkDelete(this, key);
-    return this.#write(key, (raw) => raw.mapErase(this.handle, checkedText(key, "a key")));
+    return this.session.erase(() => this.#write(key, (raw) => raw.mapErase(this.handle, checkedText(key, "a key"))));
   }
 
   #write(key: string, call: Parameters<typeof this.session.write>[1], isSet = false): Write {

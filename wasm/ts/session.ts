@@ -288,6 +288,16 @@ export class Session {
     }
   }
 
+  /** Runs an erasure, and then erases the live copies of its content, which can be in any container. */
+  erase(write: () => Write): Write {
+    return this.transact(() => {
+      const result = write();
+      const changes = this.demand((raw) => raw.eraseCopies());
+      if (changes !== undefined) this.take("local", changes);
+      return result;
+    });
+  }
+
   /** Runs a write whose result a schema cannot predict. It gets a transaction, which the schema checks at its end. */
   checked<T>(write: () => T): T {
     return this.guard?.hasSchema ? this.transact(write) : write();

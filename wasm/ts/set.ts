@@ -21,7 +21,7 @@ export class SetNode extends ContainerNode<readonly Value[], Change> implements 
 
   erase(value: Value): Write {
     this.session.guard?.checkMembership(this, value, false);
-    return this.session.write(this, (raw) => raw.setErase(this.handle, value), {}, []);
+    return this.session.erase(() => this.session.write(this, (raw) => raw.setErase(this.handle, value), {}, []));
   }
 
   has(value: Value): boolean {

@@ -48,7 +48,7 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
   }
 
   erase(id: string): Write {
-    return this.#remove(id, (raw) => raw.treeErase(this.handle, id));
+    return this.session.erase(() => this.#remove(id, (raw) => raw.treeErase(this.handle, id)));
   }
 
   #remove(id: string, call: (raw: RawDocument) => Mark): Write {

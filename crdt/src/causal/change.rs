@@ -57,6 +57,8 @@ pub struct Change {
     /// Whether to refuse a write whose container, or an ancestor of it, would replace a plain
     /// value.
     pub(crate) keeps_values: bool,
+    /// See [`Edit::defer_copies`](crate::Edit::defer_copies).
+    pub(crate) defers_copies: bool,
     /// The first element that this replica's last deletion in a text or list removed, and the minute of that deletion. It
     /// outlasts the edit, so that the next insertion there can be anchored to the tombstone.
     pub(crate) last_deletion: Option<(Dot, Minute)>,
@@ -80,6 +82,7 @@ impl Change {
             dropped_marks: None,
             made: None,
             keeps_values: false,
+            defers_copies: false,
             last_deletion: None,
             has_erasures: false,
             tally_start: 0,
@@ -92,6 +95,7 @@ impl Change {
     pub(crate) fn renew(&mut self, replica: ReplicaId, last: u64, stamp: Timestamp) {
         (self.replica, self.last, self.stamp) = (replica, last, stamp);
         (self.full, self.made, self.keeps_values) = (None, None, false);
+        self.defers_copies = false;
     }
 
     /// Remembers `first` as the start of this replica's last deletion.

@@ -82,11 +82,19 @@ impl UndoStep {
         let parts = || self.writes.iter().flat_map(|write| &write.parts);
         parts().for_each(|part| part.lost.add_own_dots(&mut lost));
         let originals = copies.with_originals(&lost);
-        let mut live = state.alive(&copies.copies_of(&originals));
+        let all = copies.copies_of(&originals);
+        let mut live = state.alive(&all);
         if !live.is_empty() {
             // The inverse removes the copies that the step itself wrote.
             let made = parts().flat_map(|part| part.made.dots());
-            live = live.difference(&made.map(|dot| names.now(dot)).collect());
+            let made: DotSet = made.map(|dot| names.now(dot)).collect();
+            live = live.difference(&made);
+            // What came back together with a live copy, and was deleted since, stays deleted too.
+            let others = all.difference(&made).difference(&lost);
+            live = (others
+                .runs()
+                .filter(|&run| live.parts_in(run).next().is_some()))
+            .collect();
         }
         let mut unwanted = copies.with_originals(&live);
         unwanted.extend(&originals.intersection(state.covering_erasures()));

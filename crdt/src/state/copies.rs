@@ -9,9 +9,9 @@ use super::{ContainerId, DocState};
 use crate::causal::{Change, Removal, Removals};
 use crate::container::{Body, TextBody};
 use crate::model::{Dot, DotRun, DotSet, Interval, VersionVector};
-use crate::util::ordered::BTreeSet;
+use crate::util::ordered::{BTreeMap, BTreeSet};
 
-/// How many links of deleted copies may accumulate. An undo that restores such a copy needs its link.
+/// How many links of deleted copies may accumulate between two prunings.
 const DEAD_LINKS_MAX: usize = 4_096;
 
 /// The links of a document, and what remains to be repaired.
@@ -202,11 +202,21 @@ impl DocState {
         }
     }
 
-    /// Drops the links of deleted copies, once there are many.
+    /// Drops the links of deleted copies, once there are many. Each replica's last copy of an original keeps its link, because an undo
+    /// can restore it.
     pub(crate) fn prune_links(&mut self) {
         if self.copies.links.len() > 2 * self.copies.pruned_len + DEAD_LINKS_MAX {
             let mut links = std::mem::take(&mut self.copies.links);
-            links.retain(|&copy, link| self.has_live_copy(copy, link));
+            let mut last = BTreeMap::new();
+            let key = |copy: Dot, link: &Removal| {
+                (copy.replica, link.runs.last().map(|it| (it.start, it.len)))
+            };
+            for (&copy, link) in &links {
+                last.insert(key(copy, link), copy);
+            }
+            links.retain(|&copy, link| {
+                last.get(&key(copy, link)) == Some(&copy) || self.has_live_copy(copy, link)
+            });
             self.copies.originals = links.values().flat_map(|it| &it.runs).copied().collect();
             (self.copies.pruned_len, self.copies.links) = (links.len(), links);
         }

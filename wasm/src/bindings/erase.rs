@@ -1,12 +1,12 @@
 //! Erasure: permanent deletion, which neither undo nor the journal can reverse.
 
 use driftwood_crdt::{EditError, Kind, ListEdit, MapEdit, NodeEdit, SetEdit, TextEdit, TreeEdit};
-use js_sys::JsString;
+use js_sys::{Array, JsString};
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::document::RawDocument;
-use crate::platform::convert;
 use crate::platform::error::Failure;
+use crate::platform::{convert, host};
 use crate::runtime::document::handles::Handle;
 use crate::runtime::document::sink::Event;
 
@@ -16,6 +16,25 @@ impl RawDocument {
     #[wasm_bindgen(js_name = hasErasures)]
     pub fn has_erasures(&self) -> bool {
         self.document().doc.borrow().has_erasures()
+    }
+
+    /// Erases the live copies of what the last call has erased. Returns the changes, if there were any.
+    ///
+    /// # Errors
+    /// If the document cannot take another change from this replica.
+    #[wasm_bindgen(js_name = eraseCopies)]
+    pub fn erase_copies(&self) -> Result<Option<Array>, Failure> {
+        let document = self.document();
+        let mut doc = document.doc.borrow_mut();
+        if !doc.newly_needs_repair() {
+            return Ok(None);
+        }
+        let mut edit = doc.edit(host::now_ms()).watch();
+        edit.repair_copies()?;
+        let changes = edit.into_changes();
+        drop(doc);
+        document.forget_erased();
+        Ok(Some(document.changes_to_js(&changes)))
     }
 
     /// Erases a container and its content.

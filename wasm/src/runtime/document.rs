@@ -347,6 +347,7 @@ impl Document {
                 None => doc.edit(now_ms),
             };
             edits.keep_values();
+            edits.defer_copies();
             let is_observed = !seeding && self.is_observed();
             if is_observed {
                 edits = edits.watch();

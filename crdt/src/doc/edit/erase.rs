@@ -56,6 +56,12 @@ impl Edit<'_> {
 }
 
 impl Edit<'_> {
+    /// Makes this edit's erasures leave the live copies to [`Self::repair_copies`], for a caller that predicts its own change events.
+    #[doc(hidden)]
+    pub fn defer_copies(&mut self) {
+        self.inner.change().defers_copies = true;
+    }
+
     /// Erases dots that are already deleted, such as the result of
     /// [`Journal::dots_at`](crate::Journal::dots_at). Live and unknown dots are ignored. Returns
     /// whether any dot was erased.
@@ -93,9 +99,14 @@ impl NodeEdit<'_> {
     pub(super) fn erased(&mut self, first: u64, mut dots: DotSet) -> Result<bool, EditError> {
         let removed = self.change.removed_after(0, first);
         removed.for_each(|run| dots.insert_run(run));
-        let mut dots = self.state.with_copies(&dots);
-        dots.extend(&self.delete_anywhere(&dots)?);
-        self.record_erasure(dots, true)
+        let mut all = self.state.with_copies(&dots);
+        if self.change.defers_copies {
+            let live = self.state.alive(&all.difference(&dots));
+            self.state.copies.is_unchecked |= !live.is_empty();
+            all = all.difference(&live);
+        }
+        all.extend(&self.delete_anywhere(&all)?);
+        self.record_erasure(all, true)
     }
 
     /// Erases the earlier deletions in a range, but not their copies, which may lie outside it. It spares those that have a live copy.

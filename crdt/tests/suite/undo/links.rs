@@ -219,3 +219,52 @@ fn a_snapshot_with_chunks_keeps_the_links() {
         assert_eq!(doc.text("t").len(), 0);
     }
 }
+
+#[test]
+fn undo_does_not_restore_a_word_that_was_replaced_after_it_came_back() {
+    let (mut a, mut b) = pair(|e| e.text("t").insert(0, "Meet on Monday.").unwrap());
+    let past = b.doc.clone();
+    a.undo.clear();
+    a.edit(|e| e.text("t").delete(0..15).unwrap());
+    exchange(&mut a, &mut b);
+    b.edit(|e| e.restore(&past).unwrap());
+    b.edit(|e| e.text("t").delete(8..14).unwrap());
+    b.edit(|e| e.text("t").insert(8, "Friday").unwrap());
+    exchange(&mut a, &mut b);
+    assert_eq!((a.undo(), a.text()), (None, "Meet on Friday.".to_owned()));
+}
+
+#[test]
+fn an_erasure_reaches_a_copy_after_many_rounds_of_undo_and_redo() {
+    let keys = || (0..1_500).map(|it| it.to_string());
+    let (mut a, mut b) = pair(|e| keys().for_each(|key| e.map("m").set(&key, "secret").unwrap()));
+    b.edit(|e| keys().for_each(|key| assert!(e.map("m").delete(&key).unwrap())));
+    for _ in 0..4 {
+        b.undo().unwrap();
+        b.redo().unwrap();
+    }
+    b.undo().unwrap();
+    a.edit(|e| keys().for_each(|key| assert!(e.map("m").erase(&key).unwrap())));
+    exchange(&mut a, &mut b);
+    repair(&mut a);
+    assert!(a.doc.map("m").keys().is_empty());
+}
+
+#[test]
+fn a_journal_survives_an_edit_of_an_erased_text_whose_tombstones_the_document_keeps() {
+    let (mut a, mut b) = pair(|e| e.text("t").insert(0, "secret").unwrap());
+    a.doc.keep_tombstones(true);
+    let mut journal = Journal::new(&a.doc);
+    a.edit(|e| assert!(e.erase(&Path::root("t", Kind::Text)).unwrap()));
+    journal.catch_up(&a.doc).unwrap();
+    let mut edit = b.doc.edit(0);
+    edit.text("t").insert(3, "x").unwrap();
+    let concurrent = edit.commit();
+    a.doc.merge(&concurrent).unwrap();
+    assert!(journal.record(&concurrent).is_err());
+    journal.catch_up(&a.doc).unwrap();
+    assert_eq!(
+        journal.at(a.doc.version()).unwrap().text("t").to_string(),
+        "x"
+    );
+}
