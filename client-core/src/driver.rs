@@ -18,6 +18,7 @@
 
 mod background;
 mod batches;
+mod bursts;
 mod calls;
 mod commands;
 mod comparison;
@@ -52,6 +53,7 @@ use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{Config, DocumentName, Input, Node, Time};
 
 use self::batches::Batches;
+use self::bursts::Burst;
 pub use self::calls::Call;
 use self::calls::Calls;
 use self::connection::Connection;
@@ -93,6 +95,7 @@ pub struct Driver<S: Shell> {
     documents: RefCell<BTreeMap<DocumentName, Rc<S::Content>>>,
     workspaces: RefCell<Vec<Rc<Workspace<S>>>>,
     batches: Batches<S>,
+    burst: Burst,
     calls: Calls,
     connection: Connection<S::Error>,
     storage: StorageState<S>,
@@ -126,6 +129,7 @@ impl<S: Shell> Driver<S> {
             documents: RefCell::default(),
             workspaces: RefCell::default(),
             batches: Batches::default(),
+            burst: Burst::default(),
             calls: Calls::default(),
             storage: StorageState::default(),
             lifetime: Lifetime::default(),
@@ -245,11 +249,13 @@ impl<S: Shell> Driver<S> {
         }
         self.is_pumping.set(false);
         shell.flush_links();
+        self.review_burst(&shell);
+        let is_held = self.holds_writes(&shell);
         if self.is_suspended() {
             // A closing page may never run another task.
             self.commit_unless_failing();
             shell.on(HostEvent::SuspendedChange);
-        } else {
+        } else if !is_held {
             shell.commit();
         }
         self.schedule_timer();
@@ -259,7 +265,8 @@ impl<S: Shell> Driver<S> {
     }
 
     fn poll(&self, shell: &S, now: Time) -> Option<Command> {
-        let bypasses = shell.write_failure().is_some() && self.may_send_unstored();
+        let bypasses =
+            self.sends_first(shell) || shell.write_failure().is_some() && self.may_send_unstored();
         let mut core = self.core_mut();
         core.set_bypasses_storage(bypasses);
         core.poll(now)

@@ -88,7 +88,7 @@ pub(crate) struct Session {
     /// Whether the token has changed since the connections were last confirmed.
     pub(crate) awaits_rights: bool,
     links: Vec<(LinkId, LinkKind)>,
-    /// Whether changes may be sent although storage is failing.
+    /// Whether changes may be sent before they are stored.
     bypasses_storage: bool,
     deferral_due: Option<Time>,
     calls: VecDeque<Call>,

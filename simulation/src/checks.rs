@@ -1,6 +1,7 @@
 //! Checks the promises. The checks compare what clients tell their apps with the ledger and the disks.
 
 mod ageing;
+mod bursts;
 mod copies;
 mod encryption;
 mod ending;
@@ -45,6 +46,7 @@ struct Watch {
     unacknowledged: BTreeMap<DocumentName, (u64, VersionVector)>,
     /// For each document with a journal: the versions that it reached.
     journaled: BTreeMap<DocumentName, Vec<VersionVector>>,
+    unstored: Vec<bursts::Unstored>,
 }
 
 /// The state of the checks.
@@ -153,6 +155,7 @@ impl Monitor {
     /// Records a fault after which a journal may combine the changes that it had not stored.
     pub(crate) fn interrupted(&mut self, device: usize) {
         self.watches[device].journaled.clear();
+        self.watches[device].unstored.clear();
     }
 }
 

@@ -71,6 +71,8 @@ pub struct Tally {
     pub repairs: usize,
     /// A device erased a copy of erased content.
     pub erased_copies: usize,
+    /// A relay had an edit that its device had not stored.
+    pub early_sends: usize,
     /// A device lacked a key.
     pub missing_keys: usize,
 }

@@ -4,6 +4,7 @@
 
 mod ageing;
 mod apps;
+mod bursts;
 mod copies;
 mod display;
 mod encryption;

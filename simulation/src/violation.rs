@@ -78,6 +78,8 @@ pub(crate) enum Kind {
     StaleFileRefusal(ErrorCode),
     /// Changes are reported as saved on the device, and are not.
     NotStored,
+    /// An edit has stayed only in memory for longer than promised.
+    StoredLate,
     /// The document is reported as synced, and lacks changes that the relay had when the connection began.
     SyncedTooEarly,
     /// The document is reported as synced on a connection that ended while the device slept.
@@ -167,6 +169,7 @@ impl Violation {
     pub fn promise(&self) -> Promise {
         match self.kind {
             Kind::NotStored
+            | Kind::StoredLate
             | Kind::JournalGap
             | Kind::ReferenceWithoutFile
             | Kind::NotRecovered(_)

@@ -275,6 +275,7 @@ impl World {
                 .append(&mut process.files.reported);
         }
         self.update_sibling(index, &notices);
+        self.check_unstored(index);
         self.check_status(index);
     }
 }

@@ -65,7 +65,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 26] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 27] {
     let Tally {
         collections,
         loans,
@@ -92,6 +92,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 26] {
         reseals,
         repairs,
         erased_copies,
+        early_sends,
         missing_keys,
     } = *tally;
     [
@@ -120,6 +121,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 26] {
         ("a reseal", reseals > 0),
         ("a reseal after a lost key", repairs > 0),
         ("an erased copy", erased_copies > 0),
+        ("an edit that is sent before it is stored", early_sends > 0),
         ("a missing key", missing_keys > 0),
     ]
 }

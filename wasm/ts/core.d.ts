@@ -511,6 +511,10 @@ export class RawDocument {
   isDiscarded(mark: Mark): boolean;
   isVersionSaved(level: number, version: Uint8Array): boolean;
   requestAck(): void;
+  /** Starts the writes that wait for a group. */
+  storeNow(): void;
+  /** Makes the client store every later change before it sends it. */
+  storeFirst(): void;
   /** Throws `NOT_REPLICATED`. */
   checkReplication(): void;
   /** `undefined` if it is the same as at the last call. */

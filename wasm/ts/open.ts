@@ -45,7 +45,7 @@ interface Opener extends Pick<Setup, "provider" | "scope"> {
 }
 
 /** The keys of {@link OpenOptions} and {@link SchemaOptions}. */
-export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "view", "wasm", "schema", "schemaVersion", "vault", "plain"];
+export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "view", "wasm", "schema", "schemaVersion", "vault", "plain", "storeFirst"];
 
 /** The open documents, by name. */
 const holdings = new Map<string, readonly Holding[]>();
@@ -118,6 +118,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
       if (holding.holders === 1 && asDriftwoodError(error).code === "DESTROYED") DocumentFace.sessionOf(document).isDestroyed = true;
       throw error;
     }
+    if (options.storeFirst) DocumentFace.sessionOf(document).ask((raw) => raw.storeFirst());
     if (shared !== undefined && options.vault !== undefined) {
       const session = DocumentFace.sessionOf(document);
       if (!session.isEncrypted) throw new DriftwoodError("INVALID_ARGUMENT", `"${name}" is open with { plain: true }; import its content under a new name to encrypt it`);

@@ -106,6 +106,7 @@ export class Saving {
       throw new DriftwoodError("NO_RELAY", "this document was opened without a relay");
     }
     if (this.session.closed) throw new DriftwoodError("CLOSED", "the document was closed before it was saved");
+    this.session.ask((raw) => raw.storeNow());
     // A version may have other clients' changes, which a relay otherwise acknowledges in batches.
     if (level !== "local" && writer === ALL_WRITERS) this.session.ask((raw) => raw.requestAck());
     await new Promise<void>((resolve, reject) => {

@@ -1,6 +1,8 @@
 //! Executes the commands of the core.
 
-use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, ProtocolError};
+use driftwood_sync::{
+    deletion, DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, ProtocolError,
+};
 
 use super::io::{Content as _, Event, HostEvent, Record, Shell, Stage, Write};
 use super::{Driver, Error};
@@ -57,6 +59,9 @@ impl<S: Shell> Driver<S> {
                 }
                 if self.core().sends_unstored(&document.name) {
                     self.note_written(&document.name);
+                    if document.is_background() || deletion::removes_stored_content(&delta) {
+                        self.expire_hold();
+                    }
                 }
                 document.repair_soon();
             }

@@ -174,6 +174,7 @@ impl<S: Shell> Document<S> {
         if let Some(draft) = &mut *self.draft.borrow_mut() {
             return draft.deltas.push(delta);
         }
+        self.note_edit(&delta);
         let document = self.name.clone();
         self.client.input(Input::Local { document, delta });
     }

@@ -122,6 +122,7 @@ impl<S: Shell> Driver<S> {
         (storage.retry_delay).set(delay.min(self.options.write_retry_max));
         self.timers.write_retry.set(None);
         self.emit_all(&Event::Storage(error.clone()));
+        self.release_disk_waits();
         if !self.options.outlives_storage {
             return;
         }
@@ -257,6 +258,7 @@ impl<S: Shell> Document<S> {
             // Space may have been freed since.
             client.commit_now();
         }
+        client.store_now();
         while !(self.is_version_saved(Level::Local, &version) && client.has_written(journal)) {
             if !self.is_open() || !content.version().includes(&version) {
                 // Another client has removed the copy meanwhile.

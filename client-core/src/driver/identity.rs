@@ -82,6 +82,9 @@ impl<S: Shell> Driver<S> {
     /// Removes an ID from the pool, because another writer has used it or storage is failing.
     pub(super) fn retire_id(&self, replica: ReplicaId) {
         let client = self.shell();
+        if self.leased_id() == Some(replica) {
+            self.bar_leased_id();
+        }
         if client.is_connected() {
             self.spawn(async move {
                 // If the ID stays in the pool, its next holder detects the same problem.

@@ -390,8 +390,16 @@ pub trait Storage: Host {
         Trust::WithManyIds
     }
 
-    /// Removes an ID from the pool for good. Returns whether that succeeded.
+    /// Removes an ID from the pool, and cancels its queued return. Returns whether that succeeded.
     async fn retire(&self, replica: ReplicaId) -> bool;
+
+    /// Returns whether a burst of edits may be sent before it is stored.
+    fn may_send_first(&self) -> bool {
+        false
+    }
+
+    /// Queues the return of a retired ID to the pool. It must not become durable without the writes that are queued or running.
+    fn return_to_pool(&self, lease: &Lease<Self::Lock>) {}
 
     /// Retires an ID without the storage, which has failed in this way and may be hanging. Returns whether it did.
     fn retire_without_storage(&self, replica: ReplicaId, failure: &Self::Error) -> bool {

@@ -138,6 +138,9 @@ impl<S: Shell> Driver<S> {
 
     fn end(&self) {
         let next = self.next_setup().map(Box::new);
+        self.end_burst();
+        self.review_burst(&self.shell());
+        self.shell().commit();
         self.lifetime.has_ended.set(true);
         self.return_ids();
         self.disconnect_relays();
@@ -156,6 +159,8 @@ impl<S: Shell> Driver<S> {
             document.commit();
             document.store_journal();
         }
+        self.end_burst();
+        self.review_burst(&shell);
         self.store_acks();
         // The next client to lease this replica ID must read the changes that were made under it.
         shell.commit_now();

@@ -46,6 +46,9 @@ impl<S: Shell> Driver<S> {
 
     /// Applies a removal to the stored documents, or to those that exist only in memory.
     pub(super) fn apply_removal(&self, removal: &dyn Removal, persistent: bool) {
+        if removal.kind() == RemovalKind::Wipe {
+            self.bar_leased_id();
+        }
         if persistent {
             self.storage.removals.set(self.storage.removals.get() + 1);
             self.remove_drafts(removal);

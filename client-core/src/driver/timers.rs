@@ -15,6 +15,8 @@ pub(super) type Deadline = Cell<Option<Time>>;
 pub(super) struct Timers {
     /// When the collected acknowledgements are stored.
     pub(super) acks: Deadline,
+    /// When a burst stores its changes, or ends.
+    pub(super) burst: Deadline,
     /// When storage is opened again.
     pub(super) recovery: Deadline,
     /// When a failed write is repeated.
@@ -111,6 +113,7 @@ impl<S: Shell> Driver<S> {
             next = earliest(next, self.core().next_deadline());
             for deadline in [
                 &timers.acks,
+                &timers.burst,
                 &timers.recovery,
                 &timers.workspaces,
                 &timers.timeout,

@@ -23,6 +23,7 @@ impl World {
                 self.monitor.tally.erased_copies +=
                     usize::from(matches!(change.edit, Edit::Repair));
                 self.monitor.tally.guest_edits += usize::from(user == User::Guest);
+                self.watch_edit(device, user, &name, change.last);
                 let entry = Entry {
                     user: Some(user),
                     change,

@@ -222,6 +222,8 @@ impl Shared {
 pub(super) struct Records {
     pub(super) comparisons: BTreeMap<User, ComparisonState>,
     pub(super) batches: BTreeMap<(User, Rc<str>), Option<Batch>>,
+    /// The replica ID that returns to a browser's pool. A failure drops it.
+    pub(super) returned_id: Option<(ReplicaId, Lock)>,
 }
 
 /// One tab's view of the disk, and its write queue.
@@ -440,18 +442,24 @@ impl Disk {
         self.queue.is_empty()
             && self.records.comparisons.is_empty()
             && self.records.batches.is_empty()
+            && self.records.returned_id.is_none()
     }
 
     /// Makes the queued writes durable. After a failure they stay queued.
     pub(super) fn commit(&mut self, now: u64) -> Option<Flushed> {
         if self.fault(now).is_some() && !self.is_idle() {
             self.queue.retain(|it| !matches!(it.2, Write::Adopt(..)));
+            self.records.returned_id = None;
             return None;
         }
         // The log fences every write, also that of a client which ends before it can react.
         while self.next_removal().is_some() {}
         let shared = Rc::make_mut(&mut self.shared);
         shared.fault.take_if(|(_, until)| *until <= now);
+        if let Some((replica, lock)) = self.records.returned_id.take() {
+            shared.pool.retain(|it| it.1 != replica);
+            shared.pool.push((None, replica, lock));
+        }
         shared.comparisons.append(&mut self.records.comparisons);
         for (key, batch) in std::mem::take(&mut self.records.batches) {
             shared.batches.remove(&key);

@@ -135,6 +135,7 @@ impl Story {
             history::add(&generator.rng, &mut setup, &mut steps, generator.notes);
         }
         apps::add(&generator.rng, &mut setup, &mut steps, generator.notes);
+        super::bursts::add(&generator.rng, &setup, &mut steps, generator.notes);
         let story = Self { seed, setup, steps };
         if seed % 5 == 2 {
             story.encrypted()

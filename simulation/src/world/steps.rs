@@ -58,6 +58,7 @@ impl World {
                 }
             }
             Op::Hibernate => {
+                (0..self.devices.len()).for_each(|index| self.excuse_unstored(index));
                 for index in 0..self.servers.len() {
                     self.cut_links(End::Relay(index), false);
                 }
@@ -192,6 +193,9 @@ impl World {
     }
 
     fn disturb_device(&mut self, index: usize, event: DeviceEvent) {
+        if matches!(event, DeviceEvent::PowerCut(_) | DeviceEvent::Sleep(_)) {
+            self.excuse_unstored(index);
+        }
         let (now, device) = (self.now, &mut self.devices[index]);
         match event {
             DeviceEvent::SwitchUser => {

@@ -355,7 +355,7 @@ impl RawDocument {
     /// Whether the edit that returned the number `receipt` is saved at a durability level: 0 local, 1 relay, 2 replicated.
     #[wasm_bindgen(js_name = isSaved)]
     pub fn is_saved(&self, level: u8, receipt: f64) -> bool {
-        self.0.is_saved(self::level(level), receipt)
+        self.is_saved_at(level, &|level| self.0.is_saved(level, receipt))
     }
 
     /// Whether `discardUnsent` has dropped that edit.
@@ -371,7 +371,25 @@ impl RawDocument {
     #[wasm_bindgen(js_name = isVersionSaved)]
     pub fn is_version_saved(&self, level: u8, version: &[u8]) -> Result<bool, Failure> {
         let version = VersionVector::decode(version)?;
-        Ok(self.0.is_version_saved(self::level(level), &version))
+        Ok(self.is_saved_at(level, &|level| self.0.is_version_saved(level, &version)))
+    }
+
+    fn is_saved_at(&self, level: u8, is_saved: &dyn Fn(Level) -> bool) -> bool {
+        let level = self::level(level);
+        is_saved(level) && (!self.0.awaits_disk(level) || is_saved(Level::Local))
+    }
+
+    /// Starts the writes that wait for a group.
+    #[wasm_bindgen(js_name = storeNow)]
+    pub fn store_now(&self) {
+        self.0.client.store_now();
+    }
+
+    /// Makes the client store every later change before it sends it.
+    #[wasm_bindgen(js_name = storeFirst)]
+    pub fn store_first(&self) {
+        self.0.client.stores_first.set(true);
+        self.0.client.store_now();
     }
 
     /// Asks the relays to acknowledge other clients' changes before their next batch.

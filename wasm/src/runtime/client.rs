@@ -19,7 +19,7 @@ pub(crate) mod siblings;
 pub(crate) mod stashing;
 pub(crate) mod tokens;
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -61,6 +61,10 @@ pub(crate) struct Client {
     pub(super) timer: Timer,
     /// `None` if storage is disabled or not available yet.
     pub(super) store: RefCell<Option<Rc<Store>>>,
+    /// Whether the client runs in a visible page. A hidden page or a worker can end without notice.
+    pub(super) is_in_view: Cell<bool>,
+    /// Whether the client has an adapter, or the app has asked for `storeFirst`.
+    pub(crate) stores_first: Cell<bool>,
     stashed: RefCell<StashEntry>,
     /// The content of closed documents, for workspaces that have no persistent storage.
     pub(super) memory_copies: MemoryCopies,

@@ -13,7 +13,7 @@ use crate::platform::error::Failure;
 use crate::platform::locks::{Lock, LockResult};
 use crate::platform::{host, local_storage};
 use crate::setup::{has_adapter, Setup};
-use crate::storage::database::{prefix, Database};
+use crate::storage::database::{prefix, Database, Operation};
 use crate::storage::indexeddb::page_cache;
 use crate::storage::record::{self, Kind};
 
@@ -36,7 +36,7 @@ pub(crate) async fn lease(database: &Database, wanted: Option<ReplicaId>) -> Lea
     }
 }
 
-/// Permanently removes an ID from the pool.
+/// Removes an ID from the pool.
 ///
 /// # Errors
 /// When the pool cannot be written.
@@ -154,10 +154,8 @@ async fn mint(database: &Database, replica: ReplicaId) -> Result<Option<Lease>, 
         return Ok(None);
     };
     // The lock comes first, so that no other tab can lease the new entry.
-    let bytes = record::encode(Kind::Replica, &[]);
-    let value = Uint8Array::from(&*bytes).into();
     database
-        .write(&[(key(database, replica), Some(value))], &[])?
+        .write(&[entry(database, replica)], &[])?
         .complete()
         .await?;
     Ok(Some(Lease {
@@ -166,6 +164,15 @@ async fn mint(database: &Database, replica: ReplicaId) -> Result<Option<Lease>, 
         is_retired: false,
         is_unique: true,
     }))
+}
+
+/// The write that adds an ID to the pool.
+pub(crate) fn entry(database: &Database, replica: ReplicaId) -> Operation {
+    let bytes = record::encode(Kind::Replica, &[]);
+    (
+        key(database, replica),
+        Some(Uint8Array::from(&*bytes).into()),
+    )
 }
 
 pub(crate) fn random_id() -> ReplicaId {

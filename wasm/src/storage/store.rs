@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use driftwood_client_core::driver::Removal as _;
-use driftwood_crdt::VersionVector;
+use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::DocumentName;
 use js_sys::Uint8Array;
 use wasm_bindgen::prelude::*;
@@ -22,6 +22,7 @@ use crate::storage::database::{only, Database, Loss, Operation, Rows, FENCED};
 use crate::storage::fence::Fence;
 use crate::storage::layout::{self, bytes_of, Key, StoredCopy};
 use crate::storage::removal::{self, Removal};
+use crate::storage::replica_pool;
 use crate::util::sorted_map::SortedMap;
 
 /// A large write gets a longer timeout, as if the disk wrote this many bytes per millisecond.
@@ -61,11 +62,13 @@ struct Batch {
     count: u64,
     /// The number of logged deletions of stored copies that this tab had applied when this batch's transaction began.
     removals_seen: usize,
+    /// The replica ID that this batch returns to the pool. A failure drops it, because the ID may be retired by then.
+    returned_id: Option<ReplicaId>,
 }
 
 impl Batch {
     fn is_empty(&self) -> bool {
-        self.records.is_empty() && self.versions.is_empty()
+        self.records.is_empty() && self.versions.is_empty() && self.returned_id.is_none()
     }
 
     /// Merges an earlier batch into this one. If both write the same key, this batch's value wins.
@@ -123,6 +126,8 @@ pub(crate) struct Store {
     uncommitted: RefCell<Vec<Batch>>,
     is_page_closing: Cell<bool>,
     is_held: Cell<bool>,
+    /// The replica ID that returns to the pool with the next transaction that does not overlap an earlier one.
+    returning_id: Cell<Option<ReplicaId>>,
     /// Whose copy of each document this store reads and writes.
     owners: RefCell<SortedMap<DocumentName, Owner>>,
     /// Documents that were removed since they were opened. Their late writes are ignored.
@@ -164,6 +169,7 @@ impl Store {
                 uncommitted: RefCell::default(),
                 is_page_closing: Cell::new(false),
                 is_held: Cell::new(false),
+                returning_id: Cell::new(None),
                 owners: RefCell::default(),
                 removed: RefCell::default(),
                 removals: RefCell::default(),
@@ -225,6 +231,22 @@ impl Store {
         let bytes = bytes.map(Rc::from);
         self.next.borrow_mut().records.insert((key, owner), bytes);
         self.queued.set(self.queued.get() + 1);
+    }
+
+    /// Queues the return of a replica ID to the pool, behind all earlier records.
+    pub(crate) fn return_id(&self, replica: ReplicaId) {
+        self.returning_id.set(Some(replica));
+    }
+
+    /// Cancels that return, unless its transaction has started.
+    pub(crate) fn keep_id(&self, replica: ReplicaId) {
+        let is_other = |it: &ReplicaId| *it != replica;
+        self.returning_id
+            .set(self.returning_id.get().filter(is_other));
+        let (mut next, mut uncommitted) = (self.next.borrow_mut(), self.uncommitted.borrow_mut());
+        for batch in uncommitted.iter_mut().chain([&mut *next]) {
+            batch.returned_id = batch.returned_id.filter(is_other);
+        }
     }
 
     /// Whether the next transaction writes this record.
@@ -380,7 +402,9 @@ impl Store {
     pub(crate) fn set_page_closing(&self, is_closing: bool) {
         self.is_page_closing.set(is_closing);
         for batch in self.uncommitted.take().into_iter().rev() {
-            self.next.borrow_mut().put_before(batch);
+            let mut next = self.next.borrow_mut();
+            next.returned_id = next.returned_id.or(batch.returned_id);
+            next.put_before(batch);
         }
     }
 
@@ -391,10 +415,15 @@ impl Store {
 
     /// Whether nothing is queued or under way.
     pub(crate) fn is_idle(&self) -> bool {
-        self.running.get() == 0 && self.next.borrow().is_empty()
+        self.running.get() == 0
+            && self.next.borrow().is_empty()
+            && self.returning_id.get().is_none()
     }
 
     fn start(self: &Rc<Self>) {
+        if self.running.get() == 0 && self.returning_id.get().is_some() {
+            self.next.borrow_mut().returned_id = self.returning_id.take();
+        }
         // After a failure, continue even with an empty queue: the failure may have been in connecting, which must be retried.
         let has_work = !self.next.borrow().is_empty() || self.last_failure.borrow().is_some();
         if self.is_stale.get() || has_work && !self.database.is_open() {
@@ -412,6 +441,7 @@ impl Store {
         let records = batch.records.iter();
         let operations: Vec<_> = records
             .map(|((key, owner), bytes)| operation(key, owner.as_deref(), bytes.as_deref()))
+            .chain((batch.returned_id).map(|it| replica_pool::entry(&self.database, it)))
             .collect();
         let failures = self.failures.get();
         let fence = (!self.is_page_closing.get() || !Fence::delays_commit()).then(|| self.fence());

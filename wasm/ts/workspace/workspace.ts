@@ -54,6 +54,7 @@ export async function workspaceAt<S, T>(
     "schemaVersion",
     "vault",
     "plain",
+    "storeFirst",
   ]);
   const { keep = "all", keepAttachments = false, summarize, summaryVersion, token, ...connection } = options ?? {};
   checkedName(keep, ["all", "opened"], "keep");

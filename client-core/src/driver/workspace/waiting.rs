@@ -84,6 +84,7 @@ impl<S: Shell> Workspace<S> {
         {
             self.client.update(Core::check_links);
         }
+        self.client.store_now();
         self.hurry();
         let result = self.wait_until_synced().await;
         waiters.set(waiters.get() - 1);

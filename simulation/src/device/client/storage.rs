@@ -328,8 +328,18 @@ impl io::Storage for Client {
     async fn retire(&self, replica: ReplicaId) -> bool {
         let mut host = self.host();
         let succeeds = self.profile == Profile::Native || !host.disk.is_broken(host.now);
+        host.disk.records.returned_id.take_if(|it| it.0 == replica);
         host.disk.pool.retain(|it| it.1 != replica || !succeeds);
         succeeds
+    }
+
+    fn may_send_first(&self) -> bool {
+        self.profile == Profile::Browser
+    }
+
+    fn return_to_pool(&self, lease: &Lease<Rc<()>>) {
+        let lock = lease.lock.as_ref().map(Rc::downgrade);
+        self.host().disk.records.returned_id = lock.map(|it| (lease.replica, it));
     }
 
     /// A browser marks the ID outside a database that fails.

@@ -41,7 +41,9 @@ pub(crate) fn send_early(client: &Client, document: &DocumentName, format: Forma
     let (Some(tabs), Some(lease)) = (client.tabs(), client.locked_id()) else {
         return;
     };
-    if tabs.has_links() && delta.len() <= DELTA_BYTES_MAX && shares_pool(client) {
+    // A sibling whose storage fails retires the guarded ID, and the end of a burst would undo that.
+    let is_safe = tabs.has_links() && !client.has_sent_first() && shares_pool(client);
+    if is_safe && delta.len() <= DELTA_BYTES_MAX {
         client.links.count(false, delta.len(), 0);
         tabs.send_early(lease, document.as_str(), format, delta);
     }

@@ -19,6 +19,7 @@ pub(super) fn watch_page(client: &Client) -> Vec<Listener> {
             }
         })
     };
+    client.is_in_view.set(is_in_view());
     let listeners = [
         listen("pagehide", |client, _| suspend(client)),
         listen("pageshow", |client, event| {
@@ -42,11 +43,17 @@ pub(super) fn watch_page(client: &Client) -> Vec<Listener> {
     listeners.into_iter().flatten().collect()
 }
 
+fn is_in_view() -> bool {
+    host::member(&host::global("document"), "hidden") == JsValue::FALSE
+}
+
 /// A phone may end a hidden page without `pagehide`. The replay removes the entry again once the changes are stored.
 fn stash_if_hidden(client: &Client) {
     let is_hidden = host::member(&host::global("document"), "hidden").is_truthy();
+    client.is_in_view.set(is_in_view());
     if is_hidden && !client.is_suspended() {
         client.documents().iter().for_each(|it| it.commit());
+        client.store_now();
         client.commit_unless_failing();
         stashing::save(client);
         stashing::resume(client);

@@ -66,6 +66,8 @@ fn create(setup: &Setup) -> Rc<Client> {
             clock: Clock::default(),
             timer: timer(|client| client.on_timer()),
             store: RefCell::default(),
+            is_in_view: false.into(),
+            stores_first: crate::setup::has_adapter(setup).into(),
             stashed: RefCell::default(),
             memory_copies: RefCell::default(),
             expired: RefCell::default(),

@@ -353,10 +353,23 @@ impl Storage for Client {
     }
 
     async fn retire(&self, replica: ReplicaId) -> bool {
-        match self.connected_database() {
-            Ok(database) => replica_pool::retire(&database, replica).await.is_ok(),
-            Err(_) => false,
-        }
+        let Some(store) = self.store() else {
+            return false;
+        };
+        store.keep_id(replica);
+        replica_pool::retire(&store.database(), replica)
+            .await
+            .is_ok()
+    }
+
+    fn may_send_first(&self) -> bool {
+        self.is_in_view.get() && !self.stores_first.get()
+    }
+
+    fn return_to_pool(&self, lease: &Lease) {
+        self.store()
+            .iter()
+            .for_each(|it| it.return_id(lease.replica));
     }
 
     fn retire_without_storage(&self, replica: ReplicaId, failure: &Failure) -> bool {

@@ -1,0 +1,70 @@
+//! Checks how long an edit stays only in a browser's memory.
+
+use driftwood_crdt::Dot;
+use driftwood_sync::DocumentName;
+
+use crate::device::Shell;
+use crate::story::{Profile, User};
+use crate::violation::Kind;
+use crate::world::World;
+
+/// The promised times, plus an eighth for a slow clock and 100 ms for two transactions.
+const SAVED_ANYWHERE_MS: u64 = 400;
+const STORED_MS: u64 = 1_250;
+
+/// An edit that is not on its device's disk yet.
+pub(super) struct Unstored {
+    user: User,
+    name: DocumentName,
+    dot: Dot,
+    made_at: u64,
+}
+
+impl World {
+    pub(super) fn watch_edit(&mut self, index: usize, user: User, name: &DocumentName, dot: Dot) {
+        let is_stored = (self.devices[index].shell())
+            .is_some_and(|it| it.is_persistent(name) && it.document(name).is_some());
+        if is_stored && user != User::Guest && self.monitor.setup(index).profile == Profile::Browser
+        {
+            let (name, made_at) = (name.clone(), self.now);
+            self.monitor.watches[index].unstored.push(Unstored {
+                user,
+                name,
+                dot,
+                made_at,
+            });
+        }
+    }
+
+    /// Runs after each event of a device, so the first call that finds an edit on the disk knows when it got there.
+    pub(crate) fn check_unstored(&mut self, index: usize) {
+        for edit in std::mem::take(&mut self.monitor.watches[index].unstored) {
+            let disk = &self.devices[index].host.disk;
+            let is_failing = self.devices[index]
+                .shell()
+                .is_some_and(Shell::has_failed_write);
+            if is_failing || disk.fault.is_some() || disk.has_new_removals() {
+                return;
+            }
+            let is_stored = disk.version(edit.user, &edit.name).contains(edit.dot);
+            let is_published = self.published(&edit.name).contains(edit.dot);
+            self.monitor.tally.early_sends += usize::from(is_published && !is_stored);
+            let limit = if is_published {
+                STORED_MS
+            } else {
+                SAVED_ANYWHERE_MS
+            };
+            if self.now > edit.made_at + limit {
+                self.report_on(Kind::StoredLate, index, &edit.name);
+            } else if !is_stored {
+                self.monitor.watches[index].unstored.push(edit);
+            }
+        }
+    }
+
+    /// Ends the promise for the edits of a device that is about to stop running.
+    pub(crate) fn excuse_unstored(&mut self, index: usize) {
+        self.check_unstored(index);
+        self.monitor.watches[index].unstored.clear();
+    }
+}
