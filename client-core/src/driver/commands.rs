@@ -57,11 +57,14 @@ impl<S: Shell> Driver<S> {
                 if is_unsent {
                     document.store_outbox_entry();
                 }
-                if self.core().sends_unstored(&document.name) {
-                    self.note_written(&document.name);
+                if document.persistent.get() && self.sends_first(shell) {
+                    // Other tabs hear of the change when it is stored.
+                    self.mark_dirty(&document.name);
                     if document.is_background() || deletion::removes_stored_content(&delta) {
                         self.expire_hold();
                     }
+                } else if self.core().sends_unstored(&document.name) {
+                    self.note_written(&document.name);
                 }
                 document.repair_soon();
             }

@@ -405,7 +405,7 @@ impl<S: Shell> Driver<S> {
         }
     }
 
-    fn mark_dirty(&self, name: &DocumentName) {
+    pub(super) fn mark_dirty(&self, name: &DocumentName) {
         for workspace in &*self.workspaces.borrow() {
             if workspace.covers(name) {
                 workspace.mark_dirty(name);

@@ -22,6 +22,13 @@ pub(crate) enum Message {
     Early(EarlyChange),
 }
 
+impl Message {
+    fn is_ack(&self) -> bool {
+        use driftwood_sync::Message as Frame;
+        matches!(self, Self::Binary(bytes) if bytes.len() <= 64 && matches!(Frame::decode(bytes), Ok(Frame::Ack { .. })))
+    }
+}
+
 type Deliver = Box<dyn Fn(&Endpoint, Message)>;
 
 /// The queue of incoming messages, which are processed in short batches.
@@ -30,6 +37,7 @@ pub(crate) struct Inbox {
     /// When the last batch started, unless the inbox is idle.
     working: Cell<Option<u64>>,
     resting: Cell<bool>,
+    last_arrival: Cell<u64>,
     turn: Timer,
     deliver: Deliver,
 }
@@ -41,6 +49,7 @@ impl Inbox {
             waiting: RefCell::default(),
             working: Cell::new(None),
             resting: Cell::new(false),
+            last_arrival: Cell::new(0),
             turn,
             deliver,
         }
@@ -55,8 +64,14 @@ impl Inbox {
 
     /// Queues an incoming message, and processes it at once if the inbox is idle.
     pub(super) fn push(&self, from: Endpoint, message: Message) {
+        let (now, is_idle) = (host::now_ms(), self.working.get().is_none());
+        let is_alone = now.abs_diff(self.last_arrival.replace(now)) > WORK_MS;
+        // Each keystroke gets an acknowledgement, which costs less than the timer that would measure it.
+        let is_cheap = is_idle && is_alone && message.is_ack();
         self.waiting.borrow_mut().push_back((from, message));
-        if self.working.get().is_none() || is_hidden() {
+        if is_cheap {
+            self.process_next();
+        } else if is_idle || is_hidden() {
             self.process_batch();
         }
     }
