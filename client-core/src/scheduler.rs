@@ -107,6 +107,7 @@ impl Scheduler {
         let continues = self.is_reachable
             && self.capacity.is_none()
             && self.in_flight.len() < places
+            && !session.node.awaits_key_trial(name)
             && session
                 .progress(name)
                 // A document that is behind its stored copy must be read again.

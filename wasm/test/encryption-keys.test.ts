@@ -4,7 +4,7 @@ import { createCollection } from "@tanstack/db";
 import { expect, test } from "vitest";
 import * as Y from "yjs";
 
-import { type Doc, open, workspace, type Workspace } from "driftwood-sync";
+import { type Doc, open, unsent, workspace, type Workspace } from "driftwood-sync";
 import { generateKey, reseal, Vault } from "driftwood-sync/encryption";
 import { fileStorage } from "driftwood-sync/node";
 import { mapCollectionOptions } from "driftwood-sync/tanstack";
@@ -26,6 +26,7 @@ import {
   uploads,
 } from "./encryption-support.js";
 import { released, temporaryFolder } from "./folders.js";
+import { proxyTo } from "./proxy.js";
 
 const relay = await startRelay();
 const KEY_MISSING = { code: "KEY_MISSING" };
@@ -191,6 +192,24 @@ test.each(["workspace", "document"])("closing the unreadable %s does not end the
   options.vault.setKeys(vault.keys);
   await doc.saved("relay");
   expect(await readWith(fresh, vault.keys)).toBe("new");
+});
+
+test("a note that is closed offline during a hold stays in the outbox", async () => {
+  const [{ vault, a, fresh }, proxy] = [await team(), await proxyTo(relay)];
+  const deviceWith = (keys) => ({ ...device(proxy), storage: fileStorage(temporaryFolder()), vault: keys });
+  const [wrong, right] = [deviceWith(new Vault(vault.scope, [generateKey()])), deviceWith(vault)];
+  const unreadable = await open(a, wrong);
+  await expect(unreadable.synced()).rejects.toMatchObject(KEY_MISSING);
+  proxy.goDown();
+  await eventually(() => expect(unreadable.status.state).not.toBe("online"));
+  const docs = [await open(fresh, wrong), await open(`${fresh}-too`, right)];
+  for (const doc of docs) doc.text("body").insert(0, "new");
+  for (const doc of [unreadable, ...docs]) await doc.close();
+
+  proxy.isDown = false;
+  // The other device closed later, so its upload marks the time by which the first would have happened.
+  await expect.poll(() => unsent(right), { timeout: 60_000 }).toEqual([]);
+  expect(await unsent(wrong)).toEqual([fresh]);
 });
 
 test("a stray note stops no uploads, and can be discarded without its key", async () => {

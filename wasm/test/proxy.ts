@@ -23,6 +23,10 @@ export async function proxyTo({ port }) {
     hold: (selects = () => true) => {
       isHeld = selects;
     },
+    goDown() {
+      proxy.isDown = true;
+      for (const socket of sockets) socket.destroy();
+    },
     release() {
       isHeld = () => false;
       for (const send of waiting.splice(0)) send();

@@ -63,7 +63,9 @@ impl<S: Shell> Driver<S> {
             has_unsent_files: self.lifetime.has_unsent_files.get(),
         };
         let is_due = self.options.has_outbox() && setup.may_restart() && self.has_uploads();
-        (is_due && may_log_in && !self.is_switched_off()).then(|| Setup {
+        // The next client would get the keys, but not what this one has learned about them.
+        let may_upload = may_log_in && !self.is_switched_off() && !self.node().doubts_keys();
+        (is_due && may_upload).then(|| Setup {
             restart: Some(restart),
             awaits_login: false,
             ..setup.clone()

@@ -102,6 +102,12 @@ impl Node {
         self.workspaces.awaits_trial(&self.cx, document)
     }
 
+    /// Returns whether a vault holds back uploads, because its keys seem wrong or outdated.
+    #[doc(hidden)]
+    pub fn doubts_keys(&self) -> bool {
+        self.cx.keyring.has_hold()
+    }
+
     /// Sets the encrypted prefixes whose workspaces are about to open. Their new documents wait until the keys have been tried.
     #[doc(hidden)]
     pub fn expect_workspaces(

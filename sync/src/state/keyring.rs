@@ -159,6 +159,10 @@ impl Keyring {
         !self.locks.is_empty() && self.vault(name).is_some_and(|(it, _)| it.hold >= least)
     }
 
+    pub(crate) fn has_hold(&self) -> bool {
+        !self.locks.is_empty() && self.vaults.iter().any(|it| it.hold > Hold::Nothing)
+    }
+
     /// Whether a document's first upload waits until a workspace has tried the keys.
     pub(crate) fn is_untried(&self, name: &DocumentName) -> bool {
         (self.untried.iter()).any(|it| name.as_str().starts_with(&**it))

@@ -29,8 +29,9 @@ const FIRST_SYMBOLS: usize = 128;
 const SKETCH_GROWTH: usize = 4;
 /// The time after which a refused subscription is requested again.
 const RESUBSCRIBE_DELAY: Duration = Duration::from_secs(30);
-/// The longest time for which new encrypted documents wait while the keys are tried on the listed ones.
-const KEY_TRIAL_TIME: Duration = Duration::from_secs(10);
+/// The longest time for which new encrypted documents wait while the keys are tried on the listed ones. It must outlast
+/// the ten seconds after which a tab takes over the downloads of a frozen one.
+const KEY_TRIAL_TIME: Duration = Duration::from_secs(15);
 /// How long the trial waits for downloads to be switched on. A tab does that once it is elected, which can follow the listing.
 const ELECTION_TIME: Duration = Duration::from_secs(1);
 
@@ -161,9 +162,12 @@ impl Workspace {
             Phase::Unsubscribed | Phase::Refused(_) => false,
         });
         self.downloads.tried = self.key_trial_end.map(|_| tried);
-        // A busy link delays the subscription, with which the trial begins.
-        self.key_trial_end.is_some()
-            || self.phase == Phase::Unsubscribed && is_reserved(&self.prefix)
+        // A busy link or a failing authorization service delays the subscription, with which the trial begins.
+        let is_delayed = matches!(
+            self.phase,
+            Phase::Unsubscribed | Phase::Refused(ErrorCode::ACCESS_UNAVAILABLE)
+        );
+        self.key_trial_end.is_some() || is_delayed && is_reserved(&self.prefix)
     }
 
     /// Prefers the error of an unreadable document to that of the documents which it holds back.
@@ -361,6 +365,7 @@ impl Workspace {
         let is_listing = matches!(status, ListingStatus::Partial | ListingStatus::Complete);
         if is_listing && matches!(self.phase, Phase::Refused(_)) {
             (self.phase, self.resubscribe_at) = (Phase::Listing, None);
+            self.try_keys(cx);
         }
         let key = self.key(cx);
         if !stale.is_empty() {
