@@ -325,13 +325,18 @@ impl Scheduler {
                 self.unload(session, &name);
             }
         }
-        if self.outbox.end_period(now) && self.is_reachable && self.queued.is_empty() {
+        if self.outbox.end_period(now) && self.is_ready_for_round(session) {
             self.enqueue_followed(session);
         }
         self.fill_window(session);
-        if self.is_reachable && self.queued.is_empty() && self.outbox.start_read(now) {
+        if self.is_ready_for_round(session) && self.outbox.start_read(now) {
             session.commands.push_back(Command::ReadOutbox);
         }
+    }
+
+    /// Returns whether the last round has started all it can. Documents that wait for a trial of keys must not stop the others.
+    fn is_ready_for_round(&self, session: &Session) -> bool {
+        self.is_reachable && (self.queued.iter()).all(|it| session.node.awaits_key_trial(it))
     }
 
     /// Refills the window once it is half empty, so that many documents share one transaction.

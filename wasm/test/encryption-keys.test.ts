@@ -71,6 +71,14 @@ test("rotate reports its progress, and returns the older keys", async () => {
   for (const name of [a, b]) expect(await readWith(name, stored.slice(0, 1))).toBe("text");
 });
 
+test("rotate keeps a newer list that arrives while it stores its own", async () => {
+  const { vault, notes } = await team();
+  const newest = generateKey();
+  const storeKeys = async (keys: string[]) => vault.setKeys([newest, ...keys]);
+  await expect(vault.rotate(notes, { storeKeys })).rejects.toMatchObject(KEY_MISSING);
+  expect(vault.keys[0]).toBe(newest);
+});
+
 test("rotate stores nothing for a narrower workspace or on an outdated device", async () => {
   const { vault, notes, a } = await team();
   const [outdated, stored] = [new Vault(vault.scope, vault.keys), [] as unknown[]];

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use driftwood_sync::encryption::KeyId;
 use driftwood_sync::{DocumentName, DocumentState, ErrorCode};
 use futures_util::{stream, StreamExt as _};
 
@@ -47,16 +48,26 @@ impl Workspace {
         let own = vault.clone();
         (self.0.worker.call(move |engine| engine.add_vault(&own))).await?;
         self.check_keys().await?;
-        let older = vault.keys();
+        let (older, old_id) = (vault.keys(), self.writing_key().await?);
         let keys = [vec![generate_key()], older.clone()].concat();
         store_keys(keys.clone()).await?;
-        vault.set_keys(&keys)?;
-        self.reseal_all(on_progress).await?;
-        if vault.keys().first() != keys.first() {
-            let message = "the keys were replaced during the rotation; keep them all, and reseal";
-            return Err(Error::encryption("KEY_MISSING", message).into());
+        // A list that arrived meanwhile may be newer than this one.
+        if [&older, &keys].contains(&&vault.keys()) {
+            vault.set_keys(&keys)?;
+            self.reseal_all(on_progress).await?;
+            if vault.keys().first() == keys.first() && self.writing_key().await? != old_id {
+                return Ok(older);
+            }
         }
-        Ok(older)
+        let message = "the keys were replaced during the rotation; keep them all, and reseal";
+        Err(Error::encryption("KEY_MISSING", message).into())
+    }
+
+    async fn writing_key(&self) -> Result<Option<KeyId>> {
+        let scope = DocumentName::new(&self.0.prefix)?;
+        (self.0.worker)
+            .call(move |engine| Ok(engine.node().key_id(&scope)))
+            .await
     }
 
     /// Returns the sorted names of the documents that do not sync because of the keys. [`reseal`](crate::Document::reseal) repairs one whose

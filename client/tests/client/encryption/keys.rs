@@ -381,6 +381,22 @@ fn a_stray_document_is_discarded_without_its_key_before_a_rotation() -> Result<(
 }
 
 #[test]
+fn a_rotation_keeps_a_newer_list_that_arrives_while_it_stores_its_own() -> Result<()> {
+    run(async |dir| {
+        let (relay, vault) = (Relay::start(dir).await?, new_vault());
+        let repo = device(&relay, "a", &vault).await?;
+        let (notes, newest) = (repo.workspace(SCOPE).await?, new_vault().keys());
+        let store = async |keys| vault.set_keys(&[newest.clone(), keys].concat());
+        assert_eq!(
+            code(notes.rotate(&vault, store, |_, _| {}).await),
+            "KEY_MISSING"
+        );
+        assert_eq!(vault.keys()[0], newest[0]);
+        Ok(())
+    })
+}
+
+#[test]
 fn a_later_process_takes_a_rotation_back_and_replaces_a_change_under_a_lost_key() -> Result<()> {
     run(async |dir| {
         let (relay, vault) = (Relay::start(dir).await?, new_vault());
