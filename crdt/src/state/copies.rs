@@ -8,18 +8,53 @@
 use super::{ContainerId, DocState};
 use crate::causal::{Change, Removal, Removals};
 use crate::container::{Body, TextBody};
-use crate::model::{Dot, DotRun, DotSet, Interval, VersionVector};
+use crate::model::{Dot, DotRun, DotSet, Interval, ReplicaId, VersionVector};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
 /// How many links of deleted copies may accumulate between two prunings.
 const DEAD_LINKS_MAX: usize = 4_096;
+
+/// The links by original: its number of bits of length, its first dot, its length, and the first dot of its copy. The first field bounds
+/// how far before a dot the originals that contain it can start.
+#[derive(Clone, Default, Debug)]
+struct Originals(BTreeSet<(u32, Dot, u64, Dot)>);
+
+impl Originals {
+    fn insert(&mut self, DotRun { start, len }: DotRun, copy: Dot) {
+        self.0
+            .insert((u64::BITS - len.leading_zeros(), start, len, copy));
+    }
+
+    /// Adds the copies of a run to `copies`.
+    fn collect_copies(&self, run: DotRun, copies: &mut DotSet) {
+        let least = |bits, seq| (bits, Dot::new(run.start.replica, seq), 0, run.start);
+        let mut next = self.0.first();
+        while let Some(&(bits, ..)) = next {
+            let from = run
+                .start
+                .seq
+                .saturating_sub(u64::MAX >> (u64::BITS - bits.max(1)));
+            for &(_, start, len, copy) in self.0.range(least(bits, from)..least(bits, run.end())) {
+                let (first, end) = (start.max(run.start), run.end().min(start.seq + len));
+                if first.seq < end {
+                    let (start, len) = (copy.plus(first.seq - start.seq), end - first.seq);
+                    copies.insert_run(DotRun { start, len });
+                }
+            }
+            next = self
+                .0
+                .range((bits + 1, Dot::new(ReplicaId::new(0), 0), 0, run.start)..)
+                .next();
+        }
+    }
+}
 
 /// The links of a document, and what remains to be repaired.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Copies {
     /// The originals of each run of copies, by its first dot. The direct original comes first, and the earliest one last.
     links: Removals,
-    originals: DotSet,
+    originals: Originals,
     /// The number of links after the last pruning.
     pruned_len: usize,
     /// The characters of a page that another replica has copied without knowing that this one had deleted their originals.
@@ -66,18 +101,11 @@ impl Copies {
         all
     }
 
-    /// Returns the live and deleted copies of `dots`. O(links) if there are any.
+    /// Returns the live and deleted copies of `dots`.
     pub(crate) fn copies_of(&self, dots: &DotSet) -> DotSet {
         let mut copies = DotSet::new();
-        if !self.originals.meets(dots) {
-            return copies;
-        }
-        for (&copy, link) in &self.links {
-            for &original in &link.runs {
-                for part in dots.parts_in(original) {
-                    copies.insert_run(part.translate(original.start, copy));
-                }
-            }
+        for run in dots.runs().take_while(|_| !self.is_empty()) {
+            self.originals.collect_copies(run, &mut copies);
         }
         copies
     }
@@ -108,7 +136,7 @@ impl Copies {
         let link = self.links.entry(copy).or_insert(Removal { minute, runs });
         if !link.runs.contains(&original) {
             link.runs.push(original);
-            self.originals.insert_run(original);
+            self.originals.insert(original, copy);
             change.removed(copy, [original; 2]);
         }
     }
@@ -176,7 +204,7 @@ impl DocState {
             let mut runs: Vec<DotRun> = Vec::new();
             for &original in pairs.iter().step_by(2) {
                 runs.push(original);
-                self.copies.originals.insert_run(original);
+                self.copies.originals.insert(original, copy);
             }
             let minute = removal.minute;
             self.copies.links.insert(copy, Removal { minute, runs });
@@ -217,8 +245,44 @@ impl DocState {
             links.retain(|&copy, link| {
                 last.get(&key(copy, link)) == Some(&copy) || self.has_live_copy(copy, link)
             });
-            self.copies.originals = links.values().flat_map(|it| &it.runs).copied().collect();
+            let kept = |it: &(_, _, _, Dot)| links.contains_key(&it.3);
+            self.copies.originals.0.retain(kept);
             (self.copies.pruned_len, self.copies.links) = (links.len(), links);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::testing::test;
+
+    fn run(replica: u64, seq: u64, len: u64) -> DotRun {
+        let start = Dot::new(ReplicaId::new(replica), seq);
+        DotRun { start, len }
+    }
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(256))]
+
+        #[test]
+        fn the_index_finds_the_copies_of_overlapping_originals(
+            links in prop::collection::vec((0..2u64, 1..80u64, 1..70u64), 0..12),
+            (replica, seq, len) in (0..2u64, 1..150u64, 1..20u64),
+        ) {
+            let (wanted, mut index) = (run(replica, seq, len), Originals::default());
+            let (mut found, mut expected) = (DotSet::new(), DotSet::new());
+            for (at, (replica, seq, len)) in (1..).zip(links) {
+                let (original, copy) = (run(replica, seq, len), run(7, at * 100, len).start);
+                index.insert(original, copy);
+                for offset in (0..len).filter(|&it| wanted.contains(original.start.plus(it))) {
+                    expected.insert(copy.plus(offset));
+                }
+            }
+            index.collect_copies(wanted, &mut found);
+            prop_assert_eq!(found, expected);
         }
     }
 }
