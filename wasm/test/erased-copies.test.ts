@@ -19,11 +19,14 @@ test.each([
   undoer.text("body").delete(0, 9);
   undo.undo();
   await eraser.text("body").erase(5, 4).saved("relay");
+  const seen = [];
+  eraser.text("body").subscribe((text) => seen.push(text));
 
   undoer.offline(false);
   await eventually(() => expect([body(eraser), body(undoer)]).toEqual(["code ", "code "]));
   await Promise.all([eraser.saved("relay"), undoer.saved("relay")]);
   expect(body(await connect())).toBe("code ");
+  expect(seen.join()).not.toContain("4471");
 });
 
 test("an erasure warns only if it finds nothing", async () => {

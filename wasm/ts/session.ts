@@ -363,6 +363,8 @@ export class Session {
     if (this.#deliveryDue) return;
     this.#deliveryDue = true;
     microtask(() => {
+      // Subscribers must not see a copy of erased content that is about to go.
+      if (!this.closed) callBack(() => this.ask((raw) => raw.repairCopies()));
       this.#deliveryDue = false;
       callBack(() => this.settle());
     });

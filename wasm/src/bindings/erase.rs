@@ -37,6 +37,12 @@ impl RawDocument {
         Ok(Some(document.changes_to_js(&changes)))
     }
 
+    /// Repeats erasures and deletions in the copies that have just been merged, if that is due.
+    #[wasm_bindgen(js_name = repairCopies)]
+    pub fn repair_copies(&self) {
+        self.document().repair_copies();
+    }
+
     /// Erases a container and its content.
     ///
     /// # Errors
