@@ -6,9 +6,10 @@ test("the module is not asked about each of many who wait, and none is passed ov
   let [saved, asked] = [0, 0];
   const raw = {
     isDiscarded: () => false,
+    storeNow: () => undefined,
     isSaved: (_: number, mark: number) => (asked++, mark % 2 ** 42 <= saved),
   };
-  const saving = new Saving({ raw, status: { current: { state: "offline" } }, ask: () => undefined, askState: (call: (_: typeof raw) => unknown) => call(raw) } as unknown as Session);
+  const saving = new Saving({ raw, status: { current: { state: "offline" } }, askState: (call: (_: typeof raw) => unknown) => call(raw) } as unknown as Session);
   const done: number[] = [];
   // An older write that is asked about later, and one under another id.
   const marks = [...Array.from({ length: 1_000 }, (_, i) => 3 + i), 1, 2 ** 42 + 2];

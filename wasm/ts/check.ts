@@ -34,6 +34,11 @@ export function checkedName(value: unknown, names: readonly string[], what: stri
   return number;
 }
 
+export function checkedFlag(value: unknown, what: string): boolean {
+  if (typeof value !== "boolean") throw new DriftwoodError("INVALID_ARGUMENT", `${what} must be true or false`);
+  return value;
+}
+
 /** The limit for JSON that has no limit of its own. */
 const JSON_LENGTH_MAX = 8 << 20;
 

@@ -137,6 +137,8 @@ export class RawClient {
   rotations(): string[];
   announceRotations(): void;
   allowPlain(name: string, isPrefix: boolean): void;
+  /** Makes the client store every later change before it sends it. */
+  storeFirst(): void;
   isEncrypted(name: string): boolean;
   /** The stored documents that were synced with this client's relays. */
   syncedDocuments(): Promise<string[]>;
@@ -467,6 +469,7 @@ export class RawDocument {
   erase(handle: Handle): Mark;
   /** Erases the live copies of what the last call has erased. */
   eraseCopies(): Changes | undefined;
+  repairCopies(): void;
   mapErase(handle: Handle, key: string): Mark;
   listErase(handle: Handle, index: number, count: number): Mark;
   textErase(handle: Handle, at: number, count: number): Mark;
@@ -513,8 +516,6 @@ export class RawDocument {
   requestAck(): void;
   /** Starts the writes that wait for a group. */
   storeNow(): void;
-  /** Makes the client store every later change before it sends it. */
-  storeFirst(): void;
   /** Throws `NOT_REPLICATED`. */
   checkReplication(): void;
   /** `undefined` if it is the same as at the last call. */

@@ -1,5 +1,5 @@
 import { attachmentHooks } from "./attachment-hooks.js";
-import { checkedCharacters, checkedFunction, checkedNamespace, checkedText, checkOptions } from "./check.js";
+import { checkedCharacters, checkedFlag, checkedFunction, checkedNamespace, checkedText, checkOptions } from "./check.js";
 import { type Login, openWith, type RawDocument, type Setup, type Sink } from "./core.js";
 import { DocumentFace } from "./document.js";
 import { prepareEncryption } from "./encryption-hooks.js";
@@ -72,6 +72,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   checkOptions("open", given, OPTIONS);
   const options = given ?? {};
   const inherited = workspace?.provider;
+  const storesFirst = checkedFlag(options.storeFirst ?? false, "storeFirst");
   const configure = prepareEncryption(name, options, workspace ? "member" : "document");
   const schema = prepareSchema(options);
   const relays = relayAddresses(options.relay);
@@ -118,7 +119,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
       if (holding.holders === 1 && asDriftwoodError(error).code === "DESTROYED") DocumentFace.sessionOf(document).isDestroyed = true;
       throw error;
     }
-    if (options.storeFirst) DocumentFace.sessionOf(document).ask((raw) => raw.storeFirst());
+    if (storesFirst) DocumentFace.sessionOf(document).ask((raw) => raw.client().storeFirst());
     if (shared !== undefined && options.vault !== undefined) {
       const session = DocumentFace.sessionOf(document);
       if (!session.isEncrypted) throw new DriftwoodError("INVALID_ARGUMENT", `"${name}" is open with { plain: true }; import its content under a new name to encrypt it`);

@@ -1,9 +1,10 @@
 import { checkedName, checkOptions } from "./check.js";
 import type { Mark } from "./core.js";
 import { DriftwoodError } from "./error.js";
+import { microtask } from "./microtask.js";
 import type { Session } from "./session.js";
 import { refusalOf } from "./status.js";
-import { untilPoisoned } from "./trap.js";
+import { callBack, untilPoisoned } from "./trap.js";
 import type { Level, SavedOptions, Write } from "./types.js";
 
 const LEVELS = ["local", "relay", "replicated"] as const satisfies readonly Level[];
@@ -106,7 +107,8 @@ export class Saving {
       throw new DriftwoodError("NO_RELAY", "this document was opened without a relay");
     }
     if (this.session.closed) throw new DriftwoodError("CLOSED", "the document was closed before it was saved");
-    this.session.ask((raw) => raw.storeNow());
+    // An edit is queued for storage by a microtask, which runs before this one.
+    microtask(() => callBack(() => this.session.askState((raw) => raw.storeNow())));
     // A version may have other clients' changes, which a relay otherwise acknowledges in batches.
     if (level !== "local" && writer === ALL_WRITERS) this.session.ask((raw) => raw.requestAck());
     await new Promise<void>((resolve, reject) => {

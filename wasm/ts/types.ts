@@ -465,7 +465,7 @@ export interface OpenOptions<P = unknown> {
   readonly presence?: P;
   /** `"memory"` keeps the document out of IndexedDB. An adapter, such as `fileStorage(folder)`, replaces IndexedDB. */
   readonly storage?: "indexeddb" | "memory" | StorageAdapter;
-  /** Stores every change before sending it, also during typing. It applies to all documents that share the connection. */
+  /** Stores every change before sending it, also during typing. It applies to all of this tab's documents that share the connection. */
   readonly storeFirst?: boolean;
   /** Keeps a {@link Journal}. */
   readonly journal?: boolean;

@@ -144,8 +144,10 @@ impl<S: Shell> Driver<S> {
         let (burst, timer) = (&self.burst, &self.timers.burst);
         let is_running = matches!(burst.phase.get(), Phase::Running(_));
         timer.set(is_running.then(|| burst.edits.get().1 + PAUSE_MAX));
-        if self.sends_first(shell) && !shell.is_idle() {
-            let now = shell.now();
+        let now = shell.now();
+        // Once the user has stopped, other users' changes are stored as they come.
+        let is_typing = burst.hold_end.get().is_some() || now <= burst.edits.get().1 + GAP_MAX;
+        if is_typing && self.sends_first(shell) && !shell.is_idle() {
             if burst.ack_due.get().is_some() && !self.documents().iter().any(|it| it.has_unsent()) {
                 burst.ack_due.take();
             }

@@ -116,6 +116,15 @@ impl RawClient {
 
 #[wasm_bindgen]
 impl RawClient {
+    /// Makes the client store every later change before it sends it.
+    #[wasm_bindgen(js_name = storeFirst)]
+    pub fn store_first(&self) {
+        if let Some(client) = self.running() {
+            client.stores_first.set(true);
+            client.store_now();
+        }
+    }
+
     /// The client's options and connection state, or `undefined` once it has ended.
     pub fn info(&self) -> JsValue {
         let Some(client) = self.running() else {

@@ -385,13 +385,6 @@ impl RawDocument {
         self.0.client.store_now();
     }
 
-    /// Makes the client store every later change before it sends it.
-    #[wasm_bindgen(js_name = storeFirst)]
-    pub fn store_first(&self) {
-        self.0.client.stores_first.set(true);
-        self.0.client.store_now();
-    }
-
     /// Asks the relays to acknowledge other clients' changes before their next batch.
     #[wasm_bindgen(js_name = requestAck)]
     pub fn request_ack(&self) {

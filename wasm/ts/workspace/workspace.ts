@@ -1,6 +1,13 @@
 /** `workspace()`: checks its arguments and builds the public object. */
 import { attachmentHooks } from "../attachment-hooks.js";
-import { checkedCharacters, checkedFunction, checkedName, checkedNamespace, checkOptions } from "../check.js";
+import {
+  checkedCharacters,
+  checkedFlag,
+  checkedFunction,
+  checkedName,
+  checkedNamespace,
+  checkOptions,
+} from "../check.js";
 import type { RawCall, WorkspaceAction } from "../core.js";
 import { DocumentFace } from "../document.js";
 import { missingVaultError, prepareEncryption } from "../encryption-hooks.js";
@@ -58,9 +65,8 @@ export async function workspaceAt<S, T>(
   ]);
   const { keep = "all", keepAttachments = false, summarize, summaryVersion, token, ...connection } = options ?? {};
   checkedName(keep, ["all", "opened"], "keep");
-  if (typeof keepAttachments !== "boolean")
-    throw new DriftwoodError("INVALID_ARGUMENT", "keepAttachments must be true or false");
-  if (keepAttachments && attachmentHooks.forWorkspace === undefined) {
+  const storesFirst = checkedFlag(connection.storeFirst ?? false, "storeFirst");
+  if (checkedFlag(keepAttachments, "keepAttachments") && attachmentHooks.forWorkspace === undefined) {
     throw new DriftwoodError(
       "ATTACHMENTS_NOT_IMPORTED",
       'to use keepAttachments, add: import "driftwood-sync/attachments"',
@@ -95,6 +101,7 @@ export async function workspaceAt<S, T>(
   await guardedAsync(() =>
     publisher.start({ summarize, summaryVersion, schema } as IndexOptions, keepAttachments, expectsMemory),
   );
+  if (storesFirst) publisher.raw.client().storeFirst();
   if (typeof token === "function") publisher.raw.setTokenProvider(requestLogin.bind(undefined, token));
   const beginDraft = drafts(setup);
   let known = { token: undefined as string | undefined, identity: login.provider === undefined ? "" : undefined };

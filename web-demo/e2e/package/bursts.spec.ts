@@ -100,12 +100,31 @@ for (const [name, end] of Object.entries({
   });
 }
 
+test("a wait for an edit of the same task does not wait for the group", async ({ tab, relay }) => {
+  await beginBurst(tab, { relay: relay.url });
+  await tab.run(() => {
+    const now = performance.now();
+    performance.now = () => now;
+  });
+  await tab.write("d", "local");
+  expect(await tab.status()).toMatchObject({ saved: { local: true } });
+});
+
 test("a burst is stored although the relay does not answer", async ({ tab, relay }) => {
   const line = new Line(relay.port);
   await beginBurst(tab, { relay: await line.listen() });
   line.forget();
   await type(tab, "d");
   await expect.poll(tab.status).toMatchObject({ saved: { local: true, relay: false } });
+});
+
+test("a workspace's storeFirst covers the documents on its connection", async ({ tab, relay }) => {
+  await tab.run(async (url) => void (await dw.workspace("notes/", { relay: url, storeFirst: true })), relay.url);
+  await tab.open("note", { relay: relay.url });
+  await tab.synced();
+  await type(tab, "abcd");
+  await tab.run(() => doc.saved("relay"));
+  expect(await isPooled(tab)).toBe(true);
 });
 
 test("storeFirst keeps the ID in the pool, and sends nothing while the disk is busy", async ({
