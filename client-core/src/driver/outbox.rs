@@ -128,7 +128,7 @@ impl<S: Shell> Document<S> {
         if self.persistent.get() && !self.acks_due.replace(true) {
             if delay.is_zero() {
                 self.store_acks();
-            } else {
+            } else if client.timers.acks.get().is_none() {
                 client.set_deadline(&client.timers.acks, delay);
             }
         }

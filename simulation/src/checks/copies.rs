@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use driftwood_crdt::{Doc, Dot, ReplicaId};
-use driftwood_sync::{DocumentName, DocumentState, WorkspaceEntry};
+use driftwood_crdt::{Doc, Dot, ReplicaId, VersionVector};
+use driftwood_sync::{deletion, DocumentName, DocumentState, WorkspaceEntry};
 
 use crate::content::{text, Edit};
 use crate::device::Effect;
@@ -11,6 +11,9 @@ use crate::ledger::Entry;
 use crate::story::User;
 use crate::violation::Kind;
 use crate::world::World;
+
+/// The value of `DECRYPTION_FAILED` for a log whose records are authentic.
+const NOT_MERGEABLE: u64 = 2;
 
 impl World {
     /// Records an effect that does not concern the network.
@@ -62,7 +65,11 @@ impl World {
             Effect::Reattached => self.monitor.tally.reattachments += 1,
             Effect::KeyMissing => self.monitor.tally.missing_keys += 1,
             Effect::DecryptionFailed(name, error) => {
-                self.report_on(Kind::UnreadableLog(error.explanation()), device, &name);
+                // A discard without the key drops the anchors of a concurrent edit, until that edit's author replaces the log.
+                let (none, held) = (VersionVector::new(), self.published(&name));
+                if error.value != NOT_MERGEABLE || !deletion::was_discarded_between(&none, &held) {
+                    self.report_on(Kind::UnreadableLog(error.explanation()), device, &name);
+                }
             }
             Effect::Collected => self.monitor.tally.collections += 1,
             Effect::FileSaved(id) => self.check_saved_file(device, &id),

@@ -215,6 +215,12 @@ impl World {
                 device.shell().expect("the client has started"),
             );
             let unsent = shell.unsent(host);
+            // Only the tab that was refused the discard abandons the upload. Its sibling keeps its own refusal.
+            let stays_refused = |name| {
+                host.has_sibling
+                    && self.is_abandoned(index, name)
+                    && shell.refusal(host, name).is_some()
+            };
             for name in &host.notebook().notes {
                 if self.monitor.is_purged(name) {
                     let kind = self.remaining_of_purged(index, name);
@@ -223,7 +229,8 @@ impl World {
                 }
                 let kind = self.remaining_of(index, name);
                 // Without access, a client cannot learn that the relay has its changes.
-                let is_listed = unsent.contains(name) && host.right_to(name).is_some();
+                let is_listed =
+                    unsent.contains(name) && host.right_to(name).is_some() && !stays_refused(name);
                 let kind = kind.or(is_listed.then_some(Kind::NeverSynced));
                 let kinds = kind.into_iter().chain(self.remaining_files(index, name));
                 all.extend(kinds.map(|kind| self.violation(kind, Some(index), Some(name))));
@@ -231,7 +238,7 @@ impl World {
             let mut notes = host.notebook().notes.iter();
             let must_sync = all.len() == before
                 && host.right().is_some()
-                && !notes.any(|name| self.may_stay_unsent(index, name));
+                && !notes.any(|name| self.may_stay_unsent(index, name) || stays_refused(name));
             if must_sync && shell.is_synced(host) == Some(false) {
                 let failed = host.notebook().notes.iter().find(|name| {
                     shell

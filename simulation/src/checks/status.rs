@@ -128,7 +128,10 @@ impl World {
         });
         for (claim, version) in made.chain([(Claim::Saved(Level::Relay), &saved)]) {
             let is_uncompared = claim != Claim::Synced && self.now < watch.compares_at;
-            if !(held.includes(version)
+            // Only a comparison finds the edits that were made under another address, once the copy has had a download.
+            let has_moved = is_uncompared && claim == Claim::NotUnsent && host.address > 0;
+            if !(has_moved
+                || held.includes(version)
                 || is_uncompared && server.has_held.of(name).includes(version))
             {
                 found.push(Kind::FalseClaim(claim, self.lack(index, name, version)));

@@ -100,7 +100,7 @@ pub(crate) struct Host {
     pub(crate) is_guest: bool,
     /// Whether the app names a relay, and how often its address has changed.
     pub(crate) has_relay: bool,
-    pub(super) address: usize,
+    pub(crate) address: usize,
     /// Whether the disk has a second tab.
     pub(crate) has_sibling: bool,
     /// The newest generation of the key that the app has. It also has all earlier ones.

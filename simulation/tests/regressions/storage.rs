@@ -327,3 +327,41 @@ fn declined_batch_stays_in_the_outbox_when_a_sibling_tab_deletes_its_own_entry()
         2. device 1 updates note 3; wait 12 ms",
     );
 }
+
+/// One timer stores the acknowledgements of all documents, so a later one must not postpone it.
+#[test]
+fn acknowledgement_is_stored_although_others_follow() {
+    check(
+        "seed 10724: a workspace for each user, tokens for 40 s, encrypted
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Native, ann, relay 0, workspace, narrow window
+        device 2: Browser, ann, relay 0, workspace, narrow window
+        0. device 1 writes secret 0 with 0 bytes in note 1; wait 60 ms
+        1. device 2 opens note 1; wait 0 ms
+        2. device 1 writes secret 0 with 0 bytes in note 0; wait 600 ms
+        3. device 1 erases secret 0 in note 0; wait 600 ms",
+    );
+}
+
+/// A page that has just resumed reads an empty document again, which waits for its lease. The document would download meanwhile.
+#[test]
+fn bulk_edit_ends_at_once_after_a_wipe() {
+    check(
+        "seed 18157: a shared workspace, tokens for 3600 s, encrypted
+        device 0: Browser, bob, relay 0
+        device 1: Browser, ann, relay 0, workspace, narrow window
+        device 2: Native, ann, relay 0, workspace, narrow window
+        0. device 1 deletes note 1; wait 816 ms
+        1. device 1 opens note 3; wait 2301 ms
+        2. device 1 writes in note 2; wait 0 ms
+        3. device 1 has its page cached for 52179 ms; wait 3 ms
+        4. device 0 writes in note 2; wait 431 ms
+        5. device 0 opens note 1; wait 275 ms
+        6. device 0 writes in note 1; wait 95 ms
+        7. device 0 has its page cached for 36456 ms; wait 180 ms
+        8. device 0 writes in note 1; wait 7 ms
+        9. device 0 opens note 1; wait 139 ms
+        10. device 1 updates all up to note 3; wait 0 ms
+        11. device 1 is wiped and signed out for 3499 ms; wait 2850 ms",
+    );
+}

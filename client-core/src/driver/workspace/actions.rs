@@ -57,6 +57,7 @@ impl<S: Shell> Workspace<S> {
             _ => return self.run_on_document(name, task, is_cancelled).await,
         };
         if purpose == Purpose::Edit {
+            self.check_open(is_cancelled)?;
             self.reread_if_empty(name).await;
             self.check_open(is_cancelled)?;
         }

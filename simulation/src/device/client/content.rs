@@ -92,8 +92,10 @@ impl Content {
         self.doc.borrow_mut().merge_as_writer(delta)?;
         let repeats =
             |(replica, seq): (_, u64)| delta.from().get(replica) < seq.min(before.get(replica));
-        let edits_secrets =
-            || crate::secrets::at(&self.doc.borrow(), crate::secrets::TEXT) != secrets;
+        let edits_secrets = || {
+            let doc = self.doc.borrow();
+            doc.needs_repair() || crate::secrets::at(&doc, crate::secrets::TEXT) != secrets
+        };
         let may_combine =
             delta.to().iter().any(repeats) || self.journal.borrow().is_none() && edits_secrets();
         if self.doc.borrow().has_erasures() && may_combine {
