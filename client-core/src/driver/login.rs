@@ -263,6 +263,7 @@ impl<S: Shell> Document<S> {
             if !is_stored || client.write_failure().is_some() {
                 self.keep_in_memory();
             }
+            self.remember_ids();
             return self.evict(Error::AccountChanged);
         };
         self.owner.replace(Some(user.clone()));

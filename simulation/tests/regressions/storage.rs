@@ -365,3 +365,21 @@ fn bulk_edit_ends_at_once_after_a_wipe() {
         11. device 1 is wiped and signed out for 3499 ms; wait 2850 ms",
     );
 }
+
+/// A change of user closes a document whose last edit is only on the relay. Its ID must not continue from the stored copy.
+#[test]
+fn unstored_dots_are_not_reused_when_their_user_returns() {
+    check(
+        "seed 23007: a shared workspace, tokens for 40 s, encrypted
+        device 0: Native, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace, journal, guest at first
+        0. device 1 switches to the other user; wait 0 ms
+        1. device 1 writes secret 2 with 0 bytes in note 0; wait 3000 ms
+        2. device 1 reseals note 0; wait 3000 ms
+        3. device 1 has a full disk for 60000 ms; wait 2069 ms
+        4. device 1 discards note 0; wait 19620 ms
+        5. device 1 switches to the other user; wait 0 ms
+        6. device 1 switches to the other user; wait 1027 ms
+        7. device 1 writes in note 0; wait 36 ms",
+    );
+}
