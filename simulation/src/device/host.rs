@@ -64,8 +64,9 @@ pub(crate) enum Effect {
     Changed(User, DocumentName, Change),
     /// The document reached this version.
     Reached(DocumentName, VersionVector),
-    /// A document with an erasure has merged a delta that repeats some of its changes, or that edits the erased text while no journal
-    /// is loaded. A journal that is later extended from the log stores such a delta as the difference from its newest version.
+    /// A document has merged a whole state from memory, or has covered an unreadable log. Or it has an erasure, and has merged a delta
+    /// that repeats some of its changes, or that edits the erased text while no journal is loaded. A journal stores such a delta as
+    /// the difference from its newest version.
     Overlapped(DocumentName),
     /// The client gave up the upload of a document at this version, because it considers the document discarded.
     Abandoned(User, DocumentName, VersionVector),

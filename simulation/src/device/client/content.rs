@@ -177,6 +177,8 @@ impl io::Content<Client> for Content {
 
     fn merge_retained(&self, state: &[u8]) -> Result<(), Failure> {
         self.merge(&Delta::decode(state).expect("the state was encoded here"))?;
+        let overlapped = Effect::Overlapped(self.name.clone());
+        self.client.host().effects.push(overlapped);
         self.submit_local(state.into());
         Ok(())
     }
@@ -201,6 +203,10 @@ impl io::Content<Client> for Content {
         } else {
             self.client.calls.mark(self)
         };
+        if unread.is_some() {
+            let overlapped = Effect::Overlapped(self.name.clone());
+            self.client.host().effects.push(overlapped);
+        }
         self.prepare_for_expiry(&delta);
         self.client.host().mark(
             &self.name,
