@@ -137,6 +137,8 @@ pub(crate) enum Kind {
     /// The document counts as unsent on a device that has only read.
     UnsentWithoutEdit,
     DotReused,
+    /// A relay has a change that is not stored, and its replica ID is in the pool. A crash could lead to a reused dot.
+    DotReusable,
     /// A relay has received a plain delta of an encrypted document.
     PlainUpload,
     /// A sealed log cannot be decrypted or merged.
@@ -204,6 +206,7 @@ impl Violation {
             | Kind::WrongHistory(_)
             | Kind::ReplicaIdChanged => Promise::StatusIsTrue,
             Kind::DotReused
+            | Kind::DotReusable
             | Kind::WrongContent(_)
             | Kind::WrongListing
             | Kind::UpdatedAsEmpty

@@ -54,7 +54,9 @@ impl World {
             } else {
                 SAVED_ANYWHERE_MS
             };
-            if self.now > edit.made_at + limit {
+            if is_published && !is_stored && disk.has_pooled(edit.user, &edit.name, edit.dot) {
+                self.report_on(Kind::DotReusable, index, &edit.name);
+            } else if self.now > edit.made_at + limit {
                 self.report_on(Kind::StoredLate, index, &edit.name);
             } else if !is_stored {
                 self.monitor.watches[index].unstored.push(edit);

@@ -10,8 +10,9 @@ use driftwood_client_core::attachments::FileId;
 use driftwood_client_core::driver::io::OutboxRow;
 use driftwood_client_core::driver::{self, RemovalKind};
 use driftwood_client_core::gc::Scan;
+use driftwood_client_core::identity::salted;
 use driftwood_client_core::{journal, Acks, ComparisonState};
-use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
+use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, DocumentState, KeyUse, WorkspaceEntry};
 
@@ -270,6 +271,12 @@ impl Disk {
     /// Returns a user's copy, or else the guest copy that the user would adopt.
     pub(crate) fn copy(&self, user: User, name: &DocumentName) -> Option<&StoredCopy> {
         (self.own_copy(user, name)).or_else(|| self.own_copy(User::Guest, name))
+    }
+
+    /// Returns whether a later client could lease the ID under which a copy has this change.
+    pub(crate) fn has_pooled(&self, user: User, name: &DocumentName, dot: Dot) -> bool {
+        let salt = self.copy(user, name).and_then(|it| it.salt);
+        salt.is_some_and(|salt| self.pool.iter().any(|it| salted(it.1, salt) == dot.replica))
     }
 
     /// Returns the changes in a user's copy and in the guest copy.
