@@ -119,7 +119,7 @@ test("a burst is stored although the relay does not answer", async ({ tab, relay
 });
 
 test("a workspace's storeFirst covers the documents on its connection", async ({ tab, relay }) => {
-  await tab.run(async (url) => void (await dw.workspace("notes/", { relay: url, storeFirst: true })), relay.url);
+  await tab.run((url) => dw.workspace("notes/", { relay: url, storeFirst: true }).then(() => undefined), relay.url);
   await tab.open("note", { relay: relay.url });
   await tab.synced();
   await type(tab, "abcd");
