@@ -25,7 +25,7 @@ import { SearchIndex } from "./search";
 import { connectionOptions, login, noteInHash, rememberToken } from "./settings";
 import type { Settings } from "./settings";
 import { Store } from "./store";
-import { leaveSiblings, namespaceOption, takeJoining, uploadClosedDevices } from "./tab-device";
+import { endJoining, leaveSiblings, mustJoin, namespaceOption, uploadClosedDevices } from "./tab-device";
 import { PageTree } from "./tree/page-tree";
 import type { TreeRow } from "./tree/page-tree";
 import { Typed } from "./typed";
@@ -58,7 +58,7 @@ export class Notebook {
   static async open(settings: Settings, identity: IdentityStore = new IdentityStore(null), vault?: Vault): Promise<Notebook> {
     const options = { ...connectionOptions(settings), ...(vault && { vault }) };
     const doc = await open(vault ? `${vault.scope}notebook` : settings.notebook, { ...options, view: true });
-    const isJoining = takeJoining();
+    const isJoining = mustJoin();
     // The workspace shares this connection, so cut it before the workspace can send anything.
     if (isSwitchedOff() && !isJoining) doc.offline(true);
     const status = new PageStatusStore();
@@ -69,6 +69,7 @@ export class Notebook {
     if (isJoining) {
       // The documents report a refusal themselves.
       await Promise.race([download(doc, documents).catch(() => undefined), new Promise((resolve) => setTimeout(resolve, JOIN_MS))]);
+      endJoining();
       doc.offline(isSwitchedOff());
     }
     if (!vault && settings.relays.length > 0 && !isSwitchedOff()) uploadClosedDevices((device) => upload({ ...options, ...device })).catch(status.showError);

@@ -52,11 +52,13 @@ export async function leaveSiblings(): Promise<void> {
   location.reload();
 }
 
-/** True once after `leaveSiblings`: the new device must download the notebook before it goes offline. */
-export function takeJoining(): boolean {
-  const isJoining = sessionStorageOrNull()?.getItem(JOINING) === "true";
+/** True from `leaveSiblings` until `endJoining`, also after a reload: the new device must download the notebook before it goes offline. */
+export function mustJoin(): boolean {
+  return sessionStorageOrNull()?.getItem(JOINING) === "true";
+}
+
+export function endJoining(): void {
   sessionStorageOrNull()?.removeItem(JOINING);
-  return isJoining;
 }
 
 /** Calls `upload` for each further device that has no tab, because its last tab may have closed while offline. */

@@ -386,7 +386,7 @@ fn a_rotation_keeps_a_newer_list_that_arrives_while_it_stores_its_own() -> Resul
         let (relay, vault) = (Relay::start(dir).await?, new_vault());
         let repo = device(&relay, "a", &vault).await?;
         let (notes, newest) = (repo.workspace(SCOPE).await?, new_vault().keys());
-        let store = async |keys| vault.set_keys(&[newest.clone(), keys].concat());
+        let store = async |keys| vault.set_keys([newest.clone(), keys].concat());
         assert_eq!(
             code(notes.rotate(&vault, store, |_, _| {}).await),
             "KEY_MISSING"
