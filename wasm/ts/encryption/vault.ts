@@ -93,13 +93,17 @@ export class Vault {
     publisher.checkOpen();
     const [key, older] = [generateKey(), [...this.keys]];
     await options.storeKeys([key, ...older]);
+    const installed = (): readonly string[] => {
+      const latest = latestVaults.get(client)?.get(this.#scope);
+      return latest instanceof VaultConnections ? latest.keyring.texts : [];
+    };
     // A list that arrived meanwhile may be newer than this one.
-    if (this.keys.filter((it) => it !== key).join() === older.join()) {
+    const isCurrent = [this.keys, installed()].every((keys) => keys.filter((it) => it !== key).join() === older.join());
+    if (isCurrent) {
       this.setKeys([key, ...older]);
       await reseal(workspace, options);
     }
-    const latest = latestVaults.get(client)?.get(this.#scope);
-    if (!(latest instanceof VaultConnections) || latest.keyring.texts[0] !== key)
+    if (!isCurrent || installed()[0] !== key)
       throw new DriftwoodError("KEY_MISSING", "the keys were replaced during the rotation; keep them all, and reseal");
     return older;
   }
