@@ -334,7 +334,7 @@ impl Scheduler {
         }
     }
 
-    /// Returns whether the last round has started all it can. Documents that wait for a trial of keys must not stop the others.
+    /// Returns whether the next upload round may start. Queued documents that wait for a trial of keys do not delay it.
     fn is_ready_for_round(&self, session: &Session) -> bool {
         self.is_reachable && (self.queued.iter()).all(|it| session.node.awaits_key_trial(it))
     }

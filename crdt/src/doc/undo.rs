@@ -89,7 +89,7 @@ impl UndoStep {
             let made = parts().flat_map(|part| part.made.dots());
             let made: DotSet = made.map(|dot| names.now(dot)).collect();
             live = live.difference(&made);
-            // What came back together with a live copy, and was deleted since, stays deleted too.
+            // If part of a restored run is live, its deleted parts are not restored again either.
             let others = all.difference(&made).difference(&lost);
             live = (others
                 .runs()
