@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_crdt::{Delta, VersionVector};
+use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 
 pub use self::anchors::AnchorCheck;
 pub use self::peers::PeerLink;
@@ -214,6 +214,12 @@ impl Node {
             .iter()
             .filter(|&(replica, seq)| saved(replica) < seq);
         unsaved.collect()
+    }
+
+    /// Whether this client or a sibling tab has received a change from a relay, since the document was opened.
+    pub fn is_relayed(&self, document: &DocumentName, (replica, seq): (ReplicaId, u64)) -> bool {
+        let document = self.cx.documents.by_name(document);
+        document.is_some_and(|it| it.relayed.get(replica) >= seq)
     }
 
     /// Whether a relay refuses the document or its changes, and no other relay accepts them.
@@ -975,7 +981,7 @@ impl Node {
             uplink::retry_due(&mut self.cx, key);
         }
         if RELAY && due.is_some() {
-            catch_up::request_missing(&mut self.cx, key);
+            catch_up::report_rollback(&mut self.cx, key);
             // Also open the document on the other relays, which may have the changes that this relay failed to store.
             opens::open_to_mesh(&mut self.cx, key);
         }

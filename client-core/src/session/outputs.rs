@@ -201,6 +201,7 @@ impl Session {
             origin,
         } = arrival;
         let is_from_tab = origin.and_then(|link| self.link_kind(link)) == Some(LinkKind::Tab);
+        let is_local = origin.is_none() || is_from_tab && !self.is_passed_on(&document, &to);
         let progress = self.update(&document)?;
         progress.queued.merge(&to);
         // An abandoned upload has left the outbox. The relay may have content now, so the deletion is needed again.
@@ -215,7 +216,7 @@ impl Session {
         } else if is_from_tab {
             self.defer(&document, &from, &to);
         }
-        let is_unsent = (origin.is_none() || is_from_tab) && self.mark_unsent(&document, &to);
+        let is_unsent = is_local && self.mark_unsent(&document, &to);
         if self.sends_unstored(&document) {
             self.allow_sending(&document, &to);
         }
@@ -225,6 +226,14 @@ impl Session {
             from,
             to,
             is_unsent: is_unsent || was_abandoned,
+        })
+    }
+
+    /// Returns whether a sibling tab's delta only has changes that the sibling got from a relay before this tab did.
+    fn is_passed_on(&self, name: &DocumentName, to: &VersionVector) -> bool {
+        self.progress(name).is_some_and(|it| {
+            to.difference(&it.queued)
+                .all(|new| self.node.is_relayed(name, new))
         })
     }
 

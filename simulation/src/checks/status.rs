@@ -52,7 +52,7 @@ impl World {
         // A first comparison may doubt the first download. Its outbox entry lasts until the acknowledgement is stored.
         let confirmed_after = ACKNOWLEDGEMENT_MAX_MS + ACKS_DELAY_MS;
         let is_confirming = self.now < self.monitor.watches[index].connected_at + confirmed_after;
-        // A change that arrives from a sibling tab may be that tab's own.
+        // A change that a sibling tab has read from the disk may be that tab's own.
         let is_exempt = is_confirming || device.host.has_sibling;
         if !is_exempt && !self.monitor.has_loss && !self.monitor.may_have_unsent.contains(&index) {
             let shown = shell.shown_as_unsent(&device.host);

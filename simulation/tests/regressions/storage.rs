@@ -383,3 +383,42 @@ fn unstored_dots_are_not_reused_when_their_user_returns() {
         7. device 1 writes in note 0; wait 36 ms",
     );
 }
+
+/// The client opens without its unreadable copy, and hears of a version that the relay then fails to store. Only that copy has it.
+#[test]
+fn change_that_a_relay_failed_to_store_is_requested_from_a_late_copy() {
+    check(
+        "seed 28076: a shared workspace, tokens for 3600 s, quota Bytes(2394), 2 linked relays
+        device 0: Browser, ann, relay 1, workspace, journal, narrow window
+        device 1: Browser, ann, relay 1, workspace, journal
+        device 2: Native, ann, relay 1
+        0. device 0 loads an app without a relay; wait 2047 ms
+        1. device 0 writes in note 0; wait 41 ms
+        2. device 0 writes 1500 bytes in note 0; wait 2315 ms
+        3. device 0 loads an app with a new relay address; wait 199 ms
+        4. device 1 writes in note 0; wait 174 ms
+        5. relay 1 has a full disk for 996 ms; wait 2912 ms
+        6. relay 1 has a full disk for 53921 ms; wait 24 ms
+        7. relay 1 cannot reach the other relay for 53082 ms; wait 7 ms
+        8. device 0 writes in note 1; wait 8 ms
+        9. device 0 writes 1500 bytes in note 1; wait 14 ms
+        10. device 0 erases a letter in note 0; wait 28 ms
+        11. device 1 writes 1500 bytes in note 1; wait 14 ms
+        12. device 1 writes 1500 bytes in note 0; wait 9 ms
+        13. device 1 has a failing disk for 64 ms; wait 6780 ms
+        14. device 1 discards note 0; wait 271 ms
+        15. relay 1 has a full disk for 6671 ms; wait 10156 ms
+        16. device 1 writes in note 1; wait 0 ms
+        17. device 1 writes 1500 bytes in note 0; wait 1 ms
+        18. device 0 closes note 0; wait 31 ms
+        19. the relays restart with quota Some(Documents(2)); wait 172 ms
+        20. relay 1 has a full disk for 82 ms; wait 10 ms
+        21. device 1 writes 1500 bytes in note 0; wait 1252 ms
+        22. device 0 discards note 0; wait 21 ms
+        23. relay 1 has a full disk for 5861 ms; wait 0 ms
+        24. device 1 deletes note 1; wait 159 ms
+        25. device 0 has a failing disk for 60000 ms; wait 24 ms
+        26. device 0 opens note 0; wait 1 ms
+        27. device 2 has a failing disk for 60000 ms; wait 152 ms",
+    );
+}

@@ -275,6 +275,9 @@ impl Node {
         if RELAY && (document.size.is_discarded || deletion::may_change_state(to)) {
             self.admission.recount(&mut self.cx, key);
         }
+        if origin.is_some_and(|link| self.cx.is_uplink(link)) {
+            acks::note_relayed(&mut self.cx, key, to);
+        }
         if self.cx.is_shared() {
             let authorship = (credits, local_user);
             exchanges::enqueue(&mut self.cx, key, (from, to), bytes, origin, authorship);

@@ -98,7 +98,7 @@ impl Node {
             .map(|(&link, peer)| (link, peer.open_sent, peer.is_subscribed()))
             .collect();
         document.open = false;
-        document.version = VersionVector::new();
+        (document.version, document.relayed) = Default::default();
         for (link, open_sent, made_room) in peers {
             if open_sent {
                 self.cx.outputs.send(link, &Message::Shut { channel: key });
@@ -456,6 +456,9 @@ impl Node {
         }
         uplink::check_synced(&mut self.cx, key);
         presence::send_presences(&mut self.cx, link, key);
+        if let Some(relayed) = self.cx.documents.get(key).map(|it| it.relayed.clone()) {
+            acks::note_relayed(&mut self.cx, key, &relayed);
+        }
         catch_up::schedule(&mut self.cx, link, key);
     }
 

@@ -149,6 +149,11 @@ pub(crate) fn on_ack(
             raise(cx, key, Level::Relay, version);
             raise(cx, key, Level::Replicated, version);
         }
+        (Role::Client, LinkKind::Tab, Level::Local) => {
+            if let Some(document) = cx.documents.get_mut(key).filter(|it| it.open) {
+                document.relayed.merge(version);
+            }
+        }
         // Ignore the acknowledgement: this kind of peer is not trusted to report durability.
         _ => {}
     }
@@ -278,7 +283,7 @@ pub(crate) fn withdraw(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
-    (document.elsewhere, document.replicated) = Default::default();
+    (document.elsewhere, document.replicated, document.relayed) = Default::default();
     let (mut relay, mut replicated) = (VersionVector::new(), VersionVector::new());
     for peer in document.peers.values() {
         if let Some(uplink) = &peer.subscription {
@@ -326,6 +331,26 @@ fn raise(cx: &mut Context, key: DocumentKey, level: Level, version: &VersionVect
             let ack = Message::Ack {
                 channel: key,
                 level,
+                version: version.clone(),
+            };
+            cx.outputs.send(link, &ack);
+        }
+    }
+}
+
+/// Records changes that a client has received from a relay. The other tabs hear of that before the changes reach them, so that they
+/// do not take them for unsent edits of this device.
+pub(crate) fn note_relayed(cx: &mut Context, key: DocumentKey, version: &VersionVector) {
+    let Some(document) = cx.documents.get_mut(key).filter(|_| !version.is_empty()) else {
+        return;
+    };
+    document.relayed.merge(version);
+    for (&link, peer) in &document.peers {
+        let is_tab = (cx.links.get(&link)).is_some_and(|it| it.kind == LinkKind::Tab);
+        if is_tab && peer.is_subscribed() {
+            let ack = Message::Ack {
+                channel: key,
+                level: Level::Local,
                 version: version.clone(),
             };
             cx.outputs.send(link, &ack);

@@ -339,3 +339,12 @@ pub(crate) fn request_missing(cx: &mut Context, key: DocumentKey) {
         cx.send_gap(link, key);
     }
 }
+
+/// Tells every peer the version after a failed write. One that has heard of the lost changes may since have found them in its own storage.
+pub(crate) fn report_rollback(cx: &mut Context, key: DocumentKey) {
+    let peers = cx.documents.get(key).into_iter().flat_map(|it| &it.peers);
+    let told = peers.filter(|(_, peer)| peer.open_sent && peer.theirs.is_some());
+    for link in told.map(|(&link, _)| link).collect::<Vec<LinkId>>() {
+        cx.send_gap(link, key);
+    }
+}

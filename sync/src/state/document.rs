@@ -133,6 +133,8 @@ pub(crate) struct Document {
     pub(crate) recovery: Option<Box<Recovery>>,
     /// Boxed, because a B-tree node reserves eleven slots even for one entry.
     pub(crate) peers: BTreeMap<LinkId, Box<Peer>>,
+    /// On a client, the changes that it or a sibling tab has received from a relay.
+    pub(crate) relayed: VersionVector,
     /// Deltas to forward once they are durable.
     pub(crate) unsent: VecDeque<Unsent>,
     pub(crate) resumable_upload: Option<Box<ResumableUpload>>,
@@ -183,6 +185,7 @@ impl Document {
             credits: BTreeMap::new(),
             recovery: None,
             peers: BTreeMap::new(),
+            relayed: VersionVector::new(),
             unsent: VecDeque::new(),
             resumable_upload: None,
             failed_until: None,

@@ -22,6 +22,26 @@ test("a reader has nothing unsaved and is never shown as saving while another us
   expect(await reader.run(() => [...shown])).toEqual(["saved", 0]);
 });
 
+test("a tab does not count another user's changes as unsent when its sibling passes them on", async ({
+  newTab,
+  relay,
+}) => {
+  const [writer, first] = [await newTab(), await newTab()];
+  const second = await newTab(first);
+  for (const tab of [writer, first, second]) {
+    await tab.open("note", { relay: relay.url });
+    await tab.synced();
+  }
+  await second.run(() => {
+    doc.offline(true);
+    window.shown = new Set();
+    doc.on("change", () => shown.add(doc.status.unsaved));
+  });
+  for (const key of "abc") await writer.write(key, "relay");
+  await expect.poll(second.text).toBe("abc");
+  expect(await second.run(() => [...shown])).toEqual([0]);
+});
+
 test("doc.replica is the author of the edits before and after the relay is reached", async ({ tab, relay }) => {
   await tab.open("note", { relay: relay.url });
   await tab.write("a", "relay");
