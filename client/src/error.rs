@@ -219,6 +219,7 @@ impl From<driver::Error<Self>> for Error {
             }),
             E::Unreadable(cause)
             | E::OutboxUnreadable(cause)
+            | E::NoToken(cause)
             | E::UploadFailed(_, cause)
             | E::DownloadFailed(_, cause) => cause,
             E::NotEncrypted => Self::encryption(

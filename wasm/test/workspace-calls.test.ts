@@ -164,6 +164,37 @@ test("while colleagues type, a reader has nothing unsent and synced resolves", a
   expect(mine.text("body").toString()).toBe("Milk");
 });
 
+test("while colleagues type, the status stays synced, except for an own edit or a lost connection", async () => {
+  for (const name of numbered("live/", 4)) {
+    const doc = await relay.join(name, "bob");
+    const timer = setInterval(() => append("x")(doc), 20);
+    onTestFinished(() => clearInterval(timer));
+  }
+  const notes = await join("live/");
+  const length = () => notes.summaries().get("live/3")?.length ?? 0;
+  const staysSynced = async () => {
+    await eventually(() => notes.status).toMatchObject({ synced: true, stored: 4 });
+    const [seen, before] = [new Set(), length()];
+    await eventually(() => {
+      seen.add(`${notes.status.synced} ${notes.status.progress}`);
+      return length();
+    }).toBeGreaterThan(before + 100);
+    expect([...seen]).toEqual(["true undefined"]);
+  };
+  await staysSynced();
+
+  const doc = await notes.open("live/0");
+  append("mine")(doc);
+  expect(notes.status.synced).toBe(false);
+  await staysSynced();
+
+  notes.offline(true);
+  await eventually(() => notes.status.synced).toBe(false);
+  notes.offline(false);
+  await staysSynced();
+  await doc.close();
+});
+
 test("bulk edits reach other devices, whether they were made online, offline or unanswered", async () => {
   const [proxy, storage, names] = [await proxyTo(relay), fileStorage(temporaryFolder()), numbered("bulk/", 150)];
   const [notes, other] = [await join("bulk/", { relay: proxy.url, storage }), await join("bulk/")];

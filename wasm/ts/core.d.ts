@@ -275,6 +275,7 @@ export class RawWorkspace {
   isOpen(name: string): boolean;
   covers(name: string): boolean;
   isStoring(): boolean;
+  isFollowing(): boolean;
   isReadOnly(name: string): boolean;
   inspect(name: string, withContent: boolean): Promise<CopyInfo | undefined>;
   takeFetched(withContent: boolean, writes: StorageWrite[]): CopyInfo | undefined;

@@ -238,7 +238,7 @@ impl<S: Shell> Driver<S> {
             document.emit(Event::Status);
             self.wake_workspaces();
         } else if name.is_none() {
-            self.emit_all(&Event::Error(error.into()));
+            self.emit_all(&Event::Error(self.explain(error)));
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use driftwood_sync::{Denial, ErrorCode, Input, LinkId, LinkKind, Liveness, ProtocolError, Time};
 
 use super::io::{Event, HostEvent, Shell};
-use super::Driver;
+use super::{Driver, Error};
 use crate::client::Core;
 
 /// How long after a refused login the token function gets to supply a valid token, before the relay counts as unreachable.
@@ -43,6 +43,8 @@ pub(super) struct Connection<E> {
     /// Whether to ignore the next refused login, which may concern the token that was just replaced. A relay also ends the
     /// connection if the new token is for another user.
     pub(super) tolerates_refusal: Cell<bool>,
+    /// Whether the last call of the token function has failed.
+    pub(super) has_token_failed: Cell<bool>,
     /// When a login was first refused, since a relay last accepted one.
     refused_since: Cell<Option<Time>>,
     /// When the state last became [`State::Connecting`].
@@ -63,6 +65,7 @@ impl<E> Connection<E> {
             links: RefCell::default(),
             is_switched_off: Cell::new(false),
             tolerates_refusal: Cell::new(false),
+            has_token_failed: Cell::new(false),
             refused_since: Cell::new(None),
             connecting_since: Cell::default(),
             reported: Cell::new(None),
@@ -205,9 +208,23 @@ impl<S: Shell> Driver<S> {
                 shell.hang_up();
             }
         }
-        self.connection.relays.borrow_mut()[relay].refusal = Some(error.into());
+        self.connection.relays.borrow_mut()[relay].refusal = Some(self.explain(error));
         self.emit_all(&Event::Status);
         true
+    }
+
+    /// Converts a relay's error for the app. Signing in again does not help if the login lacks a token that the app could not fetch.
+    pub(super) fn explain(&self, error: ProtocolError) -> S::Error {
+        let lacks_token =
+            self.connection.has_token_failed.get() || self.setup.borrow().login.is_none();
+        let is_unfetched = error.code == ErrorCode::Unauthenticated
+            && lacks_token
+            && self.shell().has_token_source();
+        if is_unfetched {
+            Error::NoToken(error.into()).into()
+        } else {
+            error.into()
+        }
     }
 
     pub(super) fn on_login_accepted(&self, link: LinkId) {
@@ -302,6 +319,9 @@ impl<S: Shell> Driver<S> {
         }
         if connectivity.0 == State::Offline && before.is_none_or(|it| it.0 == State::Connecting) {
             self.on_first_attempt_failed();
+        }
+        if connectivity.0 != State::Online {
+            self.stop_following();
         }
         self.emit_all(&Event::Status);
         if connectivity.0 == State::Online && before.is_none_or(|it| it.0 != State::Online) {

@@ -180,6 +180,7 @@ impl<S: Shell> Driver<S> {
             None => return,
         };
         drop(setup);
+        self.connection.has_token_failed.set(answer.is_err());
         match answer {
             Ok(login) => self.use_login(login, !self.options.confirms_refusals),
             Err(error) => self.emit_all(&Event::Error(error)),

@@ -7,6 +7,7 @@ mod actions;
 mod bulk;
 mod downloads;
 mod election;
+mod following;
 mod index;
 mod listing;
 mod status;
@@ -26,6 +27,7 @@ pub use self::actions::Task;
 pub use self::bulk::{Editor, LoadDraft};
 pub use self::downloads::{Download, DownloadResult};
 use self::election::Election;
+use self::following::Following;
 use self::index::Indexing;
 use self::listing::StoredListing;
 pub use self::status::{Backlog, SyncState};
@@ -58,6 +60,7 @@ pub struct Workspace<S: Shell> {
     /// The number of the app's calls that have not ended.
     pub(super) calls: Cell<usize>,
     election: Election,
+    following: RefCell<Following>,
     indexing: Indexing<S::Error>,
     listing: StoredListing,
     /// Resumes the loop.
@@ -83,6 +86,7 @@ impl<S: Shell> Workspace<S> {
             leads: Cell::new(None),
             calls: Cell::new(0),
             election: Election::default(),
+            following: RefCell::default(),
             indexing: Indexing::default(),
             listing: StoredListing::default(),
             work: Activity::default(),
@@ -206,12 +210,12 @@ impl<S: Shell> Workspace<S> {
             && entry.is_none_or(|it| !it.is_listed() && !it.is_stored())
     }
 
-    /// Returns whether a document is listed as purged, and the client keeps changes of it that it could not store.
+    /// Returns whether a document is listed as purged, and the client may keep changes of it that it has not stored yet.
     fn has_unstored_purged_copy(&self, name: &DocumentName) -> bool {
         let client = &self.client;
         client.core().is_listed_as_purged(name) && {
             let kept = client.process.unsent_for(&client.setup.borrow());
-            kept.iter().any(|(other, _)| other == name)
+            client.write_failure().is_some() || kept.iter().any(|(other, _)| other == name)
         }
     }
 

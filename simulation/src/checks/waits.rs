@@ -69,13 +69,23 @@ impl World {
         let mut result = None;
         self.devices[waiter].with(|shell, host| result = shell.wait_until_synced(host));
         let (result, types_too) = (result.expect("it has a workspace"), self.rng.one_in(2));
+        // On a new connection, the status must catch up as the wait does.
+        let reads_status = reconnects && !types_too;
+        let mut is_following = false;
         for _ in (0..KEYSTROKES_MAX).take_while(|_| result().is_none()) {
+            if reads_status {
+                self.devices[waiter].with(|shell, host| is_following = shell.is_following(host));
+            }
+            if is_following {
+                break;
+            }
             write(self, writer, 0, Use::Write(0));
             if types_too {
                 write(self, waiter, 3, Use::Write(0));
             }
             self.wait(KEYSTROKE_MS);
         }
+        let result = || result().or(is_following.then_some(true));
         if result().is_none() {
             self.report(self.violation(Kind::EndlessWait, Some(waiter), None));
         }

@@ -211,3 +211,22 @@ fn next_user_does_not_inherit_the_listing_of_a_closing_workspace() {
         7. device 0 switches to the other user; wait 1402 ms",
     );
 }
+
+/// A scan finds no copy while the write waits for its retry. The listing must keep the purge meanwhile.
+#[test]
+fn purged_document_stays_unlisted_while_its_acknowledged_edit_is_unstored() {
+    check(
+        "seed 31865: a shared workspace, tokens for 3600 s
+        device 0: Browser, bob, relay 0, workspace, journal
+        device 1: Native, ann, relay 0, workspace, narrow window
+        device 2: Browser, ann, relay 0, workspace, narrow window
+        device 3: Browser, ann, relay 0, narrow window, tab of device 2
+        0. device 3 opens note 0; wait 0 ms
+        1. device 0 writes in note 3; wait 0 ms
+        2. device 0 has a failing disk for 60000 ms; wait 292 ms
+        3. device 0 closes note 3; wait 9560 ms
+        4. device 0 writes in note 0; wait 1765 ms
+        5. device 1 writes in note 3; wait 8 ms
+        6. device 1 has its relay purge note 3; wait 28 ms",
+    );
+}

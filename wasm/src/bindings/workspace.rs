@@ -319,6 +319,12 @@ impl RawWorkspace {
         describe_state(self.0.sync_state())
     }
 
+    /// Whether the only pending work is other users' latest changes.
+    #[wasm_bindgen(js_name = isFollowing)]
+    pub fn is_following(&self) -> bool {
+        self.0 .0.is_following(&self.0.sync_state())
+    }
+
     /// Resolves to the result of the app's wait, in the same form.
     pub fn synced(&self) -> Promise {
         let workspace = self.0 .0.clone();

@@ -138,7 +138,7 @@ export class Publisher implements WorkspaceSink {
     const unsent = Math.max(this.status.unsent, count);
     if (
       unsent > this.status.unsent ||
-      (this.status.synced && (this.raw.isStoring() || this.raw.client().liveness() > 1))
+      (this.status.synced && ((this.raw.isStoring() && !this.raw.isFollowing()) || this.raw.client().liveness() > 1))
     ) {
       this.status = Object.freeze({ ...this.status, unsent, synced: false });
       this.#isStatusUnannounced = true;
@@ -264,6 +264,7 @@ export class Publisher implements WorkspaceSink {
     this.raw.emitEntries(false);
     const startMs = performance.now();
     const [raw, outcome, syncState] = [this.raw.status(), this.#outcome(), this.raw.syncState()];
+    const isFollowing = this.raw.isFollowing() && outcome.unsent.length === 0;
     if (!this.raw.isStoring()) this.catalog.dropEarlyNames();
     const endMs = performance.now();
     this.#statusDueMs =
@@ -279,14 +280,14 @@ export class Publisher implements WorkspaceSink {
       state: raw.state,
       refusal: raw.refusal,
       persistent: raw.persistent,
-      synced: syncState[0] !== "pending" && this.#failure(syncState, outcome) === undefined,
+      synced: (isFollowing || syncState[0] !== "pending") && this.#failure(syncState, outcome) === undefined,
       loaded: raw.loaded,
       documents: live.size,
       stored,
       unsent: outcome.unsent.length,
       bytes,
       leader: raw.leader,
-      progress: raw.pending > 0 ? { done, total: done + raw.pending } : undefined,
+      progress: raw.pending > 0 && !isFollowing ? { done, total: done + raw.pending } : undefined,
       refused: outcome.refusals
         .map(([name, { code, message }]) => ({ name, code, message }))
         .sort((a, b) => (a.name < b.name ? -1 : 1)),

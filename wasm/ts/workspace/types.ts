@@ -32,7 +32,7 @@ export interface WorkspaceChange {
 }
 
 export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "persistent"> {
-  /** Whether the list, the kept documents and the summaries are current, and all changes and attachments are uploaded. */
+  /** Whether the list, the kept documents and the summaries are current, and all changes and attachments are uploaded. Other users' typing does not end that. */
   readonly synced: boolean;
   /** Whether the list has been complete, now or on an earlier visit, and storage could be read. If false, an empty list may still be loading. */
   readonly loaded: boolean;

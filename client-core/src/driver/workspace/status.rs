@@ -58,6 +58,18 @@ impl<S: Shell> Driver<S> {
                 || self.documents.borrow().values().any(is_storing))
     }
 
+    /// Returns whether an edit of this device under a prefix has yet to be stored or uploaded. O(documents).
+    pub(super) fn has_own_work(&self, prefix: &str) -> bool {
+        let covers = |name: &DocumentName| self.core().covers(prefix, name);
+        let is_unstored = |it: &Rc<S::Content>| {
+            let progress = it.progress();
+            covers(&it.name) && it.is_stored() && !progress.local.includes(&progress.to_upload)
+        };
+        !self.unsent(prefix).is_empty()
+            || self.batches.is_busy(&covers, true)
+            || self.documents.borrow().values().any(is_unstored)
+    }
+
     /// Returns the open documents under a prefix whose only unsent changes are edits that the core has not seen yet.
     fn with_new_edits(&self, prefix: &str) -> Vec<DocumentName> {
         let mut names = Vec::new();

@@ -232,7 +232,7 @@ impl<S: Shell> Workspace<S> {
         exchange.load(Ordering::Relaxed) != DONE
     }
 
-    fn result_of_wait(&self) -> SyncState<S::Error> {
+    pub(super) fn result_of_wait(&self) -> SyncState<S::Error> {
         let refused = self.client.core().refusals(&self.prefix).pop();
         match (refused, self.listing_status().failed) {
             _ if self.is_unreadable() || self.client.hides_copies(&self.prefix) => {

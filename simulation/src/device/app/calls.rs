@@ -47,7 +47,10 @@ impl Update {
         let is_listed = is_listed && !node.is_synced(name);
         drop(node);
         let (user, mut host) = (client.user(), client.host());
-        let has_copy = self.had_copy.contains(name) && !host.disk.version(user, name).is_empty();
+        // While its copy cannot be read, an open document has the relay's content.
+        let has_copy = self.had_copy.contains(name)
+            && document.is_stored()
+            && !host.disk.version(user, name).is_empty();
         host.effects.push(Effect::Updated {
             name: name.clone(),
             was_hidden: document.version().is_empty() && (is_listed || has_copy),
@@ -210,6 +213,14 @@ impl Shell {
                 shell.open_workspace();
             }
         });
+    }
+
+    /// Returns whether the workspace's status says "synced" although other users' changes are arriving.
+    pub(crate) fn is_following(&mut self, host: &mut Host) -> bool {
+        self.call(host, |shell| {
+            let workspace = shell.workspace.as_ref();
+            workspace.is_some_and(|it| it.is_following(&it.sync_state()))
+        })
     }
 
     /// Starts the app's `synced()`. The function returns whether that has succeeded.

@@ -1,0 +1,57 @@
+//! Decides whether a workspace shows as synced while other users keep typing.
+//!
+//! Some keystroke is then always being downloaded, stored or indexed. Like a document, a workspace that has caught up with its relay stays
+//! synced while such changes arrive.
+
+use std::rc::Rc;
+
+use driftwood_sync::Keep;
+
+use super::{SyncState, SyncWait, Workspace};
+use crate::driver::io::{Index as _, Shell};
+use crate::driver::{Driver, State};
+
+/// More outdated copies than this are a download, and not the typing of other users.
+const OUTDATED_MAX: usize = 32;
+
+#[derive(Default)]
+pub(super) struct Following {
+    /// Whether the workspace has caught up since it last connected or began a download.
+    has_caught_up: bool,
+    wait: SyncWait,
+}
+
+impl<S: Shell> Workspace<S> {
+    /// Returns whether the workspace has caught up, and its only work is other users' latest changes to its copies.
+    ///
+    /// `state` is the present [`Self::sync_state`]. Call it after each change of the status, because it advances the catching up.
+    pub fn is_following(self: &Rc<Self>, state: &SyncState<S::Error>) -> bool {
+        let (client, listing) = (&self.client, self.listing_status());
+        let mut following = self.following.take();
+        let is_online = client.connectivity().0 == State::Online && listing.listed;
+        if !is_online || self.pending_downloads() > OUTDATED_MAX {
+            return false;
+        }
+        let lacks_copies = self.keep() == Keep::All && listing.stored < listing.documents;
+        let is_left_to_others = matches!(state, SyncState::Pending)
+            && !(lacks_copies || self.index.has_transfers() || client.core().is_comparing())
+            && !client.has_own_work(&self.prefix)
+            && matches!(self.result_of_wait(), SyncState::Synced);
+        following.has_caught_up |= matches!(state, SyncState::Synced);
+        if is_left_to_others && !following.has_caught_up {
+            following.has_caught_up = self.has_caught_up(&mut following.wait).is_some();
+        }
+        let has_caught_up = following.has_caught_up;
+        self.following.replace(following);
+        has_caught_up && is_left_to_others
+    }
+}
+
+impl<S: Shell> Driver<S> {
+    /// Makes the workspaces catch up again, because the connection has ended.
+    pub(in crate::driver) fn stop_following(&self) {
+        for workspace in &*self.workspaces.borrow() {
+            workspace.following.take();
+        }
+    }
+}
