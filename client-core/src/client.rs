@@ -597,6 +597,11 @@ impl Core {
         (self.scheduler.outbox.closed.values()).any(|it| it.refusal.is_none())
     }
 
+    /// Returns whether the outbox lists a closed document whose vault holds back uploads.
+    pub(crate) fn has_held_uploads(&self) -> bool {
+        (self.scheduler.outbox.closed.keys()).any(|it| self.session.node.doubts_keys_of(it))
+    }
+
     pub(crate) fn is_in_outbox(&self, name: &DocumentName) -> bool {
         self.scheduler.outbox.closed.contains_key(name)
     }

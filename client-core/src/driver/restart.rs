@@ -64,7 +64,9 @@ impl<S: Shell> Driver<S> {
         };
         let is_due = self.options.has_outbox() && setup.may_restart() && self.has_uploads();
         // The next client would get the keys, but not what this one has learned about them.
-        let may_upload = may_log_in && !self.is_switched_off() && !self.node().doubts_keys();
+        let is_held =
+            self.core().has_held_uploads() || restart.has_unsent_files && self.node().doubts_keys();
+        let may_upload = may_log_in && !self.is_switched_off() && !is_held;
         (is_due && may_upload).then(|| Setup {
             restart: Some(restart),
             awaits_login: false,

@@ -181,3 +181,18 @@ fn edit_of_an_import_is_stored_after_the_download_of_a_later_import() {
         35. device 0 writes secret 2 with 0 bytes in note 0; wait 600 ms",
     );
 }
+
+/// The client still doubts the keys of the previous user when it ends.
+#[test]
+fn hold_of_one_vault_does_not_keep_the_outbox_of_another_from_uploading() {
+    check(
+        "seed 53917: a workspace for each user, tokens for 3600 s, quota Documents(2), expiry, encrypted
+        device 0: Native, ann, relay 0, workspace
+        device 1: Browser, bob, relay 0, workspace, narrow window
+        0. device 0 rotates the key; wait 0 ms
+        1. device 0 imports copy 2 into note 1; wait 600 ms
+        2. device 1 switches to the other user; wait 48 ms
+        3. device 0 rotates the key; wait 600 ms
+        4. device 1 switches to the other user; wait 446 ms",
+    );
+}

@@ -18,7 +18,7 @@ use crate::protocol::event::Event;
 use crate::protocol::output::Output;
 use crate::relay::admission::Arrival;
 use crate::replication::{ack_requests, catch_up, sealing, transfer, uplink};
-use crate::state::key_history::KeyUse;
+use crate::state::key_history::{KeyUse, Operation};
 use crate::state::keyring::{Refusal, NOT_AUTHENTIC, NOT_MERGEABLE, NO_KEY};
 use crate::state::sealed_log::{KeyCheck, State};
 
@@ -106,6 +106,12 @@ impl Node {
     #[doc(hidden)]
     pub fn doubts_keys(&self) -> bool {
         self.cx.keyring.has_hold()
+    }
+
+    /// As [`Self::doubts_keys`], for the vault of one document.
+    #[doc(hidden)]
+    pub fn doubts_keys_of(&self, document: &DocumentName) -> bool {
+        self.cx.keyring.holds(document, Operation::SealFirst)
     }
 
     /// Sets the encrypted prefixes whose workspaces are about to open. Their new documents wait until the keys have been tried.

@@ -52,7 +52,8 @@ impl Workspace {
         let keys = [vec![generate_key()], older.clone()].concat();
         store_keys(keys.clone()).await?;
         // A list that arrived meanwhile may be newer than this one.
-        if [&older, &keys].contains(&&vault.keys()) {
+        let is_unchanged = vault.keys() == older && self.writing_key().await? == old_id;
+        if is_unchanged || vault.keys() == keys {
             vault.set_keys(&keys)?;
             self.reseal_all(on_progress).await?;
             if vault.keys().first() == keys.first() && self.writing_key().await? != old_id {
