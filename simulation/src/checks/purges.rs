@@ -125,8 +125,9 @@ impl World {
             let key = (index, host.user);
             let is_stored = host.disk.lists_as_purged(host.user, &name);
             // A process that starts on an unreadable disk knows nothing of the document.
-            let is_unknown =
-                entry.is_none_or(|it| !it.is_stored()) && host.disk.is_broken(self.now);
+            let is_unknown = entry.is_none_or(|it| !it.is_stored())
+                && host.disk.is_broken(self.now)
+                || device.shell().is_some_and(|it| it.lacks_listing());
             drop(core);
             let purge = self.monitor.purges.get_mut(&name).expect("it is listed");
             if is_shown && is_stored {

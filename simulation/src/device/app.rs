@@ -432,9 +432,14 @@ impl Shell {
         self.handles.get(name).is_some_and(|it| it.persistent.get())
     }
 
-    /// Returns whether the client has failed to open its storage, and has not succeeded since.
+    /// Returns whether the client has failed to open its storage or to read an open document, and has not succeeded since.
     pub(crate) fn lacks_storage(&self) -> bool {
-        self.client.open_failure().is_some()
+        self.client.open_failure().is_some() || self.handles.values().any(|it| !it.persistent.get())
+    }
+
+    /// Returns whether the workspace has started without its stored listing, and has not read that since.
+    pub(crate) fn lacks_listing(&self) -> bool {
+        self.workspace.as_ref().is_some_and(|it| it.is_unreadable())
     }
 
     /// Returns whether a write has failed and waits for its retry, although a sibling tab may have written since.
