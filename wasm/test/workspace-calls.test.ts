@@ -195,6 +195,19 @@ test("while colleagues type, the status stays synced, except for an own edit or 
   await doc.close();
 });
 
+test("a colleague's large change shows as a download", async () => {
+  const [proxy, doc] = [await proxyTo(relay), await relay.join("paste/a", "bob")];
+  append("a")(doc);
+  const notes = await join("paste/", { relay: proxy.url });
+  await eventually(() => notes.status).toMatchObject({ synced: true, stored: 1 });
+  proxy.hold();
+  append(Array.from({ length: 5_000 }, randomId).join(""))(doc);
+  await eventually(() => notes.status).toMatchObject({ state: "online", synced: false, progress: { total: 1 } });
+  proxy.release();
+  await eventually(() => notes.status).toMatchObject({ synced: true, progress: undefined });
+  expect((await notes.read("paste/a")).body).toBe(doc.text("body").toString());
+});
+
 test("bulk edits reach other devices, whether they were made online, offline or unanswered", async () => {
   const [proxy, storage, names] = [await proxyTo(relay), fileStorage(temporaryFolder()), numbered("bulk/", 150)];
   const [notes, other] = [await join("bulk/", { relay: proxy.url, storage }), await join("bulk/")];

@@ -294,7 +294,7 @@ impl RawWorkspace {
             listed: listing.listed,
             loaded: self.0.is_loaded(),
             leader: self.0.is_leader(),
-            pending: self.0.pending_downloads() as u32,
+            pending: self.0.shown_downloads() as u32,
             persistent: self.0.store().is_some(),
             unreadable: self.0.is_unreadable(),
         })

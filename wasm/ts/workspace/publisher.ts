@@ -263,8 +263,8 @@ export class Publisher implements WorkspaceSink {
     this.#previews?.flush();
     this.raw.emitEntries(false);
     const startMs = performance.now();
+    const isFollowing = this.raw.isFollowing();
     const [raw, outcome, syncState] = [this.raw.status(), this.#outcome(), this.raw.syncState()];
-    const isFollowing = this.raw.isFollowing() && outcome.unsent.length === 0;
     if (!this.raw.isStoring()) this.catalog.dropEarlyNames();
     const endMs = performance.now();
     this.#statusDueMs =
@@ -276,18 +276,19 @@ export class Publisher implements WorkspaceSink {
     const { live, stored, bytes } = this.catalog;
     const previous = (this.status as WorkspaceStatus | undefined)?.progress ?? { done: 0, total: 0 };
     const done = Math.max(previous.done, previous.total - raw.pending);
+    const isSettled = syncState[0] !== "pending" || (isFollowing && outcome.unsent.length === 0);
     this.#emit({
       state: raw.state,
       refusal: raw.refusal,
       persistent: raw.persistent,
-      synced: (isFollowing || syncState[0] !== "pending") && this.#failure(syncState, outcome) === undefined,
+      synced: isSettled && this.#failure(syncState, outcome) === undefined,
       loaded: raw.loaded,
       documents: live.size,
       stored,
       unsent: outcome.unsent.length,
       bytes,
       leader: raw.leader,
-      progress: raw.pending > 0 && !isFollowing ? { done, total: done + raw.pending } : undefined,
+      progress: raw.pending > 0 ? { done, total: done + raw.pending } : undefined,
       refused: outcome.refusals
         .map(([name, { code, message }]) => ({ name, code, message }))
         .sort((a, b) => (a.name < b.name ? -1 : 1)),

@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use driftwood_sync::Keep;
+use driftwood_sync::{Keep, WorkspaceEntry};
 
 use super::{SyncState, SyncWait, Workspace};
 use crate::driver::io::{Index as _, Shell};
@@ -13,18 +13,22 @@ use crate::driver::{Driver, State};
 
 /// More outdated copies than this are a download, and not the typing of other users.
 const OUTDATED_MAX: usize = 32;
+/// So is a growth of the listed documents by more than this at once.
+const GROWTH_BYTES_MAX: u64 = 16 << 10;
 
 #[derive(Default)]
 pub(super) struct Following {
     /// Whether the workspace has caught up since it last connected or began a download.
     has_caught_up: bool,
     wait: SyncWait,
+    /// The size of the listed documents at the last look.
+    bytes: u64,
 }
 
 impl<S: Shell> Workspace<S> {
     /// Returns whether the workspace has caught up, and its only work is other users' latest changes to its copies.
     ///
-    /// `state` is the present [`Self::sync_state`]. Call it after each change of the status, because it advances the catching up.
+    /// `state` is the present [`Self::sync_state`]. Call it after each change of the status, because it advances the catching up. O(documents).
     pub fn is_following(self: &Rc<Self>, state: &SyncState<S::Error>) -> bool {
         let (client, listing) = (&self.client, self.listing_status());
         let mut following = self.following.take();
@@ -32,9 +36,15 @@ impl<S: Shell> Workspace<S> {
         if !is_online || self.pending_downloads() > OUTDATED_MAX {
             return false;
         }
-        let lacks_copies = self.keep() == Keep::All && listing.stored < listing.documents;
+        let bytes = (client.node().workspace_entries(&self.prefix))
+            .map(WorkspaceEntry::bytes)
+            .sum();
+        if bytes > following.bytes + GROWTH_BYTES_MAX {
+            following = Following::default();
+        }
+        following.bytes = bytes;
         let is_left_to_others = matches!(state, SyncState::Pending)
-            && !(lacks_copies || self.index.has_transfers() || client.core().is_comparing())
+            && !(self.lacks_copies() || self.index.has_transfers() || client.core().is_comparing())
             && !client.has_own_work(&self.prefix)
             && matches!(self.result_of_wait(), SyncState::Synced);
         following.has_caught_up |= matches!(state, SyncState::Synced);
@@ -44,6 +54,17 @@ impl<S: Shell> Workspace<S> {
         let has_caught_up = following.has_caught_up;
         self.following.replace(following);
         has_caught_up && is_left_to_others
+    }
+
+    /// Returns the number of documents in a running download. Other users' typing is none.
+    pub fn shown_downloads(&self) -> usize {
+        let is_download = !self.following.borrow().has_caught_up || self.lacks_copies();
+        usize::from(is_download) * self.pending_downloads()
+    }
+
+    fn lacks_copies(&self) -> bool {
+        let listing = self.listing_status();
+        self.keep() == Keep::All && listing.stored < listing.documents
     }
 }
 
