@@ -176,10 +176,10 @@ test("while colleagues type, the status stays synced, except for an own edit or 
     await eventually(() => notes.status).toMatchObject({ synced: true, stored: 4 });
     const [seen, before] = [new Set(), length()];
     await eventually(() => {
-      seen.add(`${notes.status.synced} ${notes.status.progress}`);
+      seen.add(notes.status.synced && notes.status.progress === undefined);
       return length();
     }).toBeGreaterThan(before + 100);
-    expect([...seen]).toEqual(["true undefined"]);
+    expect([...seen]).toEqual([true]);
   };
   await staysSynced();
 

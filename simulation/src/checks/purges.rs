@@ -9,6 +9,7 @@ use driftwood_sync::{DocumentName, DocumentState, ErrorCode};
 
 use super::Monitor;
 use crate::content::Change;
+use crate::device::Shell;
 use crate::story::{Profile, User};
 use crate::violation::Kind;
 use crate::world::World;
@@ -127,7 +128,7 @@ impl World {
             // A process that starts on an unreadable disk knows nothing of the document.
             let is_unknown = entry.is_none_or(|it| !it.is_stored())
                 && host.disk.is_broken(self.now)
-                || device.shell().is_some_and(|it| it.lacks_listing());
+                || device.shell().is_some_and(Shell::lacks_listing);
             drop(core);
             let purge = self.monitor.purges.get_mut(&name).expect("it is listed");
             if is_shown && is_stored {
