@@ -17,7 +17,7 @@ const PAGE = `
     <li>Turn on <strong>Work offline</strong>, edit in both, then reconnect.</li>
     <li>Drag the pages in the sidebar to reorder or nest them.</li>
   </ul>
-  <blockquote>Every edit is saved on this device first.</blockquote>`;
+  <blockquote>Every edit is saved on this device.</blockquote>`;
 
 const CARDS = [
   ["Waterproof the boots", "Buy gas for the stove", "Print the tide tables", "Charge the lanterns"],
