@@ -13,7 +13,10 @@ const RUNS = Number(process.env["EDITOR_RUNS"] ?? (IS_FULL ? 200 : 8));
 const FIRST_SEED = Number(process.env["EDITOR_SEED"] ?? 1);
 const WORDS = 4;
 /** How many of the histories show each documented anomaly. Here Ben deletes half-typed syllables, and undoes that. */
-const CEILINGS: Partial<Record<Anomaly, number>> = { "back through another user's undo": RUNS > 8 ? 4 : 1 };
+const CEILINGS: Partial<Record<Anomaly, number>> = {
+  "back through another user's undo": RUNS > 8 ? 4 : 1,
+  "deleted with its row or column": RUNS > 8 ? 1 : 0,
+};
 
 describe.skipIf(lacksChromium)("in Chromium (install it, or set CHROMIUM_PATH)", { timeout: 120_000 }, () => {
   let page: Page;

@@ -126,6 +126,7 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
   ];
   for (const word of wordsOf(users[0].view.state.doc)) written.set(word, undefined);
   const deletedCopies: string[] = [];
+  const movedWithoutLink = new Set<string>();
   for (let step = 0; step < STEPS; step += 1) {
     const [who, other] = [random(3), random(9)];
     const user = users[who]!;
@@ -140,10 +141,16 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
       )
         deleted.add(word);
     // An older client's move can double a word. Two users may then delete one copy each, and each still sees the other copy.
+    // That move also deletes the original, which another user may still see beside the copy.
+    if (user.binding !== current && action.startsWith("move")) {
+      const word = action.slice(action.search(/w\d+x/));
+      const block = user.view.state.doc.children.find(({ textContent }) => textContent.includes(word));
+      for (const moved of block?.textContent.match(/w\d+x /g) ?? []) movedWithoutLink.add(moved);
+    }
     for (const word of third !== current && action.startsWith("delete") ? new Set(after) : []) {
       if (countOf(word, after) === countOf(word, before)) continue;
       deletedCopies.push(word);
-      if (countOf(word, deletedCopies) >= countOf(word, before)) deleted.add(word);
+      if (countOf(word, deletedCopies) + Number(movedWithoutLink.has(word)) >= countOf(word, before)) deleted.add(word);
     }
     for (const word of after.filter((one) => !before.includes(one))) {
       if (written.has(word)) restored.add(word);
@@ -177,8 +184,8 @@ function problemsOf(
   restored: ReadonlySet<string>,
 ): string[] {
   const [page, third] = [current.nodeOf(schema, users[0]!.text), users[2]!.binding];
-  // An older client's word can land after the first letter of a moved block; see "Format 1" in docs/internals/page-format.md.
-  const lines = linesOf(page).replace(/(?<=^|\|)w(w\d+x )/g, (found, word: string) =>
+  // An older client's word can land after the first letter of a moved or joined block; see "Format 1" in docs/internals/page-format.md.
+  const lines = linesOf(page).replace(/(?<=^|\|| )w(w\d+x )/g, (found, word: string) =>
     written.get(word) === users[2] ? `${word}w` : found,
   );
   // An older client can carry a word to the other side of its space.
