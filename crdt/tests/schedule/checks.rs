@@ -74,10 +74,24 @@ impl World {
         }
     }
 
+    /// Checks the whole state of a replica that has made every change itself, and so remembers all removals.
+    fn check_whole_state(replica: ReplicaId) {
+        let mut doc = Doc::new(replica);
+        doc.edit(0).map("map").set("key", 1).unwrap();
+        doc.commit_without_delta();
+        doc.edit(0).map("map").delete("key").unwrap();
+        doc.commit_without_delta();
+        assert!(
+            doc.whole().canonical() == doc.canonical(),
+            "a whole state holds the log of removals"
+        );
+    }
+
     /// Compares with the model what `to_value` omits: conflicting values, and containers hidden by another entry at the same key.
     pub(super) fn check_everything(&self) {
         let Peer { doc, model, .. } = &self.peers[0];
         let view = View::of(&self.history, model);
+        Self::check_whole_state(doc.replica());
         let mut copy = Doc::new(doc.replica());
         let whole = decode(&doc.canonical());
         copy.merge(&whole)
