@@ -213,7 +213,7 @@ impl<S: Shell> Driver<S> {
         true
     }
 
-    /// Converts a relay's error for the app. Signing in again does not help if the login lacks a token that the app could not fetch.
+    /// Converts a relay's error for the app. A refused login names the token function as its cause if that function has failed.
     pub(super) fn explain(&self, error: ProtocolError) -> S::Error {
         let lacks_token =
             self.connection.has_token_failed.get() || self.setup.borrow().login.is_none();

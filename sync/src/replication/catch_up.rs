@@ -340,7 +340,8 @@ pub(crate) fn request_missing(cx: &mut Context, key: DocumentKey) {
     }
 }
 
-/// Tells every peer the version after a failed write. One that has heard of the lost changes may since have found them in its own storage.
+/// Tells every peer the version after a failed write. A peer may hold the lost changes without this relay knowing, and believe that
+/// the relay has them.
 pub(crate) fn report_rollback(cx: &mut Context, key: DocumentKey) {
     let peers = cx.documents.get(key).into_iter().flat_map(|it| &it.peers);
     let told = peers.filter(|(_, peer)| peer.open_sent && peer.theirs.is_some());

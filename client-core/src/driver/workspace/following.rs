@@ -13,7 +13,7 @@ use crate::driver::{Driver, State};
 
 /// More outdated copies than this are a download, and not the typing of other users.
 const OUTDATED_MAX: usize = 32;
-/// So is a growth of the listed documents by more than this at once.
+/// If the listed documents grow by more than this between two looks, that is a download too.
 const GROWTH_BYTES_MAX: u64 = 16 << 10;
 
 #[derive(Default)]
@@ -56,7 +56,7 @@ impl<S: Shell> Workspace<S> {
         has_caught_up && is_left_to_others
     }
 
-    /// Returns the number of documents in a running download. Other users' typing is none.
+    /// Returns the number of documents that `status.progress` counts. It is 0 while only other users' keystrokes are arriving.
     pub fn shown_downloads(&self) -> usize {
         let is_download = !self.following.borrow().has_caught_up || self.lacks_copies();
         usize::from(is_download) * self.pending_downloads()
