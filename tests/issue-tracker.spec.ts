@@ -50,6 +50,20 @@ test("the app works without the features that plain HTTP lacks", async ({ signIn
   await expect.poll(() => ben.text()).toBe("Clockwise.");
 });
 
+test("the next title survives if it is typed right after Enter", async ({ signIn }) => {
+  const ada = await signIn("ada");
+  const field = ada.page.getByLabel("New issue");
+  await field.evaluate((input: HTMLInputElement) => {
+    input.value = "Oil the winch";
+    input.form!.requestSubmit();
+    input.value += "Oil the hinges";
+  });
+  await expect(ada.card("Oil the winch")).toBeVisible();
+  await expect(ada.status).toHaveText("Synced");
+  await field.press("Enter");
+  await expect(ada.card("Oil the hinges").locator("strong")).toHaveText("Oil the hinges");
+});
+
 test("two users edit one issue offline, and both keep every edit", async ({ signIn }) => {
   const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
   await ada.create("Paint the hull");

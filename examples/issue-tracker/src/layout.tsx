@@ -74,7 +74,14 @@ export function Toolbar({
         ))}
       </select>
       {user.isMember && (
-        <form action={(form) => onCreate?.((form.get("title") as string).trim())}>
+        <form
+          onSubmit={(event) => {
+            // React resets a form some time after an `action`, which would wipe the start of the next title.
+            event.preventDefault();
+            onCreate?.((new FormData(event.currentTarget).get("title") as string).trim());
+            event.currentTarget.reset();
+          }}
+        >
           <input
             name="title"
             aria-label="New issue"
