@@ -26,27 +26,38 @@ pub(super) fn measure(
 ) -> Option<DecodedSize> {
     let (mut size, mut version) = (DecodedSize::default(), VersionVector::new());
     let (mut state, mut merged_records, mut current) = (None, 0, 0);
+    // The version and size after the last full state. The next one repeats that much, even if it has crossed later records.
+    let (mut base_version, mut base) = (VersionVector::new(), 0);
     for (index, record) in log.iter().map(|it| &**it).chain(delta).enumerate() {
-        let (bytes, repeats_all) = match decoded_size(record, max)? {
-            (bytes, Some((from, to))) => {
-                let repeats_all = from.is_empty() && to.includes(&version);
-                version.merge(&to);
-                (bytes, repeats_all)
-            }
-            (bytes, None) => (bytes, false),
-        };
+        let (bytes, span) = decoded_size(record, max)?;
+        let full = span.as_ref().filter(|(from, _)| from.is_empty());
+        let repeats = |earlier| full.is_some_and(|(_, to)| to.includes(earlier));
+        let (repeats_all, repeats_base) = (repeats(&version), repeats(&base_version));
         // Content that a full state repeats stays in memory, but is not decoded or encoded again.
-        let with_record = |size: u64| size / if repeats_all { BUILD_FACTOR } else { 1 } + bytes;
-        if with_record(current) > max && may_merge && index > 1 {
+        let with_record = |size: u64, base: u64| {
+            let repeated = match (repeats_all, repeats_base) {
+                (true, _) => size,
+                (false, true) => base,
+                (false, false) => 0,
+            };
+            size - repeated + repeated / BUILD_FACTOR + bytes
+        };
+        if with_record(current, base) > max && may_merge && index > 1 {
             let merged = merge(state.take(), &log[merged_records..index])?;
             let (merged_size, _) = decoded_size(&merged, max)?;
             // Requiring progress bounds the number of merges.
             if merged_size + max / 16 > current {
                 return None;
             }
-            (state, merged_records, current) = (Some(merged), index, merged_size);
+            (state, merged_records, current, base) = (Some(merged), index, merged_size, 0);
         }
-        current = Some(with_record(current)).filter(|&it| it <= max)?;
+        current = Some(with_record(current, base)).filter(|&it| it <= max)?;
+        if let Some((_, to)) = &span {
+            version.merge(to);
+        }
+        if full.is_some() {
+            (base_version, base) = (version.clone(), current);
+        }
         size.log += if index < log.len() { bytes } else { 0 };
         size.merged = size.merged.max(current);
     }
