@@ -79,6 +79,14 @@ test("the offline switch outlasts the open documents, until it is switched on or
   expect(await stateOf("switch/b")).not.toBe("offline");
 });
 
+test("switching back on uploads a waiting file, although the last document closes at once", async () => {
+  const options = online({ storage: newStorage() });
+  await visit("resumed/photo", options, (doc) => (doc.offline(true), attach(doc)));
+  await visit("resumed/other", options, (doc) => doc.offline(false));
+  await eventually(() => unsent(options)).toEqual([]);
+  expect(await photoOn("resumed/photo")).toBe("pixels");
+});
+
 test("edits and files from before a relay are unsent until a workspace has uploaded them", async () => {
   const account = { namespace: "ada", storage: newStorage() };
   await visit("added/synced", online(account), (doc) => write("Old")(doc).saved("relay"));

@@ -7,7 +7,6 @@ use driftwood_sync::{Denial, ErrorCode, Input, LinkId, LinkKind, Liveness, Proto
 
 use super::io::{Event, HostEvent, Shell};
 use super::{Driver, Error};
-use crate::client::Core;
 
 /// How long after a refused login the token function gets to supply a valid token, before the relay counts as unreachable.
 const LOGIN_RETRY_TIME: Duration = Duration::from_secs(5);
@@ -172,8 +171,13 @@ impl<S: Shell> Driver<S> {
             self.dial_relays();
             self.publish_connectivity();
             if was_offline {
-                // The round keeps the client running, even if the app closes its last document at once.
-                self.update(Core::upload);
+                // Unsent changes and files keep the client running, even if the app closes its last document at once.
+                let client = self.retain();
+                client.on(HostEvent::UploadRound);
+                self.spawn(async move {
+                    client.upload_outbox().await;
+                    client.release();
+                });
             }
         }
     }

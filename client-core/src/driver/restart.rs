@@ -26,7 +26,7 @@ impl<S: Shell> Driver<S> {
         self.lifetime.has_unsent_files.set(true);
     }
 
-    /// Runs a client whose setup has a [`Restart`], and has [started](Self::start). The caller then releases it.
+    /// Starts an upload round if anything is unsent. For a setup with a [`Restart`], call it after [`Self::start`], and then release the client.
     pub async fn upload_outbox(&self) {
         self.observe_outbox().await;
         if self.has_uploads() {
