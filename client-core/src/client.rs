@@ -18,7 +18,7 @@ use crate::command::{Command, Notice};
 use crate::comparison::Comparison;
 use crate::comparison_state::ComparisonState;
 use crate::outbox::OutboxEntry;
-use crate::problem::{Impact, MergeRefusal};
+use crate::problem::{is_over_capacity, Impact, MergeRefusal};
 use crate::progress::{Access, Acks, Fault, LocalCopy, Progress};
 use crate::scheduler::Scheduler;
 use crate::session::{earliest, Call, Session};
@@ -714,6 +714,9 @@ impl Core {
     /// Reports that the writes which had failed are now durable.
     pub fn storage_recovered(&mut self) {
         self.comparison.on_storage_recovered();
+        // One of the writes may delete content from a closed document that a quota has refused.
+        self.scheduler
+            .retry_refused(&mut self.session, &is_over_capacity);
     }
 
     /// Reports that changes of a closed document have become durable.

@@ -105,12 +105,15 @@ impl Outbox {
         has_ended
     }
 
-    /// Returns whether the outbox must be read now. The next period starts with that read.
+    /// Returns whether the outbox must be read now. The next period starts with that read, unless a refused document waits for the end
+    /// of the current one.
     pub(crate) fn start_read(&mut self, now: Time) -> bool {
         let starts = self.is_round_due && !self.is_reading;
         if starts {
             (self.is_round_due, self.is_reading) = (false, true);
-            self.next_round = Some(now + ROUND_PERIOD);
+            let is_awaited = self.closed.values().any(|it| !it.is_due());
+            let current = self.next_round.filter(|_| is_awaited);
+            self.next_round = current.or(Some(now + ROUND_PERIOD));
         }
         starts
     }

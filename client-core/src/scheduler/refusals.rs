@@ -2,7 +2,7 @@
 
 use driftwood_sync::{DocumentName, ErrorCode, ProtocolError, Time};
 
-use super::Scheduler;
+use super::{Awaited, Scheduler};
 use crate::problem::is_over_capacity;
 use crate::session::Session;
 
@@ -40,7 +40,8 @@ impl Scheduler {
         }
         let mut followed = Vec::new();
         for (name, job) in &mut self.jobs {
-            job.is_outdated |= self.in_flight.contains(name);
+            job.is_outdated |=
+                self.in_flight.contains(name) || job.awaited == Some(Awaited::Unload);
             if job.is_followed && is_affected(job.status.error()) {
                 followed.push(name.clone());
             }

@@ -91,3 +91,84 @@ fn abandoned_upload_resumes_when_another_device_refills_the_relay() {
         6. device 0 discards note 1; wait 60000 ms",
     );
 }
+
+/// A whole state repeats the compacted log, even if it lacks a later edit. Otherwise the log counts twice, and is too large to build.
+#[test]
+fn document_stays_writable_after_a_whole_state_has_crossed_an_edit() {
+    check(
+        "seed 77154: a shared workspace, tokens for 3600 s, history, little memory
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace, journal
+        0. device 0 writes in note 0; wait 16702 ms
+        16. device 1 writes secret 1 with 0 bytes in note 0; wait 0 ms
+        1. device 1 updates all up to note 0; wait 3 ms
+        18. device 1 writes secret 2 with 0 bytes in note 0; wait 600 ms
+        2. device 0 writes in note 0; wait 2830 ms
+        3. device 0 erases a letter in note 0; wait 78 ms
+        4. device 0 has a full disk for 61 ms; wait 38 ms
+        23. device 0 writes secret 2 with 60000 bytes in note 0; wait 0 ms
+        40. device 0 opens note 0; wait 151 ms
+        41. device 0 writes in note 0; wait 224 ms
+        42. device 0 reloads the page; wait 156 ms
+        24. device 0 writes secret 2 with 60000 bytes in note 0; wait 600 ms
+        26. device 0 writes secret 2 with 60000 bytes in note 0; wait 600 ms
+        28. device 0 writes secret 2 with 60000 bytes in note 0; wait 600 ms
+        37. device 1 opens note 0; wait 20 ms
+        38. device 1 writes in note 0; wait 21 ms
+        39. device 1 reloads the page; wait 0 ms
+        30. device 0 writes secret 1 with 60000 bytes in note 0; wait 600 ms
+        34. device 0 writes in note 0; wait 296 ms",
+    );
+}
+
+/// A full disk keeps a discard from the upload. The disk recovers while the refused document is closing.
+#[test]
+fn refused_upload_is_retried_when_its_discard_is_stored_at_last() {
+    check(
+        "seed 94506: a shared workspace, tokens for 3600 s, quota Documents(1), expiry
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Browser, bob, relay 0, workspace
+        device 2: Browser, bob, relay 0
+        0. device 1 writes 1500 bytes in note 2; wait 8262 ms
+        1. device 0 writes 1500 bytes in note 2; wait 0 ms
+        3. device 0 has a full disk for 798 ms; wait 0 ms
+        4. device 1 writes 1500 bytes in note 1; wait 130 ms
+        5. device 1 writes 1500 bytes in note 0; wait 44 ms
+        40. device 0 writes in note 3; wait 300 ms
+        41. device 0 deletes note 3; wait 300 ms
+        51. device 0 deletes note 3; wait 300 ms
+        58. device 0 restores note 3; wait 300 ms
+        7. device 0 writes 1500 bytes in note 0; wait 2918 ms
+        31. device 1 writes in note 3; wait 1000 ms
+        32. device 1 is offline for 12396 ms; wait 0 ms
+        34. device 1 writes in note 3; wait 23723 ms
+        8. device 1 opens note 1; wait 494 ms
+        63. device 2 writes in note 0; wait 101 ms
+        64. device 2 has its page cached for 86 ms; wait 0 ms
+        10. device 0 writes in note 3; wait 42 ms
+        12. device 1 opens note 3; wait 0 ms
+        59. device 0 opens note 0; wait 1613 ms
+        60. device 0 writes in note 0; wait 22 ms
+        13. device 0 has a full disk for 60000 ms; wait 286 ms
+        14. device 1 opens note 2; wait 257 ms
+        36. device 0 attaches a file to note 3; wait 500 ms
+        37. device 0 copies a reference to note 0; wait 500 ms
+        38. device 0 removes a file from note 3; wait 2682 ms
+        39. device 0 copies a reference to note 3; wait 0 ms
+        16. device 1 has a full disk for 60000 ms; wait 79 ms
+        18. device 1 writes 1500 bytes in note 1; wait 858 ms
+        19. device 2 has a full disk for 23 ms; wait 250 ms
+        20. device 0 discards note 3; wait 66 ms
+        21. device 0 opens note 3; wait 5647 ms
+        23. device 0 erases a letter in note 2; wait 1352 ms
+        24. device 1 discards note 2; wait 12914 ms
+        25. device 1 closes note 0; wait 2849 ms
+        65. device 0 closes note 3; wait 38 ms
+        66. device 0 writes in note 3; wait 2979 ms
+        67. device 0 has its page cached for 15078 ms; wait 0 ms
+        26. device 1 discards note 0; wait 11 ms
+        28. device 1 writes 1500 bytes in note 2; wait 1005 ms
+        29. device 1 discards note 3; wait 17 ms
+        30. device 0 discards note 1; wait 43 ms",
+    );
+}
