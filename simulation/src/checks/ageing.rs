@@ -99,7 +99,9 @@ impl World {
     pub(crate) fn check_visitors_edit(&mut self, user: User, name: &DocumentName, change: Change) {
         self.log(format_args!("a visitor changes {name}: {change:?}"));
         self.monitor.tally.loans += usize::from(change.base.get(change.last.replica) > 0);
-        self.monitor.on_changed(name, &change);
+        if change.base.is_empty() {
+            self.monitor.on_name_reused(name);
+        }
         let user = Some(user);
         if self
             .monitor

@@ -6,7 +6,7 @@ use driftwood_crdt::{Doc, Dot, ReplicaId, VersionVector};
 use driftwood_sync::{deletion, DocumentName, DocumentState, WorkspaceEntry};
 
 use crate::content::{text, Edit};
-use crate::device::Effect;
+use crate::device::{Effect, Shell};
 use crate::ledger::Entry;
 use crate::story::User;
 use crate::violation::Kind;
@@ -21,7 +21,10 @@ impl World {
         match effect {
             Effect::Changed(user, name, change) => {
                 self.log(format_args!("Device({device}) changes {name}: {change:?}"));
-                self.monitor.on_changed(&name, &change);
+                let shell = self.devices[device].shell();
+                if change.base.is_empty() || shell.is_some_and(Shell::lacks_listing) {
+                    self.monitor.on_name_reused(&name);
+                }
                 self.monitor.allow_unsent(device);
                 self.monitor.tally.erased_copies +=
                     usize::from(matches!(change.edit, Edit::Repair));

@@ -5,8 +5,8 @@
 
 use std::mem::discriminant;
 
-use driftwood_crdt::ReplicaId;
-use driftwood_sync::{DocumentName, ErrorCode, Right};
+use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_sync::{deletion, DocumentName, ErrorCode, Right};
 
 use crate::content::text;
 use crate::network::End;
@@ -178,6 +178,14 @@ impl World {
                 if abandoned
                     .iter()
                     .any(|(other, document)| *other != index && document == name)
+                {
+                    continue;
+                }
+                // A retry on the same connection can be a few bytes longer than a first upload, because a discard drops anchors.
+                let held = self.server_of(index).holds.of(name);
+                if code == ErrorCode::QUOTA_BYTES
+                    && self.monitor.setup.is_encrypted
+                    && deletion::was_discarded_between(&VersionVector::new(), &held)
                 {
                     continue;
                 }

@@ -8,7 +8,6 @@ use driftwood_crdt::{Dot, VersionVector};
 use driftwood_sync::{DocumentName, DocumentState, ErrorCode};
 
 use super::Monitor;
-use crate::content::Change;
 use crate::device::Shell;
 use crate::story::{Profile, User};
 use crate::violation::Kind;
@@ -34,16 +33,20 @@ impl Purge {
 }
 
 impl Monitor {
-    /// Records that a device no longer knows of a document's purge, because it has removed its copy.
-    pub(super) fn forget_purge(&mut self, name: &DocumentName) {
+    /// Records that a device no longer knows of a document's purge and acknowledgements, because it has removed its copy.
+    pub(super) fn forget_purge(&mut self, device: usize, user: User, name: &DocumentName) {
+        let tabs = self.tabs(device);
         if let Some(purge) = self.purges.get_mut(name) {
             purge.shown.clear();
+            for tab in tabs {
+                purge.acknowledged.insert((tab, user), VersionVector::new());
+            }
         }
     }
 
-    /// Records a change. One that creates a document anew reuses a purged name, and a relay that has lost its record accepts that.
-    pub(super) fn on_changed(&mut self, name: &DocumentName, change: &Change) {
-        if let Some(purge) = self.purges.get_mut(name).filter(|_| change.base.is_empty()) {
+    /// Records an edit by a client that cannot know of a purge. It reuses the name, and a relay that has lost its record accepts that.
+    pub(super) fn on_name_reused(&mut self, name: &DocumentName) {
+        if let Some(purge) = self.purges.get_mut(name) {
             purge.is_upheld = false;
             // The new document is listed until a relay refuses it.
             purge.shown.clear();
@@ -131,6 +134,10 @@ impl World {
                 || device.shell().is_some_and(Shell::lacks_listing);
             drop(core);
             let purge = self.monitor.purges.get_mut(&name).expect("it is listed");
+            // A client withdraws the acknowledgements that it has no right to check, unless it has stored the purge.
+            if !is_stored && host.right_to(&name).is_none() {
+                purge.acknowledged.insert(key, VersionVector::new());
+            }
             if is_shown && is_stored {
                 purge.shown.insert(key);
             } else if is_unknown {

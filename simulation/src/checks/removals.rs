@@ -60,7 +60,7 @@ impl World {
         }
         for (user, notebook) in User::ALL.into_iter().zip(notebooks) {
             for name in notebook.notes.iter().filter(|it| removal.removes(user, it)) {
-                self.monitor.forget_purge(name);
+                self.monitor.forget_purge(index, user, name);
                 for device in self.monitor.tabs(index) {
                     let dots = self.monitor.ledger.all_insertions(name).into_iter();
                     self.monitor.removed.extend(dots.map(|dot| Removed {

@@ -34,6 +34,11 @@ impl World {
         let Some(shell) = device.shell() else {
             return;
         };
+        // Only the tab whose write has failed knows that the relay may have lost that write.
+        let sibling = self.monitor.sibling(index);
+        if let Some(sibling) = sibling.filter(|_| shell.has_failed_write()) {
+            self.monitor.watches[sibling].compares_at = self.now + COMPARED_AFTER_MS;
+        }
         let (unsent, is_synced) = (shell.unsent(&device.host), shell.is_synced(&device.host));
         let names = device.host.notebook().notes.clone();
         let mut found = Vec::new();

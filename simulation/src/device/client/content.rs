@@ -24,6 +24,8 @@ pub(in crate::device) struct Content {
     pub(in crate::device) doc: RefCell<Doc>,
     pub(in crate::device) journal: RefCell<Option<Journal>>,
     editor: RefCell<Editor>,
+    /// Whether a delta has repeated changes while there was no journal. A journal may record it after a later erasure.
+    has_unrecorded_repeat: Cell<bool>,
     /// How many parts of the app have the document open.
     pub(in crate::device) users: Cell<usize>,
 }
@@ -47,6 +49,7 @@ impl Content {
             doc: RefCell::new(doc),
             journal: RefCell::new(journal),
             editor: RefCell::default(),
+            has_unrecorded_repeat: Cell::new(false),
             users: Cell::new(0),
         }
     }
@@ -96,9 +99,12 @@ impl Content {
             let doc = self.doc.borrow();
             doc.needs_repair() || crate::secrets::at(&doc, crate::secrets::TEXT) != secrets
         };
-        let may_combine =
-            delta.to().iter().any(repeats) || self.journal.borrow().is_none() && edits_secrets();
-        if self.doc.borrow().has_erasures() && may_combine {
+        let is_repeat = delta.to().iter().any(repeats) || self.has_unrecorded_repeat.get();
+        let is_unrecorded = self.journal.borrow().is_none();
+        let has_erasures = self.doc.borrow().has_erasures();
+        (self.has_unrecorded_repeat).set(is_repeat && is_unrecorded && !has_erasures);
+        let may_combine = is_repeat || is_unrecorded && edits_secrets();
+        if has_erasures && may_combine {
             let overlapped = Effect::Overlapped(self.name.clone());
             self.client.host().effects.push(overlapped);
         }
@@ -166,6 +172,10 @@ impl io::Content<Client> for Content {
     fn merge_decoded(&self, copy: StoredCopy) -> Result<(), Failure> {
         if !self.version().includes(&copy.version) {
             self.merge(&copy.load(ReplicaId::new(0)).whole())?;
+            if self.journal.borrow().is_some() {
+                let overlapped = Effect::Overlapped(self.name.clone());
+                self.client.host().effects.push(overlapped);
+            }
         }
         if self.journal.borrow().is_some() && copy.journal.is_some() && !self.persistent.get() {
             let resumed = journal::resume(copy.journal.as_deref(), &copy.log(), &self.doc.borrow());
