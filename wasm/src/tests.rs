@@ -29,7 +29,7 @@ use crate::platform::host::{self, Timer};
 use crate::runtime::client::{page_lifecycle, registry};
 use crate::runtime::document::sink::Sink;
 use crate::runtime::document::Document;
-use crate::setup::{Setup, DATABASE};
+use crate::setup::Setup;
 use crate::storage::database::Database;
 use crate::storage::replica_pool::lock_name;
 
@@ -86,8 +86,22 @@ fn unique(what: &str) -> String {
     format!("{what}-{:016x}", host::random_u64())
 }
 
+thread_local! {
+    static DATABASE: RefCell<String> = RefCell::new(unique("db"));
+}
+
+/// Gives the running test its own database. A client can outlive its test, and would otherwise act as one more tab that comes, goes
+/// and leases replica IDs.
+fn use_new_database() {
+    DATABASE.set(unique("db"));
+}
+
+fn database_name() -> String {
+    DATABASE.with_borrow(Clone::clone)
+}
+
 async fn database() -> Database {
-    Database::open(DATABASE)
+    Database::open(&database_name())
         .await
         .expect("IndexedDB is available")
 }
@@ -136,7 +150,7 @@ fn in_memory(relays: &[&str]) -> Setup {
 
 fn setup(relays: &[&str]) -> Setup {
     Setup {
-        database: DATABASE.to_owned(),
+        database: database_name(),
         relays: relays.iter().map(ToString::to_string).collect(),
         ..Setup::default()
     }

@@ -4,6 +4,7 @@ use super::*;
 
 #[wasm_bindgen_test]
 async fn protocol_time_advances_when_the_system_clock_is_set_back() {
+    use_new_database();
     let document = open(&unique("doc"), in_memory(&[]), &Heard::default())
         .await
         .expect("opening succeeds");

@@ -9,6 +9,7 @@ use crate::storage::record;
 
 #[wasm_bindgen_test]
 async fn an_edit_is_visible_immediately_and_survives_a_reload() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     let mark = write(&document, "Hello");
@@ -23,7 +24,9 @@ async fn an_edit_is_visible_immediately_and_survives_a_reload() {
     .await;
     assert!(!document.is_saved(Level::Relay, mark));
     let replica = document.replica();
+    let leased = document.client.leased_id().expect("an ID is leased");
     close(&document).await;
+    unlocked(leased).await;
 
     let again = open_plain(&name).await;
     assert_eq!(body(&again), "Hello");
@@ -45,6 +48,7 @@ async fn an_edit_is_visible_immediately_and_survives_a_reload() {
 
 #[wasm_bindgen_test]
 async fn edits_in_one_javascript_task_are_stored_as_one_record() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     for _ in 0..1_000 {
@@ -57,6 +61,7 @@ async fn edits_in_one_javascript_task_are_stored_as_one_record() {
 
 #[wasm_bindgen_test]
 async fn compaction_leaves_one_record_with_the_same_content() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     for i in 0..20 {
@@ -81,6 +86,7 @@ async fn compaction_leaves_one_record_with_the_same_content() {
 
 #[wasm_bindgen_test]
 async fn unsent_changes_stay_a_small_delta_after_compaction_and_reload() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, &"What the relay has. ".repeat(40));
@@ -102,6 +108,7 @@ async fn unsent_changes_stay_a_small_delta_after_compaction_and_reload() {
 
 #[wasm_bindgen_test]
 async fn continuous_edits_do_not_postpone_compaction_of_many_records() {
+    use_new_database();
     let document = open_plain(&unique("doc")).await;
     // Pretend that 5,000 records are stored.
     for i in 0..5_000 {
@@ -118,6 +125,7 @@ async fn continuous_edits_do_not_postpone_compaction_of_many_records() {
 
 #[wasm_bindgen_test]
 async fn a_large_document_is_compacted_less_often() {
+    use_new_database();
     let document = open_plain(&unique("doc")).await;
     let put = |key: String, size| {
         let mut stored = document.stored.borrow_mut();
@@ -138,6 +146,7 @@ async fn a_large_document_is_compacted_less_often() {
 
 #[wasm_bindgen_test]
 async fn the_queued_version_of_a_keystroke_lists_only_its_own_replica() {
+    use_new_database();
     let document = open_plain(&unique("doc")).await;
     for id in 1..=20 {
         let mut other = driftwood_crdt::Doc::new(ReplicaId::new(id));
@@ -165,6 +174,7 @@ async fn the_queued_version_of_a_keystroke_lists_only_its_own_replica() {
 
 #[wasm_bindgen_test]
 async fn a_document_opened_while_the_only_other_one_closes_is_stored() {
+    use_new_database();
     let (first, name) = (open_plain(&unique("doc")).await, unique("doc"));
     write(&first, "a");
     // Follow the steps of `open`: get the client first, and read the stored document later.
@@ -185,6 +195,7 @@ async fn a_document_opened_while_the_only_other_one_closes_is_stored() {
 
 #[wasm_bindgen_test]
 async fn closing_a_document_cancels_its_scheduled_compaction() {
+    use_new_database();
     let document = open_plain(&unique("doc")).await;
     write(&document, "to be destroyed");
     stored(&document).await;
@@ -208,6 +219,7 @@ async fn overwrite(name: &str, key: &str, bytes: &[u8]) {
 
 #[wasm_bindgen_test]
 async fn a_damaged_record_is_reported_and_the_rest_is_loaded() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     for text in ["a", "b", "c"] {
@@ -264,6 +276,7 @@ async fn every_bit_flip_or_truncation_of_a_record_is_detected() {
 
 #[wasm_bindgen_test]
 async fn opening_fails_if_a_record_has_a_newer_format() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
@@ -285,6 +298,7 @@ async fn opening_fails_if_a_record_has_a_newer_format() {
 
 #[wasm_bindgen_test]
 async fn an_in_memory_document_is_neither_stored_nor_reported_as_saved() {
+    use_new_database();
     let name = unique("doc");
     let memory = in_memory(&[]);
     let document = open(&name, memory, &Heard::default())
@@ -300,6 +314,7 @@ async fn an_in_memory_document_is_neither_stored_nor_reported_as_saved() {
 
 #[wasm_bindgen_test]
 async fn a_destroyed_document_reopens_empty() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
@@ -316,6 +331,7 @@ async fn a_destroyed_document_reopens_empty() {
 
 #[wasm_bindgen_test]
 async fn two_documents_edited_in_one_tab_can_import_each_other() {
+    use_new_database();
     let names = [unique("doc"), unique("doc")];
     let here = open_plain(&names[0]).await;
     let there = open_plain(&names[1]).await;
@@ -332,6 +348,7 @@ async fn two_documents_edited_in_one_tab_can_import_each_other() {
 
 #[wasm_bindgen_test]
 async fn an_export_can_be_imported_after_the_document_is_destroyed_and_recreated() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "old");
@@ -352,6 +369,7 @@ async fn an_export_can_be_imported_after_the_document_is_destroyed_and_recreated
 
 #[wasm_bindgen_test]
 async fn externally_deleted_records_are_stored_again_with_the_next_change() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
@@ -382,6 +400,7 @@ async fn externally_deleted_records_are_stored_again_with_the_next_change() {
 
 #[wasm_bindgen_test]
 async fn an_open_document_is_stored_again_after_the_database_is_deleted() {
+    use_new_database();
     let (name, heard) = (unique("doc"), Heard::default());
     let document = open(&name, setup(&[]), &heard)
         .await
@@ -391,7 +410,7 @@ async fn an_open_document_is_stored_again_after_the_database_is_deleted() {
     let full = FullDisk::new();
     let factory: web_sys::IdbFactory = crate::platform::host::global("indexedDB").unchecked_into();
     factory
-        .delete_database(DATABASE)
+        .delete_database(&database_name())
         .expect("IndexedDB accepts the request");
     until("storing it again fails", || {
         heard.has("storage", "STORAGE_FULL")
@@ -408,6 +427,7 @@ async fn an_open_document_is_stored_again_after_the_database_is_deleted() {
 
 #[wasm_bindgen_test]
 async fn unsent_edits_do_not_pass_from_one_scope_to_another() {
+    use_new_database();
     let name = unique("doc");
     let open_in = async |scope: &str, name: &str| {
         let setup = Setup {

@@ -27,6 +27,7 @@ fn collect_garbage(document: &Document, grace_ms: u64) -> u64 {
 
 #[wasm_bindgen_test]
 async fn collected_tombstones_are_fetched_from_a_tab_whose_edit_needs_them() {
+    use_new_database();
     let name = unique("doc");
     let opened = |relays| {
         let name = name.clone();
@@ -69,6 +70,7 @@ async fn collected_tombstones_are_fetched_from_a_tab_whose_edit_needs_them() {
 
 #[wasm_bindgen_test]
 async fn collected_tombstones_are_absent_after_a_reload() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     edit(&document, |text| {
@@ -97,6 +99,7 @@ async fn collected_tombstones_are_absent_after_a_reload() {
 
 #[wasm_bindgen_test]
 async fn the_tombstone_scan_is_delayed_after_a_document_is_opened() {
+    use_new_database();
     let document = open(&unique("doc"), in_memory(&[]), &Heard::default())
         .await
         .expect("opening succeeds");

@@ -21,6 +21,7 @@ fn slow_face(told: &Rc<Cell<usize>>) -> Sink {
 
 #[wasm_bindgen_test]
 async fn a_flood_of_messages_does_not_block_the_event_loop() {
+    use_new_database();
     let name = unique("doc");
     let writer = open(&name, in_memory(&[]), &Heard::default())
         .await

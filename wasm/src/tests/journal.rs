@@ -21,6 +21,7 @@ fn at(document: &Rc<Document>, version: &[u8]) -> String {
 
 #[wasm_bindgen_test]
 async fn a_journal_survives_a_reload_and_records_missed_changes() {
+    use_new_database();
     let name = unique("doc");
     let document = with_journal(&name).await;
     write(&document, "first");
@@ -53,6 +54,7 @@ async fn a_journal_survives_a_reload_and_records_missed_changes() {
 
 #[wasm_bindgen_test]
 async fn erased_content_is_removed_from_the_stored_journal() {
+    use_new_database();
     let name = unique("doc");
     let document = with_journal(&name).await;
     write(&document, "TOPSECRET");

@@ -5,6 +5,7 @@ use super::*;
 
 #[wasm_bindgen_test]
 async fn a_resumed_page_leases_its_previous_replica_id_again() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     let replica = document.replica();
@@ -34,6 +35,7 @@ async fn a_resumed_page_leases_its_previous_replica_id_again() {
 
 #[wasm_bindgen_test]
 async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     let leased = document.client.leased_id().expect("an ID is leased");
@@ -44,21 +46,15 @@ async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id
     })
     .await;
     unlocked(leased).await;
-    // Earlier tests may have released IDs since, which the other page would lease first.
-    for _ in 0..20 {
-        use driftwood_client_core::driver::io::Storage;
-        let first = Storage::lease(&*document.client, None).await.replica;
-        if first == leased {
-            break;
-        }
-        Storage::retire(&*document.client, first).await;
-    }
-    unlocked(leased).await;
 
     let other = open(&name, setup(&[NOWHERE]), &Heard::default())
         .await
         .expect("opening succeeds");
-    let shared = other.replica() == document.replica();
+    assert_eq!(
+        other.replica(),
+        document.replica(),
+        "the other page leases the released replica ID"
+    );
     write(&other, "b");
     stored(&other).await;
     close(&other).await;
@@ -69,7 +65,6 @@ async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id
         document.client.leased_id().is_some()
     })
     .await;
-    assert!(shared, "the other page leases the released replica ID");
     assert_eq!(body(&document), "ba");
     write(&document, "c");
     stored(&document).await;
@@ -83,6 +78,7 @@ async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id
 
 #[wasm_bindgen_test]
 async fn an_edit_right_after_resuming_uses_a_temporary_replica_id() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
@@ -120,6 +116,7 @@ async fn an_edit_right_after_resuming_uses_a_temporary_replica_id() {
 
 #[wasm_bindgen_test]
 async fn a_page_suspended_on_a_full_disk_reports_few_errors_and_stores_on_resume() {
+    use_new_database();
     let (name, heard) = (unique("doc"), Heard::default());
     let document = open(&name, setup(&[]), &heard)
         .await
@@ -152,6 +149,7 @@ async fn a_page_suspended_on_a_full_disk_reports_few_errors_and_stores_on_resume
 
 #[wasm_bindgen_test]
 async fn closing_a_document_retries_a_write_that_failed_on_a_full_disk() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
@@ -172,6 +170,7 @@ async fn closing_a_document_retries_a_write_that_failed_on_a_full_disk() {
 
 #[wasm_bindgen_test]
 async fn reopening_a_document_offline_reuses_its_temporary_replica_id() {
+    use_new_database();
     let name = unique("doc");
     let elsewhere = setup(&[NOWHERE]);
     let mut last = None;
@@ -198,6 +197,7 @@ async fn reopening_a_document_offline_reuses_its_temporary_replica_id() {
 
 #[wasm_bindgen_test]
 async fn a_destroyed_document_is_recreated_under_a_new_replica_id() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
@@ -217,6 +217,7 @@ async fn a_destroyed_document_is_recreated_under_a_new_replica_id() {
 
 #[wasm_bindgen_test]
 async fn a_pooled_replica_id_needs_confirmation_once_a_relay_is_configured() {
+    use_new_database();
     let name = unique("doc");
     // Open the document twice, so that its replica ID is reused from the pool instead of being new.
     for _ in 0..2 {

@@ -22,6 +22,7 @@ fn tree_node(document: &Document, under: Option<Dot>) -> Dot {
 
 #[wasm_bindgen_test]
 async fn formatting_trees_and_list_moves_survive_a_reload() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     let bold = Marks::from([("bold".to_owned(), Value::Bool(true))]);
@@ -67,6 +68,7 @@ async fn formatting_trees_and_list_moves_survive_a_reload() {
 
 #[wasm_bindgen_test]
 async fn seeded_initial_content_is_stored_and_not_applied_again_after_a_reload() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "mine ");

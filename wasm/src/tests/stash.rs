@@ -45,6 +45,7 @@ async fn text_of(name: &str) -> String {
 
 #[wasm_bindgen_test]
 async fn an_edit_that_storage_refuses_is_stashed_and_its_id_is_not_leased_before_the_replay() {
+    use_new_database();
     let name = unique("doc");
     // A client with a link to another tab permanently retires its replica ID when a write fails.
     let alone = Setup {
@@ -59,8 +60,8 @@ async fn an_edit_that_storage_refuses_is_stashed_and_its_id_is_not_leased_before
     let (database, full) = (database().await, FullDisk::new());
     write(&document, "b");
     page_lifecycle::suspend(&document.client);
-    assert_eq!(stashed(DATABASE), [&*name]);
-    assert!(stash::replay(&database, DATABASE).await.is_err());
+    assert_eq!(stashed(&database_name()), [&*name]);
+    assert!(stash::replay(&database, &database_name()).await.is_err());
     let pool = || async {
         replica_pool::ids(&database)
             .await
@@ -71,8 +72,8 @@ async fn an_edit_that_storage_refuses_is_stashed_and_its_id_is_not_leased_before
     // The client retries the failed write on a timer, and each retry may stash the edit again.
     let mut is_released = false;
     for _ in 0..10 {
-        assert_eq!(stash::replay(&database, DATABASE).await, Ok(()));
-        is_released |= stashed(DATABASE).is_empty() && pool().await.contains(&id);
+        assert_eq!(stash::replay(&database, &database_name()).await, Ok(()));
+        is_released |= stashed(&database_name()).is_empty() && pool().await.contains(&id);
     }
     assert!(is_released);
     page_lifecycle::resume(&document.client);
@@ -82,14 +83,15 @@ async fn an_edit_that_storage_refuses_is_stashed_and_its_id_is_not_leased_before
 
 #[wasm_bindgen_test]
 async fn a_replay_stores_changes_for_their_owner_only() {
+    use_new_database();
     let (guest, private) = (unique("doc"), unique("doc"));
     let documents = [
         changes(&guest, None, "open"),
         changes(&private, Some("u1"), "secret"),
     ];
-    stash::write(DATABASE, "", &documents, &[]);
+    stash::write(&database_name(), "", &documents, &[]);
     let database = database().await;
-    assert_eq!(stash::replay(&database, DATABASE).await, Ok(()));
+    assert_eq!(stash::replay(&database, &database_name()).await, Ok(()));
     assert_eq!(text_of(&guest).await, "open");
     assert_eq!(text_of(&private).await, "");
     let names = crate::storage::layout::list(&database, Some("u1")).await;
@@ -100,6 +102,7 @@ async fn a_replay_stores_changes_for_their_owner_only() {
 
 #[wasm_bindgen_test]
 async fn a_replay_skips_a_document_that_was_destroyed_later() {
+    use_new_database();
     let (name, database) = (unique("doc"), database().await);
     let unaware = Changes {
         removals_seen: 0,
@@ -110,9 +113,9 @@ async fn a_replay_skips_a_document_that_was_destroyed_later() {
         .execute(&database, Some((&unaware.name, None)))
         .await;
     assert_eq!(executed, Ok(()));
-    stash::write(DATABASE, "", &[unaware], &[]);
-    assert_eq!(stash::replay(&database, DATABASE).await, Ok(()));
-    assert!(stashed(DATABASE).is_empty());
+    stash::write(&database_name(), "", &[unaware], &[]);
+    assert_eq!(stash::replay(&database, &database_name()).await, Ok(()));
+    assert!(stashed(&database_name()).is_empty());
     assert!(records(&name).await.is_empty());
 }
 
@@ -155,6 +158,7 @@ fn every_truncated_or_changed_entry_is_skipped() {
 
 #[wasm_bindgen_test]
 async fn a_guest_copy_that_could_not_be_adopted_is_stashed_whole_for_its_user() {
+    use_new_database();
     let document = open_plain(&unique("doc")).await;
     write(&document, "guest");
     stored(&document).await;
@@ -162,7 +166,7 @@ async fn a_guest_copy_that_could_not_be_adopted_is_stashed_whole_for_its_user() 
     document.reconcile(Some("u1".into()));
     write(&document, "user ");
     page_lifecycle::suspend(&document.client);
-    let changes = stash::documents(DATABASE).remove(0);
+    let changes = stash::documents(&database_name()).remove(0);
     drop(full);
     let mut alone = Doc::new(random_id());
     assert!(alone.merge_encoded(&changes.delta).is_ok());
@@ -170,11 +174,15 @@ async fn a_guest_copy_that_could_not_be_adopted_is_stashed_whole_for_its_user() 
     assert_eq!(changes.owner.as_deref(), Some("u1"));
     page_lifecycle::resume(&document.client);
     close(&document).await;
-    until("the stash is replayed", || stashed(DATABASE).is_empty()).await;
+    until("the stash is replayed", || {
+        stashed(&database_name()).is_empty()
+    })
+    .await;
 }
 
 #[wasm_bindgen_test]
 async fn an_edit_is_replayed_although_a_sibling_has_stored_the_remote_change_after_it() {
+    use_new_database();
     let name = unique("doc");
     let (document, remote) = (open_plain(&name).await, changes(&name, None, "remote"));
     let (database, full) = (database().await, FullDisk::new());
@@ -190,7 +198,7 @@ async fn an_edit_is_replayed_although_a_sibling_has_stored_the_remote_change_aft
         row(Key::Record(remote.name.clone(), key), &record),
     ];
     let sibling = database.write(&rows, &[]).expect("the write begins");
-    let replay = stash::replay(&database, DATABASE);
+    let replay = stash::replay(&database, &database_name());
     assert!(sibling.complete().await.is_ok() && replay.await.is_ok());
     assert!(records(&name).await.len() > 1);
     page_lifecycle::resume(&document.client);

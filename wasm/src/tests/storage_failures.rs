@@ -20,6 +20,7 @@ async fn assert_is_stored(document: &Document, text: &str) {
 
 #[wasm_bindgen_test]
 async fn compaction_on_a_full_disk_keeps_the_existing_records() {
+    use_new_database();
     let document = open_plain(&unique("doc")).await;
     for text in ["a", "b"] {
         write(&document, text);
@@ -42,6 +43,7 @@ async fn compaction_on_a_full_disk_keeps_the_existing_records() {
 
 #[wasm_bindgen_test]
 async fn erased_content_is_removed_from_the_stored_records() {
+    use_new_database();
     let name = unique("doc");
     let holds = || async {
         let range =
@@ -79,6 +81,7 @@ async fn erased_content_is_removed_from_the_stored_records() {
 
 #[wasm_bindgen_test]
 async fn another_tabs_concurrent_edit_in_an_erased_text_is_kept() {
+    use_new_database();
     let name = unique("doc");
     let here = open_plain(&name).await;
     write(&here, "old");
@@ -112,6 +115,7 @@ async fn another_tabs_concurrent_edit_in_an_erased_text_is_kept() {
 
 #[wasm_bindgen_test]
 async fn a_continuously_edited_document_still_syncs_and_closes() {
+    use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "first");
@@ -144,6 +148,7 @@ async fn a_continuously_edited_document_still_syncs_and_closes() {
 
 #[wasm_bindgen_test]
 async fn deleted_records_are_stored_again_even_if_an_acknowledgement_is_written_first() {
+    use_new_database();
     let document = open_plain(&unique("doc")).await;
     write(&document, "a");
     stored(&document).await;
@@ -159,13 +164,14 @@ async fn deleted_records_are_stored_again_even_if_an_acknowledgement_is_written_
 
 #[wasm_bindgen_test]
 async fn a_document_opened_after_the_connection_was_lost_is_stored() {
+    use_new_database();
     let heard = Heard::default();
     let first = open(&unique("doc"), setup(&[]), &heard)
         .await
         .expect("opening succeeds");
     let factory: web_sys::IdbFactory = host::global("indexedDB").unchecked_into();
     factory
-        .delete_database(DATABASE)
+        .delete_database(&database_name())
         .expect("IndexedDB accepts the request");
     until("the loss is noticed", || {
         heard.has("storage", "STORAGE_CLEARED")
@@ -182,6 +188,7 @@ async fn a_document_opened_after_the_connection_was_lost_is_stored() {
 
 #[wasm_bindgen_test]
 async fn a_write_retried_after_reopening_is_merged_into_the_open_document() {
+    use_new_database();
     let (name, other) = (unique("doc"), open_plain(&unique("doc")).await);
     let document = open_plain(&name).await;
     write(&document, "a");
@@ -206,7 +213,12 @@ async fn a_write_retried_after_reopening_is_merged_into_the_open_document() {
 
 #[wasm_bindgen_test]
 async fn a_blocked_event_loop_does_not_time_out_opening_the_database() {
-    let opening = host::promise(async { Database::open(DATABASE).await.map(|_| JsValue::TRUE) });
+    use_new_database();
+    let opening = host::promise(async {
+        Database::open(&database_name())
+            .await
+            .map(|_| JsValue::TRUE)
+    });
     // After one microtask, the request to open the database has been made.
     JsFuture::from(Promise::resolve(&JsValue::NULL))
         .await

@@ -21,6 +21,7 @@ async fn two_tabs(name: &str) -> [Rc<Document>; 2] {
 
 #[wasm_bindgen_test]
 async fn tabs_sync_with_each_other_without_a_relay() {
+    use_new_database();
     let name = unique("doc");
     let [here, there] = two_tabs(&name).await;
     assert_ne!(here.replica(), there.replica());
@@ -52,6 +53,7 @@ async fn tabs_sync_with_each_other_without_a_relay() {
 
 #[wasm_bindgen_test]
 async fn a_new_tab_receives_changes_that_another_tab_holds_only_in_memory() {
+    use_new_database();
     let name = unique("doc");
     let memory = in_memory(&[]);
     let first = open(&name, memory, &Heard::default())
@@ -75,6 +77,7 @@ async fn a_new_tab_receives_changes_that_another_tab_holds_only_in_memory() {
 
 #[wasm_bindgen_test]
 async fn edits_made_as_a_page_is_suspended_reach_another_tab() {
+    use_new_database();
     let [here, there] = two_tabs(&unique("doc")).await;
     write(&here, "before ");
     page_lifecycle::suspend(&here.client);
@@ -87,6 +90,7 @@ async fn edits_made_as_a_page_is_suspended_reach_another_tab() {
 
 #[wasm_bindgen_test]
 async fn tabs_can_share_more_documents_than_a_relay_connection_allows() {
+    use_new_database();
     let (name, heard) = (unique("doc"), Heard::default());
     let mut many = Vec::new();
     for number in 0..300 {
@@ -103,6 +107,7 @@ async fn tabs_can_share_more_documents_than_a_relay_connection_allows() {
 
 #[wasm_bindgen_test]
 async fn a_tab_is_notified_when_another_tab_sets_presence_and_closes() {
+    use_new_database();
     use driftwood_sync::Input;
     let name = unique("doc");
     let heard = Heard::default();
