@@ -397,6 +397,27 @@ fn a_rotation_keeps_a_newer_list_that_arrives_while_it_stores_its_own() -> Resul
 }
 
 #[test]
+fn a_rotation_keeps_a_newer_list_that_a_second_vault_brings() -> Result<()> {
+    run(async |dir| {
+        let (relay, vault) = (Relay::start(dir).await?, new_vault());
+        let repo = device(&relay, "a", &vault).await?;
+        let (notes, newest) = (repo.workspace(SCOPE).await?, new_vault());
+        let store = async |keys| {
+            let second = Vault::new(SCOPE, [newest.keys(), keys].concat())?;
+            repo.add_vault(&second).await
+        };
+        assert_eq!(
+            code(notes.rotate(&vault, store, |_, _| {}).await),
+            "KEY_MISSING"
+        );
+        upload(&repo, PLAN, "text").await?;
+        let reader = device(&relay, "b", &newest).await?;
+        assert_eq!(download(&reader, PLAN).await?, "text");
+        Ok(())
+    })
+}
+
+#[test]
 fn a_later_process_takes_a_rotation_back_and_replaces_a_change_under_a_lost_key() -> Result<()> {
     run(async |dir| {
         let (relay, vault) = (Relay::start(dir).await?, new_vault());
