@@ -16,6 +16,8 @@ pub struct Run {
     pub digest: u64,
     /// How often the rare events occurred.
     pub tally: Tally,
+    /// The simulated time from the end of the faults until no work remained.
+    pub settle_ms: u64,
 }
 
 /// The events that only some stories reach.
@@ -101,6 +103,7 @@ pub fn run(story: &Story, prints_trace: bool) -> Run {
     Run {
         digest: world.trace.digest.finish(),
         tally: world.monitor.tally,
+        settle_ms: world.settle_ms,
         violations: world.monitor.violations,
     }
 }

@@ -132,6 +132,8 @@ pub(crate) enum Kind {
     OpenedBehind,
     /// A call has taken effect after a later one, has missed the change of an earlier one, or was ended by `close()`.
     OutOfOrder,
+    /// A call has failed for want of a download, although the client was online throughout.
+    SkippedDownload,
     /// `synced()` stays pending while another device keeps writing.
     EndlessWait,
     /// The document counts as unsent on a device that has only read.
@@ -185,6 +187,7 @@ impl Violation {
                 Promise::NothingExpiresEarly
             }
             Kind::NotUploaded(..)
+            | Kind::SkippedDownload
             | Kind::FileNotUploaded(..)
             | Kind::FileNeverSaved
             | Kind::FileNotDownloaded

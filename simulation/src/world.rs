@@ -43,6 +43,8 @@ pub(crate) struct World {
     pub(crate) trace: Trace,
     /// Until when the relays cannot reach each other.
     partitioned_until: u64,
+    /// See [`Run::settle_ms`](crate::Run::settle_ms).
+    pub(crate) settle_ms: u64,
     events: u64,
     pub(crate) rng: Rng,
 }
@@ -61,6 +63,7 @@ impl World {
             monitor: Monitor::new(setup),
             trace: Trace::default(),
             partitioned_until: 0,
+            settle_ms: 0,
             events: 0,
             rng: rng.fork(),
         };

@@ -62,6 +62,7 @@ impl World {
             Effect::Updated { name, was_hidden } => self.check_update(device, &name, was_hidden),
             Effect::OpenedBehind(name) => self.report_on(Kind::OpenedBehind, device, &name),
             Effect::OutOfOrder(name) => self.report_on(Kind::OutOfOrder, device, &name),
+            Effect::SkippedDownload(name) => self.report_on(Kind::SkippedDownload, device, &name),
             Effect::EditedInBatch => self.monitor.tally.drafts += 1,
             Effect::MergedInBatch => self.monitor.tally.batches += 1,
             Effect::Restarted => self.monitor.tally.restarts += 1,

@@ -44,6 +44,7 @@ impl World {
     /// Ends the faults, and checks the result.
     pub(crate) fn finish(&mut self) {
         self.log(format_args!("END of the faults"));
+        let healed_at = self.now;
         self.heal();
         self.check_lost_key();
         self.wait_for_visitors();
@@ -55,6 +56,7 @@ impl World {
             .settle(SETTLE_MAX_MS)
             .into_iter()
             .partition(|it| refusal(it).is_some());
+        self.settle_ms = self.now - healed_at;
         for violation in stuck {
             self.report(violation);
         }

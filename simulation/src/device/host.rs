@@ -49,6 +49,8 @@ pub(crate) enum Effect {
     EditedInBatch,
     /// A call has taken effect after a later one, has missed the change of an earlier one, or was ended by `close()`.
     OutOfOrder(DocumentName),
+    /// A call has failed for want of a download, although the client was online throughout.
+    SkippedDownload(DocumentName),
     /// A closed copy has got the relay's changes in a batch.
     MergedInBatch,
     /// The app has opened a document, and lacks changes that the client had just before.

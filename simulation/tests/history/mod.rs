@@ -56,6 +56,18 @@ impl Team {
         }
         self.site.disconnect(client);
     }
+
+    /// Adds a version that needs 10 KB in the history.
+    fn replace_blob(&mut self) {
+        let noise: Vec<u8> = (0..10_000).map(|_| self.site.below(256) as u8).collect();
+        self.edit(0, 1, |it| {
+            it.map("m")
+                .set("blob", driftwood_crdt::Value::Bytes(noise.clone()))
+                .unwrap();
+        });
+        self.site.pass(61_000);
+        self.site.pass(DAY_MS);
+    }
 }
 
 #[test]
@@ -154,22 +166,12 @@ fn ten_years_leave_few_versions_and_every_name_and_the_oldest_can_be_restored() 
 #[test]
 fn a_full_history_drops_old_unnamed_versions_and_then_refuses_names_and_stops() {
     let mut team = Team::new(Some("64KiB"));
-    let write = |team: &mut Team| {
-        let noise: Vec<u8> = (0..10_000).map(|_| team.site.below(256) as u8).collect();
-        team.edit(0, 1, |it| {
-            it.map("m")
-                .set("blob", driftwood_crdt::Value::Bytes(noise.clone()))
-                .unwrap();
-        });
-        team.site.pass(61_000);
-        team.site.pass(DAY_MS);
-    };
-    (0..20).for_each(|_| write(&mut team));
+    (0..20).for_each(|_| team.replace_blob());
     let (timeline, _) = team.site.relay().history(&team.name).unwrap();
     assert!((3..=6).contains(&timeline.versions().len()) && timeline.to_bytes().len() <= 64 << 10);
 
     let results = (0..8).map(|number| {
-        write(&mut team);
+        team.replace_blob();
         team.site
             .relay()
             .name_version(&team.name, &number.to_string())
@@ -191,4 +193,25 @@ fn a_full_history_drops_old_unnamed_versions_and_then_refuses_names_and_stops() 
     );
     let stopped = team.site.relay().history(&team.name).map(drop).unwrap_err();
     assert!(stopped.to_string().contains("--max-document-bytes"));
+}
+
+#[test]
+fn an_erasure_reaches_a_history_that_has_stopped() {
+    let mut team = Team::new(Some("64KiB"));
+    team.edit(0, 1, |it| it.text("body").insert(0, "secret").unwrap());
+    for number in 0..8 {
+        team.replace_blob();
+        let named = (team.site.relay()).name_version(&team.name, &number.to_string());
+        assert_eq!(named.is_ok(), number < 6);
+    }
+    let texts = |team: &Team| -> Vec<String> {
+        let timeline = team.site.relay().versions(&team.name).unwrap();
+        let text = |index| timeline.at(index).unwrap().text("body").to_string();
+        (0..timeline.versions().len()).map(text).collect()
+    };
+    assert_eq!(texts(&team), ["secret"; 6]);
+
+    team.edit(0, 1, |it| it.text("body").erase(0..6).unwrap());
+    assert_eq!(texts(&team), [""; 6]);
+    assert!(team.site.relay().history(&team.name).is_err());
 }

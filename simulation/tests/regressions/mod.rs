@@ -368,37 +368,23 @@ fn purged_document_stays_unlisted_after_its_first_edit() {
 }
 
 /// A tab closes a document at an older version than the leading tab has stored and announced.
+/// Without the reread of the stored version, the tab waits ten seconds for the leading tab, and then downloads the document itself.
 #[test]
-fn following_tab_syncs_after_closing_an_outdated_document() {
-    check(
-        "seed 2111: a shared workspace, tokens for 40 s, expiry, 2 linked relays
-        device 0: Native, bob, relay 0, narrow window
-        device 1: Browser, bob, relay 0, workspace, narrow window
-        device 2: Native, bob, relay 0, workspace, narrow window
-        device 3: Browser, bob, relay 0, workspace, narrow window, tab of device 1
-        0. device 2 gets no new token for 38009 ms; wait 466 ms
-        33. device 3 updates note 0; wait 500 ms
-        1. device 3 gets no new token for 46459 ms; wait 98 ms
-        38. device 3 opens note 0; wait 22 ms
-        4. device 0 writes in note 3; wait 6 ms
-        7. device 1 gets no new token for 45690 ms; wait 45690 ms
-        9. device 0 writes in note 1; wait 137 ms
-        12. device 3 gets no new token for 30053 ms; wait 30053 ms
-        14. device 0 erases a letter in note 3; wait 18469 ms
-        15. device 0 gets no new token for 69980 ms; wait 30 ms
-        39. bob's right becomes None; wait 0 ms
-        43. device 3 updates note 0; wait 0 ms
-        30. device 2 is offline for 17348 ms; wait 0 ms
-        31. device 3 deletes note 0; wait 0 ms
-        32. device 2 writes in note 0; wait 13683 ms
-        17. device 1 writes in note 2; wait 3511 ms
-        18. device 1 updates note 2; wait 1128 ms
-        19. device 3 updates note 1; wait 2518 ms
-        21. device 1 writes in note 3; wait 56 ms
-        23. device 3 erases a letter in note 0; wait 48 ms
-        24. device 1 closes note 0; wait 1703 ms
-        25. device 0 writes in note 3; wait 16434 ms",
-    );
+fn following_tab_syncs_at_once_after_closing_an_outdated_document() {
+    let story = "seed 1: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Native, bob, relay 0
+        device 2: Browser, ann, relay 0, workspace, tab of device 0
+        0. device 1 writes in note 0; wait 2000 ms
+        1. device 2 opens note 0; wait 500 ms
+        2. device 2 is offline for 1000 ms; wait 100 ms
+        3. device 1 writes in note 0; wait 700 ms
+        4. device 2 closes note 0; wait 0 ms";
+    for story in story.parse::<Story>().unwrap().timings().take(TIMINGS) {
+        let result = run(&story, super::prints_trace());
+        assert!(result.violations.is_empty(), "{}", result.violations[0]);
+        assert!(result.settle_ms < 10_000, "{} ms", result.settle_ms);
+    }
 }
 
 /// The disk fails between the listing of the copies and their opening.

@@ -422,3 +422,17 @@ fn change_that_a_relay_failed_to_store_is_requested_from_a_late_copy() {
         27. device 2 has a failing disk for 60000 ms; wait 152 ms",
     );
 }
+
+/// The edit is kept in memory, because the disk and the network have both failed.
+#[test]
+fn destroying_a_document_drops_its_copy_in_memory() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0
+        0. device 0 is offline for 30000 ms; wait 1000 ms
+        1. device 0 has a failing disk for 3000 ms; wait 0 ms
+        2. device 0 writes in note 0; wait 3000 ms
+        3. device 0 destroys note 0; wait 2000 ms
+        4. device 0 opens note 0; wait 2000 ms",
+    );
+}

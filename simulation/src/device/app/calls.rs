@@ -47,9 +47,9 @@ impl Update {
         let is_listed = is_listed && !node.is_synced(name);
         drop(node);
         let (user, mut host) = (client.user(), client.host());
-        // While its copy cannot be read, an open document has the relay's content.
+        // While its copy cannot be read, an open document that has synced has the relay's content.
         let has_copy = self.had_copy.contains(name)
-            && document.is_stored()
+            && (document.is_stored() || !document.progress().is_loaded)
             && !host.disk.version(user, name).is_empty();
         host.effects.push(Effect::Updated {
             name: name.clone(),
@@ -138,7 +138,16 @@ impl Editor<Client> for Update {
 
 /// Runs a task of a call, and returns whether it has succeeded. Closing the workspace must not end it.
 async fn run(workspace: &Workspace<Client>, name: &DocumentName, task: Task) -> bool {
+    let online_link = || {
+        let client = &workspace.client;
+        (client.link.get()).filter(|_| client.connectivity().0 == driver::State::Online)
+    };
+    let link = online_link();
     let result = workspace.run(name, task, &|| false).await;
+    let lacks_download = matches!(&result, Err(Failure::Driver(it)) if matches!(**it, driver::Error::NotDownloaded(_)));
+    if lacks_download && link.is_some() && link == online_link() {
+        (workspace.client.host().effects).push(Effect::SkippedDownload(name.clone()));
+    }
     let is_closed = matches!(&result, Err(Failure::Driver(it)) if matches!(**it, driver::Error::WorkspaceClosed));
     if is_closed && !workspace.index.is_evicted.get() {
         (workspace.client.host().effects).push(Effect::OutOfOrder(name.clone()));
