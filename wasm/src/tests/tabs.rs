@@ -107,8 +107,8 @@ async fn tabs_can_share_more_documents_than_a_relay_connection_allows() {
 
 #[wasm_bindgen_test]
 async fn a_tab_is_notified_when_another_tab_sets_presence_and_closes() {
-    use_new_database();
     use driftwood_sync::Input;
+    use_new_database();
     let name = unique("doc");
     let heard = Heard::default();
     let here = open(&name, setup(&[]), &heard)
