@@ -132,7 +132,7 @@ pub(crate) enum Kind {
     OpenedBehind,
     /// A call has taken effect after a later one, has missed the change of an earlier one, or was ended by `close()`.
     OutOfOrder,
-    /// A call has failed for want of a download, although the client was online throughout.
+    /// A call has failed because its document is not downloaded, although the client was online throughout.
     SkippedDownload,
     /// `synced()` stays pending while another device keeps writing.
     EndlessWait,

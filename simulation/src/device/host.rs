@@ -49,7 +49,7 @@ pub(crate) enum Effect {
     EditedInBatch,
     /// A call has taken effect after a later one, has missed the change of an earlier one, or was ended by `close()`.
     OutOfOrder(DocumentName),
-    /// A call has failed for want of a download, although the client was online throughout.
+    /// A call has failed because its document is not downloaded, although the client was online throughout.
     SkippedDownload(DocumentName),
     /// A closed copy has got the relay's changes in a batch.
     MergedInBatch,
