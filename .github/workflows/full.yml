@@ -58,4 +58,4 @@ jobs:
         if: failure() && matrix.part == 'fuzz'
         with:
           name: crashes
-          path: fuzz/crashes
+          path: tests/fuzz/crashes

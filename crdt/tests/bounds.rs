@@ -159,9 +159,9 @@ fn compressed_deltas_stay_in_bounds() {
 
 /// Writes a small instance of each worst-case delta to the fuzzer's seed corpus.
 #[test]
-#[ignore = "writes fuzz/corpus"]
+#[ignore = "writes tests/fuzz/corpus"]
 fn write_seeds_to_fuzz_corpus() {
-    let fuzz = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
+    let fuzz = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fuzz/corpus");
     for (name, make) in SHAPES {
         let name = name.replace(' ', "-");
         let wide = Delta::decode(&make(9)).expect("a valid delta").encode();

@@ -37,7 +37,7 @@ fn fuzz_target_for_values_wraps_its_input_in_a_valid_delta() {
 
 /// Writes the seed corpus: deltas for every kind of edit, on a filled and on an empty document.
 #[test]
-#[ignore = "writes fuzz/corpus"]
+#[ignore = "writes tests/fuzz/corpus"]
 fn write_seeds_to_fuzz_corpus() {
     let filled = checks::filled();
     let mut doc = filled.clone();
@@ -93,9 +93,9 @@ fn write_seeds_to_fuzz_corpus() {
 
 /// The hex-encoded deltas and saved documents in the test vectors.
 fn golden() -> impl Iterator<Item = Vec<u8>> {
-    let now = include_str!("../../vectors/data-v1.json").split('"');
-    let before = include_str!("../../vectors/data-v1-in-full.json").split('"');
-    let named = include_str!("../../vectors/data-v1-named.json").split('"');
+    let now = include_str!("../../tests/vectors/data-v1.json").split('"');
+    let before = include_str!("../../tests/vectors/data-v1-in-full.json").split('"');
+    let named = include_str!("../../tests/vectors/data-v1-named.json").split('"');
     let strings = now.chain(before).chain(named);
     strings.filter_map(|string| {
         let byte = |at: usize| u8::from_str_radix(string.get(at..at + 2)?, 16).ok();

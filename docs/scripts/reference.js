@@ -60,7 +60,7 @@ if (process.argv.includes("--write")) writeFileSync(join(root, CONFIGURATION), c
 if (read(CONFIGURATION) !== configuration)
   problems.push(`${CONFIGURATION}: the flags are outdated; run npm run flags --prefix docs`);
 
-const protocol = read("sync/src/base/error.rs");
+const protocol = read("crates/sync/src/base/error.rs");
 const client = sources("wasm/ts") + sources("wasm/src");
 const raised = new Set([
   ...captures(protocol, /^ +\w+ = \d+, "(\w+)";$/gm),
@@ -73,7 +73,7 @@ const documented = new Set(
 for (const code of raised) {
   if (!documented.has(code) && !INTERNAL_CODES.has(code)) problems.push(`docs/reference/errors.md: add ${code}`);
 }
-const everySource = client + sources("client-core/src") + sources("relay/src");
+const everySource = client + sources("crates/client-core/src") + sources("relay/src");
 for (const code of documented) {
   if (!raised.has(code) && !everySource.includes(`"${code}"`))
     problems.push(`docs/reference: the source has no code ${code}`);

@@ -35,7 +35,7 @@ await test(
   { skip: missing({ git: installed("--version", "git") }) },
   () => {
     const [source, checkout] = [scratch(), scratch()];
-    for (const path of [".gitattributes", "relay/deploy", "packaging"])
+    for (const path of [".gitattributes", "relay/deploy", "tools/packaging"])
       cpSync(join(root, path), join(source, path), { recursive: true });
     /** @param {string[]} args */
     const git = (...args) =>
@@ -51,7 +51,7 @@ await test(
 /** Installs the launcher with the relay as its platform package, and returns the command that starts it. */
 function launcher() {
   const folder = scratch();
-  cpSync(join(root, "packaging/relay"), folder, { recursive: true });
+  cpSync(join(root, "tools/packaging/relay"), folder, { recursive: true });
   const platform = join(folder, "node_modules", `driftwood-relay-${process.platform}-${process.arch}`);
   mkdirSync(platform, { recursive: true });
   symlinkSync(program, join(platform, "driftwood-relay"));

@@ -79,7 +79,10 @@ await describe("restore and migrate", { concurrency: 3 }, () => {
       /the backup is \d+[sm] old, and a restore cannot know[^]*Revoked users[^]*Purged documents[^]*attachments[^]*pause/,
     );
     assert.doesNotMatch(await succeeds(["restore", file, ...flags(scratch(), "new")], bucket.env), /after the backup/);
-    assert.match(await succeeds(["restore", join(root, "tests/fixtures/format-1.backup")]), /records neither its time/);
+    assert.match(
+      await succeeds(["restore", join(root, "tests/e2e/fixtures/format-1.backup")]),
+      /records neither its time/,
+    );
   });
 
   void it("restore keeps and counts the target's own revocations and purges", async (t) => {

@@ -185,7 +185,7 @@ await test("a damaged revocations.json stops the relay and a backup, with its ca
 
 await test("backups of formats 1 and 2, written by a released relay, restore whole and with a warning", async (t) => {
   for (const format of [1, 2]) {
-    const [file, data] = [join(root, `tests/fixtures/format-${format}.backup`), scratch()];
+    const [file, data] = [join(root, `tests/e2e/fixtures/format-${format}.backup`), scratch()];
     assert.ok(readFileSync(file, "latin1").startsWith(`driftwood-backup ${format}\n`));
     assert.match(await succeeds("restore", file, "--data", data), /^1 documents[^]*warning: .*without revocations/);
     const relay = await startRelay(t, ["--data", data]);

@@ -24,7 +24,7 @@ const [PART, SEALED_PART, MIB] = [65_536, 65_552, 1 << 20];
 const [SCOPE, NOTE, SIBLING] = ["team.e2ee/", "team.e2ee/note", "team.e2ee/sibling"];
 const vault = new Vault(SCOPE, [generateKey()]);
 const vectors: { length: number; key: string; size: number; sha256: string }[] = JSON.parse(
-  readFileSync(join(import.meta.dirname, "../../vectors/encryption-v1.json"), "utf8"),
+  readFileSync(join(import.meta.dirname, "../../tests/vectors/encryption-v1.json"), "utf8"),
 ).files;
 
 const bytesOf = async (blob: Blob): Promise<Buffer<ArrayBuffer>> => Buffer.from(await blob.arrayBuffer());

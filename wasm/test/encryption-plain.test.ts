@@ -60,7 +60,7 @@ test("a vault wins over plain on its connection, whatever its keys become", asyn
   expect(hasSeenSecret(proxy)).toBe(false);
 });
 
-// `tests/released-tabs.spec.ts` runs all releases on IndexedDB.
+// `tests/e2e/released-tabs.spec.ts` runs all releases on IndexedDB.
 for (const { release, title, isMissing, knowsEncryption } of RELEASES_WITH_FILE_STORAGE) {
   describe.skipIf(isMissing)(`with the folder of version ${title}`, () => {
     const asPlain = knowsEncryption ? { plain: true } : {};

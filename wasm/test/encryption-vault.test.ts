@@ -26,7 +26,7 @@ interface Vectors {
 }
 
 const vectors = JSON.parse(
-  readFileSync(join(import.meta.dirname, "../../vectors/encryption-v1.json"), "utf8"),
+  readFileSync(join(import.meta.dirname, "../../tests/vectors/encryption-v1.json"), "utf8"),
 ) as Vectors;
 const dist = join(import.meta.dirname, "../dist");
 const INVALID = expect.objectContaining({ code: "INVALID_ARGUMENT" }) as Error;

@@ -237,7 +237,7 @@ test("the picture keys and the replica ID of a Yjs import depend on the vault's 
 });
 
 test(`a passphrase unlocks ${NOTES} notes on a new device, which then receives a bulk edit`, async () => {
-  const vectors = readFileSync(join(import.meta.dirname, "../../vectors/encryption-v1.json"), "utf8");
+  const vectors = readFileSync(join(import.meta.dirname, "../../tests/vectors/encryption-v1.json"), "utf8");
   const { scope, keys, wrapped } = JSON.parse(vectors) as {
     scope: string;
     keys: string[];

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from "vitest";
 
 import { open } from "driftwood-sync";
 
-const snapshot = readFileSync(new URL("../../vectors/snapshot-native-chunks.bin", import.meta.url));
+const snapshot = readFileSync(new URL("../../tests/vectors/snapshot-native-chunks.bin", import.meta.url));
 
 async function openDocument() {
   const doc = await open("native", { storage: "memory" });

@@ -13,7 +13,7 @@ interface Case {
 }
 
 // The same file that the engine's own tests read.
-const file = new URL("../../vectors/data-v1.json", import.meta.url);
+const file = new URL("../../tests/vectors/data-v1.json", import.meta.url);
 const { cases } = JSON.parse(readFileSync(file, "utf8")) as { cases: readonly Case[] };
 
 const bytes = (hex: string) => Uint8Array.from(Buffer.from(hex, "hex"));

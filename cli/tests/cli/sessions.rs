@@ -1,4 +1,4 @@
-//! Generates the recordings in `vectors/sessions`, and checks that the files still match.
+//! Generates the recordings in `tests/vectors/sessions`, and checks that the files still match.
 //!
 //! `DRIFTWOOD_RECORD=1 cargo test -p driftwood-cli sessions` rewrites them.
 

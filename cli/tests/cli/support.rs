@@ -311,7 +311,7 @@ impl Drop for Relay {
 /// The path of a bundled recording.
 pub(crate) fn session(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../vectors/sessions")
+        .join("../tests/vectors/sessions")
         .join(name)
 }
 

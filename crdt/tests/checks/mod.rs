@@ -1,4 +1,4 @@
-//! Properties that must hold for any input bytes. The targets in `fuzz/` call these checks with generated input, and
+//! Properties that must hold for any input bytes. The targets in `tests/fuzz/` call these checks with generated input, and
 //! `crashes.rs` calls them with the corpus and every recorded crash.
 //!
 //! These checks limit memory. `bounds/work.rs` limits instructions, and the fuzzer has its own timeout.

@@ -6,9 +6,13 @@ use std::path::{Path, PathBuf};
 /// A fuzz target's name and the function that checks one input.
 pub(crate) type Target = (&'static str, fn(&[u8]));
 
-/// A target's folder under `fuzz/`.
+/// A target's folder under `tests/fuzz/`.
 fn fuzz(folder: &str, target: &str) -> PathBuf {
-    let fuzz = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz");
+    let fuzz = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .map(|above| above.join("tests/fuzz"))
+        .find(|fuzz| fuzz.is_dir())
+        .expect("tests/fuzz is above the crate");
     fuzz.join(folder).join(target)
 }
 

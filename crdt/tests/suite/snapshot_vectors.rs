@@ -6,7 +6,7 @@ use driftwood_crdt::{Doc, ReplicaId};
 /// The file was saved by a native build of release 0.1.0, with a list chunk and two map chunks.
 #[test]
 fn native_snapshot_loads_on_every_target() {
-    let saved = include_bytes!("../../../vectors/snapshot-native-chunks.bin");
+    let saved = include_bytes!("../../../tests/vectors/snapshot-native-chunks.bin");
     assert_eq!(saved[9..11], [0x20, 3], "three chunks");
     let mut doc = Doc::load(ReplicaId::new(2), saved).unwrap();
     for len in [2_100, 2_101] {

@@ -1,4 +1,4 @@
-//! The test vectors in `vectors/data-v1.json`: bytes that every later version must read, and that another
+//! The test vectors in `tests/vectors/data-v1.json`: bytes that every later version must read, and that another
 //! implementation must write. The npm package's tests read the same file.
 //!
 //! `cargo test -p driftwood-crdt --test suite vectors -- --ignored` rewrites the file. Released bytes must never
@@ -13,7 +13,7 @@ use driftwood_crdt::{
 };
 use serde_json::{json, Value as Json};
 
-const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../vectors/data-v1.json");
+const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/vectors/data-v1.json");
 
 /// The replica IDs of the two writers and the reader.
 const ADA: u64 = 0x0ada;
@@ -444,7 +444,8 @@ fn rich(doc: &Doc) -> Json {
 }
 
 fn golden() -> Vec<Json> {
-    let file: Json = serde_json::from_str(include_str!("../../../vectors/data-v1.json")).unwrap();
+    let file: Json =
+        serde_json::from_str(include_str!("../../../tests/vectors/data-v1.json")).unwrap();
     file["cases"].as_array().unwrap().clone()
 }
 
@@ -506,8 +507,8 @@ fn golden_bytes_round_trip() {
 fn deltas_in_older_encodings_still_decode() {
     let golden = golden();
     for file in [
-        include_str!("../../../vectors/data-v1-in-full.json"),
-        include_str!("../../../vectors/data-v1-named.json"),
+        include_str!("../../../tests/vectors/data-v1-in-full.json"),
+        include_str!("../../../tests/vectors/data-v1-named.json"),
     ] {
         let file: Json = serde_json::from_str(file).unwrap();
         for before in file["cases"].as_array().unwrap() {

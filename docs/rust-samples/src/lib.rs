@@ -7,10 +7,10 @@ mod pages {
     #[doc = include_str!("../../../crdt/README.md")]
     struct CrdtReadme;
 
-    #[doc = include_str!("../../../sync/README.md")]
+    #[doc = include_str!("../../../crates/sync/README.md")]
     struct SyncReadme;
 
-    #[doc = include_str!("../../../client/README.md")]
+    #[doc = include_str!("../../../crates/client/README.md")]
     struct ClientReadme;
 
     #[doc = include_str!("../../../docs/getting-started/rust.md")]

@@ -19,7 +19,10 @@ import {
 
 /** @typedef {import("./support.mjs").Database} Database */
 
-const FIRST_SCHEMA = readFileSync(join(root, "store/src/backend/postgres/schema.sql"), "utf8").replaceAll("\r\n", "\n");
+const FIRST_SCHEMA = readFileSync(join(root, "crates/store/src/backend/postgres/schema.sql"), "utf8").replaceAll(
+  "\r\n",
+  "\n",
+);
 const CURRENT = "Driftwood schema revision 4";
 
 /** @param {Database} database */

@@ -1,4 +1,4 @@
-// A notes app on the npm package, for Node and browsers. `client/tests/programs/story_device.rs` has the same commands.
+// A notes app on the npm package, for Node and browsers. `crates/client/tests/programs/story_device.rs` has the same commands.
 
 /**
  * @typedef {object} Report What a device holds and claims. Making it opens no document.

@@ -335,7 +335,7 @@ async fn forgeries(scene: &Scene) {
 async fn ten_thousand(scene: &Scene) {
     let seed = crate::support::seed();
     println!("malformed frames from DRIFTWOOD_SEED={seed}");
-    let samples: Vec<Vec<u8>> = include_str!("../../../vectors/messages-v1.txt")
+    let samples: Vec<Vec<u8>> = include_str!("../../../tests/vectors/messages-v1.txt")
         .lines()
         .filter_map(|line| line.split_once(' ').filter(|_| !line.starts_with('#')))
         .map(|(_, hex)| {

@@ -6,7 +6,7 @@ import { isImport } from "./draft.js";
 import type { Ledger } from "./ledger.js";
 import { rootsOf } from "./target.js";
 
-/** The reserved replica IDs of sync/src/base/deletion.rs. */
+/** The reserved replica IDs of crates/sync/src/base/deletion.rs. */
 const [MARKER_PREFIX, RESTORE_PREFIX, COUNTED] = ["de1e7e", "de1e7f", "de1e7f0000000001"];
 
 export function isClosed(session: Session, { records }: Ledger): boolean {

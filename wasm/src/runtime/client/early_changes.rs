@@ -8,7 +8,7 @@
 //! 2. The writer confirms that it still holds the lock, so the request is not queued behind a later holder.
 //! 3. When the lock is granted, the sibling accepts no more changes, and releases it once it has stored the accepted ones.
 //!
-//! `sync/tests/suite/early_changes.rs` runs these rules in the seeded world.
+//! `crates/sync/tests/suite/early_changes.rs` runs these rules in the seeded world.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
