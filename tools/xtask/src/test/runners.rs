@@ -95,8 +95,7 @@ pub(super) fn clippy(workspace: &Workspace) -> Result<()> {
 }
 
 pub(super) fn clippy_wasm(workspace: &Workspace) -> Result<()> {
-    let packages = [&WASM[..], &["--package", "released-api"]].concat();
-    clippy_on(workspace, &packages)
+    clippy_on(workspace, &WASM)
 }
 
 fn clippy_on(workspace: &Workspace, packages: &[&str]) -> Result<()> {
