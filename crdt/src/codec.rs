@@ -32,8 +32,6 @@ pub(crate) use size::SizeLimit;
 pub use size::{exceeds_decoded_size, DECODED_PER_BYTE_MAX};
 pub(crate) use snapshot::LoadedChunk;
 pub(crate) use snapshot::{is_chunked, load, read_chunked, save, write_chunks, ChunkBody};
-#[doc(hidden)]
-pub use OpHeader as Signature;
 
 /// Decompresses a delta, or returns `None` if it is not compressed.
 #[doc(hidden)]

@@ -61,7 +61,6 @@
 mod bytes;
 mod causal;
 pub mod codec;
-mod compat;
 mod container;
 mod doc;
 mod history;
@@ -77,8 +76,6 @@ mod types;
 mod util;
 
 pub use bytes::DecodeError;
-#[doc(hidden)]
-pub use compat::*;
 pub use container::{ChangeKind, Changes, Expand, ListPatch, Segment, TextPatch, Touched};
 #[cfg(feature = "serde")]
 pub use doc::serde;
@@ -98,4 +95,4 @@ pub use sequence::{Blame, Extent, Unit};
 #[doc(hidden)]
 pub use state::check_key;
 #[doc(hidden)]
-pub use util::checksum;
+pub use util::{checksum, ordered};

@@ -112,10 +112,3 @@ impl Limit {
         }
     }
 }
-
-/// Whether `limit` contains `word`. Kept for source compatibility; use [`Limit`].
-#[doc(hidden)]
-pub fn is_of(limit: &str, word: &str) -> bool {
-    let mut parts = limit.as_bytes().windows(word.len());
-    parts.any(|part| part == word.as_bytes())
-}

@@ -3,7 +3,7 @@
 pub mod checksum;
 pub(crate) mod chunked_vec;
 pub(crate) mod key;
-pub(crate) mod ordered;
+pub mod ordered;
 mod slab;
 
 pub(crate) use chunked_vec::{ChunkedVec, Position};

@@ -38,7 +38,7 @@ spec:
       containers:
         - name: relay
           # Build relay/deploy/Dockerfile, push the image to your registry, and name it here.
-          image: registry.example/driftwood-relay:0.1.4
+          image: registry.example/driftwood-relay:0.2.0
           ports:
             - name: http
               containerPort: 4455

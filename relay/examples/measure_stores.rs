@@ -1,4 +1,4 @@
-//! Measures each store backend: `measure_stores ingest|fill|open log|redb|sled FOLDER [N]`.
+//! Measures each store backend: `measure_stores ingest|fill|open log|redb FOLDER [N]`.
 //!
 //! - `ingest` makes 260,000 single-character edits in one document and flushes after every N edits (default 16).
 //!   A second thread writes checkpoints meanwhile.
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use driftwood_crdt::{Doc, ReplicaId};
-use driftwood_relay::store::{LogStore, RedbStore, SledStore, Store};
+use driftwood_store::{LogStore, RedbStore, Store};
 use driftwood_sync::DocumentName;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
@@ -26,7 +26,7 @@ const NOW_MS: u64 = 1_700_000_000_000;
 fn main() -> Outcome<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [what, kind, folder, more @ ..] = &args[..] else {
-        return Err("measure_stores ingest|fill|open log|redb|sled FOLDER [N]".into());
+        return Err("measure_stores ingest|fill|open log|redb FOLDER [N]".into());
     };
     let folder = Path::new(folder);
     let number = more.first().map(|text| text.parse()).transpose()?;
@@ -34,8 +34,7 @@ fn main() -> Outcome<()> {
     let store: Box<dyn Store> = match &kind[..] {
         "log" => Box::new(LogStore::open(folder)?),
         "redb" => Box::new(RedbStore::open(folder)?),
-        "sled" => Box::new(SledStore::open(folder)?),
-        _ => return Err("log, redb or sled".into()),
+        _ => return Err("log or redb".into()),
     };
     let opened = begun.elapsed();
     match &what[..] {

@@ -74,8 +74,6 @@ impl AnyCommand {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 enum Backend {
-    #[value(skip)]
-    Sled,
     /// An append-only log with a sled index.
     Log,
     /// A redb database.
@@ -88,7 +86,6 @@ impl Backend {
     /// The backend of the data folder; `None` for a database.
     fn kind(self) -> Option<Kind> {
         match self {
-            Self::Sled => Some(Kind::Sled),
             Self::Log => Some(Kind::Log),
             Self::Redb => Some(Kind::Redb),
             Self::Postgres => None,

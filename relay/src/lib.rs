@@ -28,7 +28,6 @@ mod admin;
 mod attachments;
 mod auth;
 mod builds;
-mod compat;
 mod expiry;
 mod history;
 mod http;
@@ -38,7 +37,5 @@ mod telemetry;
 mod util;
 mod webhook;
 
-#[doc(hidden)]
-pub use compat::*;
 pub use telemetry::logging;
 pub use util::json;

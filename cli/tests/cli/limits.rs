@@ -1,7 +1,7 @@
 //! The CLI warns before a document reaches a limit, and names the limit when it is exceeded.
 
 use driftwood_crdt::{Doc, ReplicaId, Value};
-use driftwood_relay::store::{LogStore, Store as _};
+use driftwood_store::{LogStore, Store as _};
 use driftwood_sync::DocumentName;
 
 use crate::support::{Device, Relay};

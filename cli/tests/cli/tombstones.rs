@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::Result;
 use driftwood_crdt::{Doc, ReplicaId};
-use driftwood_relay::store::{LogStore, Store as _};
+use driftwood_store::{LogStore, Store as _};
 use driftwood_sync::{DocumentName, PurgeId};
 
 use crate::support::{Device, Relay};

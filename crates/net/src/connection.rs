@@ -25,11 +25,6 @@ pub use self::send_queue::{Close, SendQueue, Transport, GOING_AWAY};
 pub use self::send_queues::SendQueues;
 pub use self::token::{expiry as token_expiry, TokenSource};
 
-/// The former name of [`SendQueue`].
-pub type Outbox = SendQueue;
-/// The former name of [`SendQueues`].
-pub type Outboxes = SendQueues;
-
 /// The memory limit for messages that were received but not yet processed, shared by all connections.
 pub(crate) const INCOMING_BYTES_MAX: usize = 16 << 20;
 

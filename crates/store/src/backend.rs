@@ -6,5 +6,3 @@ pub(crate) mod memory;
 pub mod postgres;
 #[cfg(feature = "redb")]
 pub(crate) mod redb;
-#[cfg(feature = "legacy-sled")]
-pub(crate) mod sled;

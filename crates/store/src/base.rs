@@ -4,7 +4,7 @@ pub(crate) mod error;
 pub mod files;
 pub(crate) mod folder;
 pub(crate) mod rollback;
-#[cfg(any(feature = "legacy-sled", feature = "redb"))]
+#[cfg(feature = "redb")]
 pub(crate) mod seal;
 pub(crate) mod space;
 

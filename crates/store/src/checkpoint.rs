@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(merged.text("t").to_string(), "X");
 
         // If the checkpoint dropped its tombstones, the acknowledged delta would make the log unreadable.
-        assert_eq!(ann.reclaim(0, 0, &[]), 3);
+        assert_eq!(ann.collect_garbage(0, 0, &[]), 3);
         assert!(document([&*ann.encode_whole(), &late]).is_err());
         Ok(())
     }

@@ -17,8 +17,6 @@ pub use backend::memory::MemoryStore;
 pub use backend::postgres;
 #[cfg(feature = "redb")]
 pub use backend::redb::RedbStore;
-#[cfg(feature = "legacy-sled")]
-pub use backend::sled::SledStore;
 pub use base::error::StoreError;
 pub use base::files;
 pub use base::folder::{
@@ -27,5 +25,5 @@ pub use base::folder::{
 pub use base::rollback::{detect_rollback, mark_restored};
 pub use base::space::{keep_ballast, make_room_for_purge};
 pub use checkpoint::{empty_document, CHECKPOINT_RECORDS, TAIL_RECORDS};
-pub use open::{kind_of, open, open_existing};
+pub use open::{kind_of, open};
 pub use store::{Owner, Store, StoreOptions, Stored};

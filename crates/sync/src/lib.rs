@@ -85,16 +85,12 @@
 
 mod algo;
 mod base;
-mod compat;
 mod node;
 mod protocol;
 mod relay;
 mod replication;
 mod state;
 mod workspace;
-
-#[doc(hidden)]
-pub use compat::*;
 
 pub use algo::rate_limit::RateLimiter;
 pub use algo::riblt::Symbol;

@@ -255,8 +255,9 @@ impl LazyText {
 mod tests {
 
     use super::*;
+    use crate::primitives::{PieceItem, RunItem};
     use crate::testing::test;
-    use crate::{PieceItem, ReplicaId, RunItem, Timestamp};
+    use crate::{ReplicaId, Timestamp};
 
     fn run(seq: u64, parent: Option<u64>, side: Side, text: &str) -> RunItem<Chars> {
         let dot = |seq| Dot::new(ReplicaId::new(1), seq);

@@ -330,7 +330,7 @@ impl fmt::Debug for ReplicaId {
 }
 
 /// Sorts items by dot. No two items may have the same dot.
-pub fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
+pub(crate) fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
     if items.is_sorted_by_key(&dot) {
         return;
     }

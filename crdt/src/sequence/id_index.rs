@@ -190,8 +190,9 @@ impl ReplicaLeaves {
 mod tests {
 
     use super::*;
+    use crate::primitives::{Replicated, Text};
     use crate::testing::test;
-    use crate::{ReplicaId, Replicated, Text, Unit};
+    use crate::{ReplicaId, Unit};
 
     #[test]
     fn linear_scan_and_id_index_find_the_same_leaf() {

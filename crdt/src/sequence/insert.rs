@@ -368,8 +368,9 @@ impl<C: Content> Sequence<C> {
 #[cfg(test)]
 mod tests {
 
+    use crate::primitives::{Replicated, Text};
     use crate::testing::test;
-    use crate::{Dot, ReplicaId, Replicated, Text, Unit};
+    use crate::{Dot, ReplicaId, Unit};
 
     /// "c" is inserted directly before "d", so it must become a left child of "d". As a right child of "a", it would be
     /// separated from "d" when the concurrent "b" is merged.

@@ -244,9 +244,9 @@ impl<C: Content> Sequence<C> {
 mod tests {
 
     use super::*;
+    use crate::primitives::{Chars, PieceItem, RunItems};
     use crate::sequence::validate::linear_tests::{made, runs};
     use crate::testing::test;
-    use crate::{Chars, PieceItem, RunItems};
     use proptest::prelude::*;
 
     proptest! {

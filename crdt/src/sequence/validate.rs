@@ -324,9 +324,10 @@ impl RunStructure {
 mod tests {
 
     use super::*;
+    use crate::primitives::{Chars, Text};
     use crate::sequence::payload::{Piece, RunHeader};
     use crate::testing::test;
-    use crate::{Chars, Minute, Side, Text};
+    use crate::{Minute, Side};
     use proptest::prelude::*;
 
     /// A generated run: the gap before its dots, its length, its parent (replica and offset), and whether it is a left child.
@@ -410,9 +411,10 @@ mod tests {
 
 #[cfg(test)]
 pub(super) mod linear_tests {
+    use crate::primitives::{Chars, PieceItem, RunItem, RunItems};
     use crate::sequence::bulk_load::build;
     use crate::testing::test;
-    use crate::{Chars, Dot, Minute, PieceItem, ReplicaId, RunItem, RunItems, Side};
+    use crate::{Dot, Minute, ReplicaId, Side};
     use proptest::prelude::*;
 
     /// A generated run: the gap before its dots, its length, its parent (counted back from the last element), and

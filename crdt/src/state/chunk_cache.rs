@@ -192,7 +192,8 @@ impl MapChunks {
 mod tests {
 
     use super::*;
-    use crate::{ReplicaId, Replicated};
+    use crate::primitives::Replicated;
+    use crate::ReplicaId;
 
     type Values = Replicated<LwwMap<KeyString, Value>>;
 

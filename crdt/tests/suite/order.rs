@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::testing::test;
+use driftwood_crdt::primitives::{DotStore, Interval, Replicated, Text};
 use driftwood_crdt::{Delta, VersionVector};
-use driftwood_crdt::{Dot, DotStore, Interval, ReplicaId, Replicated, Side, Text, Unit};
+use driftwood_crdt::{Dot, ReplicaId, Side, Unit};
 use proptest::prelude::*;
 
 /// Every element of a text under its Fugue parent, read from the text's full state.

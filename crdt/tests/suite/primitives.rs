@@ -1,8 +1,10 @@
 //! Merging is commutative, associative and idempotent for each primitive CRDT, used without a document.
 
 use crate::testing::test;
-use driftwood_crdt::{Change, Delta, DotStore, LwwMap, MvRegister, OrSet, PnCounter, ReplicaId};
-use driftwood_crdt::{List, MergeError, Replicated, Text, Unit};
+use driftwood_crdt::primitives::{Change, DotStore, LwwMap, MvRegister, OrSet, PnCounter};
+use driftwood_crdt::primitives::{List, Replicated, Text};
+use driftwood_crdt::{Delta, ReplicaId};
+use driftwood_crdt::{MergeError, Unit};
 use proptest::prelude::*;
 
 type Edits = Vec<(usize, u8, u8)>;

@@ -442,7 +442,7 @@ fn invalid_path_is_rejected() {
         Path::root("tree", Kind::Tree).element(node, Kind::Text),
     ] {
         write(&mut doc, 2_000, |e| {
-            let refused = if path.steps()[1].kind == Kind::Map {
+            let refused = if path.segments()[1].kind == Kind::Map {
                 MapEdit::from(e.at(&path)).set("k", 1)
             } else {
                 TextEdit::from(e.at(&path)).insert(0, "x")

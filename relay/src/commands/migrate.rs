@@ -58,9 +58,9 @@ pub(super) fn run(
             prepare_folder(from, to)?;
         }
         let _owner = AsOwner::of(from)?;
-        let old = driftwood_store::open_existing(from)?;
+        let old = driftwood_store::open(from, None)?;
         let source = Source {
-            store: &*old.context("the source store no longer exists")?,
+            store: &*old,
             shelf: Shelf::in_folder(from),
             files: &location::open_recorded(from, options)?,
             revocations: RevocationStore::Folder(from).load()?,

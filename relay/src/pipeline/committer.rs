@@ -21,7 +21,7 @@ use std::time::Instant;
 
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{DocumentLog, DocumentName, ErrorCode, LinkId, Mark, MarkId};
+use driftwood_sync::{DocumentLog, DocumentName, ErrorCode, LinkId, PurgeId, PurgeRecord};
 use tokio::sync::mpsc;
 
 use self::append::{append, ReadQueues};
@@ -53,9 +53,9 @@ pub(crate) enum Task {
         principal: Arc<str>,
     },
     /// Store a purge record.
-    Mark { mark: Mark },
+    PurgeRecord { mark: PurgeRecord },
     /// Erase these documents.
-    Purge { ids: Vec<MarkId> },
+    Purge { ids: Vec<PurgeId> },
     /// Measure how much a write near a size limit would grow its document, after all earlier appends.
     Try(Box<Trial>),
     /// Read whole documents for a workspace download.
@@ -131,7 +131,7 @@ pub(crate) enum Done {
         document: DocumentName,
     },
     /// The purge is complete: no data of these documents remains on disk, and all earlier reads have been answered.
-    Purged { ids: Vec<MarkId> },
+    Purged { ids: Vec<PurgeId> },
     /// A checkpoint has changed the stored size of a document.
     Checkpointed { document: DocumentName },
     /// The answer to [`Task::Try`].
@@ -155,7 +155,7 @@ pub(crate) enum Done {
 type Body = Box<dyn FnOnce(&dyn Store, &Results) + Send>;
 
 /// A callback that forwards the IDs of purged documents to the next store thread.
-type PassOn = Box<dyn Fn(Vec<MarkId>) + Send>;
+type PassOn = Box<dyn Fn(Vec<PurgeId>) + Send>;
 
 type Results = mpsc::UnboundedSender<Done>;
 
@@ -172,7 +172,7 @@ impl Committer {
         store: &Arc<dyn Store>,
         builds: &Arc<Builds>,
         metrics: &Arc<Metrics>,
-        purge_attachments: impl Fn(&[MarkId]) -> std::io::Result<()> + Send + 'static,
+        purge_attachments: impl Fn(&[PurgeId]) -> std::io::Result<()> + Send + 'static,
     ) -> std::io::Result<(Self, mpsc::UnboundedReceiver<Done>)> {
         let (done, results) = mpsc::unbounded_channel();
         let (tasks, to_append) = blocking::channel();

@@ -535,7 +535,7 @@ impl EventLoop {
             let document = document.clone();
             self.handle(Input::Purge { document, lift });
         }
-        let mark = self.node.mark(document)?;
+        let mark = self.node.purge_record(document)?;
         Some(PurgeStatus::of(
             &self.node,
             mark,
@@ -600,7 +600,7 @@ impl EventLoop {
                     principal,
                 });
             }
-            Output::Mark { mark } => self.ask(Task::Mark { mark }),
+            Output::Mark { mark } => self.ask(Task::PurgeRecord { mark }),
             Output::Purge { ids } => {
                 self.commits.purged(&ids);
                 self.unreplicated.forget(&ids);

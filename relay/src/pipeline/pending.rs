@@ -1,7 +1,7 @@
 //! Writes from the HTTP API that are waiting to become durable.
 
 use driftwood_crdt::{Dot, VersionVector};
-use driftwood_sync::{DocumentName, ErrorCode, MarkId, ProtocolError, Reporter};
+use driftwood_sync::{DocumentName, ErrorCode, ProtocolError, PurgeId, Reporter};
 use tokio::sync::oneshot;
 
 /// The reply channel of a write.
@@ -46,9 +46,9 @@ impl PendingCommits {
         self.answer(document, refusal(code), |last| version.contains(last));
     }
 
-    pub(crate) fn purged(&mut self, ids: &[MarkId]) {
+    pub(crate) fn purged(&mut self, ids: &[PurgeId]) {
         let meant =
-            |(document, ..): &mut (DocumentName, Dot, Answer)| ids.contains(&MarkId::of(document));
+            |(document, ..): &mut (DocumentName, Dot, Answer)| ids.contains(&PurgeId::of(document));
         for (.., answer) in self.0.extract_if(.., meant) {
             let _ = answer.send(refusal(ErrorCode::Purged));
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{Input, Mark, MarkId, Node, Output};
+use driftwood_sync::{Input, Node, Output, PurgeId, PurgeRecord};
 
 use super::committer::Task;
 use crate::builds::sealed_log::{self, Records};
@@ -16,7 +16,7 @@ const SAMPLED_DOCUMENTS: usize = 4;
 pub(crate) fn restore(node: &mut Node, store: &dyn Store) -> Result<Vec<Task>, StoreError> {
     let marks = store.marks()?;
     let purged = marks.iter().filter(|mark| mark.is_purged());
-    let purged: BTreeSet<MarkId> = purged.map(|mark| mark.id).collect();
+    let purged: BTreeSet<PurgeId> = purged.map(|mark| mark.id).collect();
     if !purged.is_empty() {
         // Finish purges that a crash interrupted.
         store.purge(&purged)?;
@@ -71,7 +71,7 @@ pub(crate) fn warn_of_plain_documents(node: &Node, store: &dyn Store) -> Result<
     Ok(())
 }
 
-fn restore_marks(node: &mut Node, marks: Vec<Mark>) -> Vec<Task> {
+fn restore_marks(node: &mut Node, marks: Vec<PurgeRecord>) -> Vec<Task> {
     let mut tasks = Vec::new();
     for mark in marks {
         let outputs = node.handle(driftwood_net::clock::now(), Input::Mark { mark });

@@ -79,7 +79,7 @@ pub(crate) struct Shape {
 ///
 /// It builds no JSON tree, which takes 32 bytes for each byte of a binary value.
 pub(crate) fn write_document(doc: &Doc, shape: Shape, mut out: impl io::Write) -> io::Result<()> {
-    let root = Borrowed(ItemRef::Container(doc.top().into(), Kind::Map), shape);
+    let root = Borrowed(ItemRef::Container(doc.root().into(), Kind::Map), shape);
     serde_json::to_writer(&mut out, &root)?;
     out.write_all(b"\n")
 }

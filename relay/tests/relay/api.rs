@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Expand, Kind, Unit};
 use driftwood_relay::config::{Config, Rates};
-use driftwood_relay::store::{MemoryStore, Store};
-use driftwood_sync::MarkId;
+use driftwood_store::{MemoryStore, Store};
+use driftwood_sync::PurgeId;
 use serde_json::{json, Value};
 
 use crate::login::Office;
@@ -241,7 +241,7 @@ async fn writes_after_a_purge_use_a_new_replica_id() {
         "the relay keeps one replica ID until a purge"
     );
     store
-        .purge(&[MarkId::of(&name("trip"))].into())
+        .purge(&[PurgeId::of(&name("trip"))].into())
         .expect("purged");
     assert_eq!(post(&relay, "trip", &[], insert("new")).await.status, 200);
     assert!(version()

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
-use driftwood_relay::store::MemoryStore;
+use driftwood_store::MemoryStore;
 use driftwood_sync::{ErrorCode, Hello, Level, Message, NodeId, Role, PROTOCOL_VERSIONS};
 use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use driftwood_client::driver::{Client, Host, Notice, Refusal};
 use driftwood_crdt::{Doc, Dot, Edit, ReplicaId, VersionVector};
-use driftwood_relay::driver::{Client, Host, Notice, Refusal};
 use driftwood_sync::{Config, DocumentName, ErrorCode, Event, Input, Level, LinkId, NodeId, Role};
 use tempfile::TempDir;
 
@@ -21,7 +21,7 @@ struct Replica {
 
 impl Host for Replica {
     fn merge(&mut self, _: &DocumentName, delta: &Arc<[u8]>, _: LinkId) -> Result<(), Refusal> {
-        self.doc.merge_quietly(delta).expect("merges");
+        self.doc.merge_without_events(delta).expect("merges");
         Ok(())
     }
 
@@ -278,18 +278,13 @@ async fn quota_usage_is_counted_per_name_prefix_and_survives_restarts_and_can_be
 
 #[test]
 fn compaction_leaves_only_the_current_state_and_survives_reopening() {
-    for (kind, open) in ON_DISK.into_iter().filter(|(kind, _)| *kind != "sled") {
+    for (kind, open) in ON_DISK {
         // Test both outcomes of a checkpoint. A small last record stays in the log unmerged. A large last record is merged, so
         // only the checkpoint and its catch-up deltas for outdated replicas remain.
         for last in [10, 400_000] {
             let data = TempDir::new().expect("a folder");
-            let reopen = || {
-                open(
-                    data.path(),
-                    &driftwood_relay::store::StoreOptions::default(),
-                )
-                .expect("a store")
-            };
+            let reopen =
+                || open(data.path(), &driftwood_store::StoreOptions::default()).expect("a store");
             let (store, mut author, album) = (reopen(), Author::new(1), name("album"));
             for (seed, length) in (0..).zip([1_500_000].into_iter().chain([100; 200]).chain([last]))
             {

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId};
-use driftwood_relay::store::{MemoryStore, Store, StoreOptions};
+use driftwood_store::{MemoryStore, Store, StoreOptions};
 use driftwood_sync::{Input, Level};
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -26,7 +26,7 @@ fn catch_up(store: &dyn Store, copy: &mut Doc) -> usize {
         }
         for delta in some {
             bytes += delta.len();
-            copy.merge_quietly(&delta).expect("no gap");
+            copy.merge_without_events(&delta).expect("no gap");
         }
     }
 }
@@ -176,8 +176,7 @@ fn a_checkpoint_removes_erased_content() {
 
 #[tokio::test]
 async fn erased_content_left_in_the_log_is_removed_after_a_restart() {
-    // The legacy sled store is only read, for migration.
-    for (kind, open) in ON_DISK.into_iter().filter(|(kind, _)| *kind != "sled") {
+    for (kind, open) in ON_DISK {
         for without_index in [false, true] {
             let folder = TempDir::new().expect("temporary folder");
             let open = || open(folder.path(), &StoreOptions::default()).expect("a store");

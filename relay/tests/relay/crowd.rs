@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use driftwood_client::driver::{LinkState, Notice};
 use driftwood_crdt::VersionVector;
-use driftwood_relay::driver::{LinkState, Notice};
 use driftwood_sync::Level;
 use futures_util::future::select_all;
 use tokio::sync::watch;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
-use driftwood_relay::store::Store;
+use driftwood_store::Store;
 use driftwood_sync::{ErrorCode, Level};
 
 use crate::staged::Staged;

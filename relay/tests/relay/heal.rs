@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use driftwood_relay::config::Config;
-use driftwood_relay::store::{LogStore, Store, StoreError};
+use driftwood_store::{LogStore, Store, StoreError};
 use driftwood_sync::{ErrorCode, Level};
 use tempfile::TempDir;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use clap::Parser as _;
 use driftwood_relay::config::{Args, Config, Rates};
 use driftwood_relay::server::{ServeError, Server};
-use driftwood_relay::store::{LogStore, MemoryStore, Store};
+use driftwood_store::{LogStore, MemoryStore, Store};
 use driftwood_sync::{ErrorCode, Input, Level, Token};
 use tempfile::TempDir;
 

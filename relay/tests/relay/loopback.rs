@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
+use driftwood_client::driver::{LinkState, Notice};
 use driftwood_relay::config::Config;
-use driftwood_relay::driver::{LinkState, Notice};
-use driftwood_relay::store::{LogStore, MemoryStore, Store};
+use driftwood_store::{LogStore, MemoryStore, Store};
 use driftwood_sync::Level;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

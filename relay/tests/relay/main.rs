@@ -46,7 +46,6 @@ mod store_contract;
 mod store_folder;
 mod store_log;
 mod store_sealed;
-mod store_sled;
 mod storm;
 mod stranger;
 mod support;

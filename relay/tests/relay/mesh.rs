@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::VersionVector;
 use driftwood_relay::config::Config;
-use driftwood_relay::store::MemoryStore;
+use driftwood_store::MemoryStore;
 use driftwood_sync::Level;
 use tokio::sync::watch;
 

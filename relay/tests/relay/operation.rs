@@ -9,9 +9,7 @@ use clap::Parser as _;
 use driftwood_crdt::ReplicaId;
 use driftwood_relay::config::{Args, Config};
 use driftwood_relay::server::Server;
-use driftwood_relay::store::{
-    self, LogStore, MemoryStore, SledStore, Store, Stored, CHECKPOINT_RECORDS,
-};
+use driftwood_store::{LogStore, MemoryStore, Store, Stored, CHECKPOINT_RECORDS};
 use driftwood_sync::{ErrorCode, Level};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -296,7 +294,7 @@ fn a_damaged_document_is_reported_and_the_others_are_backed_up() {
 fn migration_between_backends_keeps_documents_owners_and_the_relay_id() {
     let folder = TempDir::new().expect("temporary folder");
     let [old, log, redb] = ["old", "log", "redb"].map(|name| folder.path().join(name));
-    let store = SledStore::open(&old).expect("a store");
+    let store = LogStore::open(&old).expect("a store");
     let mut author = Author::new(1);
     for at in 0..CHECKPOINT_RECORDS {
         append(&store, "trip", &author.write("boots "));
@@ -311,10 +309,7 @@ fn migration_between_backends_keeps_documents_owners_and_the_relay_id() {
     drop(store);
 
     std::fs::write(old.join("relay-id"), "00000000000000a7\n").expect("written");
-    // A folder in the legacy format gives an error that recommends `migrate`.
-    let said = command(&old, &["inspect"]).expect_err("a legacy store");
-    assert!(said.contains("driftwood-relay migrate --from"), "{said}");
-    for (from, to, kind) in [(&old, &log, "log"), (&log, &redb, "redb")] {
+    for (from, to, kind) in [(&old, &redb, "redb"), (&redb, &log, "log")] {
         let [from, into] = [from, to].map(|path| path.to_str().expect("utf-8"));
         let args = ["migrate", "--from", from, "--to", into, "--store", kind];
         let (good, said) = command(&old, &args).expect("the command runs");
@@ -327,7 +322,7 @@ fn migration_between_backends_keeps_documents_owners_and_the_relay_id() {
         let same = command(&old, &same).expect_err("it is the same folder");
         assert!(same.contains("is the source folder"), "{same}");
 
-        let store = store::open(to, None).expect("a store");
+        let store = driftwood_store::open(to, None).expect("a store");
         let versions = |stored: &Vec<Stored>| -> Vec<_> {
             let stored = stored.iter();
             stored
@@ -358,7 +353,7 @@ fn migration_between_backends_keeps_documents_owners_and_the_relay_id() {
             .expect("the command runs")
             .1
             .contains("2 documents"));
-        let store = store::open(&new, None).expect("a store");
+        let store = driftwood_store::open(&new, None).expect("a store");
         assert_eq!(replay(&*store, "trip").canonical(), author.doc.canonical());
     }
 }
@@ -420,7 +415,7 @@ fn doctor_command_reports_invalid_settings() {
 /// period in days from now.
 fn certificate(folder: &Path, from: i64, upto: i64) -> [String; 2] {
     let day = rcgen::date_time_ymd(1970, 1, 2) - rcgen::date_time_ymd(1970, 1, 1);
-    let now = driftwood_relay::now().as_millis() / 86_400_000;
+    let now = driftwood_net::clock::now().as_millis() / 86_400_000;
     let now = rcgen::date_time_ymd(1970, 1, 1) + day * now as i32;
     let names = vec!["localhost".to_owned()];
     let mut params = rcgen::CertificateParams::new(names).expect("a name");
@@ -577,7 +572,7 @@ async fn a_refused_delta_is_counted_in_the_metrics() {
     let mut ann = Guest::at(relay.address, 1, "trip");
     let far = name("trip");
     let author = ann.client.host_mut().authors.get_mut(&far).expect("open");
-    let ahead = driftwood_relay::now() + Duration::from_secs(3 * 86_400);
+    let ahead = driftwood_net::clock::now() + Duration::from_secs(3 * 86_400);
     let mut edit = author.doc.edit(ahead.as_millis());
     edit.map("meta").set("title", "x").expect("fits");
     let delta = edit.commit().encode().into();

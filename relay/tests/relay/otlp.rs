@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::Router;
 use driftwood_relay::config::Config;
 use driftwood_relay::server::Server;
-use driftwood_relay::store::MemoryStore;
+use driftwood_store::MemoryStore;
 use driftwood_sync::Level;
 use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;

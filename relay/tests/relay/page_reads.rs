@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_relay::config::Config;
-use driftwood_relay::store::{MemoryStore, Store as _};
+use driftwood_store::{MemoryStore, Store as _};
 use flate2::read::GzDecoder;
 use reqwest::{Client, Method, RequestBuilder};
 

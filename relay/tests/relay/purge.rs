@@ -8,13 +8,13 @@ use std::sync::Arc;
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::ReplicaId;
 use driftwood_relay::config::Config;
-use driftwood_relay::store::{MemoryStore, Store, StoreOptions};
-use driftwood_sync::{ErrorCode, Level, Mark, MarkId, RelayId, Time};
+use driftwood_store::{MemoryStore, Store, StoreOptions};
+use driftwood_sync::{ErrorCode, Level, PurgeId, PurgeRecord, RelayId, Time};
 use tempfile::TempDir;
 
 use crate::loopback::http;
 use crate::operation::command;
-use crate::store_contract::{append, replay, Open, ON_DISK};
+use crate::store_contract::{append, replay, ON_DISK};
 use crate::support::{copy_folder, name, soon, until, Author, Guest, Program, Relay};
 
 /// Content that compression leaves intact in a short delta, so that tests can search files for it.
@@ -23,9 +23,9 @@ const SECRET: &str = "Qz7Secret";
 /// A document name that tests can search files for.
 const NAME: &str = "dossier-Xk42";
 
-fn mark(count: u64) -> Mark {
-    Mark {
-        id: MarkId::of(&name(NAME)),
+fn mark(count: u64) -> PurgeRecord {
+    PurgeRecord {
+        id: PurgeId::of(&name(NAME)),
         count,
         time: Time::from_millis(1_000),
         by: RelayId(1),
@@ -49,10 +49,6 @@ fn holding(folder: &Path, bytes: &str) -> Vec<PathBuf> {
     found
 }
 
-fn with_marks() -> impl Iterator<Item = (&'static str, Open)> {
-    ON_DISK.into_iter().filter(|(kind, _)| *kind != "sled")
-}
-
 /// Writes two documents. One of them also gets a checkpoint and records of which user owns each replica ID.
 fn fill(store: &dyn Store, author: &mut Author) {
     let mut other = Author::new(2);
@@ -74,7 +70,7 @@ fn fill(store: &dyn Store, author: &mut Author) {
 
 #[test]
 fn nothing_of_a_purged_document_is_left_on_disk() {
-    for (kind, open) in with_marks() {
+    for (kind, open) in ON_DISK {
         println!("{kind}");
         let folder = TempDir::new().expect("temporary folder");
         let options = StoreOptions::default();
@@ -124,7 +120,7 @@ fn nothing_of_a_purged_document_is_left_on_disk() {
 /// gone, and `tidy` removes its remaining bytes.
 #[test]
 fn an_interrupted_purge_completes_after_a_restart() {
-    for (kind, open) in with_marks() {
+    for (kind, open) in ON_DISK {
         println!("{kind}");
         let folder = TempDir::new().expect("temporary folder");
         let options = StoreOptions::default();
@@ -252,7 +248,7 @@ async fn a_purge_reaches_every_relay_in_a_chain_including_an_offline_one() {
 async fn purge_warns_about_copied_data_folders_and_reaches_a_copy_when_it_connects() {
     let folder = TempDir::new().expect("temporary folder");
     let [data, copy] = ["data", "copy"].map(|name| folder.path().join(name));
-    let (_, open) = with_marks().next().expect("the log");
+    let (_, open) = ON_DISK[0];
     let store = open(&data, &StoreOptions::default()).expect("a store");
     fill(&*store, &mut Author::new(1));
     drop(store);
@@ -320,7 +316,7 @@ async fn http_delete_purges_a_document_and_later_requests_get_410() {
 fn a_document_purged_on_a_stopped_relay_stays_purged_after_restore_and_migration() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
-    let (kind, open) = with_marks().next().expect("the log");
+    let (kind, open) = ON_DISK[0];
     assert_eq!(kind, "log");
     let store = open(&data, &StoreOptions::default()).expect("a store");
     fill(&*store, &mut Author::new(1));
@@ -362,7 +358,7 @@ fn a_document_purged_on_a_stopped_relay_stays_purged_after_restore_and_migration
 fn purge_does_not_wait_for_a_decommissioned_relay() {
     const LOST: &str = "00000000000000a7";
     let folder = TempDir::new().expect("temporary folder");
-    let (_, open) = with_marks().next().expect("the log");
+    let (_, open) = ON_DISK[0];
     let store = open(folder.path(), &StoreOptions::default()).expect("a store");
     let mut known = mark(1);
     known.note(RelayId(0xa7), false);

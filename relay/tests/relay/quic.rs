@@ -7,12 +7,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_client::driver::{LinkState, Notice, Transport};
 use driftwood_crdt::{Delta, Doc, ReplicaId};
+use driftwood_net::tls::Trust;
 use driftwood_relay::config::Config;
-use driftwood_relay::driver::{LinkState, Notice, Transport};
 use driftwood_relay::server::Server;
-use driftwood_relay::store::MemoryStore;
-use driftwood_relay::tls::Trust;
+use driftwood_store::MemoryStore;
 use driftwood_sync::{ErrorCode, Level, Message};
 use tokio::net::UdpSocket;
 use tokio::task::JoinHandle;

@@ -1,7 +1,7 @@
 //! The memory that the relay needs to answer an HTTP read.
 
 use driftwood_crdt::{Doc, ReplicaId, Value};
-use driftwood_relay::store::{LogStore, Store as _};
+use driftwood_store::{LogStore, Store as _};
 
 use crate::loopback::http;
 use crate::support::{name, Program};

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_client::driver::{LinkState, Notice};
 use driftwood_relay::config::{Config, Rates};
-use driftwood_relay::driver::{LinkState, Notice};
-use driftwood_relay::store::MemoryStore;
+use driftwood_store::MemoryStore;
 use driftwood_sync::{ErrorCode, Level};
 
 use crate::login::Office;

@@ -85,7 +85,7 @@ impl Team {
         .await;
         let mut doc = Doc::new(ReplicaId::new(victim));
         for delta in forger.log(TRIP) {
-            doc.merge_quietly(&delta).expect("it merges");
+            doc.merge_without_events(&delta).expect("it merges");
         }
         let mut edit = doc.edit(1_700_000_000_000);
         edit.text("body").insert(0, "!").expect("within limits");

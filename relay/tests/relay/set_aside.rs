@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use driftwood_crdt::{Doc, ReplicaId, Value};
-use driftwood_relay::store::{LogStore, Store as _, CHECKPOINT_RECORDS};
+use driftwood_store::{LogStore, Store as _, CHECKPOINT_RECORDS};
 use driftwood_sync::{ErrorCode, Level};
 
 use crate::loopback::http;

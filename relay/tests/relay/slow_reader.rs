@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use driftwood_relay::store::Store;
+use driftwood_store::Store;
 use driftwood_sync::{ErrorCode, Level, NodeId, Reporter, Role};
 use futures_util::future::select_all;
 use tokio::sync::watch;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use driftwood_crdt::{ReplicaId, VersionVector};
-use driftwood_relay::store::{MemoryStore, Owner, Store, StoreError, Stored};
+use driftwood_store::{MemoryStore, Owner, Store, StoreError, Stored};
 use driftwood_sync::DocumentName;
 
 /// An in-memory store whose operations a test can make fail or block.

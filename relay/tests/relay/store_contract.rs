@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
-use driftwood_relay::store::{
-    LogStore, MemoryStore, Owner, RedbStore, SledStore, Store, StoreError, StoreOptions,
-    CHECKPOINT_RECORDS, TAIL_RECORDS,
+use driftwood_store::{
+    LogStore, MemoryStore, Owner, RedbStore, Store, StoreError, StoreOptions, CHECKPOINT_RECORDS,
+    TAIL_RECORDS,
 };
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -17,15 +17,12 @@ use crate::support::{name, noise, Author};
 pub(crate) type Open = fn(&Path, &StoreOptions) -> Result<Box<dyn Store>, StoreError>;
 
 /// The on-disk backends, by name.
-pub(crate) const ON_DISK: [(&str, Open); 3] = [
+pub(crate) const ON_DISK: [(&str, Open); 2] = [
     ("log", |path, options| {
         Ok(Box::new(LogStore::open_with(path, options)?))
     }),
     ("redb", |path, options| {
         Ok(Box::new(RedbStore::open_with(path, options)?))
-    }),
-    ("sled", |path, options| {
-        Ok(Box::new(SledStore::open_with(path, options)?))
     }),
 ];
 
@@ -412,9 +409,8 @@ proptest! {
     #[test]
     fn random_store_operations_match_an_in_memory_model(acts in prop::collection::vec(act(), 1..300)) {
         for (kind, open) in ON_DISK {
-            // Skip the legacy sled store, which is only read. Run redb on a third of the cases, because its
-            // transactions are slow.
-            if kind == "sled" || kind == "redb" && acts.len() % 3 > 0 {
+            // Run redb on a third of the cases, because its transactions are slow.
+            if kind == "redb" && acts.len() % 3 > 0 {
                 continue;
             }
             let open = |path: &Path| open(path, &StoreOptions::default());

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use driftwood_relay::store::{open, Kind, StoreError, StoreOptions};
+use driftwood_store::{open, Kind, StoreError, StoreOptions};
 use driftwood_sync::{expiry, ErrorCode};
 use tempfile::TempDir;
 
@@ -60,6 +60,17 @@ fn an_old_store_format_is_upgraded_only_at_the_first_checkpoint() {
 }
 
 #[test]
+fn a_folder_of_format_1_is_refused_with_the_release_that_converts_it() {
+    let folder = TempDir::new().expect("temporary folder");
+    fs::write(folder.path().join("FORMAT"), "driftwood-store 1\n").expect("written");
+    let before = files(folder.path());
+    let error = open(folder.path(), None).err().expect("refused");
+    let remedy = "version 0.1.4: `driftwood-relay migrate --from";
+    assert!(error.to_string().contains(remedy), "{error}");
+    assert!(files(folder.path()) == before);
+}
+
+#[test]
 fn a_folder_with_foreign_files_is_refused_and_unchanged() {
     for (_, open) in ON_DISK {
         let folder = TempDir::new().expect("temporary folder");
@@ -91,10 +102,6 @@ fn a_new_folder_is_owner_only_and_an_existing_one_keeps_its_mode() {
 #[test]
 fn flush_fails_after_the_folder_is_deleted_and_reopening_starts_empty() {
     for (kind, open) in ON_DISK {
-        // The legacy sled store is only read, for migration.
-        if kind == "sled" {
-            continue;
-        }
         let folder = TempDir::new().expect("temporary folder");
         let path = folder.path().join("data");
         let mut author = Author::new(1);
@@ -156,8 +163,8 @@ fn a_folder_of_another_backend_is_refused_with_a_migration_hint() {
                 );
             }
         }
-        // Without an explicit kind, `open` detects the backend. It refuses the legacy sled store.
-        assert_eq!(open(folder.path(), None).is_ok(), kind != "sled");
+        // Without an explicit kind, `open` detects the backend.
+        assert!(open(folder.path(), None).is_ok());
     }
     let folder = TempDir::new().expect("temporary folder");
     drop(open(folder.path(), None).expect("a store"));
@@ -212,8 +219,7 @@ fn a_full_disk_refuses_appends_but_allows_reads() {
 
 #[test]
 fn a_full_disk_allows_a_discard_and_the_log_returns_its_space() -> anyhow::Result<()> {
-    // A sled store is only the source of a migration.
-    for (kind, open) in ON_DISK.into_iter().filter(|it| it.0 != "sled") {
+    for (kind, open) in ON_DISK {
         let folder = TempDir::new()?;
         let (mut small, mut large) = (Author::new(1), Author::new(2));
         let store = open(folder.path(), &StoreOptions::default())?;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use driftwood_relay::store::{LogStore, Store, StoreError, TAIL_RECORDS};
+use driftwood_store::{LogStore, Store, StoreError, TAIL_RECORDS};
 use driftwood_sync::ErrorCode;
 use tempfile::TempDir;
 

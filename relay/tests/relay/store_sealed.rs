@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use driftwood_crdt::codec::sealed::Sealed;
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
-use driftwood_relay::store::{LogStore, Store, StoreOptions, CHECKPOINT_RECORDS};
+use driftwood_store::{LogStore, Store, StoreOptions, CHECKPOINT_RECORDS};
 use proptest::prelude::*;
 use tempfile::TempDir;
 

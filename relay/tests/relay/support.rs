@@ -10,11 +10,11 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_client::driver::{Client, Host, Notice, Refusal};
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 use driftwood_relay::config::{Config, Options};
-use driftwood_relay::driver::{Client, Host, Notice, Refusal};
 use driftwood_relay::server::{ServeError, Server};
-use driftwood_relay::store::Store;
+use driftwood_store::Store;
 use driftwood_sync::{DocumentName, ErrorCode, Input, Level, LinkId, NodeId, ProtocolError, Role};
 use futures_util::future::select_all;
 use tokio::sync::oneshot;

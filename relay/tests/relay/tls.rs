@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use driftwood_client::driver::{LinkState, Notice};
+use driftwood_net::tls::Trust;
 use driftwood_relay::config::Config;
-use driftwood_relay::driver::{LinkState, Notice};
 use driftwood_relay::server::Server;
-use driftwood_relay::store::MemoryStore;
-use driftwood_relay::tls::Trust;
+use driftwood_store::MemoryStore;
 use driftwood_sync::Level;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;

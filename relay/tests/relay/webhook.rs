@@ -8,7 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use base64::Engine as _;
 use driftwood_relay::config::Config;
 use driftwood_relay::server::Server;
-use driftwood_relay::store::MemoryStore;
+use driftwood_store::MemoryStore;
 use driftwood_sync::{ErrorCode, Level};
 use serde_json::{json, Value};
 use tempfile::TempDir;

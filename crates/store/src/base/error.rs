@@ -30,6 +30,16 @@ pub enum StoreError {
         /// The format number in the folder.
         found: String,
     },
+    /// The folder has format 1, which only builds before 0.1.0 wrote. It was not modified.
+    #[error(
+        "{} has store format 1, which this version cannot read; convert it with version 0.1.4: \
+         `driftwood-relay migrate --from {} --to NEW-FOLDER`",
+        .path.display(), .path.display()
+    )]
+    FormatTooOld {
+        /// The folder.
+        path: PathBuf,
+    },
     /// The folder uses another backend than the requested one.
     #[error(
         "{} uses the storage engine `{}`, not `{}`; `driftwood-relay migrate --from {} --to NEW-FOLDER` \

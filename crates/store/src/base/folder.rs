@@ -39,9 +39,6 @@ pub(crate) const NEWEST: u8 = 7;
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// The legacy sled database, supported only as the source of a migration.
-    #[cfg_attr(feature = "clap", value(skip))]
-    Sled,
     /// An append-only log with a sled index.
     Log,
     /// A redb database.
@@ -49,13 +46,12 @@ pub enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 3] = [Self::Sled, Self::Log, Self::Redb];
+    const ALL: [Self; 2] = [Self::Log, Self::Redb];
 
     /// The backend's current format number, followed by its previous one. In the previous format, a checkpoint holds only the
     /// merged state, without catch-up deltas for outdated replicas. The third number is for a folder with an encrypted document.
     fn formats(self) -> [u8; 3] {
         match self {
-            Self::Sled => [1, 1, 1],
             Self::Log => [4, 2, 6],
             Self::Redb => [5, 3, 7],
         }
@@ -64,7 +60,6 @@ impl Kind {
     /// The backend's name in settings.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Sled => "sled",
             Self::Log => "log",
             Self::Redb => "redb",
         }
@@ -74,7 +69,7 @@ impl Kind {
 /// Returns the folder's backend, or `None` if the folder is empty or missing.
 ///
 /// # Errors
-/// If it holds unrelated files or a newer format.
+/// If it holds unrelated files or an unsupported format.
 pub(crate) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
     let foreign = || StoreError::Foreign {
         path: path.to_owned(),
@@ -83,6 +78,10 @@ pub(crate) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
         Ok(mark) => {
             let found = mark.trim().strip_prefix(FORMAT_PREFIX.trim());
             let found = found.map(str::trim).ok_or_else(foreign)?;
+            if found == "1" {
+                let path = path.to_owned();
+                return Err(StoreError::FormatTooOld { path });
+            }
             let mut kinds = Kind::ALL.into_iter();
             let kind = kinds.find(|kind| kind.formats().iter().any(|it| found == it.to_string()));
             let too_new = || StoreError::FormatTooNew {

@@ -105,7 +105,7 @@ impl Builder {
         let start = std::mem::replace(&mut self.start, doc.version().clone());
         let is_long = self.stretch_bytes > BYTES_MAX;
         (self.stretch_records, self.stretch_bytes) = (0, 0);
-        let to: VersionVector = doc.version().beyond(&start).collect();
+        let to: VersionVector = doc.version().difference(&start).collect();
         if to.is_empty() {
             return;
         }

@@ -290,7 +290,11 @@ fn typed_behind_what_is_forgotten(world: &mut World, forgets: usize, types: usiz
     let mut edit = doc.edit(1);
     edit.text("body").delete(2..3).unwrap();
     let gone = edit.commit().encode().into();
-    assert_eq!(doc.reclaim(1, 0, &[]), 1, "the tombstone is collected");
+    assert_eq!(
+        doc.collect_garbage(1, 0, &[]),
+        1,
+        "the tombstone is collected"
+    );
     let document = name("notes");
     world.input(
         forgets,

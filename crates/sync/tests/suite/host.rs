@@ -7,8 +7,8 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, Doc, Dot, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::{
     counted_bytes, Capacity, Channel, Config, DocumentLog, DocumentName, ErrorCode, Event, Frame,
-    Grant, Input, Level, LinkId, Mark, MarkId, MemoryLimits, Node, NodeId, Output, PeerId,
-    ProtocolError, Reporter, Right, Rights, Role, Scope, Time, Token, WorkspaceMessage,
+    Grant, Input, Level, LinkId, MemoryLimits, Node, NodeId, Output, PeerId, ProtocolError,
+    PurgeId, PurgeRecord, Reporter, Right, Rights, Role, Scope, Time, Token, WorkspaceMessage,
 };
 
 use crate::devices::Device;
@@ -88,7 +88,7 @@ pub(crate) enum Job {
     /// Compute the decoded size of the stored document, so that the node can check an incoming delta against the size limit.
     Measure(DocumentName),
     /// Delete all stored data of these documents.
-    Purge(Vec<MarkId>),
+    Purge(Vec<PurgeId>),
     /// Deliver the result of a load. The node may receive other inputs first.
     Answer(Input),
 }
@@ -114,7 +114,7 @@ pub(crate) struct Host {
     /// Whether every remote delta is refused with `DotConflict`.
     pub(crate) refuses: bool,
     /// Purge records. They are durable as soon as they are written.
-    pub(crate) marks: BTreeMap<MarkId, Mark>,
+    pub(crate) marks: BTreeMap<PurgeId, PurgeRecord>,
     pub(crate) stores: usize,
     pub(crate) loads: usize,
     pub(crate) device: Device,
@@ -396,7 +396,7 @@ impl Host {
             Job::Purge(ids) => {
                 // Drop the pending flushes and loads of these documents, so that none completes
                 // after the purge.
-                let meant = |document: &DocumentName| ids.contains(&MarkId::of(document));
+                let meant = |document: &DocumentName| ids.contains(&PurgeId::of(document));
                 self.jobs.retain(|job| match job {
                     Job::Flush(document)
                     | Job::Load { document, .. }
@@ -516,8 +516,8 @@ impl Host {
         self.jobs.clear();
         self.present.clear();
         let purged = |document: &DocumentName| {
-            let mark = self.marks.get(&MarkId::of(document));
-            mark.is_some_and(Mark::is_purged)
+            let mark = self.marks.get(&PurgeId::of(document));
+            mark.is_some_and(PurgeRecord::is_purged)
         };
         self.disk.retain(|document, _| !purged(document));
         for mark in self.marks.clone().into_values() {

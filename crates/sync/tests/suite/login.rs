@@ -5,7 +5,7 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
     Channel, Config, ErrorCode, Grant, Hello, Input, LinkId, LinkKind, Message, Node, NodeId,
-    Output, Pace, Right, Rights, Role, Scope, Time, Token,
+    Output, Rate, Right, Rights, Role, Scope, Time, Token,
 };
 
 use crate::lone::sent;
@@ -411,8 +411,8 @@ fn each_holds_the_others(is_forged: bool) {
     write(&mut ada);
     write(&mut bob);
     let adas = all(&ada);
-    ada.merge_quietly(&all(&bob)).unwrap();
-    bob.merge_quietly(&adas).unwrap();
+    ada.merge_without_events(&all(&bob)).unwrap();
+    bob.merge_without_events(&adas).unwrap();
     let mut more = ada.clone();
     write(&mut more);
     assert!(!is_stored(&relay.delta(ADA, all(&ada))));
@@ -442,14 +442,14 @@ fn refused_upload_is_requested_again_when_two_users_hold_each_others_changes() {
         relay.open(LinkId(id), "notes/a", Some(id));
         let (first, both) = two_changes(id);
         relay.delta(LinkId(id), first);
-        doc.merge_quietly(&both).unwrap();
+        doc.merge_without_events(&both).unwrap();
         states.push(both);
     }
     // Ada holds a change by Bob that the relay lacks. Bob holds changes by Ada and by a third user that the relay lacks.
     let mut outputs = Vec::new();
     for ((id, doc), count) in (1..).zip(&mut docs).zip([2, 3]) {
         for delta in &states[..count] {
-            doc.merge_quietly(delta).unwrap();
+            doc.merge_without_events(delta).unwrap();
         }
         outputs = relay.delta(LinkId(id), doc.whole().encode());
         assert!(!is_stored(&outputs));
@@ -651,11 +651,11 @@ fn a_user_token_cannot_authenticate_a_relay() {
 
 #[test]
 fn connections_of_one_principal_or_address_share_a_rate_limit() {
-    let small = Pace {
+    let small = Rate {
         per_second: 10,
         burst: 10,
     };
-    let flood = |setup: fn(&mut Config, Pace), address: bool, principals: [&str; 2]| {
+    let flood = |setup: fn(&mut Config, Rate), address: bool, principals: [&str; 2]| {
         let mut relay = Guarded::with(|config| setup(config, small));
         for (link, principal) in [ADA, BOB].into_iter().zip(principals) {
             relay.join(link, rights(principal, Right::Write));
@@ -676,8 +676,8 @@ fn connections_of_one_principal_or_address_share_a_rate_limit() {
             .filter(|(code, _)| *code == ErrorCode::RateLimited);
         (limited.count(), relay.is_up(ADA), relay.is_up(BOB))
     };
-    let principal: fn(&mut Config, Pace) = |config, pace| config.limits.principal.changes = pace;
-    let address: fn(&mut Config, Pace) = |config, pace| config.limits.address.changes = pace;
+    let principal: fn(&mut Config, Rate) = |config, pace| config.limits.principal.changes = pace;
+    let address: fn(&mut Config, Rate) = |config, pace| config.limits.address.changes = pace;
     // Each connection gets one warning, and a second error when it is closed.
     assert_eq!(flood(principal, false, ["ada", "ada"]), (4, false, false));
     assert_eq!(flood(address, true, ["ada", "bob"]), (4, false, false));
@@ -688,7 +688,7 @@ fn connections_of_one_principal_or_address_share_a_rate_limit() {
 
 #[test]
 fn failed_logins_are_rate_limited_without_blocking_valid_tokens() {
-    let mut relay = Guarded::with(|config| config.limits.address.changes = Pace::of(100));
+    let mut relay = Guarded::with(|config| config.limits.address.changes = Rate::of(100));
     let mut guess = |link, address: [u8; 4], is_valid| {
         relay.connect(link, LinkKind::Down);
         let address = address.into();
@@ -718,7 +718,7 @@ fn failed_logins_are_rate_limited_without_blocking_valid_tokens() {
 #[test]
 fn the_rate_limit_also_counts_bytes() {
     let mut relay = Guarded::with(|config| {
-        config.limits.principal.bytes = Pace {
+        config.limits.principal.bytes = Rate {
             per_second: 100,
             burst: 1_000,
         };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{
-    ErrorCode, Input, Level, LinkKind, Mark, MarkId, RelayId, Reporter, Role, Time,
+    ErrorCode, Input, Level, LinkKind, PurgeId, PurgeRecord, RelayId, Reporter, Role, Time,
 };
 
 use crate::random::Random;
@@ -45,8 +45,8 @@ fn purge(world: &mut World, relay: usize, lift: bool) {
     world.input(relay, Input::Purge { document, lift });
 }
 
-fn mark(world: &World, relay: usize) -> Option<&Mark> {
-    world.hosts[relay].node.mark(&name("trip"))
+fn mark(world: &World, relay: usize) -> Option<&PurgeRecord> {
+    world.hosts[relay].node.purge_record(&name("trip"))
 }
 
 fn is_gone(world: &World, relay: usize) -> bool {
@@ -275,10 +275,10 @@ fn edit_after_a_revoked_purge_reaches_a_relay_that_was_still_purging() {
 #[test]
 fn purge_records_merge_to_the_same_result_in_any_order() {
     let mut random = Random::new(5);
-    let id = MarkId::of(&name("trip"));
-    assert_ne!(id, MarkId::of(&name("trap")));
+    let id = PurgeId::of(&name("trip"));
+    assert_ne!(id, PurgeId::of(&name("trap")));
     let mut some = || {
-        let mut mark = Mark {
+        let mut mark = PurgeRecord {
             id,
             count: 1 + random.below(3) as u64,
             time: Time::from_millis(random.below(3) as u64),
@@ -292,7 +292,7 @@ fn purge_records_merge_to_the_same_result_in_any_order() {
     };
     for _ in 0..2_000 {
         let (a, b, c) = (some(), some(), some());
-        let join = |a: &Mark, b: &Mark| {
+        let join = |a: &PurgeRecord, b: &PurgeRecord| {
             let mut joined = a.clone();
             let news = joined.merge(b);
             assert_eq!(news, joined != *a);
@@ -301,7 +301,7 @@ fn purge_records_merge_to_the_same_result_in_any_order() {
         assert_eq!(join(&a, &b), join(&b, &a));
         assert_eq!(join(&join(&a, &b), &c), join(&a, &join(&b, &c)));
         assert_eq!(join(&join(&a, &b), &b), join(&a, &b));
-        assert_eq!(Mark::decode(&a.encode()).unwrap(), a);
+        assert_eq!(PurgeRecord::decode(&a.encode()).unwrap(), a);
     }
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
-    Changes, Channel, Config, ErrorCode, Hello, Input, Level, LinkKind, Listed, Message, Node,
-    NodeId, Output, Pace, Role, Symbol, Symbols, Time,
+    Channel, Config, ErrorCode, FeedEntry, FeedPage, Hello, Input, Level, LinkKind, Message, Node,
+    NodeId, Output, Rate, Role, Symbol, Symbols, Time,
 };
 
 use crate::lone::{a_delta, hello, hello_of, sent, Relay, LINK};
@@ -276,14 +276,14 @@ fn unexpected_messages_from_a_client_are_ignored() {
     let mut relay = Relay::greeted();
     relay.open(1, "a");
     let version = VersionVector::from_iter([(ReplicaId::new(5), 9)]);
-    let documents = vec![Listed {
+    let documents = vec![FeedEntry {
         number: 1,
         document: name("secret"),
         digest: 7,
     }];
     let messages = [
         Message::Since { after: 0 },
-        Message::Changes(Changes {
+        Message::Changes(FeedPage {
             after: 0,
             upto: 1,
             more: false,
@@ -358,7 +358,7 @@ fn oversized_presence_is_refused() {
 #[test]
 fn a_client_over_the_rate_limit_is_warned_and_then_disconnected() {
     let mut relay = Relay::with(|config| {
-        config.limits.messages = Pace {
+        config.limits.messages = Rate {
             per_second: 10,
             burst: 100,
         };

@@ -195,7 +195,7 @@ impl<D: Deployment> Team<D> {
     fn stored(&mut self, replica: ReplicaId) -> Doc {
         let mut doc = Doc::new(replica);
         for delta in self.site.deltas() {
-            doc.merge_quietly(&delta).unwrap();
+            doc.merge_without_events(&delta).unwrap();
         }
         doc
     }

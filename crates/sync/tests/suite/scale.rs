@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use driftwood_sync::{Backoff, Event, Input, Level, LinkId, LinkKind, Pace, Role};
+use driftwood_sync::{Backoff, Event, Input, Level, LinkId, LinkKind, Rate, Role};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -14,7 +14,7 @@ use crate::world::{name, World};
 #[test]
 fn two_thousand_documents_sync_and_reconnect_within_a_tight_rate_limit() {
     let mut world = World::new(1);
-    let relay = world.add(Role::Relay, |it| it.limits.messages = Pace::of(250));
+    let relay = world.add(Role::Relay, |it| it.limits.messages = Rate::of(250));
     let [client, tab] = [(); 2].map(|()| world.add(Role::Client, |_| {}));
     world.route(client, relay, (LinkKind::Up, LinkKind::Down));
     world.route(client, tab, (LinkKind::Tab, LinkKind::Tab));

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::{
-    Changes, DocumentName, ErrorCode, Hello, Level, Listed, Mark, MarkId, Marks, Message, NodeId,
-    Part, RelayId, Role, Symbol, Symbols, Time, Token, WireError,
+    DocumentName, ErrorCode, FeedEntry, FeedPage, Hello, Level, Message, NodeId, Part, PurgeId,
+    PurgeRecord, PurgeRecords, RelayId, Role, Symbol, Symbols, Time, Token, WireError,
 };
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -56,18 +56,18 @@ fn changes() -> impl Strategy<Value = Message> {
     let documents = vec((1..1u64 << 40, name(), any::<u64>()), 0..20);
     (0..1u64 << 40, documents, any::<bool>()).prop_map(|(after, documents, more)| {
         let mut last = after;
-        let documents: Vec<Listed> = documents
+        let documents: Vec<FeedEntry> = documents
             .into_iter()
             .map(|(step, document, digest)| {
                 last += step;
-                Listed {
+                FeedEntry {
                     number: last,
                     document,
                     digest,
                 }
             })
             .collect();
-        Message::Changes(Changes {
+        Message::Changes(FeedPage {
             after,
             upto: last,
             more,
@@ -103,8 +103,8 @@ fn marks() -> impl Strategy<Value = Message> {
     let numbers = (1..1u64 << 60, any::<u64>(), any::<u64>());
     let mark = (any::<[u8; 16]>(), numbers, relays).prop_map(|(id, (count, time, by), relays)| {
         let relays = relays.into_iter().map(|(id, done)| (RelayId(id), done));
-        Mark {
-            id: MarkId(id),
+        PurgeRecord {
+            id: PurgeId(id),
             count,
             time: Time::from_millis(time),
             by: RelayId(by),
@@ -112,7 +112,7 @@ fn marks() -> impl Strategy<Value = Message> {
         }
     });
     (any::<u64>(), any::<u64>(), vec(mark, 0..9)).prop_map(|(relay, digest, marks)| {
-        Message::Marks(Marks {
+        Message::Marks(PurgeRecords {
             relay: RelayId(relay),
             digest,
             marks,
@@ -328,12 +328,12 @@ fn element_count_larger_than_the_message_is_rejected() {
 #[test]
 fn unsorted_document_lists_fail_to_decode() {
     let changes = |after, upto, numbers: &[u64]| {
-        let listed = |&number: &u64| Listed {
+        let listed = |&number: &u64| FeedEntry {
             number,
             document: DocumentName::new("a").unwrap(),
             digest: 1,
         };
-        let changes = Changes {
+        let changes = FeedPage {
             after,
             upto,
             more: false,

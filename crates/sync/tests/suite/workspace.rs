@@ -206,7 +206,7 @@ fn cleared_and_deleted_document_starts_empty_when_edited_again() {
         .unwrap();
     other.merge(&delete(doc.version()).unwrap()).unwrap();
     let mut loaded = Doc::load(ReplicaId::new(3), &other.save()).unwrap();
-    assert!(is_deleted(loaded.version()) && loaded.top().is_empty());
+    assert!(is_deleted(loaded.version()) && loaded.root().is_empty());
     loaded.edit(3).text("body").insert(0, "new").unwrap();
     assert!(!is_deleted(loaded.version()));
     assert_eq!(loaded.text("body").to_string(), "new");

@@ -474,7 +474,7 @@ impl World {
                     let unsaved = node.unsaved(document, *level, version);
                     assert_eq!(
                         unsaved,
-                        version.beyond(&saved).collect(),
+                        version.difference(&saved).collect(),
                         "`unsaved` agrees with `saved`"
                     );
                 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use driftwood_crdt::codec::Signature;
+use driftwood_crdt::codec::OpHeader;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{Input, LinkId, LinkKind, Message, NodeId, Output, Role};
 
@@ -36,7 +36,7 @@ fn signed(step: &[u8]) -> Message {
 }
 
 fn unsigned(step: &[u8]) -> Message {
-    let step = Signature::leave_out(step).unwrap().into();
+    let step = OpHeader::strip(step).unwrap().into();
     Message::Next { channel: 1, step }
 }
 

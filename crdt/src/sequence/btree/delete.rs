@@ -141,8 +141,9 @@ impl<C: Content> Leaf<C> {
 #[cfg(test)]
 mod tests {
 
+    use crate::primitives::{Replicated, Text};
     use crate::testing::test;
-    use crate::{Doc, ReplicaId, Replicated, Text, Unit};
+    use crate::{Doc, ReplicaId, Unit};
 
     /// Watching an edit for change events disables the fast path, so the two documents take different code paths.
     #[test]

@@ -464,8 +464,9 @@ impl<K: KeyPrefix, V> KeyTable<K, V> {
 #[cfg(test)]
 mod tests {
 
+    use crate::primitives::{LwwMap, Replicated};
     use crate::testing::test;
-    use crate::{Dot, LwwMap, ReplicaId, Replicated};
+    use crate::{Dot, ReplicaId};
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 

@@ -281,7 +281,7 @@ fn an_erasure_reaches_text_whose_tombstones_the_document_has_lost() {
     keeper.edit(&mut ann, |it| it.text("old").delete(0..4).unwrap());
     erase(&mut ann, 2);
     ann.edit(0).commit();
-    assert!(ann.reclaim(u64::MAX / 2, 0, &[]) > 0);
+    assert!(ann.collect_garbage(u64::MAX / 2, 0, &[]) > 0);
     keeper.doc = ann;
     assert!(keeper.redact() && !keeper.holds(MARKER));
     let old = keeper.timeline.at(1).unwrap();

@@ -1,72 +1,54 @@
 //! Checks that a peer is reachable and accepts this relay's token.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use driftwood_client::driver::{Client, Host, LinkState, Notice, Refusal};
-use driftwood_crdt::{Dot, VersionVector};
-use driftwood_net::random;
+use driftwood_crdt::VersionVector;
+use driftwood_net::connection::{Links, SendQueues, GOING_AWAY};
+use driftwood_net::dialer::{keep_connected, Address, DialOptions, LinkState, QUIC_RETRY_INTERVAL};
 use driftwood_net::tls::Trust;
-use driftwood_sync::{Config, DocumentName, ErrorCode, Input, LinkId, NodeId, Role};
+use driftwood_net::{clock, random};
+use driftwood_sync::{
+    Config, DocumentName, ErrorCode, Input, LinkKind, Node, NodeId, Output, Role,
+};
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A client without documents that records the outcome of its connection.
-#[derive(Default)]
+/// How long the connection may take to close.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// A client without content, and the send queue of its connection.
 struct Probe {
-    answer: Option<Result<(), String>>,
-    /// Whether the connection was established. If so, the peer's error message can still arrive after the disconnect.
-    is_online: bool,
+    node: Node,
+    queues: SendQueues,
 }
 
-impl Host for Probe {
-    fn merge(&mut self, _: &DocumentName, _: &Arc<[u8]>, _: LinkId) -> Result<(), Refusal> {
-        Ok(())
-    }
-
-    fn append(
-        &mut self,
-        _: &DocumentName,
-        _: &Arc<[u8]>,
-        _: &VersionVector,
-    ) -> Result<(), ErrorCode> {
-        Ok(())
-    }
-
-    fn flush(&mut self) -> Result<(), ErrorCode> {
-        Ok(())
-    }
-
-    fn load(
-        &mut self,
-        _: &DocumentName,
-        _: &VersionVector,
-        _: &[Dot],
-    ) -> Result<Vec<Arc<[u8]>>, ErrorCode> {
-        Ok(Vec::new())
-    }
-
-    fn notice(&mut self, notice: Notice) {
-        let found = match notice {
-            Notice::Synced { .. } => Ok(()),
-            Notice::Problem { error, .. } if error.code == ErrorCode::Unauthenticated => Err(
-                "the peer refused --peer-token; sign it with a key that the peer trusts".to_owned(),
-            ),
-            Notice::Problem { error, .. } => Err(error.to_string()),
-            Notice::Link {
-                state: LinkState::Offline { reason, .. },
-                ..
-            } if !self.is_online => Err(reason),
-            Notice::Link {
-                state: LinkState::Online { .. },
-                ..
-            } => {
-                self.is_online = true;
-                return;
+impl Probe {
+    /// Passes an input to the node. Returns the peer's answer, once it has given one.
+    fn handle(&mut self, input: Input) -> Option<Result<(), String>> {
+        let mut answer = None;
+        for output in self.node.handle(clock::now(), input) {
+            match output {
+                Output::Send {
+                    link,
+                    channel,
+                    frame,
+                } => drop(self.queues.send(link, channel, frame)),
+                Output::Synced { .. } => answer = answer.or(Some(Ok(()))),
+                Output::Problem { error, .. } => {
+                    let why = if error.code == ErrorCode::Unauthenticated {
+                        "the peer refused --peer-token; sign it with a key that the peer trusts"
+                            .to_owned()
+                    } else {
+                        error.to_string()
+                    };
+                    answer = answer.or(Some(Err(why)));
+                }
+                _ => {}
             }
-            _ => return,
-        };
-        self.answer.get_or_insert(found);
+        }
+        answer
     }
 }
 
@@ -76,28 +58,55 @@ pub(super) async fn probe(
     token: Option<Vec<u8>>,
     trust: Option<Trust>,
 ) -> Result<(), String> {
+    let address = Address::parse(peer).map_err(|error| error.to_string())?;
+    let document = DocumentName::new(&format!("doctor/{:016x}", random()));
     let config = Config {
         token,
         ..Config::new(Role::Client, NodeId(random()))
     };
-    let mut client = Client::new(config, Probe::default());
-    if let Some(trust) = trust {
-        client.set_trust(trust);
-    }
-    let document = DocumentName::new(&format!("doctor/{:016x}", random()));
-    client.handle(Input::Open {
+    let (links, mut events) = Links::new(config.limits.clone());
+    let mut probe = Probe {
+        node: Node::new(config),
+        queues: SendQueues::default(),
+    };
+    probe.handle(Input::Open {
         document: document.map_err(|error| error.to_string())?,
         version: VersionVector::new(),
         own: None,
     });
-    client.dial(peer).map_err(|error| error.to_string())?;
-    let answered = tokio::time::timeout(TIMEOUT, async {
-        while client.host().answer.is_none() {
-            client.step().await;
+
+    let options = DialOptions {
+        kind: LinkKind::Up,
+        trust,
+        quic_pause: QUIC_RETRY_INTERVAL,
+    };
+    let (stop, stopped) = watch::channel(None);
+    let (report, mut states) = mpsc::unbounded_channel();
+    let report = move |state| drop(report.send(state));
+    let links = links.for_relay(None);
+    let dialer = tokio::spawn(keep_connected(address, options, links, stopped, report));
+    let answer = timeout(TIMEOUT, async {
+        loop {
+            tokio::select! {
+                // The peer's error message explains a disconnect, so it must be read first.
+                biased;
+                Some(event) = events.recv() => {
+                    let (input, _permit) = probe.queues.apply(event);
+                    if let Some(answer) = probe.handle(input) {
+                        return answer;
+                    }
+                }
+                state = states.recv() => match state {
+                    Some(LinkState::Offline { reason, .. }) => return Err(reason),
+                    Some(_) => {}
+                    None => return Err("the connection ended".to_owned()),
+                },
+            }
         }
     });
-    let answered = answered.await;
-    let found = client.close().await.answer;
-    answered.map_err(|_elapsed| "connection timed out".to_owned())?;
-    found.unwrap_or(Ok(()))
+    let answer = answer.await;
+    stop.send_replace(Some(GOING_AWAY));
+    // The answer is known, so a peer that does not complete the close handshake changes nothing.
+    drop(timeout(CLOSE_TIME_MAX, dialer).await);
+    answer.map_err(|_elapsed| "connection timed out".to_owned())?
 }

@@ -201,7 +201,7 @@ impl ContainerPath {
     /// value, so creating a container there would hide either the existing item or the new container.
     fn check(&self, doc: &Doc, kind: Kind) -> Result<(), AssignError> {
         let mut wanted = kind_before(&self.steps, kind);
-        let mut found = doc.top().get(&self.root);
+        let mut found = doc.root().get(&self.root);
         let mut node = doc.at(&Path::root(&self.root, wanted));
         for (gone, step) in self.steps.iter().enumerate() {
             if !self.is_there(gone, found.as_ref(), wanted)? {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use driftwood_crdt::VersionVector;
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{DocumentName, MarkId};
+use driftwood_sync::{DocumentName, PurgeId};
 
 use super::groups::Groups;
 use super::recent::Recent;
@@ -70,7 +70,7 @@ pub(super) fn append(
                     let bound = store.bind(&document, replica, &principal);
                     (document, bound.map(|()| None))
                 }
-                Task::Mark { mark } => {
+                Task::PurgeRecord { mark } => {
                     marked = true;
                     store.mark(&mark)?;
                     continue;
@@ -79,7 +79,7 @@ pub(super) fn append(
                     marked = true;
                     deleted.extend(purge(store, ids)?);
                     recent.forget();
-                    versions.retain(|document, _| !ids.contains(&MarkId::of(document)));
+                    versions.retain(|document, _| !ids.contains(&PurgeId::of(document)));
                     // Queue the purge behind the pending reads, so that it is reported as complete only after them.
                     reads.push(task);
                     continue;
@@ -175,10 +175,10 @@ fn report_sizes(
 }
 
 /// Purges documents, and returns the names of those that existed.
-fn purge(store: &dyn Store, ids: &[MarkId]) -> Result<Vec<DocumentName>, StoreError> {
-    let ids: BTreeSet<MarkId> = ids.iter().copied().collect();
+fn purge(store: &dyn Store, ids: &[PurgeId]) -> Result<Vec<DocumentName>, StoreError> {
+    let ids: BTreeSet<PurgeId> = ids.iter().copied().collect();
     let names = store.documents()?.into_iter().map(|stored| stored.name);
-    let names = names.filter(|name| ids.contains(&MarkId::of(name)));
+    let names = names.filter(|name| ids.contains(&PurgeId::of(name)));
     let names = names.collect();
     store.purge(&ids)?;
     Ok(names)

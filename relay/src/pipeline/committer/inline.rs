@@ -8,7 +8,7 @@ use std::sync::mpsc::{channel, sync_channel, Receiver, Sender, SyncSender};
 use std::sync::Arc;
 
 use driftwood_store::Store;
-use driftwood_sync::MarkId;
+use driftwood_sync::PurgeId;
 use tokio::sync::mpsc;
 
 use super::append::{append, ReadQueues};
@@ -66,7 +66,7 @@ pub(crate) enum Thread {
     Trial,
 }
 
-type PurgeHook = dyn Fn(&[MarkId]) -> std::io::Result<()>;
+type PurgeHook = dyn Fn(&[PurgeId]) -> std::io::Result<()>;
 
 /// The state of the store threads.
 pub(crate) struct Inline {
@@ -81,7 +81,7 @@ pub(crate) struct Inline {
     appends: Queue<Task>,
     tombstones: Queue<Task>,
     loads: Queue<Task>,
-    scrubs: Queue<Vec<MarkId>>,
+    scrubs: Queue<Vec<PurgeId>>,
     measurements: Queue<Box<Trial>>,
     trials: Queue<Box<Trial>>,
     checkpoints: Queue<()>,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use driftwood_store::{Store, StoreError};
 use driftwood_sync::encryption::is_reserved;
-use driftwood_sync::{DocumentName, ErrorCode, MarkId};
+use driftwood_sync::{DocumentName, ErrorCode, PurgeId};
 
 use super::{Done, Results};
 use crate::builds::{BuildError, Builds};
@@ -121,8 +121,8 @@ fn wait(woken: &blocking::Receiver<()>, until: Option<Instant>) -> bool {
 /// Erases purged data from disk.
 pub(super) fn scrub(
     store: &dyn Store,
-    to_scrub: &blocking::Receiver<Vec<MarkId>>,
-    purge_attachments: impl Fn(&[MarkId]) -> std::io::Result<()>,
+    to_scrub: &blocking::Receiver<Vec<PurgeId>>,
+    purge_attachments: impl Fn(&[PurgeId]) -> std::io::Result<()>,
     done: &Results,
 ) {
     let mut ids = Vec::new();

@@ -170,7 +170,7 @@ fn insert_concurrent_with_erase_reaches_all_replicas() {
     let log = [made, erased, typed].map(|delta| delta.encode());
     let mut merged = empty_document();
     for bytes in &log {
-        merged.merge_quietly(bytes).expect("merged");
+        merged.merge_without_events(bytes).expect("merged");
     }
     let checkpoint = [merged.encode_whole()];
     let name = DocumentName::new("n").expect("a name");
@@ -178,14 +178,14 @@ fn insert_concurrent_with_erase_reaches_all_replicas() {
         let store = MemoryStore::default();
         let mut newcomer = empty_document();
         for bytes in log {
-            newcomer.merge_quietly(bytes).expect("merged");
+            newcomer.merge_without_events(bytes).expect("merged");
             let to = newcomer.version();
             store.append(&name, bytes, to).expect("appended");
         }
         let sent = with_anchors((&store, &builds()), &name, ada.version(), &anchors);
         let sent = sent.expect("readable").expect("a small document");
         let mut copy = ada.clone();
-        copy.merge_quietly(&sent[0])
+        copy.merge_without_events(&sent[0])
             .expect("the delta includes its anchors");
         for doc in [&copy, &newcomer] {
             assert_eq!(doc.map("notes").text_at("n1").to_string(), " from Ben");

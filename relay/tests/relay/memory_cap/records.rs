@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId, Value};
-use driftwood_relay::store::{LogStore, Store as _};
+use driftwood_store::{LogStore, Store as _};
 use driftwood_sync::{ErrorCode, Message};
 
 use super::content::decoded_size;

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use driftwood_relay::driver::{LinkState, Notice};
+use driftwood_client::driver::{LinkState, Notice};
 use driftwood_sync::{ErrorCode, Level};
 use rustix::process::{getrlimit, setrlimit, Resource, Rlimit};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

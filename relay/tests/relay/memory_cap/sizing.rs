@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use driftwood_crdt::Delta;
-use driftwood_relay::store::{LogStore, Store as _};
+use driftwood_store::{LogStore, Store as _};
 use driftwood_sync::{Level, Message};
 
 use super::content::decoded_size;

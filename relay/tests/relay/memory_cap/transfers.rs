@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use driftwood_crdt::{Doc, ReplicaId};
-use driftwood_relay::store::{LogStore, Store as _};
+use driftwood_store::{LogStore, Store as _};
 use driftwood_sync::{ErrorCode, Message, Part};
 use futures_util::future::join_all;
 use ring::digest::{digest, SHA256};

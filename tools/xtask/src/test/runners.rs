@@ -54,13 +54,7 @@ const LONG_PACKAGE_TESTS: [&str; 11] = [
 
 /// These two selections cover all native test binaries except that of the engine's unit tests.
 const INTEGRATION_TESTS: &[&str] = &["--test", "*", "--bins"];
-const UNIT_TESTS: &[&str] = &[
-    "--lib",
-    "--exclude",
-    "driftwood-crdt",
-    "--features",
-    "driftwood-crdt/default",
-];
+const UNIT_TESTS: &[&str] = &["--lib", "--exclude", "driftwood-crdt"];
 
 const THREADS: &str = "RUST_TEST_THREADS";
 const EXTRA_THREADS: usize = 2;
@@ -236,9 +230,7 @@ pub(super) fn types(workspace: &Workspace) -> Result<()> {
 
 pub(super) fn wasm(workspace: &Workspace) -> Result<()> {
     let mut test = workspace.cargo("test", &WASM);
-    // Enable the engine's default features only so that this step shares one build of the engine with the `wasm32` step.
-    test.args(["--features", "driftwood-crdt/default"])
-        .env("CHROMEDRIVER", browser::CHROMEDRIVER.find()?)
+    test.env("CHROMEDRIVER", browser::CHROMEDRIVER.find()?)
         // The timeout, in seconds, for a test page that prints nothing. The default is too short for a busy machine.
         .env("WASM_BINDGEN_TEST_TIMEOUT", "120");
     process::run(&mut test)

@@ -14,7 +14,7 @@ pub(super) struct ReadRange<'a> {
 impl<'a> ReadRange<'a> {
     /// Starts a read for a reader at version `held`, of a log at version `all`.
     pub(super) fn new(held: &'a VersionVector, all: &'a VersionVector) -> Self {
-        let seqs = all.beyond(held).collect();
+        let seqs = all.difference(held).collect();
         Self { held, seqs }
     }
 
@@ -29,7 +29,7 @@ impl<'a> ReadRange<'a> {
                 self.seqs.remove(&replica);
             }
         }
-        for (replica, seq) in from.beyond(self.held) {
+        for (replica, seq) in from.difference(self.held) {
             let range = self.seqs.entry(replica).or_default();
             *range = seq.max(*range);
         }
