@@ -122,7 +122,7 @@ impl Team {
             let oldest = self.notes.pop_front().expect("there are notes");
             let content = [Content::Kept, Content::Discarded][self.created % 2];
             self.change(user, &oldest, |site, doc| {
-                let delta = Action::Delete.delta::<Box<dyn Error>>(doc, content, true, site.now());
+                let delta = Action::Delete.delta::<Box<dyn Error>>(doc, content, site.now());
                 let delta = delta.ok().flatten().expect("the note can be deleted");
                 doc.merge(&delta)
                     .expect("the deletion starts from this version");

@@ -27,7 +27,7 @@ impl Action {
     }
 
     /// As [`Self::marker`], but a deletion may discard the content. That is an edit under the replica ID of `doc`, which must have
-    /// no uncommitted edits. `may_count` is [`Node::may_count_deletions`](driftwood_sync::Node::may_count_deletions).
+    /// no uncommitted edits.
     ///
     /// # Errors
     /// If the document cannot take the change.
@@ -35,7 +35,6 @@ impl Action {
         self,
         doc: &Doc,
         content: Content,
-        may_count: bool,
         now_ms: u64,
     ) -> Result<Option<Delta>, E> {
         let before = doc.version();
@@ -43,12 +42,12 @@ impl Action {
             return Ok(deletion::restore(before));
         }
         if content == Content::Kept || doc.root().is_empty() {
-            return Ok(deletion::delete_with(before, content, may_count));
+            return Ok(deletion::delete_with(before, content, true));
         }
         let mut cleared = doc.clone();
         deletion::clear(&mut cleared, now_ms)?;
         cleared.commit_without_delta();
-        if let Some(markers) = deletion::delete_with(cleared.version(), content, may_count) {
+        if let Some(markers) = deletion::delete_with(cleared.version(), content, true) {
             cleared.merge(&markers)?;
         }
         Ok(Some(cleared.delta_since(before)))
@@ -60,7 +59,6 @@ impl Action {
 pub(crate) fn discard_unread<E: From<EditError> + From<MergeError>>(
     doc: &Doc,
     unread: &VersionVector,
-    may_count: bool,
     (now_ms, random): (u64, u64),
 ) -> Result<Option<Delta>, E> {
     let mut copy = doc.clone();
@@ -68,7 +66,7 @@ pub(crate) fn discard_unread<E: From<EditError> + From<MergeError>>(
         VersionVector::new(),
         unread.clone(),
     ))?;
-    if let Some(delta) = Action::Delete.delta::<E>(&copy, Content::Discarded, may_count, now_ms)? {
+    if let Some(delta) = Action::Delete.delta::<E>(&copy, Content::Discarded, now_ms)? {
         copy.merge(&delta)?;
     }
     // Another device's deletion can have the same dots, and would hide this one.

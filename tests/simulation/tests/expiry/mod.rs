@@ -64,8 +64,7 @@ impl Desk {
     fn delete(&mut self, document: &str, content: Content) {
         let now = self.site.now();
         self.client.edit(&name(document), |doc| {
-            let delta =
-                Action::Delete.delta::<Box<dyn std::error::Error>>(doc, content, false, now);
+            let delta = Action::Delete.delta::<Box<dyn std::error::Error>>(doc, content, now);
             let delta = delta.unwrap().unwrap();
             doc.merge(&delta).unwrap();
             delta

@@ -375,12 +375,11 @@ impl<S: Shell> Document<S> {
             self.choose_id(&content);
         }
         let now_ms = client.system_time().as_millis();
-        let may_count = client.node().may_count_deletions();
         let offline_ms = (!client.node().is_synced(&self.name)).then_some(now_ms);
         content.change(&mut |doc| match (task, copy.take()) {
             (Task::Mark(action, kept), _) => match unread {
-                Some(version) => discard_unread(doc, version, may_count, (now_ms, client.random())),
-                None => action.delta(doc, kept, may_count, now_ms),
+                Some(version) => discard_unread(doc, version, (now_ms, client.random())),
+                None => action.delta(doc, kept, now_ms),
             },
             (_, Some(copy)) => expiry::recover_with(doc, copy, offline_ms),
             _ => Ok(None),
