@@ -96,6 +96,14 @@ pub(crate) fn log_event(relay: &str, event: &Event) {
                 retry.unwrap_or_default()
             ));
         }
+        Event::Connection(Connection::Refused(error))
+            if error.code == ErrorCode::UnsupportedVersion =>
+        {
+            complain(format_args!(
+                "{}; changes stay on this device until then",
+                explain(*error)
+            ));
+        }
         Event::Connection(Connection::Refused(error)) => complain(format_args!(
             "{}; from now on only changes on this device are shown",
             explain(*error)

@@ -135,18 +135,13 @@ test.each([true, false])("a lent replica ID is used only without a vault (vault:
 
 test("a relay that claims an older protocol gets no content", async () => {
   const [proxy, { vault, name }] = [await startProxy(relay), newVault()];
-  proxy.rewrite = (message) => [message[0] === TAG.hello ? message.fill(6, 2, 3) : message];
+  proxy.rewrite = (message) => [message[0] === TAG.hello ? message.fill(6, 1, 3) : message];
   const doc = await openDoc(name, { ...device(proxy), vault, presence: SECRET });
-  const codes = errorCodes(doc);
   doc.text("body").insert(0, SECRET);
   const notes = await openWorkspace(vault.scope, { ...device(proxy), vault });
-  const workspaceCodes = errorCodes(notes);
   for (const refused of [doc, notes]) {
-    await expect(refused.synced()).rejects.toMatchObject({ code: "ENCRYPTION_UNSUPPORTED" });
-    expect(refused.status.refusal?.code).toBe("ENCRYPTION_UNSUPPORTED");
+    await expect(refused.synced()).rejects.toMatchObject({ code: "UNSUPPORTED_VERSION" });
+    expect(refused.status.refusal?.code).toBe("UNSUPPORTED_VERSION");
   }
-  await eventually(() =>
-    expect([codes, workspaceCodes]).toEqual([["ENCRYPTION_UNSUPPORTED"], ["ENCRYPTION_UNSUPPORTED"]]),
-  );
   expect([body(doc), uploads(proxy), hasSeenSecret(proxy)]).toEqual([SECRET, [], false]);
 });

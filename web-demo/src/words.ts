@@ -110,12 +110,10 @@ export function relayTrouble(error: unknown): Trouble {
       };
     case "LIMIT_ATTACHMENT_SIZE":
       return { title: "The picture is too large", advice: messageOf(error) };
-    case "WORKSPACES_UNSUPPORTED":
-      return { title: "The relay is too old to list notes", advice: "Each note syncs when you open it. Update the relay to sync all of them." };
     case "ENCRYPTION_UNSUPPORTED":
-      return { title: "The relay is too old for a private notebook", advice: "Changes stay on this device until the relay is updated." };
+      return { title: "The relay does not take this private notebook", advice: messageOf(error) };
     case "UNSUPPORTED_VERSION":
-      return { title: "The relay speaks another version", advice: "Reload the page, or update the relay." };
+      return { title: "The relay speaks another version", advice: messageOf(error) };
     case "CLOCK_AHEAD":
       return {
         title: "This device’s clock is ahead of the relay’s",

@@ -24,4 +24,5 @@ mod support;
 mod sync;
 mod tombstones;
 mod tui;
+mod versions;
 mod watch;

@@ -16,7 +16,7 @@ use crate::session::{Call, Session};
 /// The time between two readings of a clock that is ahead.
 const READ_PERIOD: Duration = Duration::from_secs(2);
 
-/// How long a relay gets to accept the changes. An older relay never does.
+/// How long a relay gets to accept the changes.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 /// A relay that has refused changes, and has not been told the time since.

@@ -1,7 +1,7 @@
 //! Notices that a relay has lost data, and compares the stored documents with the relay's.
 //!
 //! A relay states the *epoch* of its store on each connection. A comparison starts if the epoch is new to this device, or if the
-//! relay lacks acknowledged changes of any document. The second sign covers older relays, and losses that a relay cannot detect.
+//! relay lacks acknowledged changes of any document. The second sign covers losses that a relay cannot detect.
 //!
 //! To compare a document, the client opens it and withdraws its acknowledgements. From then on it is an ordinary document with
 //! unsent changes. Documents are opened in the order of their names, so one stored name tells a later session where to continue.
@@ -44,8 +44,8 @@ enum Phase {
 pub(crate) struct Comparison {
     /// The latest state, which storage may not have yet.
     state: Option<ComparisonState>,
-    /// The epochs that relays have stated. A relay below protocol version 5 has none.
-    epochs: Vec<(LinkId, Option<u64>)>,
+    /// The epochs that relays have stated.
+    epochs: Vec<(LinkId, u64)>,
     phase: Phase,
     is_read_due: bool,
     pub(crate) retry_at: Option<Time>,
@@ -70,7 +70,7 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
-    pub(crate) fn on_epoch(&mut self, link: LinkId, epoch: Option<u64>) {
+    pub(crate) fn on_epoch(&mut self, link: LinkId, epoch: u64) {
         self.epochs.retain(|(other, _)| *other != link);
         self.epochs.push((link, epoch));
         (self.is_read_due, self.covers_link) = (true, false);
@@ -93,7 +93,7 @@ impl Comparison {
     }
 
     /// Returns whether a connection that has ended had another epoch.
-    pub(crate) fn replaces_epoch(&self, session: &Session, epoch: Option<u64>) -> bool {
+    pub(crate) fn replaces_epoch(&self, session: &Session, epoch: u64) -> bool {
         let mut all = self.epochs.iter();
         all.any(|(link, other)| *other != epoch && !session.has_link(*link))
     }
@@ -200,7 +200,7 @@ impl Comparison {
         if self.epochs.is_empty() {
             return;
         }
-        let epochs: Vec<u64> = self.epochs.iter().filter_map(|(_, it)| *it).collect();
+        let epochs: Vec<u64> = self.epochs.iter().map(|(_, it)| *it).collect();
         let knows = |state: &ComparisonState| epochs.iter().all(|it| state.epochs.contains(it));
         let is_first = self.state.is_none() && stored.is_none();
         let is_other_store = self.state.as_ref().is_some_and(|it| !knows(it));
@@ -276,7 +276,7 @@ impl Comparison {
     }
 
     pub(crate) fn on_failure(&mut self, session: &mut Session, now: Time) {
-        let newest = self.epochs.last().and_then(|(_, epoch)| *epoch);
+        let newest = self.epochs.last().map(|(_, epoch)| *epoch);
         let is_other_store = (self.state.as_ref().zip(newest))
             .is_some_and(|(state, epoch)| !state.epochs.contains(&epoch));
         if self.phase == Phase::Reading && is_other_store {

@@ -9,7 +9,7 @@ pub struct Settings {
     pub has_relay: bool,
     /// The most closed documents that are being synced at one time.
     pub window: usize,
-    /// Replaces `window` once the relay is known to allow more than 256 documents per connection.
+    /// Replaces `window` once the relay has answered. A refused client therefore reads few documents in vain.
     pub wide_window: usize,
     /// Whether a deletion waits for the relay's version even if this device has a copy of the document.
     pub deletes_after_sync: bool,

@@ -27,7 +27,8 @@ pub enum Connection {
         /// The delay before the next attempt, if there is one.
         retry_in: Option<Duration>,
     },
-    /// The relay refused the token or the protocol version. A new token starts another attempt.
+    /// The relay refused the token or the protocol version. After a refused token, a new one starts another attempt. After a
+    /// refused version, the repo keeps redialling and goes online once the relay speaks its version.
     Refused(ProtocolError),
 }
 

@@ -41,7 +41,7 @@ const MOVED: Close = Close {
 /// A connection that lasts this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 
-/// The retry delay after another relay rejects this relay's token. It is long because both relays log each attempt.
+/// The retry delay after another relay rejects this relay's token or protocol version. It is long because both relays log each attempt.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
 /// An invalid relay address.
@@ -291,6 +291,16 @@ impl Route {
     }
 }
 
+/// Why a link between two relays was refused, if it was.
+fn mesh_refusal(ended: &Closed) -> Option<&'static str> {
+    if ended.has_code(ErrorCode::UnsupportedVersion) {
+        Some("the peer speaks another protocol version")
+    } else {
+        let reason = "peer authentication failed; run `driftwood-relay doctor` on both relays";
+        ended.has_code(ErrorCode::Unauthenticated).then_some(reason)
+    }
+}
+
 /// Connects to `address` and reconnects with backoff until `stop` holds a close frame. Calls `report` on each state
 /// change.
 pub async fn keep_connected(
@@ -335,7 +345,7 @@ pub async fn keep_connected(
                 let over = line.transport();
                 let online = async {
                     if was_refused {
-                        // The last attempt's token was rejected. The peer accepts a connection before it checks the
+                        // The last attempt was refused. The peer accepts a connection before it checks the version and the
                         // token, so wait before reporting `Online`.
                         tokio::time::sleep(STABLE_AFTER).await;
                     }
@@ -371,13 +381,9 @@ pub async fn keep_connected(
                     next = better;
                     continue;
                 }
-                refused = kind == LinkKind::Mesh && ended.has_code(ErrorCode::Unauthenticated);
-                if refused {
-                    "peer authentication failed; run `driftwood-relay doctor` on both relays"
-                        .to_owned()
-                } else {
-                    "the connection ended".to_owned()
-                }
+                let refusal = mesh_refusal(&ended).filter(|_| kind == LinkKind::Mesh);
+                refused = refusal.is_some();
+                refusal.unwrap_or("the connection ended").to_owned()
             }
             Ok(Err(error)) => diagnosis::explain(&*error),
             Err(_elapsed) => "connection timed out".to_owned(),

@@ -13,6 +13,7 @@ pub(crate) mod hash;
 pub(crate) mod ids;
 pub(crate) mod limits;
 pub(crate) mod memory;
+pub(crate) mod protocol_version;
 pub(crate) mod purge_record;
 pub mod restore;
 pub(crate) mod revocation;

@@ -106,6 +106,7 @@ pub use base::family;
 pub use base::ids::{Channel, DocumentName, LinkId, NameError, NodeId, PeerId, NAME_BYTES_MAX};
 pub use base::limits::{Limits, Rate, RateLimit};
 pub use base::memory::{client_decoded_limit, counted_bytes, Growth, MemoryLimits};
+pub use base::protocol_version::{VersionMismatch, PROTOCOL_VERSIONS, PROTOCOL_VERSION_MAX};
 pub use base::purge_record::{PurgeId, PurgeRecord, RelayId};
 pub use base::restore;
 pub use base::revocation::RevocationEntry;
@@ -114,12 +115,10 @@ pub use base::serial;
 pub use base::shares::Shares;
 pub use base::time::Time;
 pub use node::{AnchorCheck, LinkInfo, Node, PeerLink};
-pub use protocol::control::{Control, NOTICE_BYTES_MAX, PROTOCOL_VERSION_MAX};
+pub use protocol::control::{Control, NOTICE_BYTES_MAX};
 pub use protocol::event::{Event, FetchedDocument};
 pub use protocol::input::{Input, LinkKind};
-pub use protocol::message::{
-    FeedEntry, FeedPage, Hello, Message, Part, PurgeRecords, Symbols, PROTOCOL_VERSIONS,
-};
+pub use protocol::message::{FeedEntry, FeedPage, Hello, Message, Part, PurgeRecords, Symbols};
 pub use protocol::output::{Frame, Level, Output};
 pub use protocol::shared;
 pub use protocol::wire::WireError;

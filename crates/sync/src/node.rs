@@ -34,7 +34,7 @@ use crate::base::revocation::RevocationEntry;
 use crate::base::rights::Right;
 use crate::base::shares::Shares;
 use crate::base::time::Time;
-use crate::protocol::control::{NOTICE_BYTES_MAX, VERSION_OF_STATED_TIME};
+use crate::protocol::control::NOTICE_BYTES_MAX;
 use crate::protocol::event::Event;
 use crate::protocol::input::{Input, LinkKind};
 use crate::protocol::output::{Level, Output};
@@ -45,6 +45,7 @@ use crate::relay::anchors::Anchors;
 use crate::relay::change_feed::Feed;
 use crate::relay::listings::{Listings, PrefixAccess};
 use crate::relay::loans::Loans;
+use crate::relay::mismatches::Mismatches;
 use crate::relay::notice::Notices;
 use crate::relay::purge::Purges;
 use crate::relay::revocations::Revocations;
@@ -75,6 +76,7 @@ pub struct Node {
     feed: Feed,
     purges: Purges,
     notices: Notices,
+    mismatches: Mismatches,
     revocations: Revocations,
     listings: Listings,
     workspaces: Workspaces,
@@ -125,6 +127,7 @@ impl Node {
             feed: Feed::default(),
             purges: Purges::default(),
             notices: Notices::default(),
+            mismatches: Mismatches::default(),
             revocations: Revocations::default(),
             listings: Listings::default(),
             workspaces: Workspaces::default(),
@@ -306,7 +309,7 @@ impl Node {
     }
 
     /// Tells a relay that has answered `CLOCK_AHEAD` the time on this device's system clock. If that time is not too far ahead,
-    /// the relay requests the refused changes again and accepts them. A relay below protocol version 5 is not told.
+    /// the relay requests the refused changes again and accepts them.
     pub fn state_time(
         &mut self,
         now: Time,
@@ -314,8 +317,7 @@ impl Node {
         system_time: Time,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        let version = self.cx.links.get(&link).map_or(0, |it| it.version);
-        if self.cx.is_uplink(link) && version >= VERSION_OF_STATED_TIME {
+        if self.cx.is_uplink(link) {
             let statement = (ErrorCode::ClockAhead, None, system_time.as_millis());
             self.cx.outputs.send_error(link, None, statement);
         }
@@ -450,8 +452,7 @@ impl Node {
     /// Sends `payload` to every relay that is linked, directly or not, now or within ten minutes.
     /// Each reports it once as [`Event::Notice`]. `id` must be a fresh random number.
     ///
-    /// A payload above [`NOTICE_BYTES_MAX`] yields an [`Output::Problem`] instead. Relays that do not
-    /// speak protocol version 3 neither receive nor forward notices.
+    /// A payload above [`NOTICE_BYTES_MAX`] yields an [`Output::Problem`] instead.
     pub fn publish(
         &mut self,
         now: Time,
@@ -494,7 +495,7 @@ impl Node {
     }
 
     /// The highest access that a connected relay has stated for a document. `None` if there is no
-    /// access, no connection, or no relay that speaks protocol version 3.
+    /// access or no connection.
     pub fn access(&self, document: &DocumentName) -> Option<Right> {
         uplink::relay_peers(&self.cx, document)
             .filter_map(|it| it.subscription.as_ref()?.right)
@@ -723,7 +724,7 @@ impl Node {
         self.finish_call()
     }
 
-    /// Whether a connected relay accepts [`Self::upload`].
+    /// Whether a relay is connected, which [`Self::upload`] needs.
     pub fn can_upload(&self) -> bool {
         outgoing::link(&self.cx).is_some()
     }

@@ -12,6 +12,7 @@ pub(crate) mod idle;
 pub(crate) mod index_budget;
 pub(crate) mod listings;
 pub(crate) mod loans;
+pub(crate) mod mismatches;
 pub(crate) mod notice;
 pub(crate) mod ownership;
 pub(crate) mod purge;

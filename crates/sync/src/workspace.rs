@@ -21,7 +21,7 @@ use crate::base::ids::{DocumentName, LinkId};
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::output::Output;
-use crate::protocol::workspace::{Summary, WorkspaceMessage, VERSION_OF_WORKSPACES};
+use crate::protocol::workspace::{Summary, WorkspaceMessage};
 use crate::replication::uplink;
 use crate::state::context::Context;
 use crate::workspace::entry::{Keep, WorkspaceEntry};
@@ -35,8 +35,6 @@ pub(crate) struct Workspaces {
     pub(crate) loading: Vec<Arc<str>>,
     /// The relay that provides the listings.
     link: Option<LinkId>,
-    /// Whether relays are connected and none of them supports workspaces.
-    unsupported: bool,
     last_request: u64,
 }
 
@@ -76,10 +74,7 @@ impl Workspaces {
                 cx.purge_epochs.insert(entry.name().clone(), epoch);
             }
         }
-        workspace.reset(
-            self.unsupported
-                .then_some(ErrorCode::WORKSPACES_UNSUPPORTED),
-        );
+        workspace.reset(None);
         for document in cx.documents.all() {
             if document.open && workspace.contains(cx, &document.name) {
                 workspace.set_stored(&document.name, &document.durable);
@@ -243,20 +238,13 @@ impl Workspaces {
         if self.link.is_some_and(|link| cx.links.contains_key(&link)) {
             return;
         }
-        let (mut link, mut unsupported) = (None, false);
-        for (&id, session) in &cx.links {
-            if session.kind == LinkKind::Up && session.is_ready() {
-                unsupported = session.version < VERSION_OF_WORKSPACES;
-                if !unsupported {
-                    link = Some(id);
-                    break;
-                }
-            }
-        }
-        if (link, unsupported) != (self.link, self.unsupported) {
-            (self.link, self.unsupported) = (link, unsupported);
+        let mut links = cx.links.iter();
+        let link = links.find(|(_, it)| it.kind == LinkKind::Up && it.is_ready());
+        let link = link.map(|(&link, _)| link);
+        if link != self.link {
+            self.link = link;
             for workspace in &mut self.open {
-                workspace.reset(unsupported.then_some(ErrorCode::WORKSPACES_UNSUPPORTED));
+                workspace.reset(None);
             }
         }
     }

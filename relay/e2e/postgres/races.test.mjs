@@ -13,6 +13,7 @@ const ROUNDS = FULL_SCALE ? 100 : 12;
 const key = signingKey();
 
 const [HELLO, OPEN, DELTA, ACK, ERROR] = [1, 2, 4, 5, 7];
+const PROTOCOL_VERSION = 8;
 const FORGED_REPLICA = 9;
 
 /** A string as the protocol encodes it, for lengths below 16,384. @param {string} text */
@@ -35,7 +36,7 @@ async function firstDelta(replica, author) {
 }
 
 /**
- * Opens a document under a chosen replica ID. The package picks its own IDs, so this speaks version 1 of the protocol.
+ * Opens a document under a chosen replica ID. The package picks its own IDs, so this speaks the protocol itself.
  * @param {import("./support.mjs").Test} t @param {import("./support.mjs").Relay} relay
  * @param {string} name @param {string} user @param {Buffer} replica
  */
@@ -48,7 +49,7 @@ async function claimant(t, relay, name, user, replica) {
   socket.on("message", (message) => messages.push(message));
   await once(socket, "open");
   socket.send(
-    Buffer.from([HELLO, 1, 1, 0, ...randomBytes(8), 1, ...withLength(key.token({ sub: user })), ...withLength("test")]),
+    Buffer.from([HELLO, PROTOCOL_VERSION, PROTOCOL_VERSION, 0, ...randomBytes(8), 1, ...withLength(key.token({ sub: user })), ...withLength("test")]),
   );
   socket.send(Buffer.from([OPEN, 1, ...withLength(name), 0, 1, ...replica]));
   await until("the relay opens the document", () => messages.some(([tag]) => tag === OPEN));

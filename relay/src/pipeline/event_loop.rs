@@ -517,6 +517,9 @@ impl EventLoop {
             } => {
                 tracing::warn!(document = document.as_str(), %code, used, limit, "document is near a limit");
             }
+            NodeEvent::VersionRefused { link, mismatch } => {
+                tracing::warn!(link = link.0, code = %ErrorCode::UnsupportedVersion, "{mismatch}");
+            }
             event => self.shared_event(event),
         }
     }
@@ -657,6 +660,8 @@ impl EventLoop {
                 tracing::info!(link = link.0, code, %reason, "disconnecting");
                 self.links.close(link, code, reason);
             }
+            // `NodeEvent::VersionRefused` names the outdated side.
+            Output::Problem { error, .. } if error.code == ErrorCode::UnsupportedVersion => {}
             Output::Problem {
                 document,
                 link,

@@ -206,7 +206,7 @@ async fn malformed_messages(scene: &Scene) {
         (&open(1, "hostile", None).encode()[..], stranger.clone()),
         (&hello(None).encode(), stranger.clone()),
         (&hello(Some("sesame")).encode(), stranger),
-        (&[0x01, 9, 10, 1, 2, 3], unknown),
+        (&[0x01, 90, 99, 1, 2, 3], unknown),
         (&vec![1; 17 << 10], too_large()),
         (&[], bad_frame()),
     ] {
@@ -363,8 +363,14 @@ async fn ten_thousand(scene: &Scene) {
             }
             // Keep only input that is invalid from a client in every connection state.
             let attaches_a_sublink = matches!(bytes[..], [0x80, _, _]);
-            if Message::decode(&bytes).is_err() && bytes.first() != Some(&1) && !attaches_a_sublink
-            {
+            let is_valid = Message::decode(&bytes).is_ok()
+                || matches!(driftwood_sync::Control::decode(&bytes), Ok(Some(_)))
+                || matches!(
+                    driftwood_sync::WorkspaceMessage::decode(&bytes),
+                    Ok(Some(_))
+                )
+                || matches!(bytes.first(), Some(0x1f..=0x26));
+            if !is_valid && bytes.first() != Some(&1) && !attaches_a_sublink {
                 batch.push(bytes);
             }
         }

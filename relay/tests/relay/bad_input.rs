@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::{protocol, Message as Frame};
 use tokio_tungstenite::{connect_async, MaybeTlsStream, WebSocketStream};
 
-use crate::hostile::frame;
+use crate::hostile::{decode, frame};
 use crate::support::{name, soon, until, Author, Guest, Relay};
 
 type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
@@ -204,7 +204,7 @@ async fn wait_for<T>(socket: &mut Socket, what: &str, wanted: impl Fn(Message) -
             let Frame::Binary(bytes) = frame else {
                 continue;
             };
-            if let Some(found) = wanted(Message::decode(&bytes).expect("a valid message")) {
+            if let Some(found) = decode(&bytes).and_then(&wanted) {
                 return found;
             }
         }

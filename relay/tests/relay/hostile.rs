@@ -3,7 +3,9 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use driftwood_crdt::{ReplicaId, VersionVector};
-use driftwood_sync::{Channel, ErrorCode, Hello, Message, NodeId, Role, PROTOCOL_VERSIONS};
+use driftwood_sync::{
+    Channel, Control, ErrorCode, Hello, Message, NodeId, Role, PROTOCOL_VERSIONS,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -26,6 +28,12 @@ pub(crate) fn hello(token: Option<&str>) -> Message {
         token: token.map(|token| token.as_bytes().to_vec()),
         agent: "test".into(),
     })
+}
+
+/// Decodes a relay's frame. Returns `None` for a control message.
+pub(crate) fn decode(frame: &[u8]) -> Option<Message> {
+    let is_control = Control::decode(frame).expect("a valid message").is_some();
+    (!is_control).then(|| Message::decode(frame).expect("a valid message"))
 }
 
 pub(crate) fn open(channel: Channel, document: &str, own: Option<u64>) -> Message {
@@ -139,8 +147,7 @@ impl Hostile {
         soon(what, async {
             loop {
                 let (_, payload) = read_frame(&mut self.stream).await.expect("still connected");
-                let message = Message::decode(&payload).expect("a valid message");
-                if let Some(found) = want(message) {
+                if let Some(found) = decode(&payload).and_then(&want) {
                     return found;
                 }
             }

@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::net::TcpListener;
 use std::process::Command;
 
+use driftwood_sync::{ErrorCode, Hello, Message, NodeId, Role, PROTOCOL_VERSION_MAX};
 use tempfile::TempDir;
 use tokio_tungstenite::tungstenite::{self, protocol::CloseFrame};
 
@@ -104,5 +105,80 @@ fn a_refused_peer_token_is_logged_once() {
     });
     assert!(log.contains("peer authentication failed"), "{log}");
     assert_eq!(log.matches("\"linked\"").count(), 1, "{log}");
+    assert_eq!(log.matches("peer link is down").count(), 1, "{log}");
+}
+
+/// Sends a `Hello` for the versions up to `version`, and checks that the relay refuses it.
+fn assert_refused<S: std::io::Read + std::io::Write>(
+    mut socket: tungstenite::WebSocket<S>,
+    role: Role,
+    version: u64,
+) {
+    let hello = Message::Hello(Hello {
+        version_min: 1,
+        version_max: version,
+        role,
+        node: NodeId(7),
+        token: None,
+        agent: String::new(),
+    });
+    socket.send(hello.encode().to_vec().into()).expect("sent");
+    let (mut messages, mut close) = (Vec::new(), None);
+    while let Ok(frame) = socket.read() {
+        match frame {
+            tungstenite::Message::Binary(bytes) => {
+                messages.push(Message::decode(&bytes).expect("a valid message"))
+            }
+            tungstenite::Message::Close(frame) => close = frame.map(|it| u16::from(it.code)),
+            _ => {}
+        }
+    }
+    let (code, about, value) = (ErrorCode::UnsupportedVersion, None, PROTOCOL_VERSION_MAX);
+    assert_eq!(messages[1..], [Message::Error { code, about, value }]);
+    assert_eq!(close, Some(4406));
+}
+
+#[test]
+fn every_earlier_protocol_is_refused_and_logged_once() {
+    let folder = TempDir::new().expect("temporary folder");
+    let log = folder.path().join("log");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_driftwood-relay"));
+    command
+        .args(["--listen", "127.0.0.1:0", "--data"])
+        .arg(folder.path().join("data"))
+        .stderr(File::create(&log).expect("made"));
+    let relay = Program::spawn(&mut command);
+    let url = format!("ws://{}/sync", relay.address);
+    let mut lines = Vec::new();
+    for version in 1..PROTOCOL_VERSION_MAX {
+        for (role, side) in [(Role::Client, "a client"), (Role::Relay, "a peer relay")] {
+            for _ in 0..2 {
+                let stream = std::net::TcpStream::connect(relay.address).expect("it listens");
+                assert_refused(
+                    tungstenite::client(&url, stream).expect("a WebSocket").0,
+                    role,
+                    version,
+                );
+            }
+            lines.push(format!("{side} is outdated (it speaks protocol {version})"));
+        }
+    }
+    relay.kill();
+    let log = fs::read_to_string(log).expect("written");
+    for line in lines {
+        assert_eq!(log.matches(&line).count(), 1, "{line}: {log}");
+    }
+}
+
+#[test]
+fn a_dialled_peer_of_an_earlier_protocol_is_refused_and_logged_once() {
+    let log = logged_about(|peer| {
+        let calls = peer.incoming().map(|call| call.expect("it dials again"));
+        let sockets = calls.filter_map(|call| tungstenite::accept(call).ok());
+        for socket in sockets.take(2) {
+            assert_refused(socket, Role::Relay, PROTOCOL_VERSION_MAX - 1);
+        }
+    });
+    assert_eq!(log.matches("upgrade that relay").count(), 1, "{log}");
     assert_eq!(log.matches("peer link is down").count(), 1, "{log}");
 }

@@ -17,7 +17,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{self, RootCertStore};
 
-use crate::hostile::hello;
+use crate::hostile::{decode, hello};
 use crate::support::soon;
 
 pub(crate) const PROTOCOL: &[u8] = b"driftwood/1";
@@ -116,7 +116,7 @@ impl Stranger {
         }
     }
 
-    /// Starts reading all streams. The channel yields each message with its stream's index, in arrival order.
+    /// Starts reading all streams. The channel yields each message, except control messages, with its stream's index, in arrival order.
     pub(crate) fn read(&self) -> mpsc::UnboundedReceiver<(usize, Message)> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let connection = self.connection.clone();
@@ -165,8 +165,7 @@ async fn read(
             .read_exact(&mut bytes)
             .await
             .expect("a whole message");
-        let message = Message::decode(&bytes).expect("a message");
-        if sender.send((lane, message)).is_err() {
+        if decode(&bytes).is_some_and(|message| sender.send((lane, message)).is_err()) {
             return;
         }
     }

@@ -1,6 +1,6 @@
 //! Tests of the core against the scripted messages of one relay.
 
-use driftwood_sync::{Control, Frame, Hello, LinkKind, Message, NodeId, Role};
+use driftwood_sync::{Control, Frame, Hello, LinkKind, Message, NodeId, Role, PROTOCOL_VERSIONS};
 
 use super::*;
 
@@ -27,18 +27,18 @@ struct Client {
 }
 
 impl Client {
-    /// Connects to a relay that speaks this protocol version and has acknowledged `held` changes.
-    fn connect(protocol: u64, held: u64) -> Self {
+    /// Connects to a relay that has acknowledged `held` changes.
+    fn connect(held: u64) -> Self {
         let mut core = Core::new(Config::new(Role::Client, NodeId(1)), Settings::NATIVE);
         let copy = LocalCopy {
             version: version(2),
             ..LocalCopy::default()
         };
         core.open(&name(), &copy, None);
-        Self::connect_core(core, protocol, held)
+        Self::connect_core(core, held)
     }
 
-    fn connect_core(mut core: Core, protocol: u64, held: u64) -> Self {
+    fn connect_core(mut core: Core, held: u64) -> Self {
         let kind = LinkKind::Up;
         core.handle(Input::Connected { link: LINK, kind });
         let (sent, channel) = (Vec::new(), 0);
@@ -48,8 +48,8 @@ impl Client {
             channel,
         };
         let hello = Message::Hello(Hello {
-            version_min: 1,
-            version_max: protocol,
+            version_min: PROTOCOL_VERSIONS.0,
+            version_max: PROTOCOL_VERSIONS.1,
             role: Role::Relay,
             node: NodeId(2),
             token: None,
@@ -104,14 +104,14 @@ impl Client {
 
 #[test]
 fn a_full_disk_on_the_relay_is_no_fault_of_a_document_that_is_in_sync() {
-    let mut client = Client::connect(5, 2);
+    let mut client = Client::connect(2);
     client.refuse(ErrorCode::StorageFull, 0);
     assert_eq!(client.status().fault, None);
 }
 
 #[test]
 fn a_full_disk_on_the_relay_is_a_fault_until_the_unsent_changes_are_acknowledged() {
-    let mut client = Client::connect(5, 1);
+    let mut client = Client::connect(1);
     client.refuse(ErrorCode::StorageFull, 0);
     let code = client.status().error().map(|it| it.code);
     assert_eq!(code, Some(ErrorCode::StorageFull));
@@ -121,7 +121,7 @@ fn a_full_disk_on_the_relay_is_a_fault_until_the_unsent_changes_are_acknowledged
 
 #[test]
 fn changes_stay_refused_with_read_access_when_the_relay_requests_them_again() {
-    let mut client = Client::connect(5, 1);
+    let mut client = Client::connect(1);
     let status = Control::Status {
         about: client.channel,
         right: Some(Right::Read),
@@ -140,17 +140,15 @@ fn changes_stay_refused_with_read_access_when_the_relay_requests_them_again() {
 }
 
 #[test]
-fn the_client_states_its_time_only_to_a_relay_of_protocol_5() {
-    for protocol in [4, 5] {
-        let mut client = Client::connect(protocol, 1);
-        client.refuse(ErrorCode::ClockAhead, NOW.as_millis());
-        let statement = Message::Error {
-            code: ErrorCode::ClockAhead,
-            about: None,
-            value: NOW.as_millis(),
-        };
-        assert_eq!(client.sent.contains(&statement), protocol == 5);
-    }
+fn the_client_states_its_time_to_a_relay_that_finds_it_ahead() {
+    let mut client = Client::connect(1);
+    client.refuse(ErrorCode::ClockAhead, NOW.as_millis());
+    let statement = Message::Error {
+        code: ErrorCode::ClockAhead,
+        about: None,
+        value: NOW.as_millis(),
+    };
+    assert!(client.sent.contains(&statement));
 }
 
 #[test]
@@ -166,7 +164,7 @@ fn unpolled_versions_share_one_call_and_reach_a_later_link() {
         core.applied(&name(), &version(seq));
     }
     assert!(!core.has_backlog());
-    let client = Client::connect_core(core, 5, 0);
+    let client = Client::connect_core(core, 0);
     let is_current =
         |it: &Message| matches!(it, Message::Open { version: sent, .. } if *sent == version(30));
     assert!(client.sent.iter().any(is_current));

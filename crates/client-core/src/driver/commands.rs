@@ -210,12 +210,21 @@ impl<S: Shell> Driver<S> {
             self.retry_unreadable();
         }
         let relay = link.and_then(|link| self.relay_of(link));
-        // Tabs have no login. One refuses another only if the browser has dropped the first message between them.
+        // Tabs have no login. One refuses another if the browser has dropped the first message between them, or if one is
+        // outdated, which that tab learns from its relay.
         let is_between_tabs = link.is_some() && relay.is_none();
         match (impact, relay) {
             (Impact::None, _) => return,
-            _ if is_between_tabs && error.code == ErrorCode::Unauthenticated => return,
-            (Impact::Login, Some(relay)) if !self.on_login_refused(relay, error) => return,
+            (Impact::Login, _) if is_between_tabs => return,
+            (Impact::Login, Some(relay)) => {
+                let is_news = match error.code {
+                    ErrorCode::UnsupportedVersion => self.on_version_refused(relay, error),
+                    _ => self.on_login_refused(relay, error),
+                };
+                if !is_news {
+                    return;
+                }
+            }
             (Impact::ReplicaId, _) if self.options.shares_replica_id => self.replace_lease(None),
             _ => {}
         }

@@ -31,6 +31,8 @@ struct Relay<E> {
     /// Whether the relay has shown on this link that it accepts the login.
     has_accepted: bool,
     refusal: Option<E>,
+    /// The relay's protocol version, if the app has been told that it differs from this client's.
+    refused_version: Option<u64>,
 }
 
 pub(super) struct Connection<E> {
@@ -58,6 +60,7 @@ impl<E> Connection<E> {
             link: None,
             has_accepted: false,
             refusal: None,
+            refused_version: None,
         };
         Self {
             relays: RefCell::new((0..relays).map(relay).collect()),
@@ -117,6 +120,7 @@ impl<S: Shell> Driver<S> {
     {
         let mut relays = self.connection.relays.borrow_mut();
         let before = std::mem::replace(&mut relays[relay].refusal, refusal.clone());
+        relays[relay].refused_version.take_if(|_| refusal.is_some());
         drop(relays);
         if before != refusal {
             if let Some(refusal) = refusal {
@@ -135,7 +139,14 @@ impl<S: Shell> Driver<S> {
     /// Forgets the refusals, because the next attempt may succeed.
     pub fn clear_refusals(&self) {
         for relay in &mut *self.connection.relays.borrow_mut() {
-            relay.refusal = None;
+            (relay.refusal, relay.refused_version) = (None, None);
+        }
+    }
+
+    /// Forgets the refusals, except those of the protocol version. Only the refusing relay can end one, by accepting a connection.
+    pub(super) fn clear_login_refusals(&self) {
+        for relay in &mut *self.connection.relays.borrow_mut() {
+            relay.refusal.take_if(|_| relay.refused_version.is_none());
         }
     }
 
@@ -196,19 +207,34 @@ impl<S: Shell> Driver<S> {
         self.activity.wake();
     }
 
-    /// Handles a relay's refusal of the token or the protocol version. Returns whether the app must hear of it.
+    /// Handles a relay of another protocol version. Returns whether the app must hear of it, which is once until the relay changes.
+    /// The client keeps redialling, because the relay may be replaced at any time.
+    pub(super) fn on_version_refused(&self, relay: usize, error: ProtocolError) -> bool {
+        let mut relays = self.connection.relays.borrow_mut();
+        let was_refused = relays[relay].refusal.replace(error.into()).is_some();
+        let is_news = relays[relay].refused_version.replace(error.value) != Some(error.value);
+        drop(relays);
+        if is_news || !was_refused {
+            self.emit_all(&Event::Status);
+        }
+        is_news
+    }
+
+    /// Handles a relay's refusal of the token. Returns whether the app must hear of it.
     pub(super) fn on_login_refused(&self, relay: usize, error: ProtocolError) -> bool {
-        let (shell, is_token) = (self.shell(), error.code == ErrorCode::Unauthenticated);
+        let shell = self.shell();
+        // The relay checks the token only after it has accepted the protocol version.
+        self.connection.relays.borrow_mut()[relay].refused_version = None;
         self.note_answers();
         let since = &self.connection.refused_since;
         since.set(since.get().or(Some(shell.now())));
         if self.options.confirms_refusals {
-            if is_token && self.connection.tolerates_refusal.take() {
+            if self.connection.tolerates_refusal.take() {
                 return false;
             }
             let may_recover =
                 shell.has_token_source() || error.denial() == Some(Denial::UnknownKey);
-            if !(is_token && may_recover) {
+            if !may_recover {
                 shell.hang_up();
             }
         }
@@ -237,7 +263,7 @@ impl<S: Shell> Driver<S> {
             return;
         };
         if !std::mem::replace(&mut relay.has_accepted, true) {
-            relay.refusal = None;
+            (relay.refusal, relay.refused_version) = (None, None);
             self.connection.refused_since.take();
             if self.shell().has_token_source() {
                 self.connection.tolerates_refusal.set(true);
@@ -329,7 +355,7 @@ impl<S: Shell> Driver<S> {
         }
         self.emit_all(&Event::Status);
         if connectivity.0 == State::Online && before.is_none_or(|it| it.0 != State::Online) {
-            self.clear_refusals();
+            self.clear_login_refusals();
             self.core_mut().retry_all();
             self.advance();
         }

@@ -145,7 +145,7 @@ impl<S: Shell> Driver<S> {
             self.connect_all();
         } else if ends_refusals {
             self.dial_relays();
-            self.clear_refusals();
+            self.clear_login_refusals();
             shell.redial();
         }
         self.schedule_renewal();

@@ -104,7 +104,7 @@ impl Scheduler {
             }
             return;
         };
-        // A relay states access rights from protocol version 3 on.
+        // A relay states access rights only to a client that it has admitted.
         self.has_wide_window |= progress.access != Access::Unknown;
         job.status = Status::of(&session.node, name, progress);
         if job

@@ -290,7 +290,7 @@ impl Workspace {
     /// relay. Later changes do not prolong the wait. It stays pending while offline.
     ///
     /// # Errors
-    /// As for [`Repo::synced`](crate::Repo::synced), and if the relay refuses the prefix or is too old for workspaces.
+    /// As for [`Repo::synced`](crate::Repo::synced), and if the relay refuses the prefix.
     pub async fn synced(&self) -> Result<()> {
         let prefix = Arc::clone(&self.0.prefix);
         self.0

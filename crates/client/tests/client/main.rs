@@ -20,4 +20,5 @@ mod support;
 mod undo;
 mod update;
 mod uploads;
+mod versions;
 mod workspace;

@@ -37,11 +37,10 @@ impl Default for Capacity {
 }
 
 impl Capacity {
-    /// The default document size limit, 48 MiB. It leaves a margin below the 64 MiB that clients of
-    /// protocol versions 1 and 2 can download.
+    /// The default document size limit, 48 MiB.
     pub const DOCUMENT_BYTES_DEFAULT: u64 = 48 << 20;
 
-    /// The highest document size limit, 512 MiB: half of what protocol version 3 can deliver.
+    /// The highest document size limit, 512 MiB: half of what a relay can deliver.
     pub const DOCUMENT_BYTES_MAX: u64 = 512 << 20;
 
     /// Sets the document size limit, capped at [`Self::DOCUMENT_BYTES_MAX`].

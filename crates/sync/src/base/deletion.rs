@@ -6,7 +6,7 @@
 //! A second marker states that the content was *discarded*.
 //!
 //! Each marker takes one of the document's replica IDs. A document that is deleted often therefore uses a *counted* deletion,
-//! which raises the sequence number of one fixed ID. Only peers of protocol version 6 recognize it.
+//! which raises the sequence number of one fixed ID.
 //!
 //! Merge the delta, store it, and pass it to [`Input::Local`](crate::Input::Local).
 
@@ -29,7 +29,7 @@ pub(super) const DIGEST_BITS: u32 = 40;
 const RESTORATIONS: ReplicaId = ReplicaId::new(RESTORE_TAG << DIGEST_BITS);
 
 /// The replica ID of counted deletions.
-pub(crate) const COUNTED: ReplicaId = ReplicaId::new(RESTORE_TAG << DIGEST_BITS | 1);
+pub(super) const COUNTED: ReplicaId = ReplicaId::new(RESTORE_TAG << DIGEST_BITS | 1);
 
 /// The top 40 bits of the marker that [`reseal`] adds.
 const RESEAL_TAG: u64 = MARKER_TAG << 16 | 0x5ea1;
@@ -94,7 +94,7 @@ pub fn delete(version: &VersionVector) -> Option<Delta> {
 }
 
 /// The delta that deletes a document at this version; `None` if it is empty or already deleted in that way. Call [`clear`] and
-/// commit first to discard the content. `may_count` is [`Node::may_count_deletions`](crate::Node::may_count_deletions).
+/// commit first to discard the content. `may_count` allows a counted deletion once the document has eight markers.
 pub fn delete_with(version: &VersionVector, content: Content, may_count: bool) -> Option<Delta> {
     let before = state(version);
     if version.is_empty() || before == Some(content) || before == Some(Content::Discarded) {
@@ -169,12 +169,6 @@ pub fn clear(doc: &mut Doc, now_ms: u64) -> Result<(), EditError> {
         MapEdit::from(edit.at(&Path::top())).delete(&root)?;
     }
     Ok(())
-}
-
-/// The delta that repeats a counted deletion as a marker, for a peer below protocol version 6; `None` if it needs none.
-pub(crate) fn mark_counted(version: &VersionVector) -> Option<Delta> {
-    let content = counted_state(version).filter(|_| marked_state(version).is_none())?;
-    Some(markers(version, content))
 }
 
 /// Whether every user may write under a replica ID, so that it must get no owner.

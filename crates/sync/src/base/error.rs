@@ -4,6 +4,9 @@ use std::fmt;
 
 use thiserror::Error;
 
+use crate::base::config::Role;
+use crate::base::protocol_version::VersionMismatch;
+
 macro_rules! codes {
     (
         $($(#[$doc:meta])+ $variant:ident = $number:literal, $name:literal;)+
@@ -14,7 +17,7 @@ macro_rules! codes {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum ErrorCode {
             $($(#[$doc])+ $variant,)+
-            /// Any other code. The associated constants name those added after protocol version 2.
+            /// Any other code. The associated constants name the known ones.
             Other(u16),
         }
 
@@ -55,7 +58,7 @@ macro_rules! codes {
 codes! {
     /// The handshake was missing, or the login was refused or has ended.
     Unauthenticated = 1, "UNAUTHENTICATED";
-    /// There is no common protocol version; the value is the newest version of the node that reports the error.
+    /// There is no common protocol version; the value is the peer's newest version.
     UnsupportedVersion = 2, "UNSUPPORTED_VERSION";
     /// A message is malformed; the value is the offset of the first invalid byte.
     BadFrame = 3, "BAD_FRAME";
@@ -116,15 +119,13 @@ codes! {
     UNDELIVERABLE = 19;
     /// The relay cannot check access to the document now. It resumes syncing the document when it can.
     ACCESS_UNAVAILABLE = 20;
-    /// No connected relay speaks protocol version 4, which workspaces need.
-    WORKSPACES_UNSUPPORTED = 21;
     /// The relay's shared store has no synchronous standby, so no change can be acknowledged as replicated.
     NOT_REPLICATED = 22;
     /// The client has no key for an encrypted document, or for one of its records.
     KEY_MISSING = 23;
     /// A record of an encrypted document is altered or foreign (value 0), is plain (1), or cannot be merged (2).
     DECRYPTION_FAILED = 24;
-    /// The relay is too old for encryption (value 0), or takes the document for a plain (1) or an encrypted one (2).
+    /// The relay takes the document for a plain (value 1) or an encrypted one (2).
     ENCRYPTION_UNSUPPORTED = 25;
     /// A write would exceed the document size limit; the value is the limit in bytes.
     LIMIT_DOCUMENT_SIZE = 43;
@@ -245,7 +246,10 @@ impl ProtocolError {
         }
         match self.code {
             ErrorCode::Unauthenticated => "the token is missing or invalid",
-            ErrorCode::UnsupportedVersion => "no common protocol version; upgrade the older side",
+            ErrorCode::UnsupportedVersion => {
+                let (own, peer, version) = (Role::Client, Some(Role::Relay), self.value);
+                VersionMismatch { own, peer, version }.template()
+            }
             ErrorCode::BadFrame => "malformed message at byte #",
             ErrorCode::FrameTooLarge => "a message exceeds the limit of # bytes",
             ErrorCode::Forbidden => "permission denied for this document or change; check the token and the relay's --auth-rule",
@@ -279,7 +283,6 @@ impl ProtocolError {
             ErrorCode::LIMIT_DOCUMENT_SIZE => "the change exceeds the document size limit of # bytes, stored or decoded; delete content, and if that does not help, raise the relay's --max-document-bytes or --memory",
             ErrorCode::QUOTA_BYTES => "the change exceeds the storage quota of # bytes; delete content, or raise the relay's --quota",
             ErrorCode::QUOTA_DOCUMENTS => "a quota or the relay's memory allows no more than # documents; discard this one, purge a document, or raise the relay's --quota or --memory",
-            ErrorCode::WORKSPACES_UNSUPPORTED => "the relay does not support workspaces; upgrade the relay",
             ErrorCode::NOT_REPLICATED => "the relay's database has no synchronous standby; add one, or wait for the level `relay`",
             ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
             ErrorCode::LIMIT_MEMORY => "the user's share of the relay's memory, or the total for all users, is full (# bytes); close connections or documents, or raise the relay's --user-memory or --memory",
@@ -292,7 +295,6 @@ impl ProtocolError {
                 _ => "the relay's copy of the document cannot be merged; reseal it on a device that has all changes",
             },
             ErrorCode::ENCRYPTION_UNSUPPORTED => match self.value {
-                0 => "the relay does not support encryption; upgrade the relay",
                 1 => "the relay's --plain-prefix covers this encrypted document",
                 _ => "a plain document with this name needs the relay's --plain-prefix",
             },

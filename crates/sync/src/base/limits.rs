@@ -46,8 +46,8 @@ pub struct Limits {
     pub part_bytes: usize,
     /// The most unacknowledged bytes of one large delta. 512 KiB.
     pub window_bytes: usize,
-    /// The longest delta, and the memory for incomplete deltas from one link. 64 MiB. From protocol version 3 on,
-    /// one delta from a relay or another tab may be 16 times as long.
+    /// The longest delta, and the memory for incomplete deltas from one link. 64 MiB.
+    /// One delta from a relay or another tab may be 16 times as long.
     pub delta_bytes: usize,
     /// The memory for incomplete deltas from all links. 256 MiB.
     pub assembly_bytes: usize,
@@ -107,6 +107,13 @@ pub struct Limits {
     /// How far a timestamp may be ahead of the relay's clock. 2 days, so that a wrong time zone or date does not delay
     /// edits. The only advantage of a fast clock is that its writes win over concurrent ones.
     pub clock_ahead: Duration,
+}
+
+impl Limits {
+    /// The longest delta that a link can carry.
+    pub(crate) fn large_delta_bytes(&self) -> usize {
+        self.delta_bytes.saturating_mul(16)
+    }
 }
 
 impl Default for Limits {

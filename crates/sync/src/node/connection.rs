@@ -9,17 +9,18 @@ use crate::algo::timer::Alarm;
 use crate::base::config::{Role, RELAY};
 use crate::base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{Channel, DocumentKey, LinkId};
+use crate::base::protocol_version::{VersionMismatch, PROTOCOL_VERSIONS, PROTOCOL_VERSION_MAX};
 use crate::base::rights::{Rights, Token};
 use crate::base::time::Time;
 use crate::node::Node;
-use crate::protocol::control::{Control, PROTOCOL_VERSION_MAX};
+use crate::protocol::control::Control;
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
-use crate::protocol::message::{Hello, Message, PROTOCOL_VERSIONS};
+use crate::protocol::message::{Hello, Message};
 use crate::protocol::output::Output;
 use crate::protocol::packed::Packed;
 use crate::protocol::wire::{WireError, AGENT_BYTES_MAX};
-use crate::protocol::workspace::{WorkspaceMessage, VERSION_OF_WORKSPACES};
+use crate::protocol::workspace::WorkspaceMessage;
 use crate::relay::admission::Arrival;
 use crate::relay::revocations::Revocations;
 use crate::relay::{access, anti_entropy, clock, reconcile};
@@ -60,7 +61,7 @@ impl Node {
         self.cx.links.insert(link, Box::new(session));
         let hello = Hello {
             version_min: PROTOCOL_VERSIONS.0,
-            version_max: PROTOCOL_VERSION_MAX,
+            version_max: PROTOCOL_VERSIONS.1,
             role: self.cx.config.role(),
             node: self.cx.config.node,
             // Never reveal the token to an unauthenticated caller.
@@ -85,7 +86,7 @@ impl Node {
         if bytes.len() > bound {
             return self.fail(link, ErrorCode::FrameTooLarge, bound as u64);
         }
-        if session.is_ready() && session.knows_control() {
+        if session.is_ready() {
             match Control::decode(bytes) {
                 Ok(None) => {}
                 Ok(Some(control)) => {
@@ -96,8 +97,6 @@ impl Node {
                 }
                 Err(error) => return self.fail(link, ErrorCode::BadFrame, error.offset() as u64),
             }
-        }
-        if session.is_ready() && session.version >= VERSION_OF_WORKSPACES {
             match WorkspaceMessage::decode(bytes) {
                 Ok(None) => {}
                 Ok(Some(message)) => return self.on_workspace(link, message, bytes.len()),
@@ -116,9 +115,7 @@ impl Node {
             Err(WireError::Decode(error)) => {
                 return self.fail(link, ErrorCode::BadFrame, error.offset() as u64)
             }
-            Err(WireError::Version { .. }) => {
-                return self.fail(link, ErrorCode::UnsupportedVersion, PROTOCOL_VERSION_MAX)
-            }
+            Err(WireError::Version { max, .. }) => return self.refuse_version(link, None, max),
         };
         match (session.is_ready(), message) {
             (false, Message::Hello(hello)) if session.remote.is_none() => {
@@ -143,7 +140,23 @@ impl Node {
         }
     }
 
+    /// Closes the link to a peer whose newest protocol version is `version`. Each side learns the other's version.
+    fn refuse_version(&mut self, link: LinkId, peer: Option<Role>, version: u64) {
+        let (own, code) = (self.cx.config.role(), ErrorCode::UnsupportedVersion);
+        let mismatch = VersionMismatch { own, peer, version };
+        if RELAY && own == Role::Relay && self.mismatches.note(self.cx.now, mismatch) {
+            self.cx
+                .events
+                .push(Event::VersionRefused { link, mismatch });
+        }
+        self.cx.outputs.problem(None, Some(link), code, version);
+        self.end(link, code, None, PROTOCOL_VERSION_MAX);
+    }
+
     fn on_hello(&mut self, link: LinkId, hello: Hello) {
+        if hello.version_max < PROTOCOL_VERSION_MAX {
+            return self.refuse_version(link, Some(hello.role), hello.version_max);
+        }
         if hello.node == self.cx.config.node {
             return self.fail(link, ErrorCode::NodeIdClash, 0);
         }
@@ -166,7 +179,6 @@ impl Node {
             return self.fail(link, ErrorCode::Unauthenticated, 0);
         }
         session.remote = Some(hello.node);
-        session.version = hello.version_max;
         session.agent = hello.agent;
         match hello.token {
             _ if !self.cx.config.is_guarded() => self.complete_handshake(link),
@@ -230,7 +242,7 @@ impl Node {
                 opens::queue_open(&mut self.cx, link, key);
             }
         }
-        self.exchange_epoch(link);
+        self.state_epoch(link);
         self.cx.arm_link(link);
     }
 
@@ -267,7 +279,7 @@ impl Node {
                     });
                 }
             }
-            Control::Epoch { epoch } => self.report_epoch(link, Some(epoch)),
+            Control::Epoch { epoch } => self.on_epoch(link, epoch),
             Control::Notice {
                 id,
                 ttl_ms,

@@ -7,7 +7,7 @@ use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
 use crate::base::time::Time;
 use crate::node::Node;
-use crate::protocol::control::{Control, VERSION_OF_EPOCHS};
+use crate::protocol::control::Control;
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
@@ -18,9 +18,9 @@ use crate::state::link::Link;
 /// The WebSocket close code "Service Restart", which asks a client to reconnect.
 const CLOSE_RESTART: u16 = 1012;
 
-/// Whether this is a relay's link to a client that understands epochs.
+/// Whether this is a relay's link to a client that has logged in.
 fn takes_epoch(session: &Link) -> bool {
-    session.kind == LinkKind::Down && session.is_ready() && session.version >= VERSION_OF_EPOCHS
+    session.kind == LinkKind::Down && session.is_ready()
 }
 
 impl Node {
@@ -94,8 +94,8 @@ impl Node {
         true
     }
 
-    /// Runs when a link becomes ready. A relay states its epoch, and a client reports a relay that is too old to state one.
-    pub(super) fn exchange_epoch(&mut self, link: LinkId) {
+    /// States a relay's epoch on a link that has become ready.
+    pub(super) fn state_epoch(&mut self, link: LinkId) {
         let Some(session) = self.cx.links.get(&link) else {
             return;
         };
@@ -106,15 +106,13 @@ impl Node {
         {
             let frame = Control::Epoch { epoch }.encode();
             self.cx.outputs.send_frame(link, None, frame);
-        } else if session.version < VERSION_OF_EPOCHS {
-            self.report_epoch(link, None);
         }
     }
 
-    pub(super) fn report_epoch(&mut self, link: LinkId, epoch: Option<u64>) {
+    pub(super) fn on_epoch(&mut self, link: LinkId, epoch: u64) {
         let session = self.cx.links.get_mut(&link);
         if let Some(session) = session.filter(|it| it.kind == LinkKind::Up) {
-            session.epoch = epoch;
+            session.epoch = Some(epoch);
         }
         if self.cx.watches_relays && self.cx.is_uplink(link) {
             self.cx.events.push(Event::RelayEpoch { link, epoch });

@@ -494,13 +494,9 @@ impl Node {
         let behind = document.peers.iter();
         let behind = behind.filter(|(_, peer)| peer.stalled || lacks(peer));
         let behind: Vec<LinkId> = behind.map(|(&link, _)| link).collect();
-        let is_counted = RELAY && raised.contains(&deletion::COUNTED);
         acks::queue_batch(&mut self.cx, key, raised);
         for link in behind {
             catch_up::schedule(&mut self.cx, link, key);
-        }
-        if is_counted {
-            self.mark_counted_deletion(key);
         }
     }
 

@@ -391,8 +391,8 @@ impl Node {
             .is_ok()
     }
 
-    /// Sends `LIMIT_MEMORY`, at most once per [`RETRY_PAUSE`]. Older clients do not know this code, so each
-    /// refusal also sends a code that they know.
+    /// Sends `LIMIT_MEMORY`, at most once per [`RETRY_PAUSE`]. It names the limit, and each
+    /// refusal also sends a code that tells the client how to retry.
     pub(super) fn report_limit(&mut self, link: LinkId, limit: u64) {
         let now = self.cx.now;
         let session = self.cx.links.get_mut(&link);

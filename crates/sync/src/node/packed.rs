@@ -1,4 +1,4 @@
-//! Handles the messages of protocol version 6.
+//! Handles packed version vectors, and loans of replica IDs.
 
 use std::sync::Arc;
 
@@ -8,16 +8,15 @@ use driftwood_crdt::{Delta, Dot, VersionVector};
 use crate::algo::version_patch::Base;
 use crate::algo::version_sketch::solve;
 use crate::base::config::{Role, RELAY};
-use crate::base::deletion;
 use crate::base::error::ErrorCode;
-use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
+use crate::base::ids::{Channel, DocumentName, LinkId};
 use crate::base::time::Time;
 use crate::node::Node;
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
 use crate::protocol::output::Output;
-use crate::protocol::packed::{Packed, PackedVersion, VERSION_OF_PACKING};
+use crate::protocol::packed::{Packed, PackedVersion};
 use crate::relay::access;
 use crate::relay::admission::Arrival;
 use crate::replication::packing;
@@ -39,7 +38,7 @@ impl Node {
     }
 
     /// Lets a relay lend a replica ID to another process of this user. `last` is the last change under that ID. The caller must never
-    /// write under it again, and must return it only once. Without a connection to a relay of version 6, the ID stays unused.
+    /// write under it again, and must return it only once. Without a connection to a relay, the ID stays unused.
     pub fn return_replica_id(
         &mut self,
         now: Time,
@@ -61,13 +60,8 @@ impl Node {
         self.cx.borrows && links.any(|it| it.kind == LinkKind::Up && it.packs())
     }
 
-    /// Whether this client is connected only to relays that can explain a [counted deletion](crate::deletion) to older peers.
-    pub fn may_count_deletions(&self) -> bool {
-        let mut relays = self.cx.links.values().filter(|it| it.kind == LinkKind::Up);
-        relays.clone().next().is_some() && relays.all(|it| it.packs())
-    }
-
     /// Whether a relay may answer a link's first download of a document with a state that lacks unreferenced tombstones.
+    /// Another relay needs them all.
     pub fn accepts_collected_state(&self, link: LinkId) -> bool {
         self.cx.links.get(&link).is_some_and(|it| it.packs())
     }
@@ -224,26 +218,5 @@ impl Node {
             access::forget_unless_open(&mut self.cx, link, name);
         }
         Err(())
-    }
-
-    /// Repeats a counted deletion as a marker if a subscriber is too old to recognize it.
-    pub(super) fn mark_counted_deletion(&mut self, key: DocumentKey) {
-        let document = self.cx.documents.get(key);
-        let Some(document) = document.filter(|_| self.cx.config.role() == Role::Relay) else {
-            return;
-        };
-        let is_old = |link| {
-            let session = self.cx.links.get(link);
-            session.is_some_and(|it| it.version < VERSION_OF_PACKING)
-        };
-        if document.version.get(deletion::COUNTED) > 0
-            && document.failed_until.is_none()
-            && document.version.len() + 2 <= self.cx.config.limits.replicas
-            && document.peers.keys().any(is_old)
-        {
-            if let Some(marker) = deletion::mark_counted(&document.version) {
-                self.local(&document.name.clone(), marker.encode().into());
-            }
-        }
     }
 }

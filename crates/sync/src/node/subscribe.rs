@@ -243,13 +243,6 @@ impl Node {
             // The reply has crossed this client's `Shut` message.
             return;
         }
-        if !session.knows_encryption() && self.cx.keyring.is_encrypted(name.as_str()) {
-            if session.kind != LinkKind::Up {
-                self.cx
-                    .refuse(link, name, channel, ErrorCode::FormatTooNew, 0);
-            }
-            return;
-        }
         let taken = session.channels.get(&channel);
         if taken.is_some() && taken != known.as_ref() {
             return self.fail(link, ErrorCode::BadFrame, 0);
@@ -386,16 +379,10 @@ impl Node {
                 access::send_status(&mut self.cx, link, name, channel);
             }
             if is_lost {
-                let code = if self.cx.knows_control(link) {
-                    ErrorCode::UNDELIVERABLE
-                } else {
-                    ErrorCode::StoreCorrupt
-                };
-                self.cx.reject(link, key, code, 0);
+                self.cx.reject(link, key, ErrorCode::UNDELIVERABLE, 0);
             }
             if RELAY && previous.is_none() {
                 self.loans.lend(&mut self.cx, link, key, channel);
-                self.mark_counted_deletion(key);
             }
             opens::open_once(&mut self.cx, link, key);
             if is_retry {

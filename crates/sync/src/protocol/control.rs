@@ -1,4 +1,4 @@
-//! The control messages of protocol versions 3 and 5, and their encoding.
+//! The control messages, and their encoding.
 
 use std::sync::Arc;
 
@@ -11,23 +11,6 @@ use crate::base::ids::Channel;
 use crate::base::rights::Right;
 use crate::protocol::output::Frame;
 use crate::protocol::wire::read_code;
-
-/// The newest protocol version that a [`Node`](crate::Node) speaks. A program that announces it must
-/// decode [`Control`] and [`WorkspaceMessage`](crate::WorkspaceMessage) as well as [`Message`](crate::Message). The messages of version 6
-/// have no public type. They occur only in documents with over 256 replica IDs, and on links to a client without storage.
-pub const PROTOCOL_VERSION_MAX: u64 = 8;
-
-/// The first version with [encrypted](crate::encryption) documents.
-pub(crate) const VERSION_OF_ENCRYPTION: u64 = 7;
-
-/// The first version with control messages.
-pub(crate) const VERSION_OF_CONTROL: u64 = 3;
-
-/// The first version with [`Control::Epoch`].
-pub(crate) const VERSION_OF_EPOCHS: u64 = 5;
-
-/// The first version in which a client may state its time; see [`Node::state_time`](crate::Node::state_time).
-pub(crate) const VERSION_OF_STATED_TIME: u64 = 5;
 
 /// The largest payload of a [`Control::Notice`], in bytes.
 pub const NOTICE_BYTES_MAX: usize = 4 << 10;
@@ -45,7 +28,7 @@ const RIGHTS: [Option<Right>; 4] = [
     Some(Right::Admin),
 ];
 
-/// A message that a relay sends only to peers that speak protocol version 3 or later.
+/// A message that only a relay sends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Control {
@@ -79,7 +62,7 @@ pub enum Control {
         /// The notice's content, at most [`NOTICE_BYTES_MAX`] bytes.
         payload: Arc<[u8]>,
     },
-    /// The epoch of the relay's store; see [`Node::set_store_epoch`](crate::Node::set_store_epoch). Needs protocol version 5.
+    /// The epoch of the relay's store; see [`Node::set_store_epoch`](crate::Node::set_store_epoch).
     Epoch {
         /// An opaque number that changes when the store may have lost acknowledged data.
         epoch: u64,

@@ -7,6 +7,7 @@ use driftwood_crdt::{Dot, VersionVector};
 
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
+use crate::base::protocol_version::VersionMismatch;
 use crate::base::revocation::RevocationEntry;
 use crate::base::rights::Right;
 use crate::base::time::Time;
@@ -20,7 +21,7 @@ use crate::protocol::shared::Broadcast;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
-    /// A relay stated or changed this client's access to a document. Needs protocol version 3.
+    /// A relay stated or changed this client's access to a document.
     Access {
         /// The document.
         document: DocumentName,
@@ -66,8 +67,8 @@ pub enum Event {
     RelayEpoch {
         /// The link to the relay.
         link: LinkId,
-        /// `None` for a relay below protocol version 5.
-        epoch: Option<u64>,
+        /// An opaque number; see [`Node::set_store_epoch`](crate::Node::set_store_epoch).
+        epoch: u64,
     },
     /// A relay has stated its version of an open document. Emitted after [`Node::watch_relays`](crate::Node::watch_relays).
     RelayVersion {
@@ -179,6 +180,13 @@ pub enum Event {
         /// `LIMIT_REPLICAS` if it has too many replica IDs, or `TIMEOUT` if the store has lost changes that this one
         /// depends on.
         code: ErrorCode,
+    },
+    /// This relay has refused a peer's protocol version. Refused peers keep redialling, so equal mismatches are reported once an hour.
+    VersionRefused {
+        /// The link, which is closed.
+        link: LinkId,
+        /// Which side is outdated.
+        mismatch: VersionMismatch,
     },
     /// Answers [`Node::confirm_next_login`](crate::Node::confirm_next_login).
     LoginAccepted {

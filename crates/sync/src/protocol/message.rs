@@ -1,4 +1,4 @@
-//! The messages of protocol versions 1 and 2. The `wire` module encodes them.
+//! The messages for the handshake, documents and anti-entropy. The `wire` module encodes them.
 
 use std::sync::Arc;
 
@@ -11,13 +11,6 @@ use crate::base::ids::{Channel, DocumentName, NodeId, PeerId};
 use crate::base::purge_record::{PurgeRecord, RelayId};
 use crate::base::rights::Token;
 use crate::protocol::output::Level;
-
-/// The oldest and the newest version of the protocol that [`Message`] covers. A node also speaks
-/// [`PROTOCOL_VERSION_MAX`](crate::PROTOCOL_VERSION_MAX), which adds [`Control`](crate::Control).
-pub const PROTOCOL_VERSIONS: (u64, u64) = (1, 2);
-
-/// The first version that has [`Message::Next`].
-pub(crate) const VERSION_OF_NEXT: u64 = 2;
 
 /// The first message in either direction.
 #[derive(Clone, PartialEq, Eq)]
@@ -112,7 +105,7 @@ pub struct Part {
     pub bytes: Arc<[u8]>,
 }
 
-/// A message of protocol version 1 or 2.
+/// A message for the handshake, a document or anti-entropy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// The handshake. It is sent first, and only once.
@@ -141,7 +134,7 @@ pub enum Message {
         delta: Arc<[u8]>,
     },
     /// A delta in the compact encoding, sent without its header. The receiver restores the header from an earlier
-    /// delta with the same replica ID and the same minute in its timestamp. Needs protocol version 2.
+    /// delta with the same replica ID and the same minute in its timestamp.
     Next {
         /// The sender's channel for the document.
         channel: Channel,

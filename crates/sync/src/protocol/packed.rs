@@ -1,4 +1,4 @@
-//! The messages of protocol version 6: packed version vectors, and loans of replica IDs.
+//! The messages for packed version vectors, and for loans of replica IDs.
 
 use std::sync::Arc;
 
@@ -11,9 +11,6 @@ use crate::base::config::RELAY;
 use crate::base::ids::{Channel, DocumentName};
 use crate::protocol::output::{Frame, Level};
 use crate::protocol::wire::{read_level, read_name, read_option, write_option};
-
-/// The first version with these messages, with counted deletions, and whose clients accept a collected first download.
-pub(crate) const VERSION_OF_PACKING: u64 = 6;
 
 /// The most cells in a sketch.
 pub(crate) const CELLS_MAX: usize = 8_192;
@@ -34,7 +31,7 @@ pub(crate) struct PackedVersion {
     pub(crate) patch: Patch,
 }
 
-/// A message of protocol version 6. The first four stand for the [`Message`](crate::Message) of the same name.
+/// A message between a client and a relay. The first four stand for the [`Message`](crate::Message) of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Packed {
     Open {

@@ -12,9 +12,9 @@ use thiserror::Error;
 use crate::base::config::Role;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentName, NodeId};
+use crate::base::protocol_version::PROTOCOL_VERSION_MAX;
 use crate::base::rights::Token;
-use crate::protocol::control::PROTOCOL_VERSION_MAX;
-use crate::protocol::message::{Hello, Message, Part, PROTOCOL_VERSIONS};
+use crate::protocol::message::{Hello, Message, Part};
 use crate::protocol::output::{Frame, Level};
 
 const HELLO: u8 = 0x01;
@@ -42,7 +42,7 @@ pub enum WireError {
     /// The message is malformed.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// A `Hello` has no protocol version in common with this node. Its other fields were not decoded.
+    /// A `Hello` has only later protocol versions than this node's. Its other fields were not decoded.
     #[error("no common protocol version; the peer supports {min} to {max}")]
     Version {
         /// The peer's oldest version.
@@ -156,7 +156,7 @@ impl Message {
     /// Decodes one frame. The payload of a [`Message::Delta`] or [`Message::Next`] is not validated.
     ///
     /// # Errors
-    /// If the frame is malformed, or is a `Hello` without a common version.
+    /// If the frame is malformed, or is a `Hello` of a later protocol version.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let mut input = Reader::new(bytes);
         let tag = input.byte()?;
@@ -285,8 +285,7 @@ fn read_hello(input: &mut Reader<'_>) -> Result<Hello, WireError> {
     if version_min > version_max {
         return Err(input.error("versions out of order").into());
     }
-    let (oldest, newest) = (PROTOCOL_VERSIONS.0, PROTOCOL_VERSION_MAX);
-    if version_max < oldest || version_min > newest {
+    if version_min > PROTOCOL_VERSION_MAX {
         return Err(WireError::Version {
             min: version_min,
             max: version_max,

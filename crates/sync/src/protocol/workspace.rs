@@ -1,4 +1,4 @@
-//! The workspace messages of protocol versions 4 and 8, and their encoding.
+//! The workspace messages, and their encoding.
 
 use std::sync::Arc;
 
@@ -12,10 +12,6 @@ use crate::base::ids::{Channel, DocumentName, NAME_BYTES_MAX};
 use crate::protocol::output::Frame;
 use crate::protocol::wire::{read_name, read_option, write_option};
 
-/// The first protocol version with workspaces.
-pub(crate) const VERSION_OF_WORKSPACES: u64 = 4;
-/// The first protocol version with [`WorkspaceMessage::Upload`].
-pub(crate) const VERSION_OF_UPLOADS: u64 = 8;
 /// The most workspaces on one connection.
 pub(crate) const WORKSPACES_MAX: usize = 64;
 /// The most documents in one message.

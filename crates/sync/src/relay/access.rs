@@ -81,7 +81,7 @@ pub(crate) fn forbid(
 
 pub(crate) fn send_status(cx: &mut Context, link: LinkId, name: &DocumentName, about: Channel) {
     let session = cx.links.get(&link).filter(|_| RELAY);
-    let Some(session) = session.filter(|it| it.kind == LinkKind::Down && it.knows_control()) else {
+    let Some(session) = session.filter(|it| it.kind == LinkKind::Down) else {
         return;
     };
     let right = session.right(name);

@@ -359,10 +359,7 @@ impl Admission {
         let (Some(link), Some(usage)) = (origin, &self.usage) else {
             return;
         };
-        let session = cx
-            .links
-            .get(&link)
-            .filter(|it| it.kind == LinkKind::Down && it.knows_control());
+        let session = cx.links.get(&link).filter(|it| it.kind == LinkKind::Down);
         let Some(peer) = session.and_then(|_| document.peers.get_mut(&link)) else {
             return;
         };
@@ -464,7 +461,7 @@ impl Admission {
         let limits = &cx.config.limits;
         match cx.links.get(&link) {
             Some(session) if !RELAY || session.kind != LinkKind::Down => {
-                session.delta_bytes(limits) as u64
+                limits.large_delta_bytes() as u64
             }
             _ => {
                 let document = self

@@ -147,10 +147,7 @@ pub(crate) fn send_feed(cx: &mut Context, feed: &Feed, link: LinkId) {
     }
     let exchange = session.exchange.as_mut();
     if let Some(after) = exchange.and_then(|it| it.to_answer.take()) {
-        let mut changes = feed.changes(cx, after);
-        changes
-            .documents
-            .retain(|it| !cx.is_too_old(link, &it.document));
+        let changes = feed.changes(cx, after);
         cx.outputs.send(link, &Message::Changes(changes));
     }
 }
@@ -190,9 +187,6 @@ pub(crate) fn on_changes(
         return Ok(());
     }
     for listed in changes.documents {
-        if cx.is_too_old(link, &listed.document) {
-            continue;
-        }
         if purges.is_purged(&listed.document) {
             // This relay has purged the document. Do not advance the saved feed position past it until both relays
             // agree on the purge.

@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
-use driftwood_crdt::{Delta, VersionVector};
 
 use crate::algo::riblt::{solve, Sketch, Symbol};
 use crate::algo::timer::Alarm;
@@ -361,13 +360,11 @@ impl Listings {
             return;
         };
         let mut room = ANSWER_BYTES_MAX;
-        let is_old = cx.links.get(&link).is_some_and(|it| !it.packs());
         // Rights may have ended, or a purge begun, during the read.
         documents.retain(|(name, deltas)| {
             let bytes = deltas.iter().map(|delta| delta.len() as u64).sum();
             subscription.fetch_bytes(cx, link, prefix, name).is_some()
                 && deltas.len() <= FETCH_DELTAS_MAX
-                && !(is_old && needs_marker(cx, name, deltas))
                 && take_room(&mut room, bytes)
         });
         let request = subscription.request;
@@ -521,7 +518,7 @@ impl Subscription {
         match summary(
             cx,
             name,
-            right.filter(|_| name.as_str().starts_with(prefix) && !cx.is_too_old(link, name))?,
+            right.filter(|_| name.as_str().starts_with(prefix))?,
         ) {
             Summary::Stored { bytes, .. } => Some(bytes),
             Summary::Missing | Summary::Purged => None,
@@ -618,23 +615,6 @@ fn stored_here(cx: &Context, name: &DocumentName) -> Option<Summary> {
         deleted,
         read_only: false,
     })
-}
-
-/// Whether a document has a counted deletion. An older client must open it, so that the relay adds a marker.
-fn needs_marker(cx: &Context, name: &DocumentName, deltas: &[Arc<[u8]>]) -> bool {
-    let is_deleted = matches!(
-        summary(cx, name, Right::Read),
-        Summary::Stored { deleted: true, .. }
-    );
-    let mut version = VersionVector::new();
-    for (_, to) in deltas
-        .iter()
-        .filter(|_| is_deleted)
-        .flat_map(|it| Delta::span(it))
-    {
-        version.merge(&to);
-    }
-    deletion::mark_counted(&version).is_some()
 }
 
 fn take_room(room: &mut u64, bytes: u64) -> bool {

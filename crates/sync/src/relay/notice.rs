@@ -73,7 +73,7 @@ impl Notices {
         };
         let frame = notice.encode(cx.now);
         for &link in &cx.mesh {
-            if Some(link) != origin && cx.knows_control(link) {
+            if Some(link) != origin {
                 cx.outputs.send_frame(link, None, Arc::clone(&frame));
             }
         }
@@ -86,9 +86,6 @@ impl Notices {
     }
 
     pub(crate) fn replay_notices(&self, cx: &mut Context, link: LinkId) {
-        if !cx.knows_control(link) {
-            return;
-        }
         for notice in self.recent.iter().filter(|it| it.expires > cx.now) {
             cx.outputs.send_frame(link, None, notice.encode(cx.now));
         }

@@ -27,8 +27,7 @@ const PREFIX: &[u8] = b"revocations 1\n";
 /// The tag of a message with the sender's digests of its revocation list. The receiver replies with [`ANSWER`] if
 /// its own digests differ.
 const ASK: u8 = 0;
-/// The tag of the reply to [`ASK`], with the replier's digests. It is needed when the two relays are connected
-/// only through an older relay, because the replier then sees no new link and sends no `ASK` itself.
+/// The tag of the reply to [`ASK`], with the replier's digests.
 const ANSWER: u8 = 1;
 const ENTRIES: u8 = 2;
 
@@ -166,9 +165,7 @@ impl Revocations {
         };
         let frame = notice.encode();
         for &link in links {
-            if cx.knows_control(link) {
-                cx.outputs.send_frame(link, None, Arc::clone(&frame));
-            }
+            cx.outputs.send_frame(link, None, Arc::clone(&frame));
         }
     }
 }

@@ -50,7 +50,7 @@ pub(crate) fn request(cx: &mut Context, key: DocumentKey) {
     for (&link, peer) in &mut document.peers {
         let session = cx.links.get(&link);
         let session = session.filter(|it| peer.is_subscribed() && !it.is_busy_with(key));
-        let (Some(session), Some(uplink)) = (session, &mut peer.subscription) else {
+        let (Some(_), Some(uplink)) = (session, &mut peer.subscription) else {
             continue;
         };
         // Without this limit, an app that waits after each remote keystroke would multiply the relay's traffic.
@@ -70,8 +70,7 @@ pub(crate) fn request(cx: &mut Context, key: DocumentKey) {
             if !document.version.includes(&to) {
                 continue;
             }
-            if let Some(step) = LastWrite::of(&delta, &to).filter(|_| session.compresses_headers())
-            {
+            if let Some(step) = LastWrite::of(&delta, &to) {
                 peer.headers_sent.note(step);
             }
             uplink.next_ack_request = (cx.now + cx.config.limits.news_pause, own_seq);

@@ -191,15 +191,13 @@ pub(crate) fn report_copies(cx: &mut Context, key: DocumentKey, is_single: bool)
             continue;
         };
         peer.single_copy = is_single;
-        if cx.links.get(&link).is_some_and(|it| it.knows_control()) {
-            let warning = Control::Warning {
-                about,
-                code: ErrorCode::NOT_REPLICATED,
-                used: if is_single { 1 } else { 2 },
-                limit: 2,
-            };
-            cx.outputs.send_frame(link, Some(key), warning.encode());
-        }
+        let warning = Control::Warning {
+            about,
+            code: ErrorCode::NOT_REPLICATED,
+            used: if is_single { 1 } else { 2 },
+            limit: 2,
+        };
+        cx.outputs.send_frame(link, Some(key), warning.encode());
     }
 }
 

@@ -149,7 +149,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
     let mut outdated = !peer.anchors.is_empty();
     let flushed = loading == Some(Loading::Outdated);
     let deltas = if outdated { &[] } else { deltas };
-    let max = session.delta_bytes(&cx.config.limits);
+    let max = cx.config.limits.large_delta_bytes();
     let seals = session.kind == LinkKind::Up && cx.keyring.is_encrypted(name.as_str());
     let (mut progress, mut too_large, mut refusal) = (false, false, None);
     for bytes in deltas {
@@ -206,7 +206,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
             break;
         }
         // Send the delta without header compression, so that reconnecting clients can share one cached frame.
-        if let Some(step) = LastWrite::of(bytes, &to).filter(|_| session.compresses_headers()) {
+        if let Some(step) = LastWrite::of(bytes, &to) {
             peer.headers_sent.note(step);
         }
         let frame = cx.frames.of(key, bytes);
@@ -239,12 +239,7 @@ pub(crate) fn undeliverable(cx: &mut Context, link: LinkId, key: DocumentKey, li
         return;
     };
     peer.undeliverable = true;
-    let code = if cx.knows_control(link) {
-        ErrorCode::UNDELIVERABLE
-    } else {
-        ErrorCode::LimitDelta
-    };
-    cx.reject(link, key, code, limit);
+    cx.reject(link, key, ErrorCode::UNDELIVERABLE, limit);
 }
 
 /// Frees the concurrency slot of a storage read whose document was closed meanwhile, and returns whether there was

@@ -86,7 +86,6 @@ pub(crate) fn broadcast(
             cx.outputs.send_frame(link, Some(key), frame);
             continue;
         }
-        let step = step.filter(|_| session.compresses_headers());
         let frame = if step.is_some_and(|step| peer.headers_sent.note(step)) {
             headerless.get_or_insert_with(|| header_compression::next(key, delta))
         } else {

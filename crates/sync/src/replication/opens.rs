@@ -39,16 +39,6 @@ pub(crate) fn open_once(cx: &mut Context, link: LinkId, key: DocumentKey) {
     else {
         return;
     };
-    if !session.knows_encryption() && cx.keyring.is_encrypted(document.name.as_str()) {
-        if session.kind == LinkKind::Up {
-            let code = ErrorCode::ENCRYPTION_UNSUPPORTED;
-            document.peers.entry(link).or_default().refused = Some(code);
-            session.documents.insert(key);
-            cx.outputs
-                .problem(Some(&document.name), Some(link), code, 0);
-        }
-        return;
-    }
     let peer = document.peers.entry(link).or_default();
     session.documents.insert(key);
     if std::mem::replace(&mut peer.open_sent, true) {

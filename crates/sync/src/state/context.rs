@@ -141,24 +141,11 @@ impl Context {
         document.is_some_and(|it| self.keyring.is_encrypted(it.name.as_str()))
     }
 
-    /// Whether a document is encrypted, and the peer is too old for that.
-    pub(crate) fn is_too_old(&self, link: LinkId, name: &DocumentName) -> bool {
-        self.keyring.is_encrypted(name.as_str())
-            && self
-                .links
-                .get(&link)
-                .is_some_and(|it| !it.knows_encryption())
-    }
-
     /// The relay's log, if this node is a client and the document is encrypted.
     pub(crate) fn sealed_log(&mut self, link: LinkId, key: DocumentKey) -> Option<&mut SealedLog> {
         let seals = self.is_uplink(link) && self.is_encrypted(key);
         let peer = self.peer_mut(link, key).filter(|_| seals)?;
         Some(peer.sealed.get_or_insert_default())
-    }
-
-    pub(crate) fn knows_control(&self, link: LinkId) -> bool {
-        self.links.get(&link).is_some_and(|it| it.knows_control())
     }
 
     pub(crate) fn link_access(&mut self, link: LinkId) -> Option<&mut LinkAccess> {
@@ -272,8 +259,7 @@ impl Context {
         document.map_or_else(Charge::default, |it| it.size.charge())
     }
 
-    /// Sends an error that the client may retry by repeating its `Open` message. Older clients ignore unknown
-    /// codes, so they get `LIMIT_DELTA`, which they treat as a refusal.
+    /// Sends an error that the client may retry by repeating its `Open` message.
     pub(crate) fn reject_for_now(
         &mut self,
         link: LinkId,
@@ -288,11 +274,6 @@ impl Context {
             // request that only fetches the refused delta again.
             peer.gap = Some(now);
         }
-        let code = if self.knows_control(link) {
-            code
-        } else {
-            ErrorCode::LimitDelta
-        };
         self.reject(link, key, code, limit);
     }
 

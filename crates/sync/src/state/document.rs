@@ -372,8 +372,9 @@ mod tests {
     use crate::base::ids::NodeId;
     use crate::node::Node;
     use crate::protocol::input::{Input, LinkKind};
-    use crate::protocol::message::{Hello, Message, PROTOCOL_VERSIONS};
+    use crate::protocol::message::{Hello, Message};
     use crate::state::peer::PendingAcks;
+    use crate::PROTOCOL_VERSIONS;
     #[cfg(target_arch = "wasm32")]
     use wasm_bindgen_test::wasm_bindgen_test as test;
 

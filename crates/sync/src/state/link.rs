@@ -13,17 +13,10 @@ use crate::base::memory::User;
 use crate::base::purge_record::RelayId;
 use crate::base::rights::{Right, Rights, Scope};
 use crate::base::time::Time;
-use crate::protocol::control::VERSION_OF_CONTROL;
-use crate::protocol::control::VERSION_OF_ENCRYPTION;
 use crate::protocol::input::LinkKind;
-use crate::protocol::message::VERSION_OF_NEXT;
-use crate::protocol::packed::VERSION_OF_PACKING;
 use crate::state::link_access::LinkAccess;
 use crate::state::liveness::Check;
 use crate::state::mesh_link::AntiEntropyState;
-
-/// From protocol version 3 on, a delta may be this many times as long as `Limits::delta_bytes`.
-const LARGE_DELTA_FACTOR: usize = 16;
 
 /// One connection.
 #[derive(Debug)]
@@ -34,8 +27,6 @@ pub(crate) struct Link {
     pub(crate) dialled: bool,
     /// The peer's ID; `None` before its `Hello`.
     pub(crate) remote: Option<NodeId>,
-    /// The peer's newest protocol version; 0 before its `Hello`.
-    pub(crate) version: u64,
     /// The persistent ID of a peer relay, once it is known.
     pub(crate) relay: Option<RelayId>,
     pub(crate) agent: String,
@@ -112,7 +103,6 @@ impl Link {
             kind,
             dialled: matches!(kind, LinkKind::Up | LinkKind::Mesh),
             remote: None,
-            version: 0,
             relay: None,
             agent: String::new(),
             admitted: false,
@@ -207,35 +197,9 @@ impl Link {
         self.admitted
     }
 
-    /// Whether the peer's protocol version supports `Next` messages, which are deltas without a header.
-    pub(crate) fn compresses_headers(&self) -> bool {
-        self.version >= VERSION_OF_NEXT
-    }
-
-    pub(crate) fn knows_control(&self) -> bool {
-        self.version >= VERSION_OF_CONTROL
-    }
-
-    /// Whether the link is between a client and a relay that both speak protocol version 6.
+    /// Whether the link carries `Packed` messages, which only a client and its relay exchange.
     pub(crate) fn packs(&self) -> bool {
-        self.is_ready()
-            && self.version >= VERSION_OF_PACKING
-            && matches!(self.kind, LinkKind::Up | LinkKind::Down)
-    }
-
-    /// Whether the peer can take part in an encrypted document. An older tab would upload its content unencrypted.
-    pub(crate) fn knows_encryption(&self) -> bool {
-        self.version >= VERSION_OF_ENCRYPTION
-    }
-
-    /// The longest delta that the peer's protocol version can carry.
-    pub(crate) fn delta_bytes(&self, limits: &Limits) -> usize {
-        let factor = if self.knows_control() {
-            LARGE_DELTA_FACTOR
-        } else {
-            1
-        };
-        limits.delta_bytes.saturating_mul(factor)
+        self.is_ready() && matches!(self.kind, LinkKind::Up | LinkKind::Down)
     }
 
     pub(crate) fn is_mesh(&self) -> bool {

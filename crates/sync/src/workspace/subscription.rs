@@ -268,25 +268,13 @@ impl Workspace {
         }
         let is_due = self.resubscribe_at.take_if(|at| cx.now >= *at).is_some();
         match (link, self.phase) {
-            (Some(link), Phase::Unsubscribed)
-                if DocumentName::new(&self.prefix).is_ok_and(|it| cx.is_too_old(link, &it)) =>
-            {
-                self.reset(Some(ErrorCode::ENCRYPTION_UNSUPPORTED));
-            }
             (Some(link), Phase::Unsubscribed) => {
                 self.phase = Phase::Listing;
                 self.try_keys(cx);
                 self.subscribe(cx, link, last_request);
             }
-            // Asking the same relay again cannot change these answers.
-            (
-                _,
-                Phase::Refused(
-                    ErrorCode::LimitName
-                    | ErrorCode::WORKSPACES_UNSUPPORTED
-                    | ErrorCode::ENCRYPTION_UNSUPPORTED,
-                ),
-            ) => {}
+            // Asking the same relay again cannot change this answer.
+            (_, Phase::Refused(ErrorCode::LimitName)) => {}
             // The refusal stays in the status until the relay sends a listing.
             (Some(link), Phase::Refused(_)) if is_due => self.subscribe(cx, link, last_request),
             (Some(_), Phase::Refused(_)) => {

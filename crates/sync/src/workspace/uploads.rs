@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use crate::base::ids::{Channel, DocumentName, LinkId};
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
-use crate::protocol::workspace::{DocumentUpload, WorkspaceMessage, VERSION_OF_UPLOADS};
+use crate::protocol::workspace::{DocumentUpload, WorkspaceMessage};
 use crate::state::context::Context;
 
 /// The most unanswered messages. Their documents stay within what a relay accepts after it has asked for a pause.
@@ -25,12 +25,10 @@ pub(crate) struct Uploads {
     unanswered: Vec<Sent>,
 }
 
-/// Returns the link to a relay that accepts `Upload` messages.
+/// Returns the link to a connected relay.
 pub(crate) fn link(cx: &Context) -> Option<LinkId> {
     let mut links = cx.links.iter();
-    let found = links.find(|(_, it)| {
-        it.kind == LinkKind::Up && it.is_ready() && it.version >= VERSION_OF_UPLOADS
-    });
+    let found = links.find(|(_, it)| it.kind == LinkKind::Up && it.is_ready());
     found.map(|(link, _)| *link)
 }
 

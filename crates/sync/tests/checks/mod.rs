@@ -10,6 +10,9 @@ use driftwood_sync::{
 };
 use peak_alloc::PeakAlloc;
 
+/// The tags of the messages that have no public type.
+const PACKED_TAGS: std::ops::RangeInclusive<u8> = 0x1f..=0x26;
+
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
@@ -193,7 +196,11 @@ impl Relay {
                     });
                 }
                 Output::Send { frame, .. } => {
-                    Message::decode(&frame).expect("the relay sends only valid messages");
+                    let is_valid = Message::decode(&frame).is_ok()
+                        || matches!(Control::decode(&frame), Ok(Some(_)))
+                        || matches!(WorkspaceMessage::decode(&frame), Ok(Some(_)))
+                        || PACKED_TAGS.contains(&frame[0]);
+                    assert!(is_valid, "the relay sends only valid messages");
                 }
                 _ => {}
             }

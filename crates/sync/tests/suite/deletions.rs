@@ -2,13 +2,9 @@
 
 use std::error::Error;
 
-use driftwood_crdt::{Delta, Doc, Edit, ReplicaId, Value, VersionVector};
+use driftwood_crdt::{Doc, Edit, ReplicaId, Value};
 use driftwood_sync::deletion::{self, Content};
 use driftwood_sync::expiry::{self, Precaution};
-use driftwood_sync::{Input, LinkId, LinkKind, Message, NodeId, Output, Role};
-
-use crate::lone::{hello_of, Relay, LINK};
-use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -55,53 +51,6 @@ fn counted_deletions_take_no_further_replica_ids_and_yield_to_unseen_edits() {
     assert!(deletion::is_discarded(doc.version()));
     doc.merge(&edit).unwrap();
     assert!(!deletion::is_deleted(doc.version()));
-}
-
-#[test]
-fn a_relay_adds_the_marker_of_a_counted_deletion_only_for_an_older_peer() {
-    let mut doc = often_deleted();
-    delete(&mut doc, Content::Kept);
-    let mut relay = Relay::strict();
-    let mut open = |link: LinkId, version_max, delta: Option<Delta>| {
-        if link != LINK {
-            let kind = LinkKind::Down;
-            relay.input(Input::Connected { link, kind });
-        }
-        let mut hello = hello_of(Role::Client, NodeId(10 + link.0));
-        if let Message::Hello(hello) = &mut hello {
-            hello.version_max = version_max;
-        }
-        let (channel, version) = (1, VersionVector::new());
-        let open = Message::Open {
-            channel,
-            document: name("notes"),
-            version,
-            own: None,
-        };
-        let delta = delta.map(|it| Message::Delta {
-            channel,
-            delta: it.encode().into(),
-        });
-        let mut stored = Vec::new();
-        for message in [hello, open].into_iter().chain(delta) {
-            let bytes = message.encode().to_vec();
-            for output in relay.input(Input::Received { link, bytes }) {
-                if let Output::Store { to, .. } = output {
-                    stored.push(to);
-                }
-            }
-        }
-        stored
-    };
-    assert_eq!(open(LINK, 6, Some(doc.whole())), [doc.version().clone()]);
-    let edits = doc
-        .version()
-        .iter()
-        .filter(|(id, _)| id.get() >> 40 != 0x00de_1e7e);
-    let marker = 0x00de_1e7e << 40 | edits.collect::<VersionVector>().digest() >> 24;
-    let added = open(LinkId(2), 4, None);
-    assert_eq!(added.len(), 1);
-    assert_eq!(added[0].get(ReplicaId::new(marker)), 1);
 }
 
 #[test]

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use driftwood_crdt::Delta;
-use driftwood_sync::{Capacity, Control, ErrorCode, Event, Input, LinkKind, Message, Right};
+use driftwood_sync::{Capacity, Control, ErrorCode, Event, Input, LinkKind, Right};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use crate::lone::{a_delta, hello, sent, Relay, LINK};
+use crate::lone::LINK;
 use crate::world::{name, World};
 
 /// Returns a simulation whose relay (host 0) stores one delta of about `letters` bytes. The delta size limit is 20,000 bytes.
@@ -80,32 +79,6 @@ fn document_too_large_to_send_reports_an_error_and_never_counts_as_synced() {
     );
     assert_eq!(world.hosts[reader].synced, []);
     assert_eq!(world.hosts[0].loads, 4, "at 0, 5, 15 and 35 seconds");
-}
-
-#[test]
-fn older_client_gets_a_backward_compatible_error_code() {
-    let mut relay = Relay::with(|it| it.limits.delta_bytes = 10);
-    relay.say(&hello());
-    let (document, (_, version)) = (name("album"), Delta::span(&a_delta()).unwrap());
-    relay.input(Input::Open {
-        document: document.clone(),
-        version,
-        own: None,
-    });
-    relay.open(1, "album");
-    let outputs = relay.input(Input::Loaded {
-        link: LINK,
-        document,
-        deltas: vec![a_delta().into()],
-    });
-    assert_eq!(
-        sent(&outputs),
-        [Message::Error {
-            code: ErrorCode::LimitDelta,
-            about: Some(1),
-            value: 10
-        }]
-    );
 }
 
 #[test]

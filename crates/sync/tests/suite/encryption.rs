@@ -11,14 +11,6 @@ use crate::world::name;
 
 const NAME: &str = "team.e2ee/plan";
 
-fn hello(role: Role, node: u64, version: u64) -> Message {
-    let mut message = hello_of(role, NodeId(node));
-    if let Message::Hello(hello) = &mut message {
-        hello.version_max = version;
-    }
-    message
-}
-
 fn sealed_delta() -> Vec<u8> {
     let mut record = Sealed::header_of(&Delta::decode(&a_delta()).unwrap(), true, 7);
     record.extend([0xaa; 72]);
@@ -26,7 +18,7 @@ fn sealed_delta() -> Vec<u8> {
 }
 
 fn upload(relay: &mut Relay, delta: Vec<u8>) -> Vec<Output> {
-    relay.say(&hello(Role::Client, 2, 7));
+    relay.say(&hello_of(Role::Client, NodeId(2)));
     relay.open(1, NAME);
     relay.say(&Message::Delta {
         channel: 1,
@@ -72,38 +64,33 @@ fn a_record_that_ends_before_its_ciphertext_is_malformed() {
 }
 
 #[test]
-fn only_a_linked_relay_of_version_7_hears_of_an_encrypted_document() {
-    for version in [6, 7] {
-        let (mut relay, link) = (Relay::strict(), LinkId(2));
-        let from_peer = |message: Message| Input::Received {
-            link,
-            bytes: message.encode().to_vec(),
-        };
-        relay.input(Input::Connected {
-            link,
-            kind: LinkKind::Down,
-        });
-        relay.input(from_peer(hello(Role::Relay, 3, version)));
-        let mut outputs = upload(&mut relay, sealed_delta());
-        outputs.extend(relay.input(Input::Flushed {
-            document: name(NAME),
-            version: Delta::span(&a_delta()).unwrap().1,
-        }));
-        outputs.extend(relay.input(from_peer(Message::Since { after: 0 })));
-        let is_told = outputs.iter().any(|it| {
+fn a_linked_relay_hears_of_an_encrypted_document() {
+    let (mut relay, link) = (Relay::strict(), LinkId(2));
+    let from_peer = |message: Message| Input::Received {
+        link,
+        bytes: message.encode().to_vec(),
+    };
+    relay.input(Input::Connected {
+        link,
+        kind: LinkKind::Down,
+    });
+    relay.input(from_peer(hello_of(Role::Relay, NodeId(3))));
+    let mut outputs = upload(&mut relay, sealed_delta());
+    outputs.extend(relay.input(Input::Flushed {
+        document: name(NAME),
+        version: Delta::span(&a_delta()).unwrap().1,
+    }));
+    outputs.extend(relay.input(from_peer(Message::Since { after: 0 })));
+    let is_told = outputs.iter().any(|it| {
             matches!(it, Output::Send { link: to, frame, .. } if *to == link && String::from_utf8_lossy(frame).contains(NAME))
         });
-        assert_eq!(is_told, version == 7);
+    assert!(is_told);
 
-        let open = Message::Open {
-            channel: 1,
-            document: name(NAME),
-            version: VersionVector::new(),
-            own: None,
-        };
-        assert_eq!(
-            problem(&relay.input(from_peer(open))),
-            (version < 7).then_some(ErrorCode::FormatTooNew)
-        );
-    }
+    let open = Message::Open {
+        channel: 1,
+        document: name(NAME),
+        version: VersionVector::new(),
+        own: None,
+    };
+    assert_eq!(problem(&relay.input(from_peer(open))), None);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
     Channel, Config, ErrorCode, Grant, Hello, Input, LinkId, LinkKind, Message, Node, NodeId,
-    Output, Rate, Right, Rights, Role, Scope, Time, Token,
+    Output, Rate, Right, Rights, Role, Scope, Time, Token, PROTOCOL_VERSIONS,
 };
 
 use crate::lone::sent;
@@ -18,8 +18,8 @@ const BOB: LinkId = LinkId(2);
 
 fn hello(role: Role, node: u64, token: Option<&str>) -> Message {
     Message::Hello(Hello {
-        version_min: 1,
-        version_max: 1,
+        version_min: PROTOCOL_VERSIONS.0,
+        version_max: PROTOCOL_VERSIONS.1,
         role,
         node: NodeId(node),
         token: token.map(|token| token.as_bytes().to_vec()),

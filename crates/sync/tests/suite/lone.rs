@@ -2,7 +2,8 @@
 
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
-    Channel, Config, Hello, Input, LinkId, LinkKind, Message, Node, NodeId, Output, Role, Time,
+    Channel, Config, Control, Hello, Input, LinkId, LinkKind, Message, Node, NodeId, Output, Role,
+    Time, PROTOCOL_VERSIONS,
 };
 
 use crate::world::name;
@@ -77,8 +78,8 @@ pub(crate) fn hello() -> Message {
 
 pub(crate) fn hello_of(role: Role, node: NodeId) -> Message {
     Message::Hello(Hello {
-        version_min: 1,
-        version_max: 1,
+        version_min: PROTOCOL_VERSIONS.0,
+        version_max: PROTOCOL_VERSIONS.1,
         role,
         node,
         token: None,
@@ -86,9 +87,12 @@ pub(crate) fn hello_of(role: Role, node: NodeId) -> Message {
     })
 }
 
+/// The sent messages, without the control messages.
 pub(crate) fn sent(outputs: &[Output]) -> Vec<Message> {
     let frames = outputs.iter().filter_map(|output| match output {
-        Output::Send { frame, .. } => Some(Message::decode(frame).unwrap()),
+        Output::Send { frame, .. } if Control::decode(frame).unwrap().is_none() => {
+            Some(Message::decode(frame).unwrap())
+        }
         _ => None,
     });
     frames.collect()

@@ -6,7 +6,7 @@ use std::time::Duration;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
     Channel, Config, ErrorCode, FeedEntry, FeedPage, Hello, Input, Level, LinkKind, Message, Node,
-    NodeId, Output, Rate, Role, Symbol, Symbols, Time,
+    NodeId, Output, Rate, Role, Symbol, Symbols, Time, PROTOCOL_VERSIONS,
 };
 
 use crate::lone::{a_delta, hello, hello_of, sent, Relay, LINK};
@@ -90,10 +90,46 @@ fn a_second_hello_closes_the_link() {
 }
 
 #[test]
-fn an_unsupported_version_closes_the_link() {
-    let mut relay = Relay::strict();
-    let outputs = relay.receive(&[0x01, 9, 10, 1, 2, 4]);
-    assert_closed(&outputs, 4406, ErrorCode::UnsupportedVersion, 8);
+fn another_version_closes_the_link_and_names_the_outdated_side_once_an_hour() {
+    let (own, mut relay) = (PROTOCOL_VERSIONS.1, Relay::strict());
+    let mut refuse = |hello: &[u8], version: u64, pause: Duration| {
+        relay.now = relay.now + pause;
+        let (link, kind) = (LINK, LinkKind::Down);
+        relay.input(Input::Connected { link, kind });
+        let outputs = relay.receive(hello);
+        let (code, about, value) = (ErrorCode::UnsupportedVersion, None, own);
+        assert_eq!(sent(&outputs), [Message::Error { code, about, value }]);
+        assert!(
+            matches!(outputs[0], Output::Problem { error, .. } if (error.code, error.value) == (code, version))
+        );
+        assert!(matches!(
+            outputs.last(),
+            Some(Output::Disconnect { code: 4406, .. })
+        ));
+        assert!(!relay.is_up());
+        let reports = relay.node.events().filter_map(|event| match event {
+            driftwood_sync::Event::VersionRefused { mismatch, .. } => Some(mismatch.to_string()),
+            _ => None,
+        });
+        reports.collect::<Vec<String>>()
+    };
+    let mut cases = vec![(vec![0x01, 90, 99, 1, 2, 4], 99, "this relay is outdated")];
+    for version in 1..own {
+        for (role, words) in [(0, "a client is outdated"), (1, "a peer relay is outdated")] {
+            let hello = vec![0x01, 1, version as u8, role, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+            cases.push((hello, version, words));
+        }
+    }
+    for (hello, version, words) in cases {
+        for (seconds, count) in [(0, 1), (3_599, 0), (1, 1)] {
+            let reports = refuse(&hello, version, Duration::from_secs(seconds));
+            assert_eq!(reports.len(), count, "{reports:?}");
+            assert!(
+                reports.iter().all(|it| it.starts_with(words)),
+                "{reports:?}"
+            );
+        }
+    }
 }
 
 #[test]
@@ -416,8 +452,8 @@ fn a_rate_limited_client_delays_its_uploads() {
         },
     );
     let relay = Message::Hello(Hello {
-        version_min: 1,
-        version_max: 3,
+        version_min: PROTOCOL_VERSIONS.0,
+        version_max: PROTOCOL_VERSIONS.1,
         role: Role::Relay,
         node: NodeId(1),
         token: None,

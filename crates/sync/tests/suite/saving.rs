@@ -5,6 +5,7 @@ use std::time::Duration;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
     Config, Hello, Input, Level, LinkId, LinkKind, Message, Node, NodeId, Output, Role, Time,
+    PROTOCOL_VERSIONS,
 };
 
 use crate::lone::{hello, hello_of, sent, Relay, LINK};
@@ -220,8 +221,8 @@ fn saved_event_is_emitted_even_if_a_tab_acked_the_document_while_it_was_closed()
     };
     let version = VersionVector::from_iter([(ReplicaId::new(5), 3)]);
     let of_relay = Message::Hello(Hello {
-        version_min: 1,
-        version_max: 1,
+        version_min: PROTOCOL_VERSIONS.0,
+        version_max: PROTOCOL_VERSIONS.1,
         role: Role::Relay,
         node: NodeId(9),
         token: None,

@@ -6,6 +6,7 @@ use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::{
     DocumentName, ErrorCode, FeedEntry, FeedPage, Hello, Level, Message, NodeId, Part, PurgeId,
     PurgeRecord, PurgeRecords, RelayId, Role, Symbol, Symbols, Time, Token, WireError,
+    PROTOCOL_VERSION_MAX,
 };
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -32,8 +33,8 @@ fn state() -> impl Strategy<Value = Option<Arc<[u8]>>> {
 fn hello() -> impl Strategy<Value = Message> {
     let token = proptest::option::of(vec(any::<u8>(), 0..60));
     (
-        0..=1u64,
-        1..9u64,
+        0..=PROTOCOL_VERSION_MAX,
+        PROTOCOL_VERSION_MAX..200,
         any::<bool>(),
         any::<u64>(),
         token,
@@ -365,9 +366,9 @@ fn unsorted_document_lists_fail_to_decode() {
 
 #[test]
 fn an_unsupported_hello_version_is_distinguished_from_garbage() {
-    // A `Hello` for versions 9 to 10. The bytes after the version range must not be parsed, because their layout is unknown.
-    let error = Message::decode(&[0x01, 9, 10, 0xaa, 0xbb]).unwrap_err();
-    assert_eq!(error, WireError::Version { min: 9, max: 10 });
+    // A `Hello` for versions 90 to 99. The bytes after the version range must not be parsed, because their layout is unknown.
+    let error = Message::decode(&[0x01, 90, 99, 0xaa, 0xbb]).unwrap_err();
+    assert_eq!(error, WireError::Version { min: 90, max: 99 });
     assert!(matches!(
         Message::decode(&[0x01, 2, 1]),
         Err(WireError::Decode(_))

@@ -5,9 +5,9 @@ use std::time::Duration;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::deletion::{clear, delete, is_deleted, restore};
 use driftwood_sync::{
-    ChangeKind, Config, DocumentState, ErrorCode, Event, Hello, Input, Keep, LinkId, LinkKind,
-    ListingStatus, Message, Node, NodeId, Output, Right, Role, Shares, Summary, Symbol, Time,
-    Token, WorkspaceEntry, WorkspaceMessage,
+    ChangeKind, Config, DocumentState, ErrorCode, Event, Input, Keep, LinkKind, ListingStatus,
+    Node, NodeId, Output, Right, Role, Shares, Summary, Symbol, Time, Token, WorkspaceEntry,
+    WorkspaceMessage,
 };
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
@@ -533,37 +533,6 @@ fn a_refused_subscription_is_requested_again_and_keeps_its_error_meanwhile() {
     );
     world.serve_for(20);
     assert!(world.status(BOB).is_synced());
-}
-
-#[test]
-fn client_reports_workspaces_as_unsupported_on_an_older_relay() {
-    let (now, link) = (Time::from_millis(1), LinkId(1));
-    let mut node = Node::new(Config::new(Role::Client, NodeId(1)));
-    node.open_workspace(now, PREFIX, Keep::All, Vec::new())
-        .for_each(drop);
-    node.handle(
-        now,
-        Input::Connected {
-            link,
-            kind: LinkKind::Up,
-        },
-    )
-    .for_each(drop);
-    let hello = Hello {
-        version_min: 1,
-        version_max: 2,
-        role: Role::Relay,
-        node: NodeId(2),
-        token: None,
-        agent: String::new(),
-    };
-    let bytes = Message::Hello(hello).encode().to_vec();
-    assert_eq!(node.handle(now, Input::Received { link, bytes }).count(), 0);
-    assert_eq!(
-        node.workspace_status(PREFIX).unwrap().error.unwrap().code,
-        ErrorCode::WORKSPACES_UNSUPPORTED
-    );
-    assert_eq!(node.close_workspace(now, PREFIX).count(), 0);
 }
 
 #[test]

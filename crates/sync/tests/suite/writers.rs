@@ -53,16 +53,13 @@ fn tell(relay: &mut Relay, link: LinkId, message: &Message) -> Vec<Output> {
     relay.input(Input::Received { link, bytes })
 }
 
-/// Returns a relay with a writer, and a reader that supports protocol versions up to `version_max`.
-fn relay_for(version_max: u64) -> Relay {
+/// Returns a relay with a writer and a reader.
+fn relay_with_reader() -> Relay {
     let mut relay = Relay::strict();
     let (link, kind) = (READER, LinkKind::Down);
     relay.input(Input::Connected { link, kind });
-    for (link, version) in [(LINK, 2), (READER, version_max)] {
-        let mut hello = hello_of(Role::Client, NodeId(10 + link.0));
-        if let Message::Hello(hello) = &mut hello {
-            hello.version_max = version;
-        }
+    for link in [LINK, READER] {
+        let hello = hello_of(Role::Client, NodeId(10 + link.0));
         tell(&mut relay, link, &hello);
         let open = Message::Open {
             channel: 1,
@@ -108,20 +105,18 @@ fn a_keystroke_takes_ten_bytes_to_upload_and_ten_to_forward() {
 }
 
 #[test]
-fn relay_restores_omitted_delta_headers_for_storage_and_older_clients() {
-    for (version, as_sent) in [(1, signed as fn(&[u8]) -> Message), (2, unsigned)] {
-        let (mut relay, mut anna) = (relay_for(version), Typist::new(5));
-        let (first, next) = (anna.keystroke(), anna.keystroke());
-        assert_eq!(sent(&relay.say(&signed(&first))), [signed(&first)]);
-        let outputs = relay.say(&unsigned(&next));
-        assert_eq!(stored(&outputs), [&next]);
-        assert_eq!(sent(&outputs), [as_sent(&next)]);
-    }
+fn relay_restores_omitted_delta_headers_for_storage() {
+    let (mut relay, mut anna) = (relay_with_reader(), Typist::new(5));
+    let (first, next) = (anna.keystroke(), anna.keystroke());
+    assert_eq!(sent(&relay.say(&signed(&first))), [signed(&first)]);
+    let outputs = relay.say(&unsigned(&next));
+    assert_eq!(stored(&outputs), [&next]);
+    assert_eq!(sent(&outputs), [unsigned(&next)]);
 }
 
 #[test]
 fn delta_is_requested_again_if_its_omitted_header_cannot_be_restored() {
-    let (mut relay, mut anna) = (relay_for(2), Typist::new(5));
+    let (mut relay, mut anna) = (relay_with_reader(), Typist::new(5));
     let steps = [(); 3].map(|()| anna.keystroke());
     relay.say(&signed(&steps[0]));
     // The second keystroke reaches the relay on another link. The relay therefore cannot restore the omitted header of the
@@ -135,7 +130,7 @@ fn delta_is_requested_again_if_its_omitted_header_cannot_be_restored() {
 
 #[test]
 fn first_delta_after_a_resend_request_has_a_full_header() {
-    let (mut relay, mut anna) = (relay_for(2), Typist::new(5));
+    let (mut relay, mut anna) = (relay_with_reader(), Typist::new(5));
     relay.say(&signed(&anna.keystroke()));
     let version = anna.0.version().clone();
     tell(
@@ -152,7 +147,7 @@ fn first_delta_after_a_resend_request_has_a_full_header() {
 
 #[test]
 fn header_compression_distinguishes_replica_ids_with_the_same_low_byte() {
-    let mut relay = relay_for(2);
+    let mut relay = relay_with_reader();
     let [mut anna, mut ben] = [0x105, 0x205].map(Typist::new);
     relay.say(&signed(&anna.keystroke()));
     relay.say(&signed(&ben.keystroke()));
@@ -167,7 +162,7 @@ fn header_compression_distinguishes_replica_ids_with_the_same_low_byte() {
 #[test]
 fn header_compression_tracks_up_to_sixteen_writers() {
     for (count, as_sent) in [(16, unsigned as fn(&[u8]) -> Message), (17, signed)] {
-        let mut relay = relay_for(2);
+        let mut relay = relay_with_reader();
         let mut all: Vec<Typist> = (1..=count).map(Typist::new).collect();
         for typist in &mut all {
             relay.say(&signed(&typist.keystroke()));

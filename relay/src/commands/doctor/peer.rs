@@ -8,7 +8,7 @@ use driftwood_net::dialer::{keep_connected, Address, DialOptions, LinkState, QUI
 use driftwood_net::tls::Trust;
 use driftwood_net::{clock, random};
 use driftwood_sync::{
-    Config, DocumentName, ErrorCode, Input, LinkKind, Node, NodeId, Output, Role,
+    Config, DocumentName, ErrorCode, Input, LinkKind, Node, NodeId, Output, Role, VersionMismatch,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -40,6 +40,9 @@ impl Probe {
                     let why = if error.code == ErrorCode::Unauthenticated {
                         "the peer refused --peer-token; sign it with a key that the peer trusts"
                             .to_owned()
+                    } else if error.code == ErrorCode::UnsupportedVersion {
+                        let (own, peer, version) = (Role::Relay, Some(Role::Relay), error.value);
+                        VersionMismatch { own, peer, version }.to_string()
                     } else {
                         error.to_string()
                     };

@@ -7,10 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{
-    Channel, Control, ErrorCode, ListingStatus, Message, Part, WorkspaceMessage,
-    PROTOCOL_VERSION_MAX,
-};
+use driftwood_sync::{Channel, Control, ErrorCode, ListingStatus, Message, Part, WorkspaceMessage};
 use tokio::io::{AsyncWriteExt as _, BufReader};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, watch};
@@ -170,11 +167,7 @@ impl Link {
     }
 
     fn log_in(&self, token: &str) {
-        let mut message = hello(Some(token));
-        if let Message::Hello(hello) = &mut message {
-            hello.version_max = PROTOCOL_VERSION_MAX;
-        }
-        self.say(&message);
+        self.say(&hello(Some(token)));
     }
 
     pub(super) fn send(&self, message: &[u8]) {

@@ -3,9 +3,9 @@
 use super::{Dialect, Heard, Saved};
 use anyhow::{bail, Context, Result};
 use bytes::{Buf as _, Bytes};
-use driftwood_crdt::codec::{Reader, Signature};
+use driftwood_crdt::codec::{Reader, OpHeader};
 use driftwood_crdt::{ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, Hello, Level, Message, NodeId, Role, PROTOCOL_VERSIONS};
+use driftwood_sync::{Control, DocumentName, Hello, Level, Message, NodeId, Role, PROTOCOL_VERSIONS};
 use std::cell::Cell;
 
 /// The channel number of the client's only document.
@@ -24,10 +24,10 @@ pub struct Driftwood {
     parts: Vec<u8>,
     /// The header (the author's replica ID and a coarse timestamp) of the last delta sent. The next delta may omit an identical
     /// header.
-    sent: Cell<Option<Signature>>,
+    sent: Cell<Option<OpHeader>>,
     /// The last delta header (replica ID and coarse timestamp) received from each writer. Later deltas may omit the header and
     /// carry only the low byte of the replica ID. In this benchmark, that byte is unique among a document's writers.
-    heard: Vec<Signature>,
+    heard: Vec<OpHeader>,
 }
 
 impl Driftwood {
@@ -43,17 +43,17 @@ impl Driftwood {
 
     /// Remembers a delta's header (replica ID and coarse timestamp), because the writer's later deltas may omit it.
     fn note(&mut self, delta: &[u8]) {
-        if let Some((signature, _)) = Signature::of(delta) {
-            self.heard.retain(|old| !old.has_initial_of(signature));
-            self.heard.push(signature);
+        if let Some((header, _)) = OpHeader::of(delta) {
+            self.heard.retain(|old| !old.has_same_prefix(header));
+            self.heard.push(header);
         }
     }
 
     /// Restores the omitted header (replica ID and coarse timestamp) of a single-operation delta from the writer's last header.
-    fn sign(&self, step: &[u8]) -> Option<Vec<u8>> {
+    fn restore(&self, step: &[u8]) -> Option<Vec<u8>> {
         let seen = Reader::new(step.get(2..)?).varint().ok()?;
         let mut writers = self.heard.iter();
-        writers.find_map(|signature| signature.sign(step, seen))
+        writers.find_map(|header| header.restore(step, seen))
     }
 }
 
@@ -84,9 +84,9 @@ impl Dialect for Driftwood {
     fn change(&self, update: &[u8]) -> Vec<u8> {
         // A delta may omit its header (replica ID and coarse timestamp) if the previous delta had the same one. This is safe
         // because updates are sent in order and without gaps.
-        let signature = Signature::of(update).map(|(signature, _)| signature);
-        let goes_on = self.sent.replace(signature) == signature;
-        match Signature::leave_out(update).filter(|_| goes_on) {
+        let header = OpHeader::of(update).map(|(header, _)| header);
+        let goes_on = self.sent.replace(header) == header;
+        match OpHeader::strip(update).filter(|_| goes_on) {
             Some(step) => [&[NEXT, CHANNEL as u8], &step[..]].concat(),
             None => [&[DELTA, CHANNEL as u8], update].concat(),
         }
@@ -116,11 +116,14 @@ impl Dialect for Driftwood {
                 >= 0x80
             {}
             if tag == NEXT {
-                message = self.sign(&message).context("a step of nobody")?.into();
+                message = self.restore(&message).context("a step of nobody")?.into();
             } else {
                 self.note(&message);
             }
             heard.change = Some(message);
+            return Ok(heard);
+        }
+        if Control::decode(&message)?.is_some() {
             return Ok(heard);
         }
         match Message::decode(&message)? {
