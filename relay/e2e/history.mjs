@@ -6,7 +6,6 @@ import { isDeepStrictEqual } from "node:util";
 import { history as historyOf } from "../../wasm/dist/history.js";
 import { open } from "../../wasm/dist/index.node.js";
 import { device, hasFile } from "./expiry.mjs";
-import { importPackage, needsPackages } from "./releases.mjs";
 import { EVERYTHING, scratch, signingKey, until } from "./support.mjs";
 
 export const key = signingKey();
@@ -250,22 +249,11 @@ export async function refillsADocumentFromItsHistory(relay, loseChanges) {
   );
 }
 
-const needsFirstRelease = needsPackages("0.1.0");
-
-/**
- * The clients that write during `losesNoConfirmedName`, one for each test. The first release's client knows nothing of histories.
- * If its test is skipped, a test with today's client still kills the relays.
- */
-export const WRITERS = [
-  { title: "a client of 0.1.0", skip: needsFirstRelease, load: () => importPackage("0.1.0", scratch()) },
-  ...(needsFirstRelease ? [{ title: "today's client", skip: false, load: async () => ({ open }) }] : []),
-];
-
 /** Kills relays while they cut and name versions. `start(index, port)` starts one of `count` relays on the same data. */
-export async function losesNoConfirmedName(t, writer, count, start) {
+export async function losesNoConfirmedName(t, count, start) {
   const relays = [];
   for (let index = 0; index < count; index++) relays.push(await start(index, 0));
-  const doc = await (await writer.load()).open(NAME, { relay: relays[0].url });
+  const doc = await open(NAME, { relay: relays[0].url });
   t.after(() => doc.close());
   await doc.text("body").insert(0, randomBytes(100_000).toString("hex")).saved("relay");
   const confirmed = new Map();

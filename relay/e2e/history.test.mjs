@@ -19,7 +19,6 @@ import {
   restoresOnce,
   routes,
   signedIn,
-  WRITERS,
 } from "./history.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
 
@@ -206,18 +205,12 @@ await describe("version history", { concurrency: 3 }, () => {
     await keepsTheFilesOfNamedVersions(t, ...(await mesh(t, ["--expire", "notes/:attachments=1s"])));
   });
 
-  for (const writer of WRITERS) {
-    void it(
-      `loses no confirmed name when the relay is killed under ${writer.title}`,
-      { skip: writer.skip },
-      async (t) => {
-        const data = scratch();
-        await losesNoConfirmedName(t, writer, 1, (_, port) =>
-          startRelay(t, [...HISTORY, "--data", data, "--listen", `127.0.0.1:${port}`]),
-        );
-      },
+  void it("loses no confirmed name when the relay is killed", async (t) => {
+    const data = scratch();
+    await losesNoConfirmedName(t, 1, (_, port) =>
+      startRelay(t, [...HISTORY, "--data", data, "--listen", `127.0.0.1:${port}`]),
     );
-  }
+  });
 
   void it("starts with existing documents, ends versions after a pause, and drops the history of a discarded one", async (t) => {
     const data = scratch();

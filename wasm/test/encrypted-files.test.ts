@@ -15,7 +15,6 @@ import { fileStorage } from "driftwood-sync/node";
 import { pictureRef, pictureSource } from "driftwood-sync/prosemirror";
 import { exportYjs, importYjs } from "driftwood-sync/yjs";
 import { dump, released, temporaryFolder } from "./folders.js";
-import { loadPackage, RELEASES_WITH_FILE_STORAGE } from "./released-packages.js";
 
 const { scratch, startRelay, until } = createRequire(import.meta.filename)("../../relay/e2e/support.mjs");
 Object.assign(globalThis, { WebSocket });
@@ -239,30 +238,28 @@ describe("with a relay", () => {
     }
   });
 
-  for (const { release, title, isMissing } of RELEASES_WITH_FILE_STORAGE) {
-    test.skipIf(isMissing)(`release ${title} on the same storage finds only the sealed file to upload`, async () => {
-      const folder = temporaryFolder();
-      const options = { namespace: "device", storage: fileStorage(folder) };
-      const [source, doc] = [await device("source", options), await device(NOTE, { ...options, relay, vault })];
-      doc.offline(true);
-      doc.on("warning", () => undefined);
-      const refs = [await source.attach(file), await doc.attach(file)] as const;
-      await doc
-        .map("files")
-        .set("both", [...refs])
-        .saved();
-      await Promise.all([doc.close(), source.close()]);
-      await released(folder);
+  test("a client without the vault on the same storage finds only the sealed file to upload", async () => {
+    const folder = temporaryFolder();
+    const options = { namespace: "device", storage: fileStorage(folder) };
+    const [source, doc] = [await device("source", options), await device(NOTE, { ...options, relay, vault })];
+    doc.offline(true);
+    doc.on("warning", () => undefined);
+    const refs = [await source.attach(file), await doc.attach(file)] as const;
+    await doc
+      .map("files")
+      .set("both", [...refs])
+      .saved();
+    await Promise.all([doc.close(), source.close()]);
+    await released(folder);
 
-      const old = loadPackage(release, temporaryFolder());
-      const home = await old.open("home", { relay, namespace: "device", storage: old.fileStorage(folder) });
-      home.on("error", () => undefined);
-      expect(await textOf(await device(NOTE, { relay, vault }), refs[1])).toBe(CONTENT);
-      await home.close();
-      await released(folder);
-      expectNoLeak(refs[1].key!);
-    });
-  }
+    const home = await open("home", { ...options, relay });
+    home.offline(false);
+    home.on("error", () => undefined);
+    expect(await textOf(await device(NOTE, { relay, vault }), refs[1])).toBe(CONTENT);
+    await home.close();
+    await released(folder);
+    expectNoLeak(refs[1].key!);
+  });
 
   test("a plain file that was queued under a reserved name stays on the device, and does not hold up a workspace above it", async () => {
     const folder = temporaryFolder();

@@ -1,9 +1,9 @@
-/** Seeded histories that are dense in moves, also with the bindings of earlier formats. `DRIFTWOOD_FULL_SCALE=1` runs 300 of each kind. */
+/** Seeded histories that are dense in moves. `DRIFTWOOD_FULL_SCALE=1` runs 300. */
 import type { Node } from "prosemirror-model";
 import { expect, test, vi } from "vitest";
 
 import { open } from "driftwood-sync";
-import * as current from "driftwood-sync/prosemirror";
+import { nodeOf } from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
 import { p, schema } from "./intent/commands.js";
 import {
@@ -23,7 +23,6 @@ import {
   type Editor,
 } from "./page-moves/editor.js";
 import { openPage } from "./pages.js";
-import { RELEASES, hasHistory, releasedBinding } from "./released-bindings.js";
 import { seedRandomness } from "./seeded.js";
 
 const RUNS = Number(process.env["MOVE_RUNS"] ?? (process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 300 : 10));
@@ -32,7 +31,6 @@ const STEPS = 30;
 const MONTH_MS = 31 * 86_400_000;
 
 const wordsOf = (doc: Node): string[] => linesOf(doc).match(/w\d+x /g) ?? [];
-const countOf = (word: string, words: readonly string[]): number => words.filter((one) => one === word).length;
 
 /** Makes a random edit, and describes it. */
 function act(user: Editor, random: (n: number) => number, fresh: () => string): string {
@@ -73,20 +71,20 @@ async function collected({ doc: source }: Editor): Promise<Node> {
     doc.import(source.export({ since: doc.version() }));
     await Promise.resolve();
   }
-  const page = current.nodeOf(schema, doc.text("page"));
+  const page = nodeOf(schema, doc.text("page"));
   await doc.close();
   return page;
 }
 
 /** The seeds in which a revert has put a word or a line break in another place; see "Rare anomalies" in docs/internals/page-format.md. */
 const inexactReverts = new Set<number>();
-/** The seeds in which current clients have separated a word from its space; see the same list. */
+/** The seeds in which clients have separated a word from its space; see the same list. */
 const strayWords = new Set<number>();
 
 /** Remembers a page. The returned function merges later edits, deletes the whole text, and reverts after each of the two. */
 async function reverting(source: Editor, seed: number): Promise<() => Promise<string[]>> {
   const doc = await open("page", { namespace: `journal ${Math.random()}`, storage: "memory", journal: true });
-  const [text, read] = [doc.text("page"), (): Node => current.nodeOf(schema, doc.text("page"))];
+  const [text, read] = [doc.text("page"), (): Node => nodeOf(schema, doc.text("page"))];
   doc.import(source.doc.export());
   doc.journal.name("merged");
   const page = read();
@@ -112,13 +110,13 @@ async function reverting(source: Editor, seed: number): Promise<() => Promise<st
 }
 
 /** Returns what is wrong at the end of a history, and its steps. */
-async function runHistory(third: typeof current, seed: number): Promise<[problems: string[], log: string[]]> {
+async function runHistory(seed: number): Promise<[problems: string[], log: string[]]> {
   seedRandomness(seed);
   let count = 0;
   const [random, fresh] = [dice(seed), (): string => `w${count++}x `];
   const users = await editors(
     [1, 2, 3, 4].map(() => p(fresh() + fresh())),
-    [current, current, third],
+    3,
   );
   const [written, deleted, restored, log] = [
     new Map<string, Editor | undefined>(),
@@ -127,8 +125,6 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
     [] as string[],
   ];
   for (const word of wordsOf(users[0].view.state.doc)) written.set(word, undefined);
-  const deletedCopies: string[] = [];
-  const movedWithoutLink = new Set<string>();
   for (let step = 0; step < STEPS; step += 1) {
     const [who, other] = [random(3), random(9)];
     const user = users[who]!;
@@ -137,23 +133,7 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
     const after = wordsOf(user.view.state.doc);
     // An undo must not remove the words of other users.
     for (const word of before)
-      if (
-        !after.includes(word) &&
-        (action.startsWith("delete") || written.get(word) === user || user.binding !== current)
-      )
-        deleted.add(word);
-    // An older client's move can double a word. Two users may then delete one copy each, and each still sees the other copy.
-    // That move also deletes the original, which another user may still see beside the copy.
-    if (user.binding !== current && action.startsWith("move")) {
-      const word = action.slice(action.search(/w\d+x/));
-      const block = user.view.state.doc.children.find(({ textContent }) => textContent.includes(word));
-      for (const moved of block?.textContent.match(/w\d+x /g) ?? []) movedWithoutLink.add(moved);
-    }
-    for (const word of third !== current && action.startsWith("delete") ? new Set(after) : []) {
-      if (countOf(word, after) === countOf(word, before)) continue;
-      deletedCopies.push(word);
-      if (countOf(word, deletedCopies) + Number(movedWithoutLink.has(word)) >= countOf(word, before)) deleted.add(word);
-    }
+      if (!after.includes(word) && (action.startsWith("delete") || written.get(word) === user)) deleted.add(word);
     for (const word of after.filter((one) => !before.includes(one))) {
       if (written.has(word)) restored.add(word);
       else written.set(word, user);
@@ -166,14 +146,14 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
   }
   await sync(...users);
   const problems = problemsOf(users, written, deleted, restored);
-  if (third === current && /x(?! )/.test(linesOf(users[0].view.state.doc))) strayWords.add(seed);
-  if (!(await collected(users[0])).eq(current.nodeOf(schema, users[0].text)))
+  if (/x(?! )/.test(linesOf(users[0].view.state.doc))) strayWords.add(seed);
+  if (!(await collected(users[0])).eq(nodeOf(schema, users[0].text)))
     problems.push("collecting tombstones changes the page");
-  const revert = third === current ? await reverting(users[0], seed) : undefined;
+  const revert = await reverting(users[0], seed);
   // Each of these edits first stores the page as it is displayed.
   for (const { view } of users.slice(0, 2)) view.dispatch(view.state.tr.insertText("!", 1));
   await sync(...users);
-  problems.push(...((await revert?.()) ?? []));
+  problems.push(...(await revert()));
   return [
     [...problems, ...problemsOf(users, written, deleted, restored)],
     [...log, linesOf(users[0].view.state.doc)],
@@ -186,54 +166,37 @@ function problemsOf(
   deleted: ReadonlySet<string>,
   restored: ReadonlySet<string>,
 ): string[] {
-  const [page, third] = [current.nodeOf(schema, users[0]!.text), users[2]!.binding];
-  // An older client's word can land after the first letter of a moved or joined block; see "Format 1" in docs/internals/page-format.md.
-  const lines = linesOf(page).replace(/(?<=^|\|| )w(w\d+x )/g, (found, word: string) =>
-    written.get(word) === users[2] ? `${word}w` : found,
-  );
+  const page = nodeOf(schema, users[0]!.text);
   // A word can be carried to the other side of its space.
-  const shown = ((third === current ? linesOf(page) : lines).match(/w\d+x/g) ?? []).map((word) => `${word} `);
+  const shown = (linesOf(page).match(/w\d+x/g) ?? []).map((word) => `${word} `);
   return [
-    ...users
-      .slice(0, 2)
-      .flatMap(({ errors, view }) => (view.state.doc.eq(page) ? errors : "an editor differs from the stored page")),
+    ...users.flatMap(({ errors, view }) =>
+      view.state.doc.eq(page) ? errors : "an editor differs from the stored page",
+    ),
     ...[...written.keys()].flatMap((word) => (shown.includes(word) || deleted.has(word) ? [] : `${word}is lost`)),
     // An undone deletion of words has no link.
-    ...shown.flatMap((word, i) =>
-      third === current && shown.indexOf(word) < i && !restored.has(word) ? `${word}is doubled` : [],
-    ),
+    ...shown.flatMap((word, i) => (shown.indexOf(word) < i && !restored.has(word) ? `${word}is doubled` : [])),
   ];
 }
 
-async function expectNoProblems(third: typeof current): Promise<void> {
+async function expectNoProblems(): Promise<void> {
   const failures: string[] = [];
   // The first open document draws the client's ID, on which all replica IDs depend. It must be the same in every run, and for a seed that is replayed alone.
   seedRandomness(0);
   await editor();
   for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS; seed += 1) {
-    const [problems, log] = await runHistory(third, seed).catch((error: Error): [string[], string[]] => [
-      [error.stack!],
-      [],
-    ]);
+    const [problems, log] = await runHistory(seed).catch((error: Error): [string[], string[]] => [[error.stack!], []]);
     if (problems.length > 0) failures.push(`seed ${seed}: ${problems.join(", ")}\n${log.join("\n")}`);
   }
   expect(failures.join("\n\n")).toBe("");
 }
 
 test(
-  "current clients lose and double no word, collecting tombstones changes nothing, and a revert restores the page",
+  "clients lose and double no word, collecting tombstones changes nothing, and a revert restores the page",
   async () => {
-    await expectNoProblems(current);
+    await expectNoProblems();
     expect(inexactReverts.size, `seeds ${[...inexactReverts].join()}`).toBeLessThanOrEqual(Math.ceil(0.15 * RUNS));
     expect(strayWords.size, `seeds ${[...strayWords].join()}`).toBeLessThanOrEqual(Math.floor(RUNS / 300));
-  },
-  20_000 * RUNS,
-);
-
-test.skipIf(!hasHistory).each(Object.entries(RELEASES))(
-  "a client of %s among them loses no word (needs the git history)",
-  async (_, commit) => {
-    await expectNoProblems(await releasedBinding(commit));
   },
   20_000 * RUNS,
 );

@@ -9,7 +9,6 @@ import { WebSocket } from "ws";
 
 import { open, type Doc } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
-import * as current from "driftwood-sync/prosemirror";
 import {
   applyToPage,
   cursorAt,
@@ -46,7 +45,6 @@ import {
 } from "./page-moves/editor.js";
 import type { Edit, Editor } from "./page-moves/editor.js";
 import { openPage } from "./pages.js";
-import { RELEASES, hasHistory, releasedBinding } from "./released-bindings.js";
 import { seedRandomness } from "./seeded.js";
 
 const THREE = [p("top"), p("pay 10 euros"), p("end")];
@@ -282,10 +280,11 @@ describe("two users who repair a page at once", () => {
   test("keep a word with its space if their pages differ", async () => {
     for (const seed of SEEDS) {
       seedRandomness(seed);
-      const [ada, bob, cy] = (await editors(
-        [p("top"), p("pay"), p("aaa bbb "), p("end")],
-        [current, current, current],
-      )) as [Editor, Editor, Editor];
+      const [ada, bob, cy] = (await editors([p("top"), p("pay"), p("aaa bbb "), p("end")], 3)) as [
+        Editor,
+        Editor,
+        Editor,
+      ];
       split("bbb")(ada);
       removeBlock("aaa")(cy);
       await sync(cy, ada);
@@ -483,7 +482,7 @@ describe("edits made offline follow a move that arrives after a reload", () => {
   ])("%s", async (_, reloads) => {
     const storage = fileStorage(temporaryFolder());
     const [ada] = await editors([p("top"), list("buy milk and eggs"), p("end")]);
-    const bob = await editor(current, await open("offline", { storage }));
+    const bob = await editor(await open("offline", { storage }));
     await sync(ada, bob);
     all(typeBefore("milk", "oat "), remove("and "), format("milk"), tick("milk"))(bob);
     bob.view.destroy();
@@ -501,7 +500,7 @@ describe("edits made offline follow a move that arrives after a reload", () => {
 
 test("a client without write access displays the typing, and writes nothing", async () => {
   const [ada, bob] = await editors(THREE);
-  const reader = await editor(current, await open("reader", { relay: await silentRelay() }));
+  const reader = await editor(await open("reader", { relay: await silentRelay() }));
   move("pay")(ada);
   all(typeAfter("euros", " now"), remove("10 "))(bob);
   for (const { doc } of [bob, ada]) reader.doc.import(doc.export());
@@ -806,57 +805,6 @@ test("typing follows a block that updatePage both moves and gives another type",
     pageOf(["paragraph", "top"], ["paragraph", "end"], ["heading", "pay now"]).toJSON(),
   );
   for (const doc of [server, user]) await doc.close();
-});
-
-describe.skipIf(!hasHistory)("with the released binding of format 3 (needs the git history)", () => {
-  test.each(["pay", "euros"])(
-    "both halves remain if it splits a block and moves the half with %s, while the whole block is moved",
-    async (half) => {
-      const released = await releasedBinding(RELEASES["format 3"]);
-      for (const [seed, mine, theirs] of SEEDS.flatMap(
-        (one) =>
-          [
-            [one, 0, 9],
-            [one, 9, 0],
-          ] as const,
-      )) {
-        seedRandomness(seed);
-        const [ada, old, cy] = await editors(THREE, [current, released, current]);
-        move("pay", mine)(ada);
-        all(split("euros"), move(half, theirs))(old);
-        await sync(old, cy!);
-        await sync(ada, old, cy!);
-        for (const user of [ada, old]) typeAfter("top", "!")(user);
-        await sync(ada, old, cy!);
-        for (const { view } of [ada, old])
-          for (const words of ["pay 10", "euros"]) expect(linesOf(view.state.doc), `seed ${seed}`).toContain(words);
-      }
-    },
-  );
-
-  test("edits without a move or a restored line are stored in the same bytes", async () => {
-    const saved: Uint8Array[] = [];
-    for (const binding of [current, await releasedBinding(RELEASES["format 3"])]) {
-      seedRandomness(1);
-      const [ada] = await editors([...THREE, list("tea", "milk")], [binding]);
-      all(
-        replace("10", "25"),
-        undo,
-        split("euros"),
-        join("euros"),
-        undo,
-        format("pay"),
-        tick("tea"),
-        removeBlock("end"),
-        removeBlock("top"),
-        typeAfter("milk", "!"),
-      )(ada);
-      saved.push(ada.doc.export());
-      ada.view.destroy();
-      await ada.doc.close();
-    }
-    expect(saved[0]).toEqual(saved[1]);
-  });
 });
 
 test("stranded text keeps its place when tombstones are collected", async () => {

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { createHash, randomBytes, randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { workspace } from "../../../wasm/dist/index.node.js";
-import { importPackage, needsPackages, RELEASES } from "../releases.mjs";
 import { checkShares } from "../shares.mjs";
 import { run, scratch, service, signingKey, until } from "../support.mjs";
 import {
@@ -61,38 +60,6 @@ await suite("features across relays", 5, (test) => {
       assert.deepEqual(JSON.parse((await observer.request("/api/attachments?document=trip")).text).attachments, []);
     },
     needsSeaweed(),
-  );
-
-  test(
-    "every released package syncs through two relays",
-    async (t, server) => {
-      const { flags, first, second } = await twoRelays(t, server);
-      for (const release of RELEASES) {
-        const released = await importPackage(release, scratch());
-        const clients = [
-          await client(t, first, release, undefined, released.open),
-          await client(t, second, release, undefined, released.open),
-          await client(t, second, release),
-        ];
-        for (let round = 0; round < 150; round++) {
-          const { doc, save } = clients[round % clients.length];
-          doc.text("body").insert(0, `word ${round} `);
-          if (round % 7 === 0) doc.text("body").delete(1, 3);
-          if (round % 5 === 0) await save(`round ${round}`, round);
-        }
-        for (const { doc } of clients) await within("the edits are saved", doc.saved("relay"));
-        const reader = await readyRelay(t, flags);
-        const stored = await content(reader, release);
-        assert.equal(Object.keys(stored.m).length, 30);
-        clients.push(await client(t, reader, release, undefined, released.open));
-        await until("all copies are equal", () => clients.every(({ doc }) => isDeepStrictEqual(doc.toJSON(), stored)));
-        assert.deepEqual(
-          clients.flatMap(({ errors }) => errors),
-          [],
-        );
-      }
-    },
-    needsPackages(...RELEASES),
   );
 
   test("a quota counts the other relay's writes, and a purge frees its share", async (t, server) => {

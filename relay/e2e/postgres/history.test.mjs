@@ -14,7 +14,6 @@ import {
   refillsADocumentFromItsHistory,
   restoresOnce,
   routes,
-  WRITERS,
 } from "../history.mjs";
 import { scratch, until } from "../support.mjs";
 import {
@@ -131,18 +130,12 @@ await suite("version history across relays", 3, (test) => {
     assert.deepEqual(await routes(relay).list(), [named]);
   });
 
-  for (const writer of WRITERS) {
-    test(
-      `no confirmed name is lost when relays are killed under ${writer.title}`,
-      async (t, server) => {
-        const { flags } = await server.createDatabase();
-        await losesNoConfirmedName(t, writer, 2, (_, port) =>
-          readyRelay(t, [...flags, ...HISTORY, "--listen", `127.0.0.1:${port}`]),
-        );
-      },
-      writer.skip,
+  test("no confirmed name is lost when relays are killed", async (t, server) => {
+    const { flags } = await server.createDatabase();
+    await losesNoConfirmedName(t, 2, (_, port) =>
+      readyRelay(t, [...flags, ...HISTORY, "--listen", `127.0.0.1:${port}`]),
     );
-  }
+  });
 
   test(
     "the files of named versions stay in the bucket",

@@ -508,11 +508,11 @@ export async function within(what, promise) {
 }
 
 /** Opens a document on its own connection. @param {Test} t @param {{ url: string }} relay @param {string} name @param {string} [token] */
-export async function client(t, relay, name, token, openDocument = open) {
-  const doc = await openDocument(name, {
+export async function client(t, relay, name, token) {
+  const doc = await open(name, {
     relay: relay.url,
     ...(token && { token }),
-    ...(openDocument === open && { namespace: randomUUID() }),
+    namespace: randomUUID(),
   });
   t.after(() => doc.close());
   /** @type {{ code: string, message: string }[]} */

@@ -5,7 +5,7 @@ import { EditorState, TextSelection, type Transaction } from "prosemirror-state"
 import type { EditorView } from "prosemirror-view";
 
 import type { Doc, DocText } from "driftwood-sync";
-import * as current from "driftwood-sync/prosemirror";
+import * as binding from "driftwood-sync/prosemirror";
 import { closeAfter, meet } from "../editors.js";
 import { headlessView } from "../headless.js";
 import { node, schema } from "../intent/commands.js";
@@ -15,31 +15,26 @@ export interface Editor {
   readonly doc: Doc;
   readonly text: DocText;
   readonly view: EditorView;
-  readonly binding: typeof current;
   readonly errors: string[];
 }
-export type Edit = (editor: Editor) => unknown;
+export type Edit = (editor: Pick<Editor, "doc" | "text" | "view">) => unknown;
 
-export async function editor(binding = current, opened?: Doc): Promise<Editor> {
+export async function editor(opened?: Doc): Promise<Editor> {
   const doc = opened ?? (await openPage());
   const [text, errors] = [doc.text("page"), [] as string[]];
   const plugins = binding.driftwood(doc, text, { cursors: false, onRefused: (error) => errors.push(String(error)) });
   return closeAfter({
     doc,
     text,
-    binding,
     errors,
     view: headlessView(EditorState.create({ doc: binding.nodeOf(schema, text), plugins })),
   });
 }
 
 /** Editors of one page, whose content is outside their undo history. */
-export async function editors(
-  blocks: readonly Node[],
-  bindings = [current, current],
-): Promise<[Editor, Editor, ...Editor[]]> {
+export async function editors(blocks: readonly Node[], count = 2): Promise<[Editor, Editor, ...Editor[]]> {
   const all: Editor[] = [];
-  for (const binding of bindings) all.push(await editor(binding));
+  while (all.length < count) all.push(await editor());
   const { view } = all[0]!;
   view.dispatch(
     view.state.tr
@@ -92,8 +87,8 @@ export const tick = (words: string): Edit =>
 export const removeBlock = (words: string): Edit =>
   edit(words, (tr, from) => tr.delete(tr.doc.resolve(from).before(1), tr.doc.resolve(from).after(1)));
 export const join = (words: string): Edit => edit(words, (tr, from) => tr.join(from - 1));
-export const undo: Edit = ({ binding, view }) => binding.undo(view.state, view.dispatch, view);
-export const redo: Edit = ({ binding, view }) => binding.redo(view.state, view.dispatch, view);
+export const undo: Edit = ({ view }) => binding.undo(view.state, view.dispatch, view);
+export const redo: Edit = ({ view }) => binding.redo(view.state, view.dispatch, view);
 export const all =
   (...edits: Edit[]): Edit =>
   (one) =>

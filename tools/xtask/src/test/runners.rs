@@ -43,7 +43,7 @@ const LONG_PACKAGE_TESTS: [&str; 11] = [
     "editor-commands",
     "editor-histories",
     "intent",
-    "page-format-1",
+    "page-formats",
     "page-model",
     "page-moves-histories",
     "prosemirror",
