@@ -8,7 +8,6 @@
 //! that no later session can reuse.
 
 mod bindings;
-mod compat;
 mod net;
 mod platform;
 mod runtime;
@@ -28,8 +27,6 @@ pub use bindings::client::{
 pub use bindings::device::{destroy_stored, list_stored, list_unsent, wipe_stored};
 pub use bindings::document::{on_panic, open_with, RawDocument};
 pub use bindings::workspace::{open_workspace, RawCall, RawWorkspace};
-#[doc(hidden)]
-pub use compat::{destroy_document, hatch, list_documents, open_document, take_long};
 pub use platform::error::Failure;
 pub use platform::shared_buffer::{shared_buffer_address, take_overflow};
 

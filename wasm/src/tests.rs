@@ -214,7 +214,7 @@ async fn records(name: &str) -> Vec<String> {
         .collect()
 }
 
-/// Deletes the records of a document without an entry in the removal log, as a tab of version 0.1.0 does.
+/// Deletes the records of a document without an entry in the removal log.
 async fn delete_records(database: &Database, name: &DocumentName) -> Result<bool, Failure> {
     let ranges = crate::storage::layout::all_ranges(None, name)?.into_iter();
     let deletes: Vec<_> = ranges.map(|range| (range.into(), None)).collect();

@@ -519,6 +519,8 @@ export class RawDocument {
   storeNow(): void;
   /** Throws `NOT_REPLICATED`. */
   checkReplication(): void;
+  /** Throws `FORMAT_TOO_NEW`. */
+  checkStorage(): void;
   /** `undefined` if it is the same as at the last call. */
   changedStatus(): RawStatus | undefined;
   setPresence(state: Uint8Array | undefined): void;

@@ -93,6 +93,7 @@ export class Saving {
     const number = checkedName(level, LEVELS, "the level");
     const ask = (): boolean => this.session.askState((raw) => {
       if (isSaved(number)) return true;
+      if (level === "local") raw.checkStorage();
       if (level === "replicated") raw.checkReplication();
       const refusal = rejectsOnRefusal ? refusalOf(this.session.status.ofChanges) : undefined;
       if (refusal !== undefined) throw refusal;

@@ -58,7 +58,8 @@ export interface Write {
    * retried; `status` and the `storage` event tell), so a resolved promise always means saved.
    *
    * Rejects with a {@link DriftwoodErrorShape} of code `NOT_PERSISTENT` (level `"local"`, but the document lives in
-   * memory only), `NO_RELAY` (the document was opened without one), `NOT_REPLICATED` (level `"replicated"`, but the
+   * memory only), `FORMAT_TOO_NEW` (level `"local"`, but a later release has upgraded the database),
+   * `NO_RELAY` (the document was opened without one), `NOT_REPLICATED` (level `"replicated"`, but the
    * relay's database has no synchronous standby) or `CLOSED` (closed before it was saved).
    *
    * Above `"local"`, it also waits for the document's pending attachments, and rejects if a relay refuses one.
@@ -204,7 +205,7 @@ export interface Status {
   readonly saved: { readonly local: boolean; readonly relay: boolean; readonly replicated: boolean };
   /** How many changes wait for their upload, which excludes those from a relay. Without a relay, how many are not yet stored on this device. */
   readonly unsaved: number;
-  /** Whether the document is stored on this device or lives in memory only. */
+  /** Whether edits are stored on this device. False in memory, and after `FORMAT_TOO_NEW`. */
   readonly persistent: boolean;
   /** Whether the browser may delete the stored copy to free space. `persist()` asks it not to. Always true in memory. */
   readonly evictable: boolean;
@@ -226,7 +227,8 @@ export interface Status {
  * News about the storage on this device. Codes: `STORAGE_UNAVAILABLE` (no IndexedDB here, or it does not answer: the
  * document works in memory), `STORAGE_FULL` (quota), `STORAGE_FAILED` (anything else; both are retried),
  * `STORAGE_RECOVERED` (what had failed is saved now), `STORE_CORRUPT` (a damaged record was left out),
- * `STORAGE_CLEARED` (the browser has deleted the site's storage; open documents are stored again).
+ * `STORAGE_CLEARED` (the browser has deleted the site's storage; open documents are stored again),
+ * `FORMAT_TOO_NEW` (a later release has upgraded the database, and this tab stores nothing more; reload the page).
  */
 export interface StorageReport {
   readonly code:
@@ -235,7 +237,8 @@ export interface StorageReport {
     | "STORAGE_FAILED"
     | "STORAGE_RECOVERED"
     | "STORAGE_CLEARED"
-    | "STORE_CORRUPT";
+    | "STORE_CORRUPT"
+    | "FORMAT_TOO_NEW";
   readonly message: string;
 }
 

@@ -89,23 +89,22 @@ function scatter(page: Page, thenDelete: boolean): Promise<void> {
   }, thenDelete);
 }
 
-/** The size of the database and its number of backup snapshots. `asReleased` first removes what version 0.1.0 does not write. */
-function stored(page: Page, asReleased = false): Promise<{ bytes: number; backups: number }> {
-  return page.evaluate(async (removes) => {
+/** The size of the database and its number of backup snapshots. */
+function stored(page: Page): Promise<{ bytes: number; backups: number }> {
+  return page.evaluate(async () => {
     const done = <T>(request: IDBRequest<T>): Promise<T> =>
       new Promise((resolve) => {
         request.addEventListener("success", () => resolve(request.result));
       });
     const database = await done(indexedDB.open("driftwood"));
     const store = database.transaction("records", "readwrite").objectStore("records");
-    if (removes) store.delete(["gc", "note"]);
     const [keys, values] = await Promise.all([done(store.getAllKeys()), done<unknown[]>(store.getAll())]);
     database.close();
     return {
       bytes: values.reduce<number>((sum, value) => sum + (value instanceof Uint8Array ? value.length : 0), 0),
       backups: (keys as string[][]).filter(([section, , key]) => section === "rec" && key?.startsWith("0")).length,
     };
-  }, asReleased);
+  });
 }
 
 async function visit(page: Page, days: number[], action?: () => Promise<unknown>): Promise<void> {
@@ -129,18 +128,15 @@ test("the store stays bounded over many loads, and shrinks when the deletions st
   expect((await stored(page)).bytes).toBeLessThan(1_000);
 });
 
-for (const { name, days, wakes, backups, asReleased } of [
-  { name: "while the backup exists", days: [0, 8], wakes: 0, backups: 1, asReleased: false },
-  { name: "after the backup has expired", days: [0, 8, 30], wakes: 30, backups: 0, asReleased: false },
-  // A tab whose clock stands still writes a bare delta, as version 0.1.0 does.
-  { name: "as version 0.1.0, 80 days after the upgrade", days: [2, 10, 80], wakes: 0, backups: 1, asReleased: true },
+for (const { name, days, wakes, backups } of [
+  { name: "while the backup exists", days: [0, 8], wakes: 0, backups: 1 },
+  { name: "after the backup has expired", days: [0, 8, 30], wakes: 30, backups: 0 },
 ]) {
   test(`a frozen tab writes inside collected text ${name}`, async ({ context, newPage }) => {
     const [active, frozen] = [await newPage(context), await newPage(context)];
     await visit(active, [-2], () => scatter(active, false));
     await open(frozen, 0);
     await visit(active, [0], () => replace(active, 0, 0, 1, ""));
-    await stored(active, asReleased);
     await visit(active, days);
     expect((await stored(active)).backups).toBe(backups);
     await replace(frozen, wakes, 0.5, 0.5, "late");
@@ -198,8 +194,8 @@ test("an import during a scan keeps the tombstones, even if the document closes 
       let writes = 0;
       const put = Reflect.get(IDBObjectStore.prototype, "put");
       IDBObjectStore.prototype.put = function (value, key) {
-        // The first write of the collector's state creates it, and the second ends the scan.
-        if (Array.isArray(key) && key[0] === "gc" && ++writes === 2) {
+        // The first write of the collector's state ends the scan.
+        if (Array.isArray(key) && key[0] === "gc" && ++writes === 1) {
           queueMicrotask(() => {
             tab.doc.import(tab.doc.export());
             resolve(tab.doc.close());

@@ -77,6 +77,11 @@ export function storageTrouble(report: StorageReport): Trouble {
         title: "A damaged record was found on this device",
         advice: "It was left out. What a relay or another browser holds of it comes back when they are reached.",
       };
+    case "FORMAT_TOO_NEW":
+      return {
+        title: "A newer version of this page is open in another tab",
+        advice: "This tab cannot store changes. Reload it to get the newer version; your changes are kept.",
+      };
     default:
       return {
         title: "This device could not store your latest changes",

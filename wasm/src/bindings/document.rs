@@ -401,6 +401,15 @@ impl RawDocument {
         error.map_or(Ok(()), |error| Err(error.into()))
     }
 
+    /// Checks that changes can still be stored.
+    ///
+    /// # Errors
+    /// `FORMAT_TOO_NEW`.
+    #[wasm_bindgen(js_name = checkStorage)]
+    pub fn check_storage(&self) -> Result<(), Failure> {
+        self.0.client.outdated().map_or(Ok(()), Err)
+    }
+
     /// The status, or `undefined` if it is the same as at the last call.
     #[wasm_bindgen(js_name = changedStatus)]
     pub fn changed_status(&self) -> JsValue {

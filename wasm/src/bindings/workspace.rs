@@ -47,12 +47,12 @@ struct RawOutcome<'a> {
 pub fn open_workspace(prefix: String, setup: JsValue, sink: WorkspaceSink) -> Promise {
     host::promise(async move {
         let client = configured_client(Selection::read(&setup)?).await?;
-        Ok(RawWorkspace(Workspace(driver::Workspace::new(
-            client,
-            prefix,
-            Index::new(sink),
-        )))
-        .into())
+        if let Err(outdated) = client.check_version() {
+            client.release();
+            return Err(outdated);
+        }
+        let index = Index::new(sink, &client);
+        Ok(RawWorkspace(Workspace(driver::Workspace::new(client, prefix, index))).into())
     })
 }
 
@@ -295,7 +295,7 @@ impl RawWorkspace {
             loaded: self.0.is_loaded(),
             leader: self.0.is_leader(),
             pending: self.0.shown_downloads() as u32,
-            persistent: self.0.store().is_some(),
+            persistent: self.0.store().is_some() && client.outdated().is_none(),
             unreadable: self.0.is_unreadable(),
         })
     }

@@ -9,8 +9,8 @@
 //! `STORED` needs no link. A closing tab sends it for each document with changes that it has stored but not sent.
 //!
 //! `EARLY` carries a change before it is stored, as `[lease, document, delta]`. Before a tab accepts one, it sends the writer
-//! `CHALLENGE` with `[lease, nonce]`, which `CONFIRM` echoes. Version 0.1.0 ignores these three kinds.
-//! An encrypted document uses `EARLY_ENCRYPTED`. Releases without encryption ignore that kind, because they would upload the change.
+//! `CHALLENGE` with `[lease, nonce]`, which `CONFIRM` echoes.
+//! An encrypted document uses `EARLY_ENCRYPTED`. A tab that has the name open as plain must not merge it, because it would upload the change.
 //!
 //! Each namespace has its own channel. The tabs of a signed-in user send `"2@user"` as the version, so that they link only
 //! with each other. A [`Notice`] is `["notice", tab, content]` and is for all users.

@@ -4,9 +4,9 @@ pub(crate) mod copies;
 pub(crate) mod editor;
 mod updates;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ops::Deref;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use driftwood_client_core::driver;
 use driftwood_client_core::driver::io::{self, Candidacy, WorkspaceEvent};
@@ -52,20 +52,44 @@ extern "C" {
     fn has_transfers(this: &WorkspaceSink) -> bool;
 }
 
-/// The sink, until the workspace closes. The sink refers to the workspace, so neither could be collected otherwise.
-pub(crate) struct Index(RefCell<Option<WorkspaceSink>>);
+/// The driver's way to the app's end of a workspace.
+pub(crate) struct Index {
+    /// The sink, until the workspace closes. The sink refers to the workspace, so neither could be collected otherwise.
+    sink: RefCell<Option<WorkspaceSink>>,
+    client: Weak<Client>,
+    /// Whether the app has been told that a later release has upgraded the database.
+    is_outdated: Cell<bool>,
+}
 
 impl Index {
-    pub(crate) fn new(sink: WorkspaceSink) -> Self {
-        Self(RefCell::new(Some(sink)))
+    pub(crate) fn new(sink: WorkspaceSink, client: &Client) -> Self {
+        Self {
+            sink: RefCell::new(Some(sink)),
+            client: client.weak(),
+            is_outdated: Cell::new(false),
+        }
     }
 
     pub(crate) fn with<T>(&self, call: impl FnOnce(&WorkspaceSink) -> T) -> Option<T> {
-        self.0.borrow().as_ref().map(call)
+        self.sink.borrow().as_ref().map(call)
     }
 
     pub(crate) fn release(&self) {
-        self.0.take();
+        self.sink.take();
+    }
+
+    /// Every scan and download fails after an upgrade of the database. The app hears of that once, and the lock goes to a tab
+    /// that can store.
+    fn report(&self, sink: &WorkspaceSink, error: Failure) {
+        let outdated = (self.client.upgrade()).and_then(|it| it.check_version().err());
+        match outdated.filter(|it| it.code == error.code) {
+            None => sink.error(error.into(), false),
+            Some(_) if self.is_outdated.replace(true) => {}
+            Some(outdated) => {
+                sink.compete(Candidacy::Withdraw as u8);
+                sink.error(outdated.into(), false);
+            }
+        }
     }
 }
 
@@ -91,7 +115,7 @@ impl io::Index<Client> for Index {
                 sink.entry(entry.name().as_str(), state, change.map(ChangeKind::as_str));
             }
             WorkspaceEvent::Written(name) => sink.written(name),
-            WorkspaceEvent::Error(error) => sink.error(error.into(), false),
+            WorkspaceEvent::Error(error) => self.report(sink, error),
             WorkspaceEvent::Ended(error) => sink.error(error.into(), true),
         });
     }
@@ -129,7 +153,7 @@ impl io::Index<Client> for Index {
     }
 
     fn compete(&self, candidacy: Candidacy) -> bool {
-        self.with(|it| it.compete(candidacy as u8)) == Some(true)
+        !self.is_outdated.get() && self.with(|it| it.compete(candidacy as u8)) == Some(true)
     }
 
     fn has_transfers(&self) -> bool {
@@ -138,7 +162,7 @@ impl io::Index<Client> for Index {
 }
 
 /// The database key and value that store a workspace's current list of documents.
-pub(crate) fn listing_record(workspace: &driver::Workspace<Client>) -> (JsValue, Vec<u8>) {
+fn listing_record(workspace: &driver::Workspace<Client>) -> (JsValue, Vec<u8>) {
     let (client, prefix) = (&workspace.client, &workspace.prefix);
     let (user, setup) = (workspace.user.borrow(), client.setup.borrow());
     (

@@ -37,13 +37,16 @@ pub(crate) type Rows = Vec<(JsValue, JsValue)>;
 /// Derives operations from the rows that a transaction has read. It runs again if the transaction is repeated.
 pub(crate) type Change = Rc<dyn Fn(Rows) -> Vec<Operation>>;
 
-/// A loss of storage that the browser has caused.
+/// A loss of storage that the browser or another tab has caused.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Loss {
     /// The connection. Whether the data is intact shows after reconnecting.
     Connection,
     /// The whole database.
     Data,
+    /// The access, for good, because a later release upgrades the database. The observer can still begin transactions, unless the
+    /// connection was lost earlier.
+    Upgrade,
 }
 
 /// A connection to the database of a namespace.
@@ -97,6 +100,14 @@ impl Database {
         match self {
             Self::IndexedDb(database) => database.is_open(),
             Self::Adapter(_) => true,
+        }
+    }
+
+    /// Fails with `FORMAT_TOO_NEW` after a [`Loss::Upgrade`].
+    pub(crate) fn check_version(&self) -> Result<(), Failure> {
+        match self {
+            Self::IndexedDb(database) => database.check_version(),
+            Self::Adapter(_) => Ok(()),
         }
     }
 

@@ -1,8 +1,8 @@
 //! One IndexedDB database as a key-value store.
 //!
 //! All requests of a transaction are queued synchronously (in `update`, from one callback), and only its `complete`
-//! event is awaited. The schema version never changes, so an old tab cannot block an upgrade. Records carry their own
-//! format version.
+//! event is awaited. Records carry their own format version. When a later release raises the database's version, the
+//! connection closes for good, so that it does not block the upgrade.
 //!
 //! A browser may close a connection at any time. Reads and updates then reconnect and run again. Writes fail instead, because
 //! only their caller knows in which order to repeat them.
@@ -13,7 +13,7 @@ pub(crate) mod page_cache;
 mod rows;
 pub(crate) mod timeout;
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 
 use js_sys::Promise;
@@ -39,6 +39,7 @@ pub(crate) struct IndexedDb {
     connection: RefCell<Rc<Connection>>,
     /// The running attempt to reconnect.
     reconnecting: RefCell<Option<Promise>>,
+    is_outdated: Cell<bool>,
     observer: OnceCell<Box<dyn Fn(Loss)>>,
 }
 
@@ -51,6 +52,7 @@ impl IndexedDb {
             name: name.to_owned(),
             connection: RefCell::new(Connection::new(db, on_lost(me.clone()))),
             reconnecting: RefCell::default(),
+            is_outdated: Cell::new(false),
             observer: OnceCell::new(),
         }))
     }
@@ -61,6 +63,17 @@ impl IndexedDb {
 
     fn report(&self, loss: Loss) {
         self.observer.get().inspect(|observer| observer(loss));
+        if loss == Loss::Upgrade {
+            self.is_outdated.set(true);
+        }
+    }
+
+    /// Fails with `FORMAT_TOO_NEW` once a later release has begun to upgrade the database.
+    pub(crate) fn check_version(&self) -> Result<(), Failure> {
+        if self.is_outdated.get() {
+            return Err(opening::outdated());
+        }
+        Ok(())
     }
 
     fn connection(&self) -> Rc<Connection> {
@@ -74,6 +87,7 @@ impl IndexedDb {
 
     /// Replaces a closed connection. Concurrent callers share one attempt.
     pub(crate) async fn reconnect(self: &Rc<Self>, extra_ms: f64) -> Result<(), Failure> {
+        self.check_version()?;
         if self.is_open() {
             return Ok(());
         }
@@ -81,6 +95,9 @@ impl IndexedDb {
         let attempt = async move {
             let opened = opening::open(&me.name, extra_ms).await;
             me.reconnecting.take();
+            if opened.as_ref().is_err_and(|it| it.code == "FORMAT_TOO_NEW") {
+                me.report(Loss::Upgrade);
+            }
             let connection = Connection::new(opened?, on_lost(Rc::downgrade(&me)));
             if me.connection.replace(connection).identity != me.connection().identity {
                 me.report(Loss::Data);
@@ -101,6 +118,7 @@ impl IndexedDb {
         required: &[JsValue],
         fence: Option<&JsValue>,
     ) -> Result<Transaction, Failure> {
+        self.check_version()?;
         let (mut transaction, store) = self.connection().begin()?;
         let fence = fence.map(|key| Fence::new(&transaction.raw, &store, key));
         transaction.fence = fence.transpose().map_err(|error| failure(&error))?;
@@ -261,10 +279,10 @@ fn is_blob((_, value): &Operation) -> bool {
         .is_some_and(|value| host::member(value, "stream").is_function())
 }
 
-fn on_lost(database: Weak<IndexedDb>) -> Rc<dyn Fn()> {
-    Rc::new(move || {
+fn on_lost(database: Weak<IndexedDb>) -> Rc<dyn Fn(Loss)> {
+    Rc::new(move |loss| {
         if let Some(database) = database.upgrade() {
-            database.report(Loss::Connection);
+            database.report(loss);
         }
     })
 }

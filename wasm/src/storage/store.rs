@@ -41,6 +41,8 @@ pub(crate) enum StoreEvent {
     Recovered,
     /// The connection was lost, so nothing counts as stored until [`Store::is_intact`].
     Disconnected,
+    /// A later release upgrades the database, so this is the last chance to write. `Failed` follows when the writes have ended.
+    Upgrading,
     /// The browser has deleted the database. `Emptied` follows, and then `Recovered`.
     Cleared(Failure),
     /// Stored documents may be missing, because the browser cleared the database or a user adopted a guest copy.
@@ -195,6 +197,10 @@ impl Store {
     }
 
     fn on_loss(self: Rc<Self>, loss: Loss) {
+        if loss == Loss::Upgrade {
+            (self.emit)(StoreEvent::Upgrading);
+            return host::spawn(async move { self.start() });
+        }
         self.is_stale.set(true);
         if loss == Loss::Data {
             self.whole_at.set(u64::MAX);
@@ -426,7 +432,8 @@ impl Store {
         }
         // After a failure, continue even with an empty queue: the failure may have been in connecting, which must be retried.
         let has_work = !self.next.borrow().is_empty() || self.last_failure.borrow().is_some();
-        if self.is_stale.get() || has_work && !self.database.is_open() {
+        let is_outdated = self.database.check_version().is_err();
+        if self.is_stale.get() || is_outdated || has_work && !self.database.is_open() {
             return self.reopen();
         }
         if !has_work {
@@ -543,6 +550,7 @@ impl Store {
     }
 
     fn fail(&self, failure: Failure) {
+        let failure = self.database.check_version().err().unwrap_or(failure);
         *self.last_failure.borrow_mut() = Some(failure.clone());
         self.failures.set(self.failures.get() + 1);
         self.patience_ms

@@ -146,7 +146,7 @@ async fn new_store(name: &str) -> (Rc<Store>, Rc<RefCell<Vec<String>>>) {
                 StoreEvent::Failed(failure) => format!("failed {}", failure.code),
                 StoreEvent::Recovered => "recovered".to_owned(),
                 StoreEvent::Removed(_) => "removed".to_owned(),
-                StoreEvent::Disconnected => return,
+                StoreEvent::Disconnected | StoreEvent::Upgrading => return,
                 StoreEvent::Cleared(_) => "cleared".to_owned(),
                 StoreEvent::Emptied => "emptied".to_owned(),
             });

@@ -12,10 +12,11 @@ async fn with_journal(name: &str) -> Rc<Document> {
 }
 
 fn at(document: &Rc<Document>, version: &[u8]) -> String {
-    let past = RawDocument(document.clone()).journal_at(version);
+    let past = document.past(version);
     let past = past
         .map_err(|failure| failure.code)
         .expect("the journal has the version");
+    let past = crate::platform::convert::to_js(&past.root().to_value());
     host::member(&past, "body").as_string().unwrap_or_default()
 }
 

@@ -85,12 +85,8 @@ export class HistoryClient implements History {
       query,
       signal: signalOf("diff", options),
     });
-    // The relay includes the page format's registers for `showDiff` of 0.1.2.
-    const shown = (changes as VersionChange[]).filter(
-      (change) => change.kind !== "format" || !change.name.startsWith("block:~"),
-    );
     return untag(
-      shown.filter((change) => (change.path[0] ?? ("key" in change && change.key)) !== IMPORTS),
+      (changes as VersionChange[]).filter((change) => (change.path[0] ?? ("key" in change && change.key)) !== IMPORTS),
     ) as readonly VersionChange[];
   }
 

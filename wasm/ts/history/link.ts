@@ -3,7 +3,6 @@ import type { ClientInfo } from "../core.js";
 import { DriftwoodError } from "../error.js";
 import {
   type Call,
-  type Endpoint,
   isReachable,
   onAnyEndpoint,
   QUERY_TIMEOUT_MS,
@@ -16,15 +15,8 @@ const POLL_MS = 10;
 /** How long a request waits for the upload of recent edits. A throttled client then asks without them. */
 const FLUSH_TIMEOUT_MS = 5_000;
 const PURGE_CHECK_MS = 1_000;
-const PROBE_TIMEOUT_MS = 5_000;
 /** The number of the level `"relay"` in the module. */
 const RELAY_LEVEL = 1;
-
-const unsupportedError = (base: string, problem: string): DriftwoodError =>
-  new DriftwoodError(
-    "HISTORY_UNSUPPORTED",
-    `${base} ${problem}; upgrade the relay and start it with --history, and let its proxy forward this URL`,
-  );
 
 const HISTORY: Service = {
   name: "history",
@@ -33,7 +25,11 @@ const HISTORY: Service = {
       "OFFLINE",
       "the history is on the relay, and no relay is connected; try again when the document is online",
     ),
-  unsupportedError: (base, status) => unsupportedError(base, `answered with status ${status}`),
+  unsupportedError: (base, status) =>
+    new DriftwoodError(
+      "HISTORY_UNSUPPORTED",
+      `${base} answered with status ${status}; upgrade the relay and start it with --history, and let its proxy forward this URL`,
+    ),
 };
 
 export class HistoryLink {
@@ -106,7 +102,7 @@ export class HistoryLink {
       HISTORY,
       () => this.#info(),
       this.document,
-      (endpoint) => send(endpoint, { query: {}, ...call }),
+      (endpoint) => endpoint.call({ query: {}, ...call }),
     );
   }
 
@@ -157,28 +153,4 @@ async function poll(condition: () => boolean, signal: AbortSignal | undefined, t
     if (performance.now() > deadline) return false;
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
-}
-
-async function send<T>(endpoint: Endpoint, call: Call<T>): Promise<T> {
-  try {
-    return await endpoint.call(call);
-  } catch (error) {
-    const wasBlocked = error instanceof TransientError && error.cause instanceof TypeError;
-    if (wasBlocked && (await lacksCorsHeaders(endpoint.base)))
-      throw unsupportedError(endpoint.base, "answered without CORS headers");
-    throw error;
-  }
-}
-
-/**
- * An older relay answers 404 without CORS headers, which a browser reports like a network failure. Only in that case does a
- * request fail in `cors` mode and succeed in `no-cors` mode.
- */
-async function lacksCorsHeaders(url: string): Promise<boolean> {
-  const succeeds = (mode: RequestMode): Promise<boolean> =>
-    fetch(url, { mode, credentials: "omit", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) }).then(
-      () => true,
-      () => false,
-    );
-  return (await succeeds("no-cors")) && !(await succeeds("cors"));
 }

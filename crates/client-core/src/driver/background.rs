@@ -83,7 +83,10 @@ impl<S: Shell> Driver<S> {
                 }
                 Err(error) => {
                     self.on_read_failure();
-                    self.report(Error::OutboxUnreadable(error));
+                    // An outdated client has its own report, and the later release uploads the outbox.
+                    if !S::is_permanent(&error) {
+                        self.report(Error::OutboxUnreadable(error));
+                    }
                 }
             }
         }

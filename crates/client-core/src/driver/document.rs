@@ -77,7 +77,7 @@ pub struct DocumentStatus<E> {
     pub saved: [bool; 3],
     /// The number of changes to upload, or to store if there is no relay.
     pub unsaved: u64,
-    /// See [`Document::persistent`].
+    /// Whether edits are stored: the document is [persistent](Document::persistent), and the client is not [outdated](super::Driver::outdated).
     pub persistent: bool,
     /// Whether the document has the connected relay's changes.
     pub synced: bool,
@@ -281,7 +281,7 @@ impl<S: Shell> Document<S> {
                 is_saved(Level::Replicated),
             ],
             unsaved: if is_local { unstored } else { self.unsent() },
-            persistent: self.persistent.get(),
+            persistent: self.persistent.get() && self.client.outdated().is_none(),
             synced,
             loaded,
             access: if is_local {

@@ -35,6 +35,8 @@ pub enum StorageEvent<'a, E> {
 pub(super) struct StorageState<S: Shell> {
     /// Why the storage could not be opened.
     pub(super) open_failure: RefCell<Option<S::Error>>,
+    /// See [`Driver::outdated`].
+    outdated: RefCell<Option<S::Error>>,
     /// The delay before the last attempt to open it, and whether an attempt is planned or running.
     pub(super) recovery: Cell<(Duration, bool)>,
     /// Whether a failed read may have hidden unsent changes from the core, since the outbox was last read.
@@ -58,6 +60,7 @@ impl<S: Shell> Default for StorageState<S> {
     fn default() -> Self {
         Self {
             open_failure: RefCell::default(),
+            outdated: RefCell::default(),
             recovery: Cell::default(),
             hides_unsent: Cell::default(),
             unread: RefCell::default(),
@@ -115,13 +118,30 @@ impl<S: Shell> Driver<S> {
         self.settle_suspension();
     }
 
+    /// Returns the error of a client whose storage a later release has upgraded. Such a client never stores anything again.
+    pub fn outdated(&self) -> Option<S::Error> {
+        self.storage.outdated.borrow().clone()
+    }
+
+    /// Makes the client [outdated](Self::outdated), and reports that once.
+    pub(super) fn on_outdated(&self, error: &S::Error) {
+        if self.storage.outdated.replace(Some(error.clone())).is_none() {
+            self.emit_all(&Event::Storage(error.clone()));
+            self.emit_all(&Event::Status);
+        }
+    }
+
     fn on_write_failure(&self, error: &S::Error) {
         let (shell, storage) = (self.shell(), &self.storage);
         storage.failures.set(storage.failures.get() + 1);
         let delay = (storage.retry_delay.get() * 2).max(WRITE_RETRY_MIN);
         (storage.retry_delay).set(delay.min(self.options.write_retry_max));
         self.timers.write_retry.set(None);
-        self.emit_all(&Event::Storage(error.clone()));
+        if S::is_permanent(error) {
+            self.on_outdated(error);
+        } else {
+            self.emit_all(&Event::Storage(error.clone()));
+        }
         self.release_disk_waits();
         if !self.options.outlives_storage {
             return;

@@ -23,7 +23,12 @@ impl<S: Shell> Driver<S> {
     }
 
     pub(super) async fn connect_storage(&self, extra: Duration) -> Result<(), S::Error> {
-        self.shell().open_storage(extra).await?;
+        if let Err(error) = self.shell().open_storage(extra).await {
+            if S::is_permanent(&error) {
+                self.on_outdated(&error);
+            }
+            return Err(error);
+        }
         if self.storage.open_failure.take().is_some() {
             self.update(Core::storage_readable);
         }
@@ -33,7 +38,8 @@ impl<S: Shell> Driver<S> {
     /// Schedules another attempt to reach storage, unless one is pending.
     pub(super) fn schedule_recovery(&self) {
         let (delay, is_pending) = self.storage.recovery.get();
-        if self.shell().may_connect() && !self.has_ended() && !is_pending {
+        let may_connect = self.shell().may_connect() && self.outdated().is_none();
+        if may_connect && !self.has_ended() && !is_pending {
             let delay = (delay * 2).clamp(RETRY_MIN, RETRY_MAX);
             self.storage.recovery.set((delay, true));
             self.set_deadline(&self.timers.recovery, delay);
@@ -59,6 +65,7 @@ impl<S: Shell> Driver<S> {
             }
             client.storage.recovery.set((delay, false));
             match result {
+                Err(_) if client.outdated().is_some() => {}
                 Err(error) if S::is_permanent(&error) => client.emit_all(&Event::Error(error)),
                 Ok(()) if !client.documents().iter().any(|it| it.awaits_storage()) => {
                     client.store_user();

@@ -82,8 +82,8 @@ impl Storage {
             return Ok(());
         }
         let store = self.transaction()?;
-        // Check again under the data folder's lock, which a new process needs before it can load a document. Version 0.1.0 of the
-        // CLI takes no shared lock, so it is detected by its leased replica ID.
+        // Check again under the data folder's lock, which a new process needs before it can load a document. A lease holds no shared
+        // lock, and its holder may have a document in memory.
         if !self.running.release_and_check_alone()
             || replica_pool::is_any_leased(&self.replicas())
                 .map_err(Error::io("read", &self.replicas()))?

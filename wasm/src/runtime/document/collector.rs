@@ -22,8 +22,6 @@ pub(crate) struct Collector {
     pub(crate) verified_ms: Cell<u64>,
     /// The keys of the stored backups, which are the snapshots from before earlier collections.
     pub(crate) backups: RefCell<Vec<Rc<str>>>,
-    /// Whether this tab creates the document and has yet to store its collection state.
-    pub(super) is_new: Cell<bool>,
     pub(super) has_custom_transport: Cell<bool>,
     pub(super) running: RefCell<Option<Promise>>,
     start: Option<Timer>,
@@ -40,7 +38,6 @@ impl Collector {
                 host::now_ms()
             }),
             backups: RefCell::new(backups.keys),
-            is_new: Cell::new(is_new),
             has_custom_transport: Cell::new(false),
             running: RefCell::default(),
             start: timer.filter(|_| !is_new),

@@ -72,7 +72,6 @@ impl Document {
         if kind == Kind::Delta && self.collector.needs_snapshot() {
             self.put_tombstones(store);
         }
-        self.put_initial_progress(store);
         store.queue_version(&self.name, to);
         let may_erase = self.doc.borrow().has_erasures() || deletion::may_change_state(to);
         let is_erasing =

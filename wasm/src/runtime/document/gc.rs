@@ -8,7 +8,6 @@
 //! 3. A tab that has not seen its tombstones in the store for [`VERIFIED_MS`] writes a snapshot in the same transaction
 //!    as its next delta. That period is shorter than a backup's life.
 //!
-//! Version 0.1.0 does not follow rule 3, so documents that it created keep their backup for [`UPGRADE_MS`].
 //! Other devices need no protection: the sync protocol fetches missing tombstones from the sender.
 
 use driftwood_client_core::driver::io::Content as _;
@@ -24,30 +23,22 @@ use crate::runtime::document::Document;
 use crate::storage::layout::Key;
 use crate::storage::loading::Loaded;
 use crate::storage::record::{self, Format, Kind};
-use crate::storage::store::Store;
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
-const DAY_MS: u64 = 24 * HOUR_MS;
 const BACKUP_MS: u64 = 2 * VERIFIED_MS;
-const UPGRADE_MS: u64 = 90 * DAY_MS;
 
 /// The stored state of garbage collection, which survives a page load. Losing it only delays collection.
 #[derive(Default)]
 struct Progress {
     scan: Scan,
-    /// No backup expires before this time.
-    keep_until_ms: u64,
     has_custom_transport: bool,
 }
 
 impl Progress {
     fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
-        for time in [
-            self.scan.scanned_ms,
-            self.scan.attempted_ms,
-            self.keep_until_ms,
-        ] {
+        // The format has a third time, which is unused.
+        for time in [self.scan.scanned_ms, self.scan.attempted_ms, 0] {
             out.varint(time);
         }
         out.byte(self.has_custom_transport.into());
@@ -62,8 +53,8 @@ impl Progress {
         };
         let mut input = Reader::new(payload);
         let (scanned_ms, attempted_ms) = (input.varint().ok()?, input.varint().ok()?);
+        input.varint().ok()?;
         Some(Self {
-            keep_until_ms: input.varint().ok()?,
             has_custom_transport: input.byte().ok()? != 0,
             scan: Scan {
                 scanned_ms,
@@ -124,17 +115,6 @@ impl Document {
         gc::collect(doc, host::now_ms(), &self.undo.borrow().gc_roots())
     }
 
-    /// Stores the initial garbage collection state of a new document. Its presence shows that version 0.1.0 did not create the
-    /// document.
-    pub(crate) fn put_initial_progress(&self, store: &Store) {
-        if self.collector.is_new.take() {
-            store.put(
-                Key::Tombstones(self.name.clone()),
-                Progress::default().encode(),
-            );
-        }
-    }
-
     /// Makes the document in memory and the stored copy hold the same tombstones. The changes of `loaded` must be merged already.
     pub(crate) fn reconcile_tombstones(&self, loaded: &mut Loaded) {
         let mut doc = self.doc.borrow_mut();
@@ -145,9 +125,6 @@ impl Document {
             && stored.merge(&doc.delta_since(stored.version())).is_ok()
             && stored.restore_tombstones(&doc.whole()) == Ok(false);
         drop(doc);
-        self.collector
-            .is_new
-            .set(self.collector.is_new.get() && loaded.merged.is_empty());
         self.collector
             .backups
             .replace(std::mem::take(&mut loaded.backups.keys));
@@ -171,19 +148,11 @@ impl Document {
             return None;
         }
         let key = Key::Tombstones(self.name.clone());
-        // Start the queued writes first, because a new document's initial state may be among them.
+        // The stored state must not get ahead of the records that it describes.
         store.commit_now();
         let before = store.get(&key).await.ok()?.unwrap_or_default();
         let now_ms = host::now_ms();
-        let mut progress = Progress::decode(&before).unwrap_or_else(|| Progress {
-            // Version 0.1.0 writes only to guest copies, so only those need to keep their backup for longer.
-            keep_until_ms: if self.owner.borrow().is_none() {
-                now_ms + UPGRADE_MS
-            } else {
-                0
-            },
-            ..Progress::default()
-        });
+        let mut progress = Progress::decode(&before).unwrap_or_default();
         progress.has_custom_transport |= self.collector.has_custom_transport.get();
 
         if progress
@@ -235,10 +204,7 @@ impl Document {
         let mut changes: Vec<_> = expired.iter().map(|key| (key.clone(), None)).collect();
         let backup = self.doc.borrow().save();
         if self.should_collect(&backup, progress) {
-            let key = record::backup_key(
-                progress.keep_until_ms.max(host::now_ms() + BACKUP_MS),
-                &backup,
-            );
+            let key = record::backup_key(host::now_ms() + BACKUP_MS, &backup);
             changes.push((key.clone(), Some(record::encode(Kind::Snapshot, &backup))));
             self.collector.backups.borrow_mut().push(key);
             self.drop_tombstones(&mut self.doc.borrow_mut());

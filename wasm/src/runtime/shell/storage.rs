@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use driftwood_client_core::account::Destination;
-use driftwood_client_core::driver::io::{self, Found, OutboxRow, Record, Storage};
+use driftwood_client_core::driver::io::{self, Content as _, Found, OutboxRow, Record, Storage};
 use driftwood_client_core::driver::StorageEvent;
 use driftwood_client_core::identity::Trust;
 use driftwood_client_core::ComparisonState;
@@ -47,6 +47,16 @@ fn for_driver(name: &DocumentName, copy: StoredCopy) -> Copy {
     }
 }
 
+/// Starts to write all edits. The stash could take them too, but it is small, and a worker has none.
+fn store_before_upgrade(client: &Client) {
+    for document in client.documents() {
+        document.commit();
+        document.store_journal();
+    }
+    client.store_now();
+    client.commit_now();
+}
+
 fn on_store_event(client: &Client, event: StoreEvent) {
     if matches!(event, StoreEvent::Recovered | StoreEvent::Emptied) {
         // This also subscribes WebKit to `storage` events again, after it has lost its storage process.
@@ -59,6 +69,7 @@ fn on_store_event(client: &Client, event: StoreEvent) {
         StoreEvent::Failed(failure) => StorageEvent::Failed(failure),
         StoreEvent::Recovered => StorageEvent::Recovered,
         StoreEvent::Disconnected => StorageEvent::Disconnected,
+        StoreEvent::Upgrading => return store_before_upgrade(client),
         StoreEvent::Cleared(failure) => StorageEvent::Cleared(failure),
         StoreEvent::Emptied => StorageEvent::Emptied,
         StoreEvent::Removed(it) => {
@@ -69,6 +80,14 @@ fn on_store_event(client: &Client, event: StoreEvent) {
 }
 
 impl Client {
+    /// Fails with `FORMAT_TOO_NEW` from the start of an upgrade. The driver learns of it only when the last writes have ended.
+    pub(crate) fn check_version(&self) -> Result<(), Failure> {
+        match self.store() {
+            Some(store) => store.database().check_version(),
+            None => self.outdated().map_or(Ok(()), Err),
+        }
+    }
+
     /// The store, for an operation that needs one.
     pub(crate) fn connected_store(&self) -> Result<Rc<Store>, Failure> {
         let unavailable = || Failure::new("STORAGE_UNAVAILABLE", "storage is not connected");
@@ -223,6 +242,8 @@ impl Storage for Client {
         replica: ReplicaId,
         copy: Records,
     ) -> Result<io::Decoded<Box<Decoded>>, Failure> {
+        // The driver opens a copy that it cannot read as an empty one, and waits for the storage. That wait would never end.
+        self.check_version()?;
         let loaded = loading::load(replica, &copy.records)?;
         if let Some(name) = &copy.name {
             encryption::check(self, name, loaded.format)?;

@@ -9,7 +9,7 @@ use web_sys::{IdbDatabase, IdbObjectStore, IdbRequest, IdbTransaction};
 
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Listener};
-use crate::storage::database::FENCED;
+use crate::storage::database::{Loss, FENCED};
 use crate::storage::fence::Fence;
 use crate::storage::indexeddb::rows::result;
 use crate::storage::indexeddb::timeout::while_busy;
@@ -39,20 +39,21 @@ pub(super) struct Connection {
     is_open: Cell<bool>,
     /// The number of transactions that this connection has committed. Timeouts restart whenever it grows.
     committed: Cell<u32>,
-    on_lost: Rc<dyn Fn()>,
+    on_lost: Rc<dyn Fn(Loss)>,
     _listeners: [Listener; 2],
 }
 
 impl Connection {
-    /// Calls `on_lost` once if the browser closes the connection or a tab deletes the database.
-    pub(super) fn new(db: IdbDatabase, on_lost: Rc<dyn Fn()>) -> Rc<Self> {
+    /// Calls `on_lost` once if the browser closes the connection or a tab deletes or upgrades the database.
+    pub(super) fn new(db: IdbDatabase, on_lost: Rc<dyn Fn(Loss)>) -> Rc<Self> {
         Rc::new_cyclic(|me: &std::rc::Weak<Self>| {
             let listen = |event| {
                 let me = me.clone();
                 Listener::new(&db, event, move |event| {
                     let Some(me) = me.upgrade() else { return };
-                    // After a later release's upgrade, the data is intact and reconnecting cannot succeed.
+                    // A deletion has no new version. An upgrade waits for the transactions that `on_lost` begins.
                     if host::member(&event, "newVersion").is_truthy() {
+                        (me.on_lost)(Loss::Upgrade);
                         me.is_open.set(false);
                     }
                     me.lose();
@@ -78,7 +79,7 @@ impl Connection {
     fn lose(&self) {
         self.db.close();
         if self.is_open.replace(false) {
-            (self.on_lost)();
+            (self.on_lost)(Loss::Connection);
         }
     }
 

@@ -132,14 +132,16 @@ async fn opened(request: &IdbOpenDbRequest, ms: f64) -> Result<IdbDatabase, Fail
             Err(unavailable("opening IndexedDB timed out"))
         }
         Err(_) => Err(match request.error() {
-            Ok(Some(error)) if error.name() == "VersionError" => Failure::new(
-                "FORMAT_TOO_NEW",
-                "a later version of driftwood-sync has changed the database",
-            ),
+            Ok(Some(error)) if error.name() == "VersionError" => outdated(),
             Ok(Some(error)) => unavailable(&describe(&error)),
             _ => unavailable("IndexedDB could not be opened"),
         }),
     }
+}
+
+pub(super) fn outdated() -> Failure {
+    let message = "a later version of driftwood-sync has upgraded the database, so this tab cannot read or store documents; reload the page";
+    Failure::new("FORMAT_TOO_NEW", message)
 }
 
 fn unavailable(message: &str) -> Failure {

@@ -289,8 +289,7 @@ pub(super) fn diff(
         bytes_max: bytes_max.min(DIFF_BYTES_MAX),
         refusal: None,
     };
-    let is_for_package = unit == Unit::Utf16 && tags.values && !tags.paths;
-    let (mut separator, mut marks) = (None, PageMarks::new(is_for_package));
+    let (mut separator, mut marks) = (None, PageMarks::default());
     let flow = comparison.for_each(unit, &mut |mut change| {
         if !marks.show(&mut change) {
             return ControlFlow::Continue(());

@@ -6,13 +6,11 @@ use driftwood_crdt::{PathStep, Value, VersionChange, VersionOp};
 const DISPLAYED: [&str; 3] = ["type", "attrs", "in"];
 
 /// These marks only serve merging, or repeat a change of another mark.
-const HIDDEN_PREFIXES: [&str; 4] = ["block:copy", "block:deleted:", REGISTER, "block:mark:"];
-const REGISTER: &str = "block:~";
+const HIDDEN_PREFIXES: [&str; 4] = ["block:copy", "block:deleted:", "block:~", "block:mark:"];
 
 /// Filters the changes of one diff, in order.
+#[derive(Default)]
 pub(super) struct PageMarks {
-    /// `showDiff` of 0.1.2 finds the changed blocks by their registers.
-    keeps_registers: bool,
     /// The path of the latest text that has turned out to be a page.
     page: Option<Vec<PathStep>>,
 }
@@ -41,13 +39,6 @@ fn wrap(key: &str, value: &mut Value) {
 }
 
 impl PageMarks {
-    pub(super) fn new(keeps_registers: bool) -> Self {
-        Self {
-            keeps_registers,
-            page: None,
-        }
-    }
-
     /// Rewrites a change of formatting in the terms of the editor. Returns `false` if it has no effect there.
     pub(super) fn show(&mut self, change: &mut VersionChange<'_>) -> bool {
         let VersionOp::Format {
@@ -62,7 +53,7 @@ impl PageMarks {
         let mut sides = [value, removed];
         if name == "block:start" || HIDDEN_PREFIXES.iter().any(|it| name.starts_with(it)) {
             self.page = Some(change.path.to_vec());
-            return self.keeps_registers && name.starts_with(REGISTER);
+            return false;
         } else if name == "verbatim" {
             // An app may use this name too. A text's marks come sorted by name, so a page has been recognized by now.
             return self.page.as_deref() != Some(change.path);
