@@ -49,7 +49,16 @@ async function claimant(t, relay, name, user, replica) {
   socket.on("message", (message) => messages.push(message));
   await once(socket, "open");
   socket.send(
-    Buffer.from([HELLO, PROTOCOL_VERSION, PROTOCOL_VERSION, 0, ...randomBytes(8), 1, ...withLength(key.token({ sub: user })), ...withLength("test")]),
+    Buffer.from([
+      HELLO,
+      PROTOCOL_VERSION,
+      PROTOCOL_VERSION,
+      0,
+      ...randomBytes(8),
+      1,
+      ...withLength(key.token({ sub: user })),
+      ...withLength("test"),
+    ]),
   );
   socket.send(Buffer.from([OPEN, 1, ...withLength(name), 0, 1, ...replica]));
   await until("the relay opens the document", () => messages.some(([tag]) => tag === OPEN));

@@ -276,7 +276,7 @@ async fn what_is_too_large(scene: &Scene) {
         }))
         .await;
     let refusal = hostile.refusal("100 MB in parts").await;
-    assert_eq!(refusal, ErrorCode::LimitDelta);
+    assert_eq!(refusal, ErrorCode::LIMIT_DOCUMENT_SIZE);
 }
 
 /// Returns an LZ4 block that decompresses to `bytes` zeros. See the LZ4 block format specification.
