@@ -361,7 +361,8 @@ async fn ten_thousand(scene: &Scene) {
                     }
                 }
             }
-            // Keep only input that is invalid from a client in every connection state.
+            // Keep only input that is invalid from a client in every connection state. Packed messages (0x1f to 0x26) and
+            // batches (0x83) have no public decoder.
             let attaches_a_sublink = matches!(bytes[..], [0x80, _, _]);
             let is_valid = Message::decode(&bytes).is_ok()
                 || matches!(driftwood_sync::Control::decode(&bytes), Ok(Some(_)))
@@ -369,7 +370,7 @@ async fn ten_thousand(scene: &Scene) {
                     driftwood_sync::WorkspaceMessage::decode(&bytes),
                     Ok(Some(_))
                 )
-                || matches!(bytes.first(), Some(0x1f..=0x26));
+                || matches!(bytes.first(), Some(0x1f..=0x26 | 0x83));
             if !is_valid && bytes.first() != Some(&1) && !attaches_a_sublink {
                 batch.push(bytes);
             }
