@@ -93,7 +93,8 @@ describe.each(Object.entries(FORGERIES))("%s", (_, forge) => {
     await expect(notes.synced()).rejects.toMatchObject({ code: FAILED });
     await eventually(() => expect(codes).toContain(FAILED));
     expect(downloads).toBeGreaterThan(0);
-    expect([notes.status.stored, notes.status.refusal?.code, await notes.read(name)]).toEqual([0, FAILED, undefined]);
+    await expect(notes.read(name)).rejects.toMatchObject({ code: FAILED });
+    expect([notes.status.stored, notes.status.refusal?.code]).toEqual([0, FAILED]);
   });
 });
 

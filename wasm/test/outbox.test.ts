@@ -143,7 +143,7 @@ test("an empty document that has synced is loaded on a later visit, and is neith
   const [proxy, storage] = [await proxyTo(relay), newStorage()];
   const options = online({ relay: proxy.url, storage });
   await visit("empty/inbox", options, (doc) => doc.synced());
-  proxy.isDown = true;
+  proxy.goDown();
   const isLoaded = (name) => visit(name, options, (doc) => doc.status.loaded);
   expect([await isLoaded("empty/inbox"), await isLoaded("empty/other")]).toEqual([true, false]);
   expect([await unsent(options), (await join("empty/", options)).names()]).toEqual([[], []]);

@@ -42,14 +42,33 @@ test("calls on one name take effect in order without being awaited", async () =>
   expect([...notes.summaries()]).toEqual([[name, "1234"]]);
 });
 
-test("a function of update can await calls on its own document", async () => {
+test("a function of update can await the calls on its own document that it makes at once", async () => {
   const notes = await join("nested/");
   const { failed } = await notes.update(["nested/a"], async (doc, name) => {
     append("1")(doc);
-    await notes.update([name], append("2"));
-    await notes.delete(name);
+    await Promise.all([notes.update([name], append("2")), notes.delete(name)]);
   });
   expect([failed, await notes.read("nested/a"), notes.names()]).toEqual([[], { body: "12" }, []]);
+});
+
+test("calls that an asynchronous function holds up for too long fail, and change nothing", async () => {
+  const [notes, name] = [await join("blocked/"), "blocked/a"];
+  let proceed;
+  const first = notes.update([name], async (doc) => {
+    await new Promise((resolve) => {
+      proceed = resolve;
+    });
+    append("1")(doc);
+  });
+  await eventually(() => proceed).toBeDefined();
+  const [update, deletion] = await Promise.allSettled([
+    notes.update([name, "blocked/b"], append("2")),
+    notes.delete(name),
+  ]);
+  const error = expect.objectContaining({ code: "CALL_BLOCKED" });
+  expect([update.value, deletion.reason]).toEqual([{ updated: ["blocked/b"], failed: [{ name, error }] }, error]);
+  proceed();
+  expect([(await first).failed, await notes.read(name), notes.has(name)]).toEqual([[], { body: "1" }, true]);
 });
 
 test.each(["update", "delete", "close"])("%s waits for an asynchronous function that is running", async (call) => {

@@ -231,7 +231,7 @@ export interface WorkspaceSink {
   error(error: unknown, isFatal?: boolean): void;
 }
 
-export type WorkspaceAction = "store" | "open" | "read" | "edit" | "create" | "delete" | "discard" | "restore" | "recover";
+export type WorkspaceAction = "store" | "read" | "edit" | "create" | "delete" | "discard" | "restore" | "recover";
 export type StorageWrite = [key: unknown, value: unknown];
 /** A local copy. It has no `indexKey` if it is open and not stored. */
 export type CopyInfo = [name: string, indexKey: unknown, marker: string, version: Uint8Array, bytes: number, content: unknown, hasRemovals: boolean];
@@ -289,6 +289,8 @@ export class RawWorkspace {
   downloadEnded(name: string, version: Uint8Array, failure: string | undefined): void;
   run(name: string, action: WorkspaceAction): Promise<boolean>;
   expiredNames(): Promise<string[]>;
+  downloadListing(): Promise<void> | undefined;
+  downloadDocuments(): Promise<void>;
   start(): void;
   emitEntries(all: boolean): void;
   runLoop(keepsAll: boolean): void;
@@ -310,6 +312,7 @@ export class RawWorkspace {
 /** The app's side of a bulk edit; see `Editor` in the driver. */
 export interface RawEditor {
   wants(name: string): boolean;
+  isFresh(name: string): boolean;
   pause(): Promise<void> | undefined;
   /** Returns the sink of a draft. `edit` follows at once, unless the document must be opened after all. */
   begin(name: string): Sink | undefined;
@@ -512,6 +515,7 @@ export class RawDocument {
   importShort(length: number): number;
   /** 0 local, 1 relay, 2 replicated. */
   isSaved(level: number, mark: Mark): boolean;
+  download(): Promise<void> | undefined;
   isDiscarded(mark: Mark): boolean;
   isVersionSaved(level: number, version: Uint8Array): boolean;
   requestAck(): void;

@@ -14,7 +14,8 @@ const locate = () => foundByVite(new URL("./core.wasm", import.meta.url));
 /**
  * Opens a document: from this device if it is stored here, and in touch with sibling tabs and relays from then on.
  *
- * It never waits for a relay; {@link Doc.synced} does. Where IndexedDB is missing or does not answer, the document lives in
+ * Without content on this device, it waits for the first download. If the client is offline or refused, or the relay is silent for
+ * two seconds, it resolves with `status.loaded` false. A stored document opens without a relay. Where IndexedDB is missing or does not answer, the document lives in
  * memory, and a `storage` event says so. A slow IndexedDB is retried and merged later.
  * Opening a document that is open in this page gives the same `Doc`; it is
  * let go of when `close` was called as often as `open`.
@@ -62,7 +63,7 @@ export const wipe = (options?: StorageOptions): Promise<void> => wipeAt(locate, 
 /**
  * Lists and syncs all documents whose names start with `prefix`, without keeping them open.
  *
- * It resolves with the state on this device and never waits for a relay; {@link Workspace.synced} does.
+ * It resolves with the list on this device. Without one, it waits for the relay's list as {@link open} waits for a document.
  *
  * ```ts
  * const notes = await workspace("notes/", { relay: "ws://localhost:4455" });

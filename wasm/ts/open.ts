@@ -6,6 +6,7 @@ import { prepareEncryption } from "./encryption-hooks.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { guardedAsync, load, type Locate } from "./load.js";
 import { firstLogin, fixedLogin, parseToken } from "./login.js";
+import { claimFreshName } from "./random-id.js";
 import { socketUrl } from "./relay-url.js";
 import { prepareSchema } from "./schema-hooks.js";
 import type { SchemaOptions } from "./schema-types.js";
@@ -45,7 +46,7 @@ interface Opener extends Pick<Setup, "provider" | "scope"> {
 }
 
 /** The keys of {@link OpenOptions} and {@link SchemaOptions}. */
-export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "view", "wasm", "schema", "schemaVersion", "vault", "plain", "storeFirst"];
+export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "view", "wasm", "schema", "schemaVersion", "vault", "plain", "storeFirst", "waitForDownload"];
 
 /** The open documents, by name. */
 const holdings = new Map<string, readonly Holding[]>();
@@ -73,6 +74,8 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   const options = given ?? {};
   const inherited = workspace?.provider;
   const storesFirst = checkedFlag(options.storeFirst ?? false, "storeFirst");
+  const isFresh = claimFreshName(name);
+  const waits = checkedFlag(options.waitForDownload ?? true, "waitForDownload") && !isFresh;
   const configure = prepareEncryption(name, options, workspace ? "member" : "document");
   const schema = prepareSchema(options);
   const relays = relayAddresses(options.relay);
@@ -140,6 +143,8 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
     if (view && storage.adapter === undefined) document.keepView(() => (view === true ? document.toJSON() : view(document)));
     if (options.presence !== undefined) document.presence.set(options.presence);
     void first.failure?.then((error) => error && setTimeout(() => holding.ending ?? document.report(error)));
+    const download = waits && !holding.ending ? DocumentFace.sessionOf(document).askState((raw) => raw.download()) : undefined;
+    if (download !== undefined) await guardedAsync(() => download);
     document.opened();
     return document;
   } catch (error) {

@@ -94,6 +94,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
   const idsOf = (names: readonly string[]): string[] => names.map((name) => name.slice(prefix.length));
 
   const {
+    publisher,
     summarize,
     summary = (name: string) => workspace.summaries().get(name),
     isLive = (name: string) => workspace.has(name),
@@ -170,6 +171,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(
     record: (id) => summary(prefix + id),
     subscribe: (refresh) =>
       workspace.on("change", ({ created, changed, deleted }) => refresh(idsOf([...created, ...changed, ...deleted]))),
+    firstDownload: () => publisher?.firstSummaries(),
     begin(all) {
       const namesOf = (isDeletion: boolean): string[] =>
         all.filter(({ type }) => (type === "delete") === isDeletion).map(({ key }) => prefix + key);

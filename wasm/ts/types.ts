@@ -470,6 +470,8 @@ export interface OpenOptions<P = unknown> {
   readonly storage?: "indexeddb" | "memory" | StorageAdapter;
   /** Stores every change before sending it, also during typing. It applies to all of this tab's documents that share the connection. */
   readonly storeFirst?: boolean;
+  /** With `false`, the call resolves with the state on this device, and the app shows the first download by `status.loaded` and `status.progress`. */
+  readonly waitForDownload?: boolean;
   /** Keeps a {@link Journal}. */
   readonly journal?: boolean;
   /**

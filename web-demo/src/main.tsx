@@ -96,7 +96,7 @@ function startShared(): Promise<unknown> {
 /** A private notebook has no preview, because its notes are shown only after the passphrase. */
 async function startPrivate(): Promise<void> {
   const { PrivateApp } = await import("./private/private-app");
-  const keyring = await open(`${settings.notebook}.keys`, connectionOptions(settings));
+  const keyring = await open(`${settings.notebook}.keys`, { ...connectionOptions(settings), waitForDownload: false });
   if (isSwitchedOff()) keyring.offline(true);
   keyring.on("error", ({ code }) => code === "ACCOUNT_CHANGED" && location.reload());
   root.render(

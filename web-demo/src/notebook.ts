@@ -56,7 +56,8 @@ export class Notebook {
 
   /** With a vault, it opens the private notebook in the vault's scope. */
   static async open(settings: Settings, identity: IdentityStore = new IdentityStore(null), vault?: Vault): Promise<Notebook> {
-    const options = { ...connectionOptions(settings), ...(vault && { vault }) };
+    // The page shows the downloads as they arrive.
+    const options = { ...connectionOptions(settings), ...(vault && { vault }), waitForDownload: false };
     const doc = await open(vault ? `${vault.scope}notebook` : settings.notebook, { ...options, view: true });
     const isJoining = mustJoin();
     // The workspace shares this connection, so cut it before the workspace can send anything.
@@ -86,7 +87,7 @@ export class Notebook {
     this.tree = new PageTree(doc);
     this.search = new SearchIndex(workspace);
     this.#documents = new OpenNotes(
-      (id) => workspace.open(id, { journal: true, view: viewOf }),
+      (id) => workspace.open(id, { journal: true, view: viewOf, waitForDownload: false }),
       (note) => {
         const stops = [status.watch(note), signChanges(note, identity.get), recordVersions(note)];
         return () => stops.forEach((stop) => stop());

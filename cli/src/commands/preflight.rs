@@ -118,7 +118,7 @@ enum Absence {
 }
 
 async fn download_notebook(repo: &Repo, url: &str) -> Result<Result<Doc, Absence>> {
-    let (mut events, notebook) = (repo.events(), repo.doc(note::notebook()).await?);
+    let (mut events, notebook) = (repo.events(), repo.local_doc(note::notebook()).await?);
     let connected = repo.connect(url).await;
     connected.context("cannot connect to the relay")?;
     let offline = async {
@@ -169,7 +169,7 @@ async fn separate_imports(
     for chunk in imports.chunks(DOWNLOADS_MAX) {
         let mut documents = Vec::new();
         for stored in chunk {
-            documents.push(repo.doc(&stored.name).await?);
+            documents.push(repo.local_doc(&stored.name).await?);
         }
         for (stored, document) in chunk.iter().zip(documents) {
             let Some(theirs) = download(&document).await else {

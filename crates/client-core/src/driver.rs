@@ -31,6 +31,7 @@ mod error;
 mod identity;
 pub mod io;
 mod lifetime;
+mod loading;
 mod login;
 mod opening;
 mod options;
@@ -65,6 +66,7 @@ pub use self::error::Error;
 pub use self::identity::Lease;
 use self::io::{Content as _, Event, HostEvent, Shell};
 use self::lifetime::Lifetime;
+use self::loading::Answers;
 pub use self::options::{Follow, Options};
 pub use self::outbox::{has_local_changes, marks_empty_copy};
 pub use self::removal::{Removal, RemovalKind};
@@ -98,6 +100,7 @@ pub struct Driver<S: Shell> {
     burst: Burst,
     calls: Calls,
     connection: Connection<S::Error>,
+    answers: Answers,
     storage: StorageState<S>,
     lifetime: Lifetime,
     timers: Timers,
@@ -131,6 +134,7 @@ impl<S: Shell> Driver<S> {
             batches: Batches::default(),
             burst: Burst::default(),
             calls: Calls::default(),
+            answers: Answers::default(),
             storage: StorageState::default(),
             lifetime: Lifetime::default(),
             timers: Timers::default(),
@@ -187,6 +191,11 @@ impl<S: Shell> Driver<S> {
 
     /// Passes an input to the protocol.
     pub fn input(&self, input: Input) {
+        if let Input::Received { link, .. } | Input::Connected { link, .. } = input {
+            if self.relay_of(link).is_some() {
+                self.answers.hear();
+            }
+        }
         self.update(|core| core.handle(input));
     }
 

@@ -20,11 +20,14 @@ pub enum Goal {
 
 /// The sync progress of a document.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Status {
     /// The highest level that is confirmed for all changes, since the document was opened. `None` until they are stored.
     pub saved: Option<Level>,
     /// Whether the download from a connected relay has caught up, or a workspace keeps the copy current.
     pub synced: bool,
+    /// See [`Progress::is_loaded`].
+    pub is_loaded: bool,
     /// The total number of changes.
     pub changes: u64,
     /// See [`Progress::unsent`].
@@ -41,6 +44,7 @@ impl Status {
     /// The part of the status that does not depend on a connection.
     pub(crate) fn offline(progress: &Progress) -> Self {
         Self {
+            is_loaded: progress.is_loaded,
             changes: progress.queued.ahead_of(&VersionVector::new()),
             unsent: progress.unsent(),
             fault: progress.fault,

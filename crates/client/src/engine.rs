@@ -40,7 +40,7 @@ use self::cache::External;
 use self::documents::{Documents, Tracked};
 use self::journals::Journals;
 use self::shell::{Pool, Shell};
-use self::task::RunningTask;
+pub(crate) use self::task::RunningTask;
 use self::workspaces::Workspaces;
 use crate::driver::connections::Incoming;
 use crate::error::{Error, Result};
@@ -136,6 +136,18 @@ impl Engine {
                     reseal.as_mut().poll(context).map_ok(|()| true)
                 })
                 .await
+            },
+        ))
+    }
+
+    /// Starts the wait for an open document's first download, unless it has content to show.
+    pub(crate) fn start_download(&self, name: &DocumentName) -> Option<RunningTask> {
+        let document = self.shell.document(name).filter(|it| it.needs_download())?;
+        Some(RunningTask::spawn(
+            &self.shell.tasks,
+            async move |is_cancelled| {
+                document.download(is_cancelled).await;
+                Ok(true)
             },
         ))
     }

@@ -226,8 +226,9 @@ impl From<driver::Error<Self>> for Error {
                 "INVALID_ARGUMENT",
                 "a plain document cannot be resealed; use a name that contains `.e2ee/`",
             ),
-            // A repo has one user and no documents in memory, and no other client removes its open documents.
+            // A repo has one user, no asynchronous edits and no documents in memory, and no other client removes its open documents.
             E::WorkspaceClosed
+            | E::Blocked(_)
             | E::Closed
             | E::AlreadyOpen
             | E::AccountChanged

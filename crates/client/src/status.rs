@@ -40,6 +40,8 @@ pub struct DocumentStatus {
     pub saved: Option<Level>,
     /// Whether the document has all changes of the connected relay, or an open workspace is keeping it up to date.
     pub synced: bool,
+    /// Whether the document has had a relay's changes, now or in an earlier run. If not, an empty document may exist on the relay.
+    pub loaded: bool,
     /// The total number of changes. Zero means that the document does not exist yet.
     pub changes: u64,
     /// The number of local changes and attachments that no relay has acknowledged.
@@ -81,6 +83,8 @@ pub struct Status {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WorkspaceStatus {
+    /// Whether the relay's listing has been complete, now or in an earlier run. If not, names may be missing.
+    pub loaded: bool,
     /// The number of listed documents.
     pub documents: usize,
     /// The number of listed documents that are on this device.

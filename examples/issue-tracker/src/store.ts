@@ -10,6 +10,8 @@ import { getToken, user } from "./session.ts";
 
 // With a namespace, this resolves with the local data even if no token can be fetched.
 export const documents = await workspace(PREFIX, {
+  // The board shows the progress of the first download.
+  waitForDownload: false,
   ...workspaceOptions,
   relay: import.meta.env.RELAY_URL,
   namespace: user.id,

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { cpSync, lstatSync, rmSync } from "node:fs";
 import { describe, it } from "node:test";
+import { isDeepStrictEqual } from "node:util";
 import { FULL_SCALE, installed, missing, scratch, until } from "../support.mjs";
 import { becomes, namesOf, noise, referenceTo, startSite, tokenFor } from "./support.mjs";
 
@@ -679,6 +680,57 @@ for (const { when, remove, restarts, isRemote } of [
     { quota: "bytes=100KB" },
   );
 }
+
+for (const withoutWorkspace of [false, true]) {
+  const opener = withoutWorkspace ? "open" : "a workspace's open";
+
+  contract(`${opener} gives a new device the relay's content, and tells an empty note from it`, async (site) => {
+    const text = noise(300_000);
+    await site.post(A, text);
+    const app = await site.device({ withoutWorkspace });
+    assert.ok(isDeepStrictEqual(await app.call("glance", { name: A }), { text, isLoaded: true }));
+    assert.deepEqual(await app.call("glance", { name: B }), { text: "", isLoaded: true });
+    await site.post(B, "later");
+    assert.deepEqual(await app.call("glance", { name: B }), { text: "later", isLoaded: true });
+  });
+
+  contract(`${opener} resolves as not loaded if the relay is unreachable, refuses or is silent`, async (site) => {
+    await site.post(A, "hidden");
+    const notLoaded = { text: "", isLoaded: false };
+    for (const options of [{ isOffline: true }, { token: tokenFor({ "other/": "write" }) }, { token: "forged" }]) {
+      const app = await site.device({ withoutWorkspace, ...options });
+      assert.deepEqual(await app.call("glance", { name: A }), notLoaded);
+    }
+    const app = await site.newDevice();
+    await app.holdConnections(async () => {
+      await app.start({ withoutWorkspace });
+      for (const waitForDownload of [false, true])
+        assert.deepEqual(await app.call("glance", { name: A, waitForDownload }), notLoaded);
+    });
+    await becomes(() => app.call("glance", { name: A }), { text: "hidden", isLoaded: true });
+  });
+}
+
+contract("a workspace opens with the relay's list on a new device, and as not loaded without a relay", async (site) => {
+  await site.post(A, "a");
+  await (await site.device({ waitsForList: true })).shows({ listed: [A], isLoaded: true });
+  await (await site.device({ waitsForList: true, isOffline: true })).shows({ listed: [], isLoaded: false });
+  const app = await site.newDevice();
+  await app.holdConnections(() => app.start({ waitsForList: true }).then(() => app.shows({ isLoaded: false })));
+});
+
+contract("a bulk edit sees a note that a backend has just created, even if it is open and empty", async (site) => {
+  const app = await site.device();
+  await app.synced();
+  const names = namesOf(8);
+  for (const [index, name] of names.entries()) {
+    if (index % 2 === 1) await app.call("open", { name });
+    await site.post(name, "backend");
+    await app.call("insert", { name, index: "backend".length, text: ", app" });
+  }
+  await app.synced();
+  assert.deepEqual(await site.texts(...names), Array(names.length).fill("backend, app"));
+});
 
 await describe("the contract of the clients", { concurrency: true }, () => {
   for (const [profile, client] of Object.entries(CLIENTS)) {

@@ -11,7 +11,7 @@ import { run, scratch, serveApp, signingKey, startRelay, until } from "../suppor
 /** @typedef {import("../stories/app.mjs").Failure} Failure */
 /** @typedef {import("../stories/app.mjs").Status} Status */
 /** @typedef {import("../stories/story.mjs").Profile} Profile */
-/** @typedef {{ token?: string, keepAttachments?: boolean, summaries?: boolean, withoutWorkspace?: boolean, withoutNamespace?: boolean, vault?: { scope: string, blob?: string, passphrase?: string } }} StartOptions */
+/** @typedef {{ token?: string, keepAttachments?: boolean, summaries?: boolean, withoutWorkspace?: boolean, withoutNamespace?: boolean, waitsForList?: boolean, vault?: { scope: string, blob?: string, passphrase?: string } }} StartOptions */
 /** @typedef {Awaited<ReturnType<typeof startSite>>} Site */
 /** @typedef {Awaited<ReturnType<typeof createApp>>} App */
 
@@ -210,6 +210,12 @@ export async function startSite(t, profile, flags) {
     expiry: (action) => command("expiry", action, "--data", data),
     /** Creates a document through the HTTP API. @param {string} name */
     create: async (name) => assert.equal((await relay.write(name, 1, key.admin)).status, 200),
+    /** Creates a note through the HTTP API. @param {string} name @param {string} text */
+    async post(name, text) {
+      const changes = [{ op: "text", at: ["body"], index: 0, insert: text }];
+      const response = await relay.request(`/api/documents/${name}`, key.admin, { changes });
+      assert.equal(response.status, 200, response.text);
+    },
     /** @param {string} name */
     purge: (name) => command("purge", name, "--data", data),
     /** @param {string} name */

@@ -15,6 +15,7 @@
  * @typedef {object} Status The workspace as an app shows it. Making it reads no document.
  * @property {string} state `connecting`, `online`, `offline` or `refused`.
  * @property {boolean} isSynced
+ * @property {boolean} isLoaded
  * @property {string[]} listed
  * @property {number} documentCount
  * @property {number} storedCount
@@ -98,9 +99,13 @@ export function createApp(driftwood, storageIn, send) {
     }
   }
 
+  /** Reads a local copy. Only a note in the trash is downloaded, or one that may be there. @param {string} name */
+  const readCopy = (name) =>
+    notes.read(name, { waitForDownload: !notes.status.loaded || notes.deletedNames().includes(name) });
+
   /** Returns the text of a local copy. `read` rejects offline for a deleted note that the device lacks. @param {string} name */
   const storedText = (name) =>
-    notes.read(name).then(
+    readCopy(name).then(
       (note) => note?.body ?? "",
       (error) => {
         if (error.code !== "OFFLINE") throw error;
@@ -110,9 +115,9 @@ export function createApp(driftwood, storageIn, send) {
 
   /** Stands in for the workspace. One open document keeps the client connected. @param {object} options */
   async function singleDocuments(options) {
-    const home = await driftwood.open("notes/home", options);
+    const home = await driftwood.open("notes/home", { ...options, waitForDownload: false });
     return {
-      open: (name) => driftwood.open(name, options),
+      open: (name, extra) => driftwood.open(name, { ...options, waitForDownload: extra?.waitForDownload }),
       on() {},
       synced: () => home.synced(),
       close: () => home.close(),
@@ -128,7 +133,7 @@ export function createApp(driftwood, storageIn, send) {
      * Signs a user in. With `keepAttachments`, the workspace also downloads the files of its notes. With `summaries`, it keeps their
      * texts as summaries. With `withoutWorkspace`, only `stop`, `synced`, `unsent` and the commands that open one note work.
      * With `withoutNamespace`, the npm package uses the default namespace. With `vault`, the workspace is that vault's scope, and the
-     * keys come from its blob or are new.
+     * keys come from its blob or are new. Only with `waitsForList` does the command wait for the relay.
      */
     async start({
       folder,
@@ -139,6 +144,7 @@ export function createApp(driftwood, storageIn, send) {
       summaries,
       withoutWorkspace,
       withoutNamespace,
+      waitsForList = false,
       vault: source,
     }) {
       vault = source && (await openVault(source));
@@ -149,7 +155,7 @@ export function createApp(driftwood, storageIn, send) {
       const options = { ...account, relay, token: () => tokens.get(namespace) };
       notes = await (withoutWorkspace
         ? singleDocuments(options)
-        : driftwood.workspace(vault?.scope ?? "notes/", { ...options, vault, keepAttachments, summarize }));
+        : driftwood.workspace(vault?.scope ?? "notes/", { ...options, vault, keepAttachments, summarize, waitForDownload: waitsForList }));
       notes.on("error", reportError);
       [changes, hasStorageFailed] = [[], false];
       notes.on("change", (change) => changes.push(change));
@@ -170,6 +176,13 @@ export function createApp(driftwood, storageIn, send) {
     /** With `isRecorded`, the note keeps a journal and a stored view. */
     async open({ name, isRecorded }) {
       if (!open.has(name)) open.set(name, await openNote(name, isRecorded ? { journal: true, view: true } : undefined));
+    },
+    /** Opens a note, and returns what the app sees at that moment. */
+    async glance({ name, waitForDownload }) {
+      const doc = await openNote(name, { waitForDownload });
+      const seen = { text: doc.text("body").toString(), isLoaded: doc.status.loaded };
+      await doc.close();
+      return seen;
     },
     /** Names the current version of an open, recorded note. */
     async nameVersion({ name }) {
@@ -219,6 +232,11 @@ export function createApp(driftwood, storageIn, send) {
       const { failed } = await notes.update(names, (doc, name) => doc.text("body").insert(0, name));
       if (failed.length > 0) throw failed[0].error;
     },
+    /** Inserts a text in a bulk edit, which fails if it sees a shorter note. */
+    async insert({ name, index, text }) {
+      const { failed } = await notes.update([name], (doc) => doc.text("body").insert(index, text));
+      if (failed.length > 0) throw failed[0].error;
+    },
     /** Sets the reference under a key, or removes it if `reference` is missing. Waits until that is saved locally. */
     refer: ({ name, key, reference }) =>
       withNote(name, async (doc) => {
@@ -258,7 +276,7 @@ export function createApp(driftwood, storageIn, send) {
       const preview = await driftwood.previewWorkspace?.("notes/", account);
       return {
         copies: Object.fromEntries(
-          await Promise.all(names.map(async (name) => [name, (await notes.read(name))?.body ?? ""])),
+          await Promise.all(names.map(async (name) => [name, (await readCopy(name))?.body ?? ""])),
         ),
         recoverable: await notes.expiredNames(),
         unsent: await driftwood.unsent(account),
@@ -296,10 +314,11 @@ export function createApp(driftwood, storageIn, send) {
     unsent: () => driftwood.unsent(account),
     /** @returns {Status} */
     status() {
-      const { state, synced, documents, stored, unsent, refused } = notes.status;
+      const { state, synced, loaded, documents, stored, unsent, refused } = notes.status;
       return {
         state,
         isSynced: synced,
+        isLoaded: loaded,
         listed: notes.names(),
         documentCount: documents,
         storedCount: stored,

@@ -7,6 +7,7 @@ mod encryption;
 mod ending;
 mod files;
 mod history;
+mod loading;
 mod purges;
 mod removals;
 mod repairs;
@@ -42,6 +43,8 @@ struct Watch {
     stale_link: Option<LinkId>,
     /// The relay's document versions when the connection began.
     held_at_connection: Versions,
+    /// For each document that is being opened without content: the connection and the relay's version when the call was made.
+    opening: BTreeMap<DocumentName, (Option<LinkId>, VersionVector)>,
     /// For each document whose `saved()` waits only for an acknowledgement: since when, and for which changes.
     unacknowledged: BTreeMap<DocumentName, (u64, VersionVector)>,
     /// For each document with a journal: the versions that it reached.

@@ -35,6 +35,8 @@ pub struct Tally {
     pub freed_files: usize,
     /// A device downloaded a file.
     pub downloads: usize,
+    /// `open` waited for a document that the relay had, and the device lacked.
+    pub first_downloads: usize,
     /// An expired document was recovered.
     pub recoveries: usize,
     /// A version was named.

@@ -82,6 +82,8 @@ pub(crate) enum Kind {
     StoredLate,
     /// The document is reported as synced, and lacks changes that the relay had when the connection began.
     SyncedTooEarly,
+    /// `open` has resolved with a loaded document that lacks changes which the relay had when the call was made.
+    LoadedTooEarly,
     /// The document is reported as synced on a connection that ended while the device slept.
     SyncedAfterSleep,
     /// `saved()` still waits a second after the relay has all changes.
@@ -205,6 +207,7 @@ impl Violation {
             Kind::FalseClaim(..)
             | Kind::FalseFileClaim(..)
             | Kind::SyncedTooEarly
+            | Kind::LoadedTooEarly
             | Kind::SyncedAfterSleep
             | Kind::WrongHistory(_)
             | Kind::ReplicaIdChanged => Promise::StatusIsTrue,

@@ -65,7 +65,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 27] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 28] {
     let Tally {
         collections,
         loans,
@@ -73,6 +73,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 27] {
         expiries,
         freed_files,
         downloads,
+        first_downloads,
         recoveries,
         names,
         restores,
@@ -102,6 +103,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 27] {
         ("an expiry", expiries > 0),
         ("a freed file", freed_files > 0),
         ("a downloaded file", downloads > 0),
+        ("a wait for a first download", first_downloads > 0),
         ("a recovery", recoveries > 0),
         ("a named version", names > 0),
         ("a restored version", restores > 0),

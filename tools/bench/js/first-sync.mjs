@@ -41,7 +41,7 @@ const scratch = mkdtempSync(here("../../../target/bench/first-sync-"));
 async function startFilledRelay(count, data) {
   const relay = await startRelay(scratch, { data });
   await forEachNote(count, 64, async (index) => {
-    const doc = await open(nameOf(index), { relay, storage: "memory" });
+    const doc = await open(nameOf(index), { relay, storage: "memory", waitForDownload: false });
     await doc.text("body").insert(0, textOf(index)).saved("relay");
     await doc.close();
   });

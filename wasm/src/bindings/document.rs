@@ -455,6 +455,15 @@ impl RawDocument {
         })
     }
 
+    /// Resolves when the first download has ended, or no relay answers. Returns `undefined` if the document has content to show.
+    pub fn download(&self) -> Option<Promise> {
+        let document = self.0.needs_download().then(|| self.0.clone())?;
+        Some(host::promise(async move {
+            document.download(&|| false).await;
+            Ok(JsValue::UNDEFINED)
+        }))
+    }
+
     /// Stops syncing a removed document that has nothing to store, so that it neither uploads nor downloads while it closes.
     pub fn abandon(&self) {
         if !self.0.is_stored() || self.0.doc.borrow().version().is_empty() {

@@ -222,7 +222,6 @@ impl RawWorkspace {
             "delete" => Task::Mark(Action::Delete, Content::Kept),
             "discard" => Task::Mark(Action::Delete, Content::Discarded),
             "restore" => Task::Mark(Action::Restore, Content::Kept),
-            "open" => Task::Prepare(Purpose::Open),
             "read" => Task::Prepare(Purpose::Read),
             "edit" => Task::Prepare(Purpose::Edit),
             "create" => Task::Create,
@@ -248,6 +247,26 @@ impl RawWorkspace {
     /// Subscribes to the relay's list of documents. Call it once, after calling [`Self::set_stored`] for each local copy.
     pub fn start(&self) {
         self.0.start();
+    }
+
+    /// Resolves when the first listing has arrived, or no relay answers. Returns `undefined` if this device has a list to show.
+    #[wasm_bindgen(js_name = downloadListing)]
+    pub fn download_listing(&self) -> Option<Promise> {
+        let workspace = self.0.needs_listing().then(|| self.0.clone())?;
+        Some(host::promise(async move {
+            workspace.download_listing(&|| false).await;
+            Ok(JsValue::UNDEFINED)
+        }))
+    }
+
+    /// Resolves when the listed documents are downloaded, or no relay answers.
+    #[wasm_bindgen(js_name = downloadDocuments)]
+    pub fn download_documents(&self) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move {
+            workspace.download_documents().await;
+            Ok(JsValue::UNDEFINED)
+        })
     }
 
     /// Passes the changed entries of the document list to the TypeScript wrapper, followed by all entries if `all` is set.
@@ -405,12 +424,12 @@ pub struct RawCall(RefCell<Option<Rc<Call<Client>>>>);
 
 #[wasm_bindgen]
 impl RawCall {
-    /// Resolves once the earlier calls are done with the documents. Returns `undefined` if they are.
+    /// Resolves once the earlier calls are done with the documents, or rejects with `CALL_BLOCKED`. Returns `undefined` if they are.
     pub fn turn(&self) -> Option<Promise> {
         let call = self.0.borrow().clone()?;
         call.names.iter().find(|it| !call.has_turn(it))?;
         Some(host::promise(async move {
-            call.turn().await;
+            call.turn().await?;
             Ok(JsValue::UNDEFINED)
         }))
     }

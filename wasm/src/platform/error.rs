@@ -194,6 +194,10 @@ impl From<driver::Error<Self>> for Failure {
                 let message = format!("\"{name}\" must be downloaded first, and the relay does not answer");
                 return Self::new("OFFLINE", message);
             }
+            E::Blocked(name) => {
+                let message = format!("the call on \"{name}\" has waited ten seconds for an asynchronous update() function, and has changed nothing; await that update first, and do not make the call inside its function");
+                return Self::new("CALL_BLOCKED", message);
+            }
             E::Expired(name) => {
                 let message = format!("\"{name}\" has expired, so there is nothing to restore; edit it to start a new document");
                 return Self::new("DISCARDED", message);

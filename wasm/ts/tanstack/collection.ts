@@ -43,6 +43,8 @@ export interface Source {
   /** The same object until the record changes. */
   record(id: string): unknown;
   subscribe(changed: (ids: Iterable<string>) => void): Unsubscribe;
+  /** Resolves when the first records have been downloaded, or cannot be. `undefined` if the source has its records. */
+  firstDownload?(): Promise<void> | undefined;
   /** Takes a transaction's place among the source's other calls. */
   begin(mutations: readonly Mutation[]): Writer;
   /** The document transaction around the last write, if a schema may still roll it back. */
@@ -87,9 +89,15 @@ export function collectionOptions<R extends object>(
     };
     const unsubscribe = source.subscribe(refresh);
     refresh(source.ids());
-    // The local state is all that an offline device has, so the collection does not wait for a relay.
-    markReady();
+    let isSyncing = true;
+    const ready = (): void => {
+      if (isSyncing) markReady();
+    };
+    const download = source.firstDownload?.();
+    if (download === undefined) ready();
+    else download.then(ready, ready);
     return () => {
+      isSyncing = false;
       refresh = undefined;
       unsubscribe();
     };

@@ -109,11 +109,28 @@ export class Publisher implements WorkspaceSink {
     editWatchers.add(this.#previews);
     this.raw.runLoop(this.keepsAll);
     this.publish();
+  }
+
+  /** Follows {@link start}. The errors so far are emitted once the app has had the chance to listen. */
+  async finishOpening(waitsForListing: boolean): Promise<void> {
+    const listing = waitsForListing && this.#isRunning ? this.raw.downloadListing() : undefined;
+    if (listing !== undefined) {
+      await untilPoisoned(listing);
+      this.checkOpen();
+      this.publish();
+    }
     setTimeout(() => {
       const errors = this.#earlyErrors ?? [];
       this.#earlyErrors = undefined;
       for (const error of errors) this.events.error.call(error);
     });
+  }
+
+  /** Resolves when the listed documents have their summaries, or no relay answers. Returns `undefined` if there is one to show. */
+  firstSummaries(): Promise<void> | undefined {
+    const { state, loaded, documents, stored } = this.status;
+    if (!this.#isRunning || state === "local" || stored > 0 || (loaded && documents === 0)) return undefined;
+    return untilPoisoned(this.raw.downloadDocuments()).then(() => this.publish());
   }
 
   checkOpen(): void {

@@ -4,7 +4,7 @@ import type { Doc, DocSnapshot, OpenOptions, Status, Unsubscribe } from "../type
 /** The options of `workspace()`. `S` is the content of a document, and `T` is its summary. */
 export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<
   OpenOptions,
-  "relay" | "token" | "namespace" | "storage" | "wasm" | "vault" | "plain" | "storeFirst"
+  "relay" | "token" | "namespace" | "storage" | "wasm" | "vault" | "plain" | "storeFirst" | "waitForDownload"
 > {
   /** `"all"`, the default, downloads every document. `"opened"` lists all names, but updates only the documents that are on this device. */
   readonly keep?: "all" | "opened";
@@ -90,17 +90,19 @@ export interface Workspace<S = DocSnapshot, T = never> {
   has(name: string): boolean;
   /** The summaries of the listed documents that are on this device, including this tab's latest edits. Returns the same map until one changes. */
   summaries(): ReadonlyMap<string, T>;
-  /** The content of the local copy, without opening it. A deleted document is downloaded first, and so is an unknown one until `status.loaded` is true; if the relay stays silent, that rejects with `OFFLINE`. `undefined` if there is no copy. */
+  /** A document's content, without opening it. One that this device lacks is downloaded first. `undefined` if there is still no copy. It rejects if a listed document is refused or cannot be decrypted. Without a relay's answer, it rejects with `OFFLINE` for a deleted document, and if the relay is silent before `status.loaded` is true. */
+  read(name: string, options?: Pick<OpenOptions, "waitForDownload">): Promise<Partial<S> | undefined>;
+  /** This signature allows `names.map(notes.read)`. */
   read(name: string): Promise<Partial<S> | undefined>;
   /** An opaque string that changes with the local copy and survives reloads. `undefined` if there is no copy. */
   revision(name: string): string | undefined;
   /**
-   * Opens a document, which the caller must close. A new document is listed after its first edit.
+   * Opens a document, which the caller must close. It waits for the first download as `open()` does. A new document is listed after its first edit.
    * A deleted document opens with its content, and an edit restores it.
    */
   open<D = S, P = unknown>(
     name: string,
-    options?: Pick<OpenOptions<NoInfer<P>>, "presence" | "journal" | "view">,
+    options?: Pick<OpenOptions<NoInfer<P>>, "presence" | "journal" | "view" | "waitForDownload">,
   ): Promise<Doc<D, P>>;
   /**
    * Calls `edit` once for each document, and resolves when the edits are stored locally. `synced()` waits for their upload.

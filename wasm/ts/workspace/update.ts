@@ -5,6 +5,7 @@ import type { RawCall, RawDocument, RawEditor, Sink } from "../core.js";
 import { DocumentFace } from "../document.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { Draft } from "../open.js";
+import { claimFreshName } from "../random-id.js";
 import { callBack, untilPoisoned } from "../trap.js";
 import type { Doc } from "../types.js";
 import { nextTask, SLICE_MS } from "./scheduling.js";
@@ -20,7 +21,7 @@ export interface UpdateHost {
   /** Gives a draft the workspace's schema. */
   guard(document: DocumentFace): void;
   /** Opens a document with its content, or rejects if it cannot be edited. Once `aborted` resolves, it no longer waits for the content. */
-  open(name: string, aborted: Promise<unknown>): Promise<Doc>;
+  open(name: string, isFresh: boolean, aborted: Promise<unknown>): Promise<Doc>;
   /** Closes a document, and waits until it is stored even if the app still has it open. */
   close(document: Doc): Promise<void>;
   /** Emits the workspace's `error` event, or logs the error if that has no listener. */
@@ -50,6 +51,7 @@ export async function update(
 class Update implements RawEditor {
   readonly #call: RawCall;
   readonly #unfinished: Set<string>;
+  readonly #fresh: Set<string>;
   readonly #errors = new Map<string, Error>();
   /** The documents of which only the storing has failed. */
   readonly #unstored = new Set<string>();
@@ -71,6 +73,7 @@ class Update implements RawEditor {
     private readonly options: UpdateOptions,
   ) {
     this.#unfinished = new Set(names);
+    this.#fresh = new Set(names.filter(claimFreshName));
     this.#aborted = new Promise((resolve) => {
       this.#onAbort = resolve;
     });
@@ -99,6 +102,10 @@ class Update implements RawEditor {
 
   wants(name: string): boolean {
     return !this.options.signal?.aborted && this.host.isLight(name);
+  }
+
+  isFresh(name: string): boolean {
+    return this.#fresh.has(name);
   }
 
   /** Many documents are ready in the same task, so slow functions would add up to one long task. */
@@ -145,7 +152,7 @@ class Update implements RawEditor {
     const [opened, result] = this.#opened.get(name) ?? [];
     this.#opened.delete(name);
     if (opened === undefined) this.#checkSignal();
-    const document = opened ?? ((await this.host.open(name, this.#aborted)) as DocumentFace);
+    const document = opened ?? ((await this.host.open(name, this.isFresh(name), this.#aborted)) as DocumentFace);
     let isEdited = false;
     try {
       if (opened === undefined) {
@@ -182,7 +189,8 @@ class Update implements RawEditor {
     if (!this.#unfinished.delete(name)) return;
     if (failure !== undefined) {
       const error = asDriftwoodError(failure);
-      if (error.code !== "DESTROYED" && !this.#errors.has(name)) this.#unstored.add(name);
+      const isEdited = error.code !== "DESTROYED" && error.code !== "CALL_BLOCKED";
+      if (isEdited && !this.#errors.has(name)) this.#unstored.add(name);
       this.#fail(name, error.code === "DESTROYED" ? destroyedError(name) : error);
     }
     if (this.options.signal?.aborted && this.#errors.has(name)) return;

@@ -15,7 +15,7 @@ import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { guardedAsync, load, type Locate } from "../load.js";
 import { firstLogin, fixedLogin, parseToken, requestLogin } from "../login.js";
 import { afterRemovals, drafts, openAt, relayAddresses } from "../open.js";
-import { isMadeUp } from "../random-id.js";
+import { claimFreshName } from "../random-id.js";
 import { checkTransactions, prepareSchema } from "../schema-hooks.js";
 import type { SchemaOptions } from "../schema-types.js";
 import { storageSetup } from "../storage/setup.js";
@@ -35,7 +35,7 @@ const DRAFT_BYTES_MAX = 32 * 1024;
 /** How long `open` waits for earlier calls, which may be waiting for a relay. The document shows their edits when they are made. */
 const OPEN_PATIENCE_MS = 1_000;
 /** A connection that fails sooner shows that the device is offline, where `read` answers from the local copies alone. */
-const SILENCE_MS = 3_000;
+const SILENCE_MS = 1_000;
 
 /** `isNode` says that a host without IndexedDB is normal, so that keeping the documents in memory is no error. */
 export async function workspaceAt<S, T>(
@@ -62,9 +62,11 @@ export async function workspaceAt<S, T>(
     "vault",
     "plain",
     "storeFirst",
+    "waitForDownload",
   ]);
-  const { keep = "all", keepAttachments = false, summarize, summaryVersion, token, ...connection } = options ?? {};
+  const { keep = "all", keepAttachments = false, summarize, summaryVersion, token, waitForDownload = true, ...connection } = options ?? {};
   checkedName(keep, ["all", "opened"], "keep");
+  checkedFlag(waitForDownload, "waitForDownload");
   const storesFirst = checkedFlag(connection.storeFirst ?? false, "storeFirst");
   if (checkedFlag(keepAttachments, "keepAttachments") && attachmentHooks.forWorkspace === undefined) {
     throw new DriftwoodError(
@@ -103,6 +105,7 @@ export async function workspaceAt<S, T>(
   );
   if (storesFirst) publisher.raw.client().storeFirst();
   if (typeof token === "function") publisher.raw.setTokenProvider(requestLogin.bind(undefined, token));
+  await guardedAsync(() => publisher.finishOpening(waitForDownload));
   const beginDraft = drafts(setup);
   let known = { token: undefined as string | undefined, identity: login.provider === undefined ? "" : undefined };
   const draftHost: DraftHost = {
@@ -202,11 +205,15 @@ function facade<S, T>(
       reserved,
     );
   /** Downloads a document if the use needs that. The driver decides, and rejects if the use must not proceed. */
-  const prepare = async (name: string, purpose: "open" | "read" | "edit" | "create"): Promise<void> => {
+  const prepare = (name: string, purpose: "read" | "edit" | "create"): Promise<unknown> =>
+    downloading(name, () => guardedAsync(() => raw.run(name, purpose)));
+  /** Runs work that may download a document. */
+  const downloading = async <R>(name: string, work: () => Promise<R>): Promise<R> => {
     const wasDeleted = catalog.deleted.has(name);
-    await guardedAsync(() => raw.run(name, purpose));
+    const result = await work();
     // A deleted document is listed while its content is stored and its deletion is not yet.
     if (wasDeleted && catalog.live.has(name)) publisher.publish();
+    return result;
   };
   /** Opens a document, and closes it again if `finish` fails or the account has gone meanwhile. After a `wipe` it would otherwise be stored again. */
   const openChecked = async (name: string, options?: OpenOptions, finish?: () => Promise<void>): Promise<Doc> => {
@@ -233,10 +240,10 @@ function facade<S, T>(
     call: (names) => raw.call(names.filter(isMember), true),
     isLight: (name) =>
       (catalog.copies.get(name)?.bytes ?? 0) <= DRAFT_BYTES_MAX && !publisher.attachments?.unsent.includes(name),
-    async open(name, aborted) {
+    async open(name, isFresh, aborted) {
       check(name);
-      return openChecked(name, undefined, async () => {
-        await Promise.race([prepare(name, isMadeUp(name) ? "create" : "edit"), aborted]);
+      return openChecked(name, { waitForDownload: false }, async () => {
+        await Promise.race([prepare(name, isFresh ? "create" : "edit"), aborted]);
         publisher.checkAccount();
       });
     },
@@ -271,12 +278,15 @@ function facade<S, T>(
     has: (name) => catalog.live.has(name),
     summaries: () => publisher.currentCatalog.summaries() as ReadonlyMap<string, T>,
     revision: (name) => catalog.copies.get(name)?.revision.toString(36),
-    read: (name) =>
+    read: (name: string, options?: Pick<OpenOptions, "waitForDownload">) =>
       inTurn(name, "read", async () => {
+        // `names.map(notes.read)` passes an index.
+        if (typeof options !== "number") checkOptions("workspace.read", options, ["waitForDownload"]);
+        const waits = checkedFlag(options?.waitForDownload ?? true, "waitForDownload");
         const isListed = catalog.live.has(name) || catalog.deleted.has(name);
-        // Before the first listing, the relay may have a document that this device has never heard of. A refusal is an answer.
-        if (isListed || !publisher.status.loaded) {
+        if (waits && (isListed || !claimFreshName(name))) {
           const startMs = performance.now();
+          // For an unlisted name, a refusal is an answer.
           await prepare(name, "read").catch((error: unknown) => {
             const isSilent = asDriftwoodError(error).code === "OFFLINE" && performance.now() - startMs > SILENCE_MS;
             if (isListed || isSilent) throw error;
@@ -290,11 +300,8 @@ function facade<S, T>(
       }),
     open: <D, P>(name: string, options?: OpenOptions<P>) =>
       inTurn(name, "open", async () => {
-        checkOptions("workspace.open", options, ["presence", "journal", "view"]);
-        // The document's status shows a download that is slow or fails.
-        await prepare(name, "open").catch(() => undefined);
-        publisher.checkAccount();
-        return (await openChecked(name, options)) as unknown as Doc<D, P>;
+        checkOptions("workspace.open", options, ["presence", "journal", "view", "waitForDownload"]);
+        return (await downloading(name, () => openChecked(name, options))) as unknown as Doc<D, P>;
       }),
     async update(names, edit, options) {
       publisher.checkOpen();

@@ -44,7 +44,7 @@ impl Link {
         let repo = Repo::with_storage(storage.clone(), access.options()?)?;
         let mut link = Self {
             events: repo.events(),
-            notebook: repo.doc(note::notebook()).await?,
+            notebook: repo.local_doc(note::notebook()).await?,
             tracked: BTreeSet::new(),
             purged: BTreeSet::new(),
             connection: if url.is_some() {
@@ -134,7 +134,7 @@ matches!(&it.error, Some(Error::Protocol(error)) if error.code == ErrorCode::Pur
     }
 
     async fn answers(&self) -> Result<bool> {
-        let probe = self.repo.doc(prefix::document(PROBE)?).await?;
+        let probe = self.repo.local_doc(prefix::document(PROBE)?).await?;
         // A refusal is an answer too.
         let answer = timeout(PROBE_TIMEOUT, probe.synced()).await;
         Ok(answer.is_ok())

@@ -121,7 +121,7 @@ async fn run(repo: Repo, folder: Folder, transfer: Transfer) -> Result<()> {
         reference,
         kind,
     } = transfer;
-    let doc = repo.doc(&document).await?;
+    let doc = repo.local_doc(&document).await?;
     if kind == TransferKind::Download {
         let content = doc
             .attachment_with(&reference, DownloadOptions::default().wait(false))

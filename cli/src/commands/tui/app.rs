@@ -63,7 +63,7 @@ impl App {
             return Ok(());
         }
         self.commit()?;
-        let document = self.repo.doc(name).await?;
+        let document = self.repo.local_doc(name).await?;
         self.model.show(
             OpenNote::new(name.clone(), document.read(Doc::clone)),
             now_ms(),

@@ -27,7 +27,7 @@ impl NoteList {
     pub(super) async fn open(repo: &Repo) -> Result<Self> {
         Ok(Self {
             repo: repo.clone(),
-            notebook: repo.doc(note::notebook()).await?,
+            notebook: repo.local_doc(note::notebook()).await?,
             titles: BTreeMap::new(),
             deleted: BTreeSet::new(),
             stale: BTreeSet::new(),

@@ -1,8 +1,8 @@
 //! Makes the app's calls on one document take effect in the order in which they were made.
 //!
 //! An asynchronous function of the app may await a later call, which must then not wait for it. No host tells where a call comes from.
-//! A call therefore passes those from before such a function if the function has made it at once, if it only reads, or if the
-//! function still runs after [`PATIENCE`].
+//! A call therefore passes those from before such a function if the function has made it at once, or if it only reads. Any other
+//! call keeps its place, and fails if the function holds it up for [`PATIENCE`].
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -12,16 +12,17 @@ use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{DocumentName, Time};
 
 use super::io::Shell;
-use super::{Driver, Workspace};
+use super::{Driver, Error, Workspace};
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How often a call that waits while a function runs checks its patience.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]
 pub(super) struct Turn {
     call: u64,
     is_write: bool,
-    /// When the patience ends.
-    due: Time,
+    made: Time,
 }
 
 /// An asynchronous function of the app that has not ended.
@@ -30,6 +31,7 @@ struct Function {
     /// The last call before it began, and before its first wait.
     before: u64,
     own: u64,
+    began: Time,
 }
 
 #[derive(Default)]
@@ -48,7 +50,11 @@ impl<S: Shell> Driver<S> {
     /// Reports that a function of the app, which began after the call `before`, is waiting. Call the result when it has ended.
     pub fn await_function(&self, before: u64) -> impl FnOnce() + 'static {
         let (client, own) = (self.shell(), self.last_call());
-        let function = Function { before, own };
+        let function = Function {
+            before,
+            own,
+            began: client.now(),
+        };
         self.calls.functions.borrow_mut().push(function);
         self.activity.wake();
         move || {
@@ -65,26 +71,35 @@ impl<S: Shell> Driver<S> {
         Turn {
             call,
             is_write,
-            due: self.shell().now() + PATIENCE,
+            made: self.shell().now(),
         }
     }
 
-    /// Returns the last call that a turn passes, if a function may be waiting for it.
+    /// Returns the last call that a turn passes, because it only reads or a function has made it.
     pub(super) fn passed_by(&self, turn: Turn) -> Option<u64> {
-        let may_wait = |it: &&Function| {
-            it.before < turn.call
-                && (!turn.is_write || turn.call <= it.own || turn.due <= self.shell().now())
-        };
+        self.last_call_before(turn, &|it| !turn.is_write || turn.call <= it.own)
+    }
+
+    /// Returns the last call for which a turn no longer waits, because a function may be waiting for the turn.
+    pub(super) fn given_up_by(&self, turn: Turn) -> Option<u64> {
+        let now = self.shell().now();
+        self.last_call_before(turn, &|it| it.began.max(turn.made) + PATIENCE <= now)
+    }
+
+    /// Returns the last call before any of the selected functions that were running when a turn was taken.
+    fn last_call_before(&self, turn: Turn, selects: &dyn Fn(&Function) -> bool) -> Option<u64> {
         let functions = self.calls.functions.borrow();
-        functions.iter().filter(may_wait).map(|it| it.before).max()
+        let earlier = functions.iter().filter(|it| it.before < turn.call);
+        earlier.filter(|it| selects(it)).map(|it| it.before).max()
     }
 
     /// Waits until a turn may have come.
     pub(super) async fn next_chance(&self, turn: Turn) {
-        if self.calls.functions.borrow().is_empty() || turn.due <= self.shell().now() {
+        if self.last_call_before(turn, &|_| true).is_none() {
             self.next_event().await;
         } else {
-            self.next_event_until(turn.due).await;
+            let due = self.shell().now() + CHECK_INTERVAL;
+            self.next_event_until(due).await;
         }
     }
 }
@@ -116,21 +131,37 @@ impl<S: Shell> Call<S> {
 
     /// Returns whether the earlier calls are done with a document.
     pub fn has_turn(&self, name: &DocumentName) -> bool {
+        !self.waits_for(name, u64::MAX)
+    }
+
+    /// Fails if a function of the app has held up the call on a document for too long.
+    pub(super) fn check_patience(&self, name: &DocumentName) -> Result<(), S::Error> {
+        match self.workspace.client.given_up_by(self.turn) {
+            Some(last) if self.waits_for(name, last) => Err(Error::Blocked(name.clone()).into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether one of the calls up to `last` precedes this one on a document.
+    fn waits_for(&self, name: &DocumentName, last: u64) -> bool {
         let client = &self.workspace.client;
         let precedes = |it: &Turn| {
             it.call < self.turn.call
+                && it.call <= last
                 && (it.is_write || self.turn.is_write)
                 && Some(it.call) > client.passed_by(self.turn)
         };
         let turns = client.calls.turns.borrow();
-        !turns.get(name).is_some_and(|it| it.iter().any(precedes))
+        turns.get(name).is_some_and(|it| it.iter().any(precedes))
     }
 
     /// Waits until the earlier calls are done with all documents.
-    pub async fn turn(&self) {
+    pub async fn turn(&self) -> Result<(), S::Error> {
         while !self.names.iter().all(|it| self.has_turn(it)) {
+            (self.names.iter()).try_for_each(|it| self.check_patience(it))?;
             self.workspace.client.next_chance(self.turn).await;
         }
+        Ok(())
     }
 
     /// Lets later calls use a document.

@@ -172,6 +172,14 @@ impl<S: Shell> Driver<S> {
         }
     }
 
+    /// Undoes the offline switch after a wipe. Background work can keep a client running until the app's next `open`.
+    pub(super) fn reset_switch(&self) {
+        if self.connection.is_switched_off.take() {
+            self.dial_relays();
+            self.publish_connectivity();
+        }
+    }
+
     /// Switches the connections to the relays off or on. Later clients of the [same account](super::Setup::is_same_account) start that way.
     pub fn set_offline(&self, is_offline: bool) {
         let was_offline = self.connection.is_switched_off.replace(is_offline);
@@ -346,6 +354,7 @@ impl<S: Shell> Driver<S> {
         if connectivity.0 == State::Connecting && before.is_none_or(|it| it.0 != State::Connecting)
         {
             self.connection.connecting_since.set(self.shell().now());
+            self.answers.hear();
         }
         if connectivity.0 == State::Offline && before.is_none_or(|it| it.0 == State::Connecting) {
             self.on_first_attempt_failed();

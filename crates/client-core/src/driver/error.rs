@@ -27,6 +27,8 @@ pub enum Error<E> {
     NotDownloaded(DocumentName),
     /// The document must be downloaded first, and the relay does not answer.
     NoAnswer(DocumentName),
+    /// An asynchronous function of the app has held up a call on the document for too long, and may be waiting for it.
+    Blocked(DocumentName),
     /// The document cannot be restored, because a relay has expired it.
     Expired(DocumentName),
     /// The user may not change the document.

@@ -65,6 +65,9 @@ impl<S: Shell> Driver<S> {
                 RemovalKind::Destroy | RemovalKind::Wipe => document.evict(Error::Destroyed),
             }
         }
+        if removal.kind() == RemovalKind::Wipe && self.documents.borrow().is_empty() {
+            self.reset_switch();
+        }
     }
 
     fn documents_under(&self, removal: &dyn Removal) -> Vec<Rc<S::Content>> {

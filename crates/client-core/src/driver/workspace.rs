@@ -314,8 +314,10 @@ impl<S: Shell> Workspace<S> {
     pub fn blocks_function(self: Rc<Self>) -> impl Future<Output = bool> {
         let turn = self.client.next_turn(true);
         async move {
-            while self.calls.get() > 0 && self.client.passed_by(turn).is_none() {
-                self.client.next_chance(turn).await;
+            let client = &self.client;
+            let is_awaited = || (client.passed_by(turn).or(client.given_up_by(turn))).is_some();
+            while self.calls.get() > 0 && !is_awaited() {
+                client.next_chance(turn).await;
             }
             self.calls.get() > 0
         }

@@ -1,4 +1,4 @@
-//! Decides whether a workspace must download a document before the app opens, reads or edits it.
+//! Decides whether a workspace must download a document before the app reads or edits it.
 
 use driftwood_sync::{DocumentName, DocumentState, ErrorCode, ProtocolError, Reporter};
 
@@ -10,7 +10,7 @@ use crate::session::Session;
 pub enum Knowledge {
     /// The device has no copy, and its listing is not current. The document may exist.
     Unknown,
-    /// The document does not exist.
+    /// The document did not exist when the relay last sent news of the listing.
     Absent,
     /// The relay has the document, and the device has no copy.
     Listed,
@@ -35,9 +35,7 @@ pub enum Knowledge {
 /// The app's use of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// It opens the document, whose status then shows whether it is loaded.
-    Open,
-    /// It reads the local copy.
+    /// It reads the document without opening it.
     Read,
     /// It edits the document in a bulk edit, and cannot tell an empty copy from a missing one.
     Edit,
@@ -74,18 +72,14 @@ impl Knowledge {
     }
 
     fn need(self, purpose: Purpose) -> Need {
-        use Purpose::{Edit, Open, Read};
+        use Purpose::{Edit, Read};
         match (self, purpose) {
-            (Self::Listed, Edit) | (Self::Deleted { is_stored: false }, Read | Edit) => {
-                Need::Download
-            }
+            (Self::Listed, Edit) | (Self::Deleted { is_stored: false }, _) => Need::Download,
             // An offline device must be able to create documents. A revoked one may have been shared again.
-            (Self::Unknown, Read | Edit)
-            | (Self::Revoked, Edit)
-            | (Self::Deleted { is_stored: false }, Open)
-            | (Self::Discarded { is_stored: false }, _) => Need::Sync,
-            (Self::Unknown, Open)
-            | (Self::Listed | Self::Revoked, Open | Read)
+            (Self::Unknown | Self::Discarded { is_stored: false }, _)
+            | (Self::Listed, Read)
+            | (Self::Revoked, Edit) => Need::Sync,
+            (Self::Revoked, Read)
             | (
                 Self::Absent
                 | Self::Present

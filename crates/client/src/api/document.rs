@@ -47,8 +47,15 @@ impl Drop for Registration {
     }
 }
 
+/// Whether opening a document or a workspace that this device lacks waits for the relay.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    ForDownload,
+    Never,
+}
+
 impl Document {
-    pub(super) async fn open(worker: &Arc<Worker>, name: DocumentName) -> Result<Self> {
+    pub(super) async fn open(worker: &Arc<Worker>, name: DocumentName, wait: Wait) -> Result<Self> {
         worker
             .coverage_for(name.as_str())
             .await?
@@ -57,9 +64,15 @@ impl Document {
             name: name.clone(),
             worker: Arc::clone(worker),
         });
-        let replica = worker.call(move |engine| engine.acquire(&name)).await?;
-        // Wait for the end of the engine's current batch of work, which publishes the document's initial status.
-        worker.wait_until(|_| Ok(true)).await?;
+        let (replica, download) = worker
+            .call(move |engine| {
+                let replica = engine.acquire(&name)?;
+                let download = (wait == Wait::ForDownload).then(|| engine.start_download(&name));
+                Ok((replica, download.flatten()))
+            })
+            .await?;
+        // The end of the engine's batch of work publishes the document's initial status.
+        worker.finish(download).await?;
         Ok(Self {
             registration,
             replica,

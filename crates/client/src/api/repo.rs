@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use driftwood_sync::{DocumentName, Keep, Level};
 
+use super::document::Wait;
 use super::{Document, Options, Workspace};
 use crate::engine::worker::Worker;
 use crate::engine::Engine;
@@ -107,16 +108,31 @@ impl Repo {
         self.worker.wait_until(|_| Ok(true)).await
     }
 
-    /// Opens the local copy of a document, which is empty if there is none. It does not wait for the network.
+    /// Opens a document. If this device has nothing of it, the call waits for its first download, so [`connect`](Self::connect) first.
+    ///
+    /// If the repo is offline or refused, or the relay is silent for two seconds, it returns an empty document that is not
+    /// [`loaded`](crate::DocumentStatus::loaded). A stored document opens without the network.
     ///
     /// # Errors
     /// If the name is not 1 to 256 bytes long, or the stored copy cannot be read. `KEY_MISSING` if the name contains `.e2ee/`
     /// and no [`Vault`] covers it.
     pub async fn doc(&self, name: impl AsRef<str>) -> Result<Document> {
-        Document::open(&self.worker, DocumentName::new(name.as_ref())?).await
+        let name = DocumentName::new(name.as_ref())?;
+        Document::open(&self.worker, name, Wait::ForDownload).await
+    }
+
+    /// Like [`doc`](Self::doc), but never waits for the network. Use it for a name that you have just made up, or to show the
+    /// download's progress. The document syncs like any other.
+    ///
+    /// # Errors
+    /// As for [`doc`](Self::doc).
+    pub async fn local_doc(&self, name: impl AsRef<str>) -> Result<Document> {
+        let name = DocumentName::new(name.as_ref())?;
+        Document::open(&self.worker, name, Wait::Never).await
     }
 
     /// Opens the workspace of all documents whose names start with `prefix`, and downloads them in the background.
+    /// Without a stored list, it waits for the relay's as [`doc`](Self::doc) waits for a document.
     /// If the prefix lacks `.e2ee/`, the workspace omits encrypted documents.
     ///
     /// # Errors
@@ -131,7 +147,15 @@ impl Repo {
     /// # Errors
     /// As for [`workspace`](Self::workspace).
     pub async fn workspace_with(&self, prefix: &str, keep: Keep) -> Result<Workspace> {
-        Workspace::subscribe(&self.worker, prefix, keep).await
+        Workspace::subscribe(&self.worker, prefix, keep, Wait::ForDownload).await
+    }
+
+    /// Like [`workspace_with`](Self::workspace_with), but never waits for the network.
+    ///
+    /// # Errors
+    /// As for [`workspace`](Self::workspace).
+    pub async fn local_workspace(&self, prefix: &str, keep: Keep) -> Result<Workspace> {
+        Workspace::subscribe(&self.worker, prefix, keep, Wait::Never).await
     }
 
     /// Syncs documents in the background without keeping their content in memory.

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
 
 use driftwood_client_core::driver::{SyncWait, Task};
 use driftwood_client_core::{Action, Purpose};
@@ -13,15 +12,13 @@ use driftwood_sync::{DocumentName, DocumentState, Keep, WorkspaceEntry};
 
 mod keys;
 
+use super::document::Wait;
 use super::Document;
 use crate::engine::worker::Worker;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::event::{Subscribers, Subscription, WorkspaceChange};
 use crate::status::WorkspaceStatus;
-
-/// How long [`Workspace::open`] waits for the download of a deleted document.
-const DOWNLOAD_WAIT: Duration = Duration::from_secs(5);
 
 /// All documents whose names start with a prefix. Every method takes and returns full names.
 ///
@@ -75,7 +72,12 @@ impl Workspace {
         turn
     }
 
-    pub(super) async fn subscribe(worker: &Arc<Worker>, prefix: &str, keep: Keep) -> Result<Self> {
+    pub(super) async fn subscribe(
+        worker: &Arc<Worker>,
+        prefix: &str,
+        keep: Keep,
+        wait: Wait,
+    ) -> Result<Self> {
         if !prefix.is_empty() {
             DocumentName::new(prefix)?;
         }
@@ -85,9 +87,15 @@ impl Workspace {
             prefix: Arc::clone(&prefix),
             worker: Arc::clone(worker),
         }));
-        worker
-            .call(move |engine| engine.acquire_workspace(&prefix, keep))
+        let listing = worker
+            .call(move |engine| {
+                engine.acquire_workspace(&prefix, keep)?;
+                Ok((wait == Wait::ForDownload).then(|| engine.start_listing(&prefix)))
+            })
             .await?;
+        if let Some(listing) = listing.flatten() {
+            worker.finish(Some(listing)).await?;
+        }
         Ok(workspace)
     }
 
@@ -117,13 +125,25 @@ impl Workspace {
     }
 
     /// Opens a document. The first edit creates a new document, or restores a deleted one with its content.
-    /// A deleted document that this device lacks is downloaded first, for up to five seconds.
+    /// It waits for the first download as [`Repo::doc`](crate::Repo::doc) does.
     ///
     /// # Errors
     /// If the name is invalid or lacks the prefix, or the stored copy cannot be read. `KEY_MISSING` if the document is encrypted
     /// and the prefix lacks `.e2ee/`.
     pub async fn open(&self, name: impl AsRef<str>) -> Result<Document> {
-        let document = DocumentName::new(name.as_ref())?;
+        self.open_with(name.as_ref(), Wait::ForDownload).await
+    }
+
+    /// Like [`open`](Self::open), but never waits for the network; see [`Repo::local_doc`](crate::Repo::local_doc).
+    ///
+    /// # Errors
+    /// As for [`open`](Self::open).
+    pub async fn open_local(&self, name: impl AsRef<str>) -> Result<Document> {
+        self.open_with(name.as_ref(), Wait::Never).await
+    }
+
+    async fn open_with(&self, name: &str, wait: Wait) -> Result<Document> {
+        let document = DocumentName::new(name)?;
         if !document.as_str().starts_with(self.prefix()) {
             return Err(Error::OutsideWorkspace {
                 document,
@@ -136,15 +156,12 @@ impl Workspace {
                 format_args!("`{document}` is encrypted, so the workspace `{}` omits it; open a workspace on its vault's scope, or for an existing plain document set `Options::plain_prefix`", self.prefix()),
             ));
         }
-        let document = Document::open(&self.0.worker, document).await?;
-        // If the download fails, the document's status tells why.
-        let _ = self.run(&document, Task::Prepare(Purpose::Open)).await;
-        Ok(document)
+        Document::open(&self.0.worker, document, wait).await
     }
 
     /// Opens a document with its content, or fails if it cannot be edited.
     pub(super) async fn open_for_edit(&self, name: &str) -> Result<Document> {
-        let document = self.open(name).await?;
+        let document = self.open_local(name).await?;
         self.run(&document, Task::Prepare(Purpose::Edit)).await?;
         Ok(document)
     }
@@ -152,16 +169,11 @@ impl Workspace {
     /// Runs a task of the driver. Returns whether it has changed the document.
     async fn run(&self, document: &Document, task: Task) -> Result<bool> {
         let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
-        let (worker, started) = (&self.0.worker, Instant::now());
+        let worker = &self.0.worker;
         let running = worker
             .call(move |engine| engine.start_task(&prefix, name, task))
             .await?;
-        let is_late = move || {
-            matches!(task, Task::Prepare(Purpose::Open)) && started.elapsed() >= DOWNLOAD_WAIT
-        };
-        worker
-            .poll(move |_| Ok(running.take().transpose()?.or(is_late().then_some(false))))
-            .await
+        worker.poll(move |_| running.take().transpose()).await
     }
 
     /// Deletes a document on all devices, and returns once the deletion is stored locally.
@@ -224,7 +236,7 @@ impl Workspace {
     /// If the document is read-only or purged, or the copy is damaged.
     pub async fn recover(&self, name: impl AsRef<str>) -> Result<bool> {
         let _turn = self.turn(&[name.as_ref()]).await;
-        let document = self.open(name).await?;
+        let document = self.open_local(name).await?;
         let name = document.name().clone();
         // The task also reports a purge.
         let has_task = self.0.worker.call(move |engine| {
@@ -235,7 +247,7 @@ impl Workspace {
 
     async fn apply(&self, name: impl AsRef<str>, action: Action, content: Content) -> Result<()> {
         let _turn = self.turn(&[name.as_ref()]).await;
-        let document = self.open(name).await?;
+        let document = self.open_local(name).await?;
         let (result, name) = (
             self.run(&document, Task::Mark(action, content)).await,
             document.name().clone(),

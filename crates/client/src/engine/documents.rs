@@ -34,6 +34,7 @@ impl Tracked {
         let status = &mut self.status;
         let is_news = (status.synced, status.saved) != (new.synced, new.saved);
         (status.synced, status.saved) = (new.synced, new.saved);
+        status.loaded = new.synced || new.is_loaded;
         (status.changes, status.unsent) = (new.changes, new.unsent);
         match new.fault {
             None => status.error = None,

@@ -181,6 +181,7 @@ impl Engine {
         unsent.extend(self.attachments.unsent(prefix).cloned());
         unsent.retain(|name| self.node().workspace_covers(prefix, name.as_str()));
         Some(WorkspaceStatus {
+            loaded: self.has_listing(prefix),
             documents: listing.documents,
             stored: listing.stored,
             bytes: listing.bytes,

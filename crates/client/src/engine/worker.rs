@@ -9,7 +9,7 @@ use driftwood_sync::encryption::is_reserved;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep_until;
 
-use super::{connection, Engine, Pool, Settings};
+use super::{connection, Engine, Pool, RunningTask, Settings};
 use crate::coverage::Coverage;
 use crate::driver::connections::Incoming;
 use crate::error::{Error, Result};
@@ -110,6 +110,12 @@ impl Worker {
         condition: impl Fn(&Engine) -> Result<bool> + Send + 'static,
     ) -> Result<()> {
         self.poll(move |engine| Ok(condition(engine)?.then_some(())))
+            .await
+    }
+
+    /// Waits for the end of the engine's current batch of work, and of a task if there is one.
+    pub(crate) async fn finish(&self, task: Option<RunningTask>) -> Result<()> {
+        self.wait_until(move |_| Ok(task.as_ref().is_none_or(|it| it.take().is_some())))
             .await
     }
 

@@ -73,6 +73,24 @@ impl Engine {
         Ok(())
     }
 
+    /// Starts the wait for an open workspace's first listing, unless it has a list to show.
+    pub(crate) fn start_listing(&self, prefix: &str) -> Option<RunningTask> {
+        let open = self.workspaces.open.get(prefix)?;
+        let workspace = (open.driver.needs_listing()).then(|| Rc::clone(&open.driver))?;
+        Some(RunningTask::spawn(
+            &self.shell.tasks,
+            async move |is_cancelled| {
+                workspace.download_listing(is_cancelled).await;
+                Ok(true)
+            },
+        ))
+    }
+
+    pub(super) fn has_listing(&self, prefix: &str) -> bool {
+        let open = self.workspaces.open.get(prefix);
+        open.is_some_and(|it| it.driver.has_listing())
+    }
+
     pub(crate) fn release_workspace(&mut self, prefix: &str) {
         let Some(open) = self.workspaces.open.get_mut(prefix) else {
             return;

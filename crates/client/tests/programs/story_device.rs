@@ -51,6 +51,8 @@ struct Login {
     keep_attachments: bool,
     #[serde(default)]
     without_workspace: bool,
+    #[serde(default)]
+    waits_for_list: bool,
     vault: Option<VaultSource>,
 }
 
@@ -103,6 +105,15 @@ enum Action {
         name: String,
         text: String,
         file: Option<String>,
+    },
+    Glance {
+        name: String,
+        wait_for_download: Option<bool>,
+    },
+    Insert {
+        name: String,
+        index: usize,
+        text: String,
     },
     WriteNames {
         names: Vec<String>,
@@ -294,6 +305,9 @@ impl Session {
                 println!("{}", json!({ "error": error }));
             }
         });
+        if login.waits_for_list {
+            repo.connect(&login.relay).await?;
+        }
         let notes = if login.without_workspace {
             None
         } else {
@@ -334,6 +348,22 @@ impl Session {
         })
     }
 
+    async fn glance(&self, name: &str, waits: bool) -> Result<Value> {
+        let document = match &self.notes {
+            _ if waits => self.open_note(name).await?,
+            Some(notes) => notes.open_local(name).await?,
+            None => self.repo.local_doc(name).await?,
+        };
+        Ok(json!({ "text": document.read(body), "isLoaded": document.status().loaded }))
+    }
+
+    async fn insert(&self, name: &str, index: usize, text: &str) -> Result<()> {
+        let update =
+            (self.notes()?).update([name], |edit, _| edit.text("body").insert(index, text));
+        let failure = update.await.failed.pop();
+        failure.map_or(Ok(()), |(_, error)| Err(error.into()))
+    }
+
     async fn run(&self, action: Action) -> Result<Value> {
         match action {
             Action::Stop => self.repo.close().await?,
@@ -359,6 +389,11 @@ impl Session {
                 document.edit(|edit| edit.text("body").insert(0, &text))?;
                 document.saved(Level::Local).await?;
             }
+            Action::Glance {
+                name,
+                wait_for_download,
+            } => return self.glance(&name, wait_for_download != Some(false)).await,
+            Action::Insert { name, index, text } => self.insert(&name, index, &text).await?,
             Action::WriteNames { names } => {
                 let report = self
                     .notes()?
@@ -532,6 +567,7 @@ impl Session {
         });
         Ok(json!({
             "state": state,
+            "isLoaded": workspace.loaded,
             "isSynced": workspace.synced,
             "listed": listed.iter().map(DocumentName::as_str).collect::<Vec<_>>(),
             "documentCount": workspace.documents,

@@ -368,7 +368,10 @@ impl Shell {
         }
         let document = self.hurry(async move { client.acquire(&opened).await });
         if let Ok(document) = document.expect("opening waits only for the disk") {
-            self.handles.insert(name.clone(), document);
+            self.handles.insert(name.clone(), document.clone());
+            if document.version().is_empty() {
+                self.spawn(document.wait_for_content());
+            }
         }
     }
 

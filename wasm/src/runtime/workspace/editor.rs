@@ -19,6 +19,8 @@ extern "C" {
     pub type RawEditor;
     #[wasm_bindgen(method)]
     fn wants(this: &RawEditor, name: &str) -> bool;
+    #[wasm_bindgen(method, js_name = isFresh)]
+    fn is_fresh(this: &RawEditor, name: &str) -> bool;
     #[wasm_bindgen(method)]
     fn pause(this: &RawEditor) -> Option<Promise>;
     #[wasm_bindgen(method)]
@@ -40,6 +42,10 @@ pub(crate) struct BulkEditor(
 impl Editor<Client> for BulkEditor {
     fn wants_draft(&self, name: &DocumentName) -> bool {
         self.0.wants(name.as_str())
+    }
+
+    fn is_fresh(&self, name: &DocumentName) -> bool {
+        self.0.is_fresh(name.as_str())
     }
 
     fn pause(&self) -> Option<impl Future<Output = ()>> {

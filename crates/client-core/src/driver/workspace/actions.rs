@@ -15,9 +15,9 @@ use crate::workspace::{discard_unread, Action, Deletion, Knowledge, Purpose, Rea
 
 /// How long a relay may stay silent before a task that needs its answer fails.
 const ANSWER_TIME: Duration = Duration::from_secs(20);
-/// The same for opening and reading.
+/// The same for reading.
 const BRIEF_ANSWER_TIME: Duration = Duration::from_secs(5);
-/// How long after the start of a connection attempt an edit waits to learn whether a name that is probably new exists.
+/// How long after the start of a connection attempt a call waits to learn whether a name that is probably new exists.
 const NEW_NAME_TIME: Duration = Duration::from_secs(2);
 
 /// A task of [`Workspace::run`].
@@ -56,6 +56,9 @@ impl<S: Shell> Workspace<S> {
             Task::Create => (Purpose::Edit, self.is_unknown_name(name)),
             _ => return self.run_on_document(name, task, is_cancelled).await,
         };
+        if !matches!(task, Task::Create) && self.is_unlisted(name) {
+            self.refresh_listing().await;
+        }
         if purpose == Purpose::Edit {
             self.check_open(is_cancelled)?;
             self.reread_if_empty(name).await;
@@ -95,17 +98,21 @@ impl<S: Shell> Workspace<S> {
         }
     }
 
-    /// Returns whether a listed document is open and was never downloaded. The listing can arrive during the wait for an unknown
-    /// document, and a lost connection ends that wait.
+    /// Returns whether a listed document is open and empty. The listing can overtake the first delta of a synced document. It can
+    /// also arrive during the wait for an unknown document, and a lost connection ends that wait.
     fn lacks_download(&self, name: &DocumentName) -> bool {
-        let is_empty = |it: Rc<S::Content>| it.version().is_empty() && !it.progress().is_loaded;
+        let is_empty = |it: Rc<S::Content>| it.version().is_empty();
         self.client.document(name).is_some_and(is_empty)
             && self.client.core().knowledge(&self.prefix, name) == Knowledge::Listed
     }
 
-    /// Returns whether an open document has neither its stored copy nor a relay's.
+    /// Returns whether an open document has neither its stored copy nor a relay's. A relay that has nothing of it is no substitute
+    /// for a copy that has failed to load, whose changes may all be unsent.
     fn is_incomplete(&self, name: &DocumentName) -> bool {
-        let lacks_copy = |it: Rc<S::Content>| !it.persistent.get() && !it.progress().is_loaded;
+        let lacks_copy = |it: Rc<S::Content>| {
+            let may_hide_copy = self.is_persistent() && it.version().is_empty();
+            !it.persistent.get() && (may_hide_copy || !it.progress().is_loaded)
+        };
         (self.is_persistent() || self.is_unreadable())
             && self.client.document(name).is_some_and(lacks_copy)
     }
@@ -118,7 +125,7 @@ impl<S: Shell> Workspace<S> {
         self.client.core().knowledge(&self.prefix, name) == Knowledge::Unknown
     }
 
-    /// Returns from when an edit takes an unknown name for a new one, while no relay has answered. That needs some evidence: an
+    /// Returns from when a call takes an unknown name for a new one, while no relay has answered. That needs some evidence: an
     /// earlier listing that lacks the name, or a random ID in it.
     fn counts_as_new_from(&self, name: &DocumentName) -> Option<Time> {
         let client = &self.client;
@@ -144,10 +151,10 @@ impl<S: Shell> Workspace<S> {
                 .is_some_and(|it| self.client.now() >= it)
         };
         match purpose {
-            Purpose::Edit if is_new() => return None,
             Purpose::Read if self.is_unknown_name(name) && !self.has_listing() => {
                 return Some(Deletion::after_download(name.clone()))
             }
+            _ if is_new() => return None,
             _ => {}
         }
         (self.client.core()).wait_before((&self.prefix, name), purpose, is_volatile)
@@ -298,7 +305,7 @@ impl<S: Shell> Workspace<S> {
         let patience =
             (client.options.token_patience).filter(|_| client.has_token_source() && !needs_content);
         let mut deadline = patience.map(|it| client.now() + it);
-        let is_brief = matches!(task, Task::Prepare(Purpose::Open | Purpose::Read));
+        let is_brief = matches!(task, Task::Prepare(Purpose::Read));
         let answer_time = if is_brief {
             BRIEF_ANSWER_TIME
         } else {
@@ -321,19 +328,23 @@ impl<S: Shell> Workspace<S> {
             let readiness = client.core().readiness(wait, may_connect);
             let awaits_rights =
                 !is_brief && self.is_read_only(name) && client.core().awaits_rights();
+            let awaits_content =
+                matches!(task, Task::Prepare(_)) && may_connect && self.lacks_download(name);
             match readiness {
-                Readiness::Ready if awaits_rights => {}
+                Readiness::Ready if awaits_rights || awaits_content => {}
                 Readiness::Ready => return Ok(()),
                 Readiness::Waiting => {}
                 Readiness::Failed(error) => return Err(error.into()),
                 Readiness::Offline => return Err(Error::NotDownloaded(name.clone()).into()),
             }
-            let (now, progress) = (client.now(), client.node().download_progress(name));
-            // The app shows the progress of a document that it opens.
-            if progress != answer.1 && !matches!(task, Task::Prepare(Purpose::Open)) {
+            let (now, node) = (client.now(), client.node());
+            let progress = node.download_progress(name).or(node.receiving(name));
+            drop(node);
+            if progress != answer.1 {
                 answer = (now + answer_time, progress);
             }
-            let new_from = self.counts_as_new_from(name).filter(|_| needs_content);
+            let may_be_new = needs_content || is_brief && self.has_listing();
+            let new_from = self.counts_as_new_from(name).filter(|_| may_be_new);
             if new_from.is_some_and(|it| now >= it) {
                 return Ok(());
             }

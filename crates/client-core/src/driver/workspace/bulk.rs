@@ -37,6 +37,9 @@ pub trait Editor<S: Shell>: 'static {
     /// Returns whether a document may be worth reading for [`Self::edit`].
     fn wants_draft(&self, name: &DocumentName) -> bool;
 
+    /// Returns whether the app has just made up a name, so that no relay can have it.
+    fn is_fresh(&self, name: &DocumentName) -> bool;
+
     /// Returns a pause if the edits have kept the thread busy for long.
     fn pause(&self) -> Option<impl Future<Output = ()>>;
 
@@ -47,7 +50,7 @@ pub trait Editor<S: Shell>: 'static {
     /// Opens, edits and closes a document, or finishes one that [`Self::edit`] has opened. The app keeps any failure.
     async fn edit_open(&self, name: &DocumentName);
 
-    /// Reports that a document has ended, with the failure of storing its draft.
+    /// Reports that a document has ended, with the failure of waiting for its turn or of storing its draft.
     fn on_ended(&self, name: &DocumentName, result: Result<(), S::Error>);
 }
 
@@ -67,6 +70,22 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
         self.running.set(self.running.get() - 1);
         self.call.end_turn(name);
         self.editor.on_ended(name, result);
+    }
+
+    /// Ends the waiting documents that a function of the app has held up for too long. Returns whether there were any.
+    fn fail_blocked(&self, waiting: &mut VecDeque<DocumentName>) -> bool {
+        let (call, count) = (&self.call, waiting.len());
+        if call.workspace.client.given_up_by(call.turn).is_some() {
+            waiting.retain(|name| {
+                let Err(error) = call.check_patience(name) else {
+                    return true;
+                };
+                call.end_turn(name);
+                self.editor.on_ended(name, Err(error));
+                false
+            });
+        }
+        waiting.len() < count
     }
 
     fn store(self: &Rc<Self>, batch: &mut Members<S>) {
@@ -100,6 +119,14 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
 
     async fn edit_all(self: &Rc<Self>, names: Vec<DocumentName>) {
         let (workspace, mut batch) = (&self.call.workspace, Vec::new());
+        let may_exist = |it: &DocumentName| {
+            workspace.is_unlisted(it)
+                && workspace.draft_digest(it).is_some()
+                && !self.editor.is_fresh(it)
+        };
+        if names.iter().any(may_exist) {
+            workspace.refresh_listing().await;
+        }
         let removals = &workspace.client.storage.removals;
         let removals_before = removals.get();
         let mut copies = workspace.read_for_drafts(&names, &self.editor).await;
@@ -147,10 +174,10 @@ impl<S: Shell> Workspace<S> {
         let workspace = &update.call.workspace;
         while !waiting.is_empty() || update.running.get() > 0 {
             let names = workspace.take_ready(&update.call, &mut waiting);
-            if names.is_empty() {
-                workspace.client.next_chance(update.call.turn).await;
-            } else {
+            if !names.is_empty() {
                 update.edit_all(names).await;
+            } else if !update.fail_blocked(&mut waiting) {
+                workspace.client.next_chance(update.call.turn).await;
             }
         }
     }

@@ -33,11 +33,12 @@ pub(super) struct StoredListing {
 }
 
 impl<S: Shell> Workspace<S> {
-    pub(super) fn listing_status(&self) -> WorkspaceStatus {
+    pub(in crate::driver) fn listing_status(&self) -> WorkspaceStatus {
         (self.client.node().workspace_status(&self.prefix)).unwrap_or_default()
     }
 
-    pub(super) fn has_listing(&self) -> bool {
+    /// Returns whether the relay's listing has been complete, now or in an earlier session.
+    pub fn has_listing(&self) -> bool {
         let exists = &self.listing.exists;
         let is_local = !self.client.options.settings.has_relay;
         exists.set(exists.get() || is_local || self.listing_status().listed);

@@ -98,7 +98,7 @@ impl Workspace {
             .names_in(&[DocumentState::Live, DocumentState::Deleted])
             .await?;
         let mut results = stream::iter(names)
-            .map(|name| async move { self.open(name.as_str()).await?.synced().await })
+            .map(|name| async move { self.open_local(name.as_str()).await?.synced().await })
             .buffer_unordered(CONCURRENT_RESEALS);
         while let Some(result) = results.next().await {
             if result

@@ -1,16 +1,15 @@
 //! The app's calls on its workspace.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::{Future, Ready};
 use std::rc::Rc;
-use std::time::Duration;
 
-use driftwood_client_core::driver::io::{Content as _, Host as _};
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::driver::{self, Call, Editor, LoadDraft, Task, Workspace};
 use driftwood_client_core::{Action, Purpose};
 use driftwood_sync::deletion::Content as Kept;
-use driftwood_sync::{DocumentName, DocumentState, Time};
+use driftwood_sync::{DocumentName, DocumentState};
 
 use super::Shell;
 use crate::content::Edit;
@@ -20,8 +19,8 @@ use crate::story::Profile;
 
 /// How long an asynchronous function of the app takes.
 const FUNCTION_MS: u64 = 100;
-/// How long later calls wait for it.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// Every second one takes so long that later calls give up.
+const SLOW_FUNCTION_MS: u64 = 13_000;
 
 /// A bulk edit.
 struct Update {
@@ -30,9 +29,6 @@ struct Update {
     edit: Edit,
     /// The documents of which the workspace could read a copy when the call was made.
     had_copy: Vec<DocumentName>,
-    patience_ends: Time,
-    /// Whether the app's function has ended after that time, so that later calls may have passed it.
-    is_late: Cell<bool>,
     /// The drafts that had to be opened.
     opened: RefCell<BTreeMap<DocumentName, Rc<Content>>>,
 }
@@ -43,22 +39,14 @@ impl Update {
         let node = client.node();
         let entry = node.workspace_entry(&self.workspace.prefix, name);
         let is_listed = entry.is_some_and(|it| it.is_listed() && it.state() == DocumentState::Live);
-        // The listing of an open document can overtake its first delta.
-        let is_listed = is_listed && !node.is_synced(name);
         drop(node);
         let (user, mut host) = (client.user(), client.host());
-        // While its copy cannot be read, an open document that has synced has the relay's content.
-        let has_copy = self.had_copy.contains(name)
-            && (document.is_stored() || !document.progress().is_loaded)
-            && !host.disk.version(user, name).is_empty();
+        let has_copy = self.had_copy.contains(name) && !host.disk.version(user, name).is_empty();
         host.effects.push(Effect::Updated {
             name: name.clone(),
             was_hidden: document.version().is_empty() && (is_listed || has_copy),
         });
         drop(host);
-        if self.is_late.get() {
-            return document.edit(self.edit);
-        }
         client.calls.before_effect(self.call, document);
         document.edit(self.edit);
         client.calls.after_effect(document);
@@ -77,6 +65,10 @@ impl Update {
 impl Editor<Client> for Update {
     fn wants_draft(&self, name: &DocumentName) -> bool {
         !self.is_asynchronous() && !self.workspace.client.opening.borrow().contains(name)
+    }
+
+    fn is_fresh(&self, _: &DocumentName) -> bool {
+        false
     }
 
     fn pause(&self) -> Option<impl Future<Output = ()>> {
@@ -113,14 +105,12 @@ impl Editor<Client> for Update {
         let is_ready = run(workspace, name, Task::Prepare(Purpose::Edit)).await;
         if is_ready && self.is_asynchronous() {
             let client = &workspace.client;
+            let duration_ms = [FUNCTION_MS, SLOW_FUNCTION_MS][usize::from(self.call % 2 == 0)];
             let (end, due) = (
                 client.await_function(client.last_call()),
-                client.host().now + FUNCTION_MS,
+                client.host().now + duration_ms,
             );
             client.sleep_until(due, false).await;
-            if client.now() >= self.patience_ends {
-                self.is_late.set(true);
-            }
             end();
         }
         if is_ready && document.is_open() && !self.is_cancelled() {
@@ -176,15 +166,13 @@ impl Shell {
                 call: number,
                 edit,
                 had_copy,
-                patience_ends: call.workspace.client.now() + PATIENCE,
-                is_late: Cell::new(false),
                 opened: RefCell::default(),
             };
             Some(shell.spawn(async move {
                 if call.workspace.client.profile == Profile::Browser {
                     return Workspace::update(Rc::new(call), update).await;
                 }
-                call.turn().await;
+                (call.turn().await.ok()).expect("a native app has no asynchronous functions");
                 for name in &call.names {
                     update.edit_open(name).await;
                 }
@@ -197,7 +185,7 @@ impl Shell {
         self.call(host, |shell| {
             let (call, number) = shell.call_on(std::slice::from_ref(name))?;
             Some(shell.spawn(async move {
-                call.turn().await;
+                call.turn().await.ok()?;
                 let (client, name) = (&call.workspace.client, &call.names[0]);
                 let mut held = None;
                 if client.profile == Profile::Native {

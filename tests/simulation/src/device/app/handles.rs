@@ -1,11 +1,18 @@
 //! Shares an open document between the parts of an app, as `open()` does in both real clients.
 
 use std::rc::Rc;
+use std::time::Duration;
 
+use driftwood_client_core::driver::io::{Content as _, Host as _};
+use driftwood_client_core::driver::State;
 use driftwood_sync::{DocumentName, Level};
 
 use crate::device::client::{Client, Content, Failure, Handle};
+use crate::device::Effect;
 use crate::story::Profile;
+
+/// No wait for a silent relay ends sooner.
+const SILENCE: Duration = Duration::from_millis(1_500);
 
 impl Client {
     /// Returns whether a browser's app is opening or closing a document.
@@ -52,6 +59,29 @@ impl Client {
 }
 
 impl Content {
+    /// Waits as `open()` does for a document without content, and reports the result if the app would rely on it. The story goes
+    /// on meanwhile, as an app may that shows the download.
+    pub(super) async fn wait_for_content(self: Rc<Self>) {
+        let (client, name) = (&self.client, &self.name);
+        let (was_loaded, start) = (self.status().loaded, client.now());
+        client.host().effects.push(Effect::Opening(name.clone()));
+        if self.needs_download() {
+            self.download(&|| false).await;
+        }
+        let status = self.status();
+        // If the relay does not answer, a document that an earlier visit has found empty still counts as loaded.
+        let has_answer = status.state == State::Online && client.now() < start + SILENCE;
+        let is_loaded = if was_loaded {
+            status.synced && has_answer
+        } else {
+            status.loaded && status.state != State::Local
+        };
+        if is_loaded && self.is_open() {
+            let effect = Effect::Loaded(name.clone(), self.version().clone());
+            client.host().effects.push(effect);
+        }
+    }
+
     /// Removes a user. The future closes a browser's document if that was the last one.
     pub(super) fn give_up(self: Rc<Self>) -> impl std::future::Future<Output = ()> {
         let is_browser = self.client.profile == Profile::Browser;

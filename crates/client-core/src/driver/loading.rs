@@ -1,0 +1,200 @@
+//! Makes the app wait for what this device has never loaded, so that it does not take a document or a list for empty.
+//!
+//! Each wait lasts only while a relay can answer. It ends without an error if the client is offline or refused, or if the relay
+//! stays silent. The status then shows that nothing has loaded.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use driftwood_sync::{DocumentName, Liveness};
+
+use super::io::{Content as _, Shell};
+use super::{Document, Driver, State, Workspace};
+use crate::client::Core;
+use crate::workspace::Knowledge;
+
+/// Time is counted in ticks, so that a blocked thread, which hears nothing, does not count as a silent relay.
+const TICK: Duration = Duration::from_millis(500);
+/// The ticks without a message that end a wait.
+const SILENT_TICKS: u32 = 4;
+/// The same once a download has begun, because one message can take seconds on a slow link.
+const SILENT_DOWNLOAD_TICKS: u32 = 10;
+/// The ticks without progress that end a wait, although the relay sends other messages.
+const IDLE_TICKS: u32 = 40;
+
+#[derive(Default)]
+pub(super) struct Answers {
+    /// The number of connections and messages from relays.
+    heard: Cell<u32>,
+    /// Whether a wait has ended in silence, and nothing has been heard or attempted since.
+    is_silent: Cell<bool>,
+    /// The number of checks of the connections that waits have started, and how many of them have ended.
+    checks_started: Cell<u64>,
+    checks_ended: Cell<u64>,
+}
+
+impl Answers {
+    /// Restarts the count of silence, because a relay has sent something or a new attempt to connect begins.
+    pub(super) fn hear(&self) {
+        self.heard.set(self.heard.get().wrapping_add(1));
+        self.is_silent.set(false);
+    }
+}
+
+/// The state of the thing that a wait is for.
+enum Step {
+    Done,
+    /// It is pending. The number is zero until its download begins, and changes while that progresses.
+    Pending(u64),
+}
+
+impl<S: Shell> Driver<S> {
+    /// Waits until `step` is done, or no relay can be expected to answer.
+    async fn while_relay_answers(&self, step: impl Fn() -> Step) {
+        let (shell, answers) = (self.shell(), &self.answers);
+        let (mut seen, mut due) = (None, shell.now() + TICK);
+        let (mut silent_ticks, mut idle_ticks) = (0, 0);
+        while let Step::Pending(progress) = step() {
+            // The token function may replace an expired token at once.
+            let may_retry =
+                self.login_retry_deadline().is_some() && !self.connection.has_token_failed.get();
+            // Successive calls wait only once for a connection that does not come up.
+            let is_stalled = answers.is_silent.get() && self.connectivity().0 != State::Online;
+            if !(self.may_reach_relay() || may_retry) || is_stalled || self.is_suspended() {
+                return;
+            }
+            let (now, heard) = (shell.now(), answers.heard.get());
+            if now >= due {
+                (due, silent_ticks, idle_ticks) = (now + TICK, silent_ticks + 1, idle_ticks + 1);
+            }
+            if let Some((heard_before, progress_before)) = seen.replace((heard, progress)) {
+                if (heard_before, progress_before) != (heard, progress) {
+                    silent_ticks = 0;
+                }
+                if progress_before != progress {
+                    idle_ticks = 0;
+                }
+            }
+            let limit = match progress {
+                0 => SILENT_TICKS,
+                _ => SILENT_DOWNLOAD_TICKS,
+            };
+            if silent_ticks >= limit || idle_ticks >= IDLE_TICKS {
+                return answers.is_silent.set(silent_ticks >= limit);
+            }
+            self.next_event_until(due).await;
+        }
+    }
+
+    /// Returns a function that tells whether the news that the relays have now has arrived. A relay delays the news of changes, and
+    /// sends it before it answers a check. Overlapping waits share their checks.
+    fn news(&self) -> impl Fn() -> bool + '_ {
+        let answers = &self.answers;
+        let needed = answers.checks_started.get() + 1;
+        move || {
+            if self.liveness() == Liveness::Confirmed {
+                answers.checks_ended.set(answers.checks_started.get());
+                if answers.checks_ended.get() < needed {
+                    answers.checks_started.set(needed);
+                    self.update(Core::check_links);
+                }
+            }
+            answers.checks_ended.get() >= needed
+        }
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Returns whether opening the document must [wait](Self::download), because it has no content yet, or only the start of it.
+    pub fn needs_download(&self) -> bool {
+        let client = &self.client;
+        let is_partial =
+            || !self.progress().is_loaded && client.node().download_progress(&self.name).is_some();
+        client.options.settings.has_relay && (self.content().version().is_empty() || is_partial())
+    }
+
+    /// Waits until the document has what a relay has now, for as long as one answers.
+    pub async fn download(&self, is_cancelled: &dyn Fn() -> bool) {
+        let (client, name) = (&self.client, &self.name);
+        // An answer from before this call says nothing about the changes that are on their way.
+        let has_news = client.node().is_synced(name).then(|| client.news());
+        let step = || {
+            if !self.is_open() || is_cancelled() {
+                return Step::Done;
+            }
+            if !client.node().is_synced(name) {
+                let received = client.node().download_progress(name);
+                return match self.progress().fault {
+                    Some(_) if self.refusal().is_some() || self.has_storage_fault() => Step::Done,
+                    _ => Step::Pending(received.map_or(0, |it| it.0 + 1)),
+                };
+            }
+            let is_current = has_news.as_ref().is_none_or(|it| it());
+            // The first relay to answer may lag behind another.
+            let may_follow = self.content().version().is_empty()
+                && (client.node().awaits_download(name) || client.is_listed_without_copy(name));
+            if is_current && !may_follow {
+                Step::Done
+            } else {
+                Step::Pending(client.node().receiving(name).map_or(0, |it| it.0))
+            }
+        };
+        client.while_relay_answers(step).await;
+    }
+
+    fn has_storage_fault(&self) -> bool {
+        self.progress().fault == Some(crate::progress::Fault::Storage)
+    }
+}
+
+impl<S: Shell> Workspace<S> {
+    /// Returns whether opening the workspace must [wait](Self::download_listing), because no listing has given it a name yet.
+    pub fn needs_listing(&self) -> bool {
+        let is_empty = || self.listing_status().documents == 0;
+        self.client.options.settings.has_relay && (!self.has_listing() || is_empty())
+    }
+
+    /// Waits for the relay's listing, for as long as a relay answers.
+    pub async fn download_listing(&self, is_cancelled: &dyn Fn() -> bool) {
+        let step = || {
+            let status = self.listing_status();
+            if status.listed || status.error.is_some() || self.has_ended() || is_cancelled() {
+                return Step::Done;
+            }
+            Step::Pending(status.documents.saturating_sub(status.stored) as u64)
+        };
+        self.client.while_relay_answers(step).await;
+    }
+
+    /// Waits for the downloads of the listed documents, for as long as a relay answers.
+    pub async fn download_documents(&self) {
+        let step = || {
+            let status = self.listing_status();
+            let is_complete = status.listed && self.pending_downloads() == 0;
+            if is_complete || status.error.is_some() || self.has_ended() {
+                return Step::Done;
+            }
+            Step::Pending(status.stored as u64)
+        };
+        self.client.while_relay_answers(step).await;
+    }
+
+    /// Returns whether the relay's listing lacks a name. The relay may have created the document since it last sent news.
+    pub(super) fn is_unlisted(&self, name: &DocumentName) -> bool {
+        self.client.options.settings.has_relay
+            && self.client.core().knowledge(&self.prefix, name) == Knowledge::Absent
+    }
+
+    /// Waits until the listing shows the documents that the relay has now, for as long as a relay answers.
+    pub(super) async fn refresh_listing(&self) {
+        let has_news = self.client.news();
+        let step = || {
+            if self.has_ended() || has_news() {
+                Step::Done
+            } else {
+                Step::Pending(0)
+            }
+        };
+        self.client.while_relay_answers(step).await;
+    }
+}

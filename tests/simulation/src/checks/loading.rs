@@ -1,0 +1,38 @@
+//! Checks that a document which `open` reports as loaded has all that its relay had when the call was made.
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::DocumentName;
+
+use crate::violation::Kind;
+use crate::world::World;
+
+impl World {
+    /// Notes what the relay has when an app opens a document of which its device has no content.
+    pub(super) fn note_opening(&mut self, index: usize, name: DocumentName) {
+        let held = self.server_of(index).holds.of(&name);
+        let link = self.devices[index].link();
+        (self.monitor.watches[index].opening).insert(name, (link, held));
+    }
+
+    /// Checks the version with which that call has resolved.
+    pub(super) fn check_loaded(
+        &mut self,
+        index: usize,
+        name: &DocumentName,
+        version: &VersionVector,
+    ) {
+        let watch = &mut self.monitor.watches[index];
+        let Some((link, mut due)) = watch.opening.remove(name) else {
+            return;
+        };
+        if link != self.devices[index].link() {
+            // The relay may have lost data between the two connections.
+            let kept = watch.held_at_connection.of(name);
+            due = (due.iter().map(|(id, seq)| (id, seq.min(kept.get(id))))).collect();
+        }
+        self.monitor.tally.first_downloads += usize::from(!due.is_empty());
+        if !version.includes(&due) {
+            self.report_on(Kind::LoadedTooEarly, index, name);
+        }
+    }
+}

@@ -1,0 +1,96 @@
+// What only the package has of the wait for a first download. The contract suite tests the rest on both clients.
+import { createCollection } from "@tanstack/db";
+import { expect, onTestFinished, test } from "vitest";
+
+import { open, randomId, workspace } from "driftwood-sync";
+import { fileStorage } from "driftwood-sync/node";
+import { workspaceCollectionOptions } from "driftwood-sync/tanstack";
+
+import { temporaryFolder } from "./folders.js";
+import { historyRelay, tokenOf } from "./history-relay.js";
+import { proxyTo } from "./proxy.js";
+
+const relay = await historyRelay();
+const newDevice = (url = relay.url) => ({ relay: url, token: tokenOf("ada"), storage: fileStorage(temporaryFolder()) });
+
+async function closing(opening) {
+  const opened = await opening;
+  onTestFinished(() => opened.close());
+  return opened;
+}
+
+async function publish(name, title) {
+  const doc = await open(name, newDevice());
+  await doc.map("meta").set("title", title).saved("relay");
+  await doc.close();
+}
+
+test("a stored document, a fresh name and the opt-out do not wait for a silent relay", async () => {
+  const proxy = await proxyTo(relay);
+  const device = newDevice(proxy.url);
+  const writer = await open("quick/stored", device);
+  await writer.map("meta").set("title", "Stored").saved("relay");
+  await writer.close();
+
+  proxy.hold();
+  let isWaiting = true;
+  const waiting = closing(open("quick/unknown", device)).finally(() => (isWaiting = false));
+  const opened = await Promise.all([
+    closing(open("quick/stored", device)),
+    closing(open(`quick/${randomId()}`, device)),
+    closing(open("quick/other", { ...device, waitForDownload: false })),
+    closing(workspace("quick/", { ...device, waitForDownload: false })),
+  ]);
+  expect([isWaiting, ...opened.map(({ status }) => status.loaded)]).toEqual([true, true, false, false, false]);
+  expect((await waiting).status.loaded).toBe(false);
+});
+
+test("a random name is fresh only for its first use", async () => {
+  const name = `once/${randomId()}`;
+  await publish(name, "First");
+  expect((await closing(open(name, newDevice()))).toJSON()).toEqual({ meta: { title: "First" } });
+});
+
+test("a blocked thread does not count as a silent relay", async () => {
+  await publish("blocked/a", "Here");
+  const proxy = await proxyTo(relay);
+  proxy.hold();
+  const device = newDevice(proxy.url);
+  await closing(open("blocked/home", { ...device, waitForDownload: false }));
+  const early = await closing(open("blocked/a", { ...device, waitForDownload: false }));
+  const opening = closing(open("blocked/a", device));
+  await new Promise((resolve) => setImmediate(resolve));
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_500);
+  proxy.release();
+  expect([await opening, early.toJSON()]).toEqual([early, { meta: { title: "Here" } }]);
+});
+
+test("a refusal during the wait reaches the listeners that the app adds afterwards", async () => {
+  const device = { ...newDevice(), token: "forged", namespace: "refused" };
+  for (const opening of [() => open("refused/a", device), () => workspace("refused/", { ...device, token: "other" })]) {
+    const opened = await closing(opening());
+    const error = new Promise((resolve) => opened.on("error", resolve));
+    expect([opened.status.loaded, await error]).toMatchObject([false, { code: "UNAUTHENTICATED" }]);
+  }
+});
+
+test("read downloads a listed document, and finds one that the listing does not show yet", async () => {
+  await publish("read/listed", "Listed");
+  const notes = await closing(workspace("read/", { ...newDevice(), keep: "opened" }));
+  expect([notes.names(), await notes.read("read/listed", { waitForDownload: false })]).toEqual([
+    ["read/listed"],
+    undefined,
+  ]);
+  expect(await notes.read("read/listed")).toEqual({ meta: { title: "Listed" } });
+  await publish("read/new", "New");
+  expect([await notes.read("read/new"), await notes.read("read/none")]).toEqual([{ meta: { title: "New" } }, undefined]);
+});
+
+test("a workspace collection on a new device is ready with its rows", async () => {
+  await Promise.all(["a", "b"].map((id) => publish(`rows/${id}`, id)));
+  const documents = await closing(workspace("rows/", { ...newDevice(), summarize: ({ meta }) => meta }));
+  const rows = createCollection(workspaceCollectionOptions({ workspace: documents, map: "meta" }));
+  onTestFinished(() => rows.cleanup());
+  await rows.preload();
+  expect([...rows.keys()].toSorted()).toEqual(["a", "b"]);
+});
