@@ -47,7 +47,7 @@ await describe("what a device knows", { concurrency: 3 }, () => {
 
     for (const options of [stored(), { ...stored(), keep: "opened" }, { namespace: randomUUID() }]) {
       assert.deepEqual(
-        await seenByUpdate(await device(t, relay, options), names),
+        await seenByUpdate(await device(t, relay, { ...options, waitForDownload: false }), names),
         ["Text", "Text", "", ""],
         "before the listing",
       );

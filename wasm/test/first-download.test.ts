@@ -83,7 +83,10 @@ test("read downloads a listed document, and finds one that the listing does not 
   ]);
   expect(await notes.read("read/listed")).toEqual({ meta: { title: "Listed" } });
   await publish("read/new", "New");
-  expect([await notes.read("read/new"), await notes.read("read/none")]).toEqual([{ meta: { title: "New" } }, undefined]);
+  expect([await notes.read("read/new"), await notes.read("read/none")]).toEqual([
+    { meta: { title: "New" } },
+    undefined,
+  ]);
 });
 
 test("a workspace collection on a new device is ready with its rows", async () => {

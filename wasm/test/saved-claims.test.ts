@@ -51,7 +51,7 @@ test("closing a document in memory waits for the upload of its file", async () =
 
 test.each(["destroy", "wipe"])("%s drops the unsent changes of a document in memory", async (name) => {
   const options = { relay: relay.url, token: tokenOf("ada"), namespace: name, storage: "memory" };
-  const doc = await open(name, options);
+  const doc = await open(name, { ...options, waitForDownload: false });
   doc.text("body").insert(0, "Dropped");
   expect(doc.status.state).toBe("connecting");
   if (name === "wipe") await wipe(options);

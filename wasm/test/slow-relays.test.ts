@@ -63,7 +63,7 @@ test("update, delete and restore do not take a lagging relay's answer for the do
     notes.restore("lag/restored"),
   ]);
   for (const name of ["edited", "deleted", "restored"]) {
-    const doc = await notes.open(`lag/${name}`);
+    const doc = await notes.open(`lag/${name}`, { waitForDownload: false });
     onTestFinished(() => doc.close());
     await doc.synced();
   }

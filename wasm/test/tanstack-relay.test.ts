@@ -1,7 +1,7 @@
 import { createCollection } from "@tanstack/db";
 import { expect, onTestFinished, test } from "vitest";
 
-import { workspace } from "driftwood-sync";
+import { randomId, workspace } from "driftwood-sync";
 import { mapCollectionOptions, workspaceCollectionOptions } from "driftwood-sync/tanstack";
 
 import { historyRelay, tokenOf } from "./history-relay.js";
@@ -60,11 +60,12 @@ test("a workspace collection refuses a reader's mutations before it writes", asy
     { meta: { title: "Milk" } },
   ]);
 
-  // Only the relay's answer tells the access to a new document.
-  await done(rows.insert({ id: "new", title: "Mine" }));
-  await eventually(() => documents.status.refused).toMatchObject([{ name: "shared/new", code: "FORBIDDEN" }]);
+  // Only the relay's answer tells the access to a new document, and a fresh ID does not wait for that.
+  const id = randomId();
+  await done(rows.insert({ id, title: "Mine" }));
+  await eventually(() => documents.status.refused).toMatchObject([{ name: `shared/${id}`, code: "FORBIDDEN" }]);
   await fails(
-    rows.update("new", (row) => {
+    rows.update(id, (row) => {
       row.title = "Still mine";
     }),
     "FORBIDDEN",

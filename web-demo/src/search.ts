@@ -46,7 +46,7 @@ export class SearchIndex {
 
   async #read(id: string): Promise<void> {
     // An unreadable note stays out of the index, and the sidebar says that the search is incomplete.
-    const content = await this.workspace.read(id).catch(() => undefined);
+    const content = await this.workspace.read(id, { waitForDownload: false }).catch(() => undefined);
     if (content) this.#texts.set(id, plainText(content).toLocaleLowerCase());
     else this.#texts.delete(id);
   }

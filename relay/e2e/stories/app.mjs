@@ -155,7 +155,13 @@ export function createApp(driftwood, storageIn, send) {
       const options = { ...account, relay, token: () => tokens.get(namespace) };
       notes = await (withoutWorkspace
         ? singleDocuments(options)
-        : driftwood.workspace(vault?.scope ?? "notes/", { ...options, vault, keepAttachments, summarize, waitForDownload: waitsForList }));
+        : driftwood.workspace(vault?.scope ?? "notes/", {
+            ...options,
+            vault,
+            keepAttachments,
+            summarize,
+            waitForDownload: waitsForList,
+          }));
       notes.on("error", reportError);
       [changes, hasStorageFailed] = [[], false];
       notes.on("change", (change) => changes.push(change));

@@ -64,7 +64,15 @@ export async function workspaceAt<S, T>(
     "storeFirst",
     "waitForDownload",
   ]);
-  const { keep = "all", keepAttachments = false, summarize, summaryVersion, token, waitForDownload = true, ...connection } = options ?? {};
+  const {
+    keep = "all",
+    keepAttachments = false,
+    summarize,
+    summaryVersion,
+    token,
+    waitForDownload = true,
+    ...connection
+  } = options ?? {};
   checkedName(keep, ["all", "opened"], "keep");
   checkedFlag(waitForDownload, "waitForDownload");
   const storesFirst = checkedFlag(connection.storeFirst ?? false, "storeFirst");

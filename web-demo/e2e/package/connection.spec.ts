@@ -30,6 +30,17 @@ test("loading is told from empty, with progress, and a stored copy counts as loa
   expect(await tab.status()).toMatchObject({ synced: false, loaded: true });
 });
 
+test("open gives a new browser profile the relay's content", async ({ tab, newTab, relay }) => {
+  const writer = await newTab();
+  await writer.open("settings", { relay: relay.url });
+  await writer.write("dark", "relay");
+  const seen = await tab.run(async (url) => {
+    const settings = await dw.open("settings", { relay: url });
+    return [settings.toJSON(), settings.status.loaded];
+  }, relay.url);
+  expect(seen).toEqual([{ body: "dark" }, true]);
+});
+
 test("a document that may not be read is neither synced nor saved", async ({ tab, team }) => {
   await tab.open("secret", team.as("user-1", "public:write"));
   expect(await tab.synced()).toBe("FORBIDDEN");

@@ -13,9 +13,9 @@ const html = `<!doctype html><script type="module">
   import * as dw from "/index.js";
   window.dw = dw;
   window.codes = [];
-  /** Opens a document as the global "doc", and collects the codes of its events. */
+  /** Opens a document as the global "doc", and collects the codes of its events. Tests watch the first download, so it does not wait for that. */
   window.openDoc = async (name, options) => {
-    const doc = await dw.open(name, options);
+    const doc = await dw.open(name, { waitForDownload: false, ...options });
     for (const event of ["error", "storage", "warning"]) doc.on(event, ({ code }) => codes.push(code));
     window.doc = doc;
   };

@@ -22,17 +22,16 @@ for (const wait of ["synced()", "saved('relay')"]) {
   });
 }
 
-for (const [when, wait, ids] of [
-  ["after", "await doc.synced()", 1],
-  ["before", "", 2],
+for (const [when, waitForDownload, ids] of [
+  ["after", undefined, 1],
+  ["before", false, 2],
 ]) {
   test(`a process that writes ${when} it has synced reuses its replica IDs`, async ({ relay }) => {
     const { stdout } = await run(
       relay,
       `
       for (let i = 0; i < 30; i++) {
-        const doc = await open("log", { relay });
-        ${wait};
+        const doc = await open("log", { relay, waitForDownload: ${waitForDownload} });
         if (i % 3 < 2) await doc.text("body").insert(0, "x").saved("relay");
         await doc.close();
       }

@@ -34,7 +34,7 @@ test("with a namespace, documents and workspaces work before the token function 
   await tab.run(async (relay) => {
     await import("/attachments.js");
     window.options = { relay, namespace: "user-1", token: slow("user") };
-    window.ws = await dw.workspace("notes/", { ...options, summarize: ({ body }) => body });
+    window.ws = await dw.workspace("notes/", { ...options, summarize: ({ body }) => body, waitForDownload: false });
     ws.on("error", ({ code }) => codes.push(code));
     await openDoc("other", options);
     doc.map("files").set("a", await doc.attach(new Blob(["file"])));

@@ -1,7 +1,7 @@
 /** Helpers for tests of `workspace()`. In the page, the workspace is the global `ws`. */
 import { expect } from "./fixtures";
 
-/** Opens the workspace `notes/`, with each note's first line as its summary. */
+/** Opens the workspace `notes/`, with each note's first line as its summary. It does not wait for the relay's list. */
 export const openWorkspace = (tab, options = {}) =>
   tab.run(async (options) => {
     window.summarized = 0;
@@ -10,7 +10,7 @@ export const openWorkspace = (tab, options = {}) =>
       summarized += 1;
       return body.split("\n", 1)[0];
     };
-    window.ws = await dw.workspace("notes/", { summarize, ...options });
+    window.ws = await dw.workspace("notes/", { summarize, waitForDownload: false, ...options });
     ws.on("error", ({ code }) => codes.push(code));
     ws.on("change", (change) => {
       for (const [kind, names] of Object.entries(change)) changes[kind].push(...names);
@@ -29,7 +29,7 @@ export const expectTitles = (tab, expected) => expect.poll(() => titles(tab)).to
 export const append = (tab, name, text) =>
   tab.run(
     async ([name, text]) => {
-      const note = await ws.open(name);
+      const note = await ws.open(name, { waitForDownload: false });
       note.text("body").insert(note.text("body").length, text);
       await note.close();
     },

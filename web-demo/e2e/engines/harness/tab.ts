@@ -67,11 +67,11 @@ export class Tab {
     return this.#navigate("history.back()", before, argument);
   }
 
-  /** Opens a document as `App.doc`. */
+  /** Opens a document as `App.doc`, without waiting for its first download. */
   open(name: string, options: OpenOptions = {}): Promise<void> {
     return this.run(
       async (app, [name, options]) => {
-        app.doc = await (await app.package()).open(name, options);
+        app.doc = await (await app.package()).open(name, { waitForDownload: false, ...options });
         for (const event of ["error", "storage", "warning"] as const)
           app.doc.on(event, ({ code, message }) => app.events.push(`${code}: ${message}`));
       },
