@@ -1,6 +1,7 @@
 /** A relay of another protocol version, played by a proxy in front of a real one. */
 import { expect, test, vi } from "vitest";
 
+import { workspace } from "driftwood-sync";
 import { body, device, openDoc, startProxy, startRelay, syncedDoc, TAG } from "./encryption-support.js";
 
 const relay = await startRelay();
@@ -32,4 +33,17 @@ test.each([
   expect(body(await syncedDoc(row.side, device(relay)))).toBe("Boots");
   expect(errors.map(({ code }) => code)).toEqual(["UNSUPPORTED_VERSION"]);
   expect(errors[0]!.message).toMatch(row.words);
+});
+
+test("a workspace that opens after the refusal gets the error too", patience, async () => {
+  const proxy = await startProxy(relay);
+  proxy.rewrite = (message) => [message[0] === TAG.hello ? message.fill(message[2]! + 1, 1, 3) : message];
+  const options = device(proxy);
+  const doc = await openDoc("first", options);
+  await vi.waitFor(() => expect(doc.status.state).toBe("refused"), patience);
+  const notes = await workspace("notes/", options);
+  const codes: string[] = [];
+  notes.on("error", ({ code }) => codes.push(code));
+  await vi.waitFor(() => expect(codes).toEqual(["UNSUPPORTED_VERSION"]), patience);
+  await notes.close();
 });

@@ -263,7 +263,10 @@ impl<S: Shell> Driver<S> {
         if self.is_suspended() {
             // A closing page may never run another task.
             self.commit_unless_failing();
-            shell.on(HostEvent::SuspendedChange);
+            shell.on(HostEvent::UnstorableChange);
+        } else if self.outdated().is_some() {
+            shell.commit();
+            shell.on(HostEvent::UnstorableChange);
         } else if !is_held {
             shell.commit();
         }

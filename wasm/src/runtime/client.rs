@@ -46,12 +46,14 @@ use crate::util::sorted_map::SortedMap;
 /// Copies of closed documents that are not stored.
 type MemoryCopies = RefCell<SortedMap<DocumentName, Box<StoredCopy>>>;
 
-/// The client's stash entry while its page is hidden.
+/// The client's stash entry while its page is hidden, or its database is upgraded.
 #[derive(Default)]
 struct StashEntry {
     key: String,
     documents: Vec<Changes>,
     replicas: Vec<ReplicaId>,
+    /// Asks the user before the page unloads, while the entry lacks changes that did not fit.
+    unload_guard: Option<Listener>,
 }
 
 /// A driver and its environment.

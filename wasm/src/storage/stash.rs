@@ -1,4 +1,4 @@
-//! The stash: the changes that IndexedDB had not stored when their page was hidden or their document closed. They are kept in
+//! The stash: the changes that IndexedDB had not stored when their page was hidden, their document closed or a later release upgraded it. They are kept in
 //! `localStorage` until a tab replays them.
 //!
 //! WebKit drops the transactions of a page that unloads, and any browser's IndexedDB may be failing. An entry is a [`record`]
@@ -212,13 +212,20 @@ pub(crate) fn documents(database: &str) -> Vec<Changes> {
         .collect()
 }
 
-/// Writes an entry in place of the one at `previous`, and returns its key. A document that does not fit is left out, with a warning.
+/// The result of [`write`].
+pub(crate) struct Written {
+    pub(crate) key: String,
+    /// Whether every document has fitted.
+    pub(crate) is_whole: bool,
+}
+
+/// Writes an entry in place of the one at `previous`. A document that does not fit is left out, with a warning.
 pub(crate) fn write(
     database: &str,
     previous: &str,
     documents: &[Changes],
     replicas: &[ReplicaId],
-) -> String {
+) -> Written {
     let mut used = 0;
     for (key, value) in local_storage::entries(PREFIX) {
         used += if key == previous {
@@ -263,7 +270,8 @@ pub(crate) fn write(
     remove_where(database, &key, &|old| {
         kept.iter().any(|new| new.replaces(old))
     });
-    key
+    let is_whole = left_out.is_none();
+    Written { key, is_whole }
 }
 
 /// Queues a transaction that stores the stashed changes. The future waits for it, and then removes their entries.

@@ -140,7 +140,7 @@ fn the_stash_is_bounded_and_removals_reach_it() {
 #[wasm_bindgen_test]
 fn every_truncated_or_changed_entry_is_skipped() {
     let database = unique("db");
-    let key = stash::write(&database, "", &[changes("a", None, "text")], &[]);
+    let key = stash::write(&database, "", &[changes("a", None, "text")], &[]).key;
     let value: Vec<char> = local_storage::get(&key)
         .expect("it was written")
         .chars()

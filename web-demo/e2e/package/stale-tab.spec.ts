@@ -1,7 +1,7 @@
 /** A tab whose database a later release upgrades. */
 import type { Page } from "@playwright/test";
 import type * as Driftwood from "driftwood-sync";
-import { expect, onRelay, test } from "./fixtures";
+import { crash, expect, onRelay, test } from "./fixtures";
 
 /** The globals of the test page. */
 declare const dw: typeof Driftwood;
@@ -140,4 +140,34 @@ test("a deletion of the database is no upgrade", async ({ tab, newTab }) => {
   await expect.poll(tab.codes).toEqual(["STORAGE_CLEARED", "STORAGE_RECOVERED"]);
   await tab.write("b");
   expect(await tab.status()).toMatchObject({ persistent: true });
+});
+
+test("a stale tab's edits survive its crash", async ({ tab, newTab }) => {
+  await tab.open("note");
+  await tab.write("a");
+  const later = await newTab(tab);
+  await upgrade(later.page);
+  await expect.poll(tab.codes).toEqual(["FORMAT_TOO_NEW"]);
+  await tab.run(() => void doc.text("body").insert(1, "bcd"));
+  await expect.poll(() => later.run(() => Object.keys(localStorage).join())).toContain("driftwood-stash");
+  await crash(tab.page);
+  await reloadAsLater(later.page);
+  await later.open("note");
+  expect(await later.text()).toBe("abcd");
+});
+
+test("a stale tab asks before it unloads only if its edits exceed the stash", async ({ tab, newTab }) => {
+  await tab.open("note");
+  await tab.write("a");
+  await upgrade((await newTab(tab)).page);
+  await expect.poll(tab.codes).toEqual(["FORMAT_TOO_NEW"]);
+  const asks = (): Promise<boolean> => tab.run(() => !dispatchEvent(new Event("beforeunload", { cancelable: true })));
+  await tab.run(() => void doc.text("body").insert(1, "b"));
+  await expect.poll(() => tab.run(() => Object.keys(localStorage).join())).toContain("driftwood-stash");
+  expect(await asks()).toBe(false);
+  await tab.run(() => {
+    const noise = Array.from({ length: 500_000 }, () => Math.random().toString(36).slice(2, 7));
+    doc.text("body").insert(0, noise.join(""));
+  });
+  await expect.poll(asks).toBe(true);
 });

@@ -89,8 +89,8 @@ pub enum HostEvent<'a> {
     Written(&'a DocumentName),
     /// A closed document was edited, so a sibling tab that has it open must reread it.
     EditedClosed(&'a DocumentName),
-    /// Something has changed while the client is suspended.
-    SuspendedChange,
+    /// Something has changed while the client is suspended or [outdated](super::Driver::outdated), so its storage may never get it.
+    UnstorableChange,
     /// All documents have moved to another replica ID. The name is that of the document that showed a fork.
     LeaseReplaced(Option<DocumentName>),
     /// The client has shut down. If it leaves unsent changes, the shell starts one with this setup after [`Restart::delay`], unless

@@ -166,7 +166,7 @@ impl<S: Shell> Driver<S> {
         shell.commit_now();
         lifetime.is_suspended.set(true);
         lifetime.suspensions.set(lifetime.suspensions.get() + 1);
-        shell.on(HostEvent::SuspendedChange);
+        shell.on(HostEvent::UnstorableChange);
         if let Some(lease) = self.storage.lease.take() {
             self.storage.expired_lease.replace(Some(lease));
         }

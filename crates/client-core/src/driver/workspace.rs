@@ -95,6 +95,9 @@ impl<S: Shell> Workspace<S> {
         let open = &workspace.client.workspaces;
         open.borrow_mut().push(workspace.clone());
         workspace.report_loading(&mut workspace.client.core_mut());
+        if let Some(refusal) = workspace.client.refusal() {
+            workspace.index.tell(WorkspaceEvent::Error(refusal));
+        }
         workspace
     }
 

@@ -404,7 +404,7 @@ impl io::Host for Client {
                 let now = self.host().now;
                 self.next.replace(next.map(|it| (now + delay(&it), *it)));
             }
-            HostEvent::SuspendedChange | HostEvent::LeaseReplaced(_) => {}
+            HostEvent::UnstorableChange | HostEvent::LeaseReplaced(_) => {}
         }
     }
 }

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use driftwood_client_core::driver::io::{Content as _, Storage as _};
 use driftwood_crdt::ReplicaId;
 use driftwood_sync::Level;
-use wasm_bindgen::JsValue;
+use wasm_bindgen::{JsCast as _, JsValue};
 
-use crate::platform::host;
+use crate::platform::host::{self, Listener};
 use crate::runtime::client::Client;
 use crate::runtime::document::Document;
 use crate::setup::has_adapter;
@@ -100,7 +100,7 @@ fn replicas(client: &Client) -> Vec<ReplicaId> {
     replicas
 }
 
-/// Brings the client's entry up to date. Call it after every change while the page is hidden.
+/// Brings the client's entry up to date. Call it after every change while the page is hidden, or the client is outdated.
 pub(crate) fn save(client: &Client) {
     if !has_stash(client) {
         return;
@@ -113,11 +113,21 @@ pub(crate) fn save(client: &Client) {
         .collect();
     let entry = &mut *client.stashed.borrow_mut();
     if entry.documents != documents {
-        entry.replicas.extend(replicas(client));
-        let database = client.database();
-        entry.key = stash::write(&database, &entry.key, &documents, &entry.replicas);
+        let mut new = replicas(client);
+        new.retain(|it| !entry.replicas.contains(it));
+        entry.replicas.extend(new);
+        let written = stash::write(&client.database(), &entry.key, &documents, &entry.replicas);
+        entry.key = written.key;
         entry.documents = documents;
+        let is_only_copy = !written.is_whole && client.outdated().is_some();
+        entry.unload_guard = is_only_copy.then(guard_unload).flatten();
     }
+}
+
+fn guard_unload() -> Option<Listener> {
+    Listener::global("beforeunload", |event| {
+        event.unchecked_into::<web_sys::Event>().prevent_default();
+    })
 }
 
 /// Writes an entry for one document.
@@ -164,7 +174,10 @@ pub(crate) fn restore(document: &Document) {
 
 /// Leaves the client's own entry to be replayed like any other, because the page goes on running.
 pub(super) fn resume(client: &Client) {
-    client.stashed.take();
+    // An outdated client cannot replay, and keeps its entry up to date instead.
+    if client.outdated().is_none() {
+        client.stashed.take();
+    }
     take_over(client, Vec::new());
 }
 

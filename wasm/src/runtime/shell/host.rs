@@ -85,9 +85,9 @@ impl Host for Client {
                 .tabs()
                 .iter()
                 .for_each(|it| it.announce_stored(name.as_str())),
-            HostEvent::SuspendedChange if !self.has_ended() => stashing::save(self),
+            HostEvent::UnstorableChange if !self.has_ended() => stashing::save(self),
             HostEvent::End(next) => registry::remove(self, next.map(|it| *it)),
-            HostEvent::SuspendedChange | HostEvent::LeaseReplaced(_) => {}
+            HostEvent::UnstorableChange | HostEvent::LeaseReplaced(_) => {}
         }
     }
 }
