@@ -85,10 +85,7 @@ impl Ledger {
             .clone()
             .filter(|it| is_deletion(it))
             .any(|deletion| {
-                // The digest in a marker covers the entry of counted deletions, so one that it has not seen cancels it.
-                let is_edit =
-                    |it: &&Change| !is_deletion(it) || is_counted(it) && !is_counted(deletion);
-                let mut edits = changes.clone().filter(is_edit);
+                let mut edits = changes.clone().filter(|it| !is_deletion(it));
                 edits.all(|edit| deletion.base.contains(edit.last))
             })
     }
@@ -171,10 +168,6 @@ impl Ledger {
         entries
             .any(|it| it.change.last == last && [Some(user), Some(User::Guest)].contains(&it.user))
     }
-}
-
-fn is_counted(change: &Change) -> bool {
-    change.last.replica.get() == 0xde1e_7f00_0000_0001
 }
 
 fn is_deletion(change: &Change) -> bool {

@@ -101,7 +101,7 @@ pub fn delete_with(version: &VersionVector, content: Content, may_count: bool) -
         return None;
     }
     let counts = match before {
-        Some(_) => marked_state(version).is_none(),
+        Some(_) => marked_state(version).is_none() || may_count && version.get(COUNTED) > 0,
         None => may_count && version.iter().filter(|&it| is_marker(it)).count() >= MARKERS_MAX,
     };
     let seq = counted_seq(version, content);
@@ -187,8 +187,17 @@ fn marked_state(version: &VersionVector) -> Option<Content> {
     if !version.iter().any(is_marker) {
         return None;
     }
-    let [deleted, discarded] = marker_ids(version).map(|id| version.get(id) == 1);
-    deleted.then_some(if discarded {
+    let state_at = |seen: &VersionVector| {
+        let [deleted, discarded] = marker_ids(seen).map(|id| version.get(id) == 1);
+        deleted.then_some(discarded)
+    };
+    // A client that has seen a counted deletion counts too, so a marker that is concurrent with one has seen none.
+    let uncounted = (version.get(COUNTED) > 0).then(|| {
+        let entries = version.iter().filter(|entry| entry.0 != COUNTED);
+        state_at(&entries.collect())
+    });
+    let is_discarded = state_at(version).max(uncounted.flatten())?;
+    Some(if is_discarded {
         Content::Discarded
     } else {
         Content::Kept

@@ -54,6 +54,40 @@ fn counted_deletions_take_no_further_replica_ids_and_yield_to_unseen_edits() {
 }
 
 #[test]
+fn a_counted_deletion_does_not_cancel_a_concurrent_marker() {
+    for earlier in 0..12 {
+        let mut here = written(1);
+        for _ in 0..earlier {
+            delete(&mut here, Content::Kept);
+            here.merge(&deletion::restore(here.version()).unwrap())
+                .unwrap();
+        }
+        let mut there = Doc::load(ReplicaId::new(2), &here.save()).unwrap();
+        let mut edit = there.edit(2);
+        edit.text("body").insert(0, "!").unwrap();
+        edit.commit();
+        delete(&mut there, Content::Kept);
+        // A reseal adds a marker, so after seven deletions only this copy counts the next one.
+        let mut resealed = here.clone();
+        let reseal = deletion::reseal(here.version(), earlier).unwrap();
+        resealed.merge(&reseal).unwrap();
+        delete(&mut resealed, Content::Kept);
+        delete(&mut here, Content::Kept);
+
+        for other in [&here, &resealed] {
+            let mut both = there.clone();
+            both.merge(&other.whole()).unwrap();
+            assert!(deletion::is_deleted(both.version()), "after {earlier}");
+            delete(&mut both, Content::Discarded);
+            assert!(deletion::is_discarded(both.version()), "after {earlier}");
+            both.merge(&deletion::restore(both.version()).unwrap())
+                .unwrap();
+            assert!(!deletion::is_deleted(both.version()), "after {earlier}");
+        }
+    }
+}
+
+#[test]
 fn recovery_brings_back_every_container_once_and_keeps_the_later_edits() {
     let mut deleter = written(1);
     let mut absent = Doc::load(ReplicaId::new(2), &deleter.save()).unwrap();
