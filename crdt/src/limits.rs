@@ -1,8 +1,28 @@
 //! Limits that protect a replica from hostile or faulty peers. Local edits obey the same limits, so
 //! they never produce a delta that peers would reject.
 
-/// The maximum number of replica IDs in a document.
+/// The maximum number of replica IDs in a document, as [`counted_replicas`] counts them.
 pub const REPLICAS_MAX: usize = 32_768;
+
+/// The replica IDs under which whole documents are expired, deleted and restored.
+const RESERVED_IDS: std::ops::Range<u64> = 0x00de_1e7d << 40..0x00de_1e80 << 40;
+
+/// The number of reserved IDs that do not count towards [`REPLICAS_MAX`].
+const RESERVED_MAX: usize = 1_024;
+
+/// The maximum number of entries in a version vector.
+pub const VERSION_ENTRIES_MAX: usize = REPLICAS_MAX + RESERVED_MAX;
+
+/// Counts distinct replica IDs for [`REPLICAS_MAX`]. Up to 1,024 IDs of the range that deletion markers use are left out, so that a
+/// full document can still be deleted and restored. The result does not depend on the order of merging.
+pub fn counted_replicas(ids: impl IntoIterator<Item = u64>) -> usize {
+    let (mut all, mut reserved) = (0, 0);
+    for id in ids {
+        all += 1;
+        reserved += usize::from(RESERVED_IDS.contains(&id));
+    }
+    all - reserved.min(RESERVED_MAX)
+}
 
 /// The maximum sequence number, equal to JavaScript's `Number.MAX_SAFE_INTEGER`.
 pub const SEQ_MAX: u64 = (1 << 53) - 1;

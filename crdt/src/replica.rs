@@ -139,8 +139,14 @@ impl<S: DotStore> Replicated<S> {
         if last > 0 {
             return Some(Limit::Changes);
         }
-        let is_full = self.version.len() >= limits::REPLICAS_MAX;
-        is_full.then_some(Limit::Replicas)
+        (!self.has_room_for(&[self.replica])).then_some(Limit::Replicas)
+    }
+
+    /// Whether the version can take these replica IDs, which it lacks. O(1) below the limit.
+    fn has_room_for(&self, new: &[ReplicaId]) -> bool {
+        let all = (self.version.iter().map(|it| it.0)).chain(new.iter().copied());
+        self.version.len() + new.len() <= limits::REPLICAS_MAX
+            || limits::counted_replicas(all.map(ReplicaId::get)) <= limits::REPLICAS_MAX
     }
 
     /// Ends the current edit.
@@ -365,9 +371,12 @@ impl<S: DotStore> Replicated<S> {
                 have: self.version.clone(),
             });
         }
-        let new = delta.to.iter().filter(|&(r, _)| self.version.get(r) == 0);
-        if self.version.len() + new.count() > limits::REPLICAS_MAX {
-            return Err(Limit::Replicas.merge_error());
+        if self.version.len() + delta.to.len() > limits::REPLICAS_MAX {
+            let ids = delta.to.iter().map(|it| it.0);
+            let new: Vec<_> = ids.filter(|&it| self.version.get(it) == 0).collect();
+            if !new.is_empty() && !self.has_room_for(&new) {
+                return Err(Limit::Replicas.merge_error());
+            }
         }
         let mut removed = DotSet::new();
         for run in delta.removals.values().flat_map(|removal| &removal.runs) {

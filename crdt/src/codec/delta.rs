@@ -335,7 +335,7 @@ fn read_version(
     after: &VersionVector,
     names: &ReplicaTable,
 ) -> Result<VersionVector, DecodeError> {
-    let count = input.count_within(limits::REPLICAS_MAX, Limit::Replicas, ENTRY_BYTES)?;
+    let count = input.count_within(limits::VERSION_ENTRIES_MAX, Limit::Replicas, ENTRY_BYTES)?;
     let mut version = VersionVector::with_capacity(count);
     let mut last = None;
     for _ in 0..count {

@@ -217,7 +217,7 @@ impl VersionVector {
     /// If the input is truncated or unsorted, has too many replicas, or has an invalid sequence
     /// number.
     pub fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let count = input.count_within(limits::REPLICAS_MAX, Limit::Replicas, 9)?;
+        let count = input.count_within(limits::VERSION_ENTRIES_MAX, Limit::Replicas, 9)?;
         let mut version = Self::new();
         let mut last = None;
         for _ in 0..count {

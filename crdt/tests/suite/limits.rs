@@ -50,6 +50,6 @@ fn decode_error_distinguishes_exceeded_limit_from_truncated_input() {
             .unwrap_err()
             .exceeded()
     };
-    assert_eq!(exceeded(32_769), Some(Limit::Replicas));
-    assert_eq!(exceeded(32_768), None);
+    assert_eq!(exceeded(33_793), Some(Limit::Replicas));
+    assert_eq!(exceeded(33_792), None);
 }

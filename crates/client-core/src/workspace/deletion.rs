@@ -45,8 +45,7 @@ impl Action {
             return Ok(deletion::delete_with(before, content, true));
         }
         let mut cleared = doc.clone();
-        deletion::clear(&mut cleared, now_ms)?;
-        cleared.commit_without_delta();
+        deletion::clear_and_commit(&mut cleared, now_ms)?;
         if let Some(markers) = deletion::delete_with(cleared.version(), content, true) {
             cleared.merge(&markers)?;
         }

@@ -10,7 +10,7 @@
 //!
 //! Merge the delta, store it, and pass it to [`Input::Local`](crate::Input::Local).
 
-use driftwood_crdt::limits::SEQ_MAX;
+use driftwood_crdt::limits::{REPLICAS_MAX, SEQ_MAX};
 use driftwood_crdt::{Delta, Doc, EditError, MapEdit, Path, ReplicaId, VersionVector};
 
 use crate::base::hash::mix;
@@ -156,6 +156,24 @@ fn reseal_marker(version: &VersionVector, mut random: u64, fixed: u64) -> Option
 pub fn reseals(to: &VersionVector) -> bool {
     to.iter()
         .any(|(id, _)| id.get() >> RESEAL_BITS == RESEAL_TAG)
+}
+
+/// Like [`clear`], but commits. If the document has no room for its replica ID, the edit is made under a reserved ID, which
+/// the document keeps as its own. Every device makes the same edit under that ID.
+///
+/// # Errors
+/// If the document cannot take another change from this replica.
+pub fn clear_and_commit(doc: &mut Doc, mut now_ms: u64) -> Result<(), EditError> {
+    let version = doc.version();
+    if version.len() >= REPLICAS_MAX && version.get(doc.replica()) == 0 {
+        // `restore` may use the unchanged ID.
+        let id = ReplicaId::new(tagged_id(RESTORE_TAG, version).get() ^ 2);
+        let _nothing_uncommitted = doc.set_replica(id);
+        now_ms = 0;
+    }
+    clear(doc, now_ms)?;
+    doc.commit_without_delta();
+    Ok(())
 }
 
 /// Removes all content from a document with an ordinary edit, which is left uncommitted.

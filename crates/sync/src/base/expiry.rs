@@ -39,7 +39,7 @@ pub fn expire(mut doc: Doc) -> Result<Delta, EditError> {
     deletion::clear(&mut doc, 0)?;
     doc.commit_without_delta();
     if let Some(markers) = deletion::delete_with(doc.version(), Content::Discarded, false) {
-        // This fails only at the limit of replica IDs. The relay then refuses the whole delta.
+        // This fails only if the reserved replica IDs are used up too. The relay then refuses the whole delta.
         let _ = doc.merge(&markers);
     }
     Ok(doc.delta_since(&before))

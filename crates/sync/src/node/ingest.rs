@@ -115,7 +115,7 @@ impl Node {
             }
             return;
         }
-        if document.replicas_with(to) > replicas_max {
+        if document.exceeds_replicas(to, replicas_max) {
             let max = replicas_max as u64;
             return self.cx.reject(link, key, ErrorCode::LimitReplicas, max);
         }

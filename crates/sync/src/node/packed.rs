@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::limits::REPLICAS_MAX;
+use driftwood_crdt::limits::VERSION_ENTRIES_MAX;
 use driftwood_crdt::{Delta, Dot, VersionVector};
 
 use crate::algo::version_patch::Base;
@@ -145,7 +145,7 @@ impl Node {
         let key = self.cx.key_of(link, channel)?;
         let base = self.cx.peer_mut(link, key)?.base()?;
         let version = (base.digest == packed.base).then(|| packed.patch.apply(&base.version()))?;
-        if version.len() > REPLICAS_MAX {
+        if version.len() > VERSION_ENTRIES_MAX {
             self.fail(link, ErrorCode::BadFrame, 0);
             return None;
         }
@@ -208,7 +208,7 @@ impl Node {
         });
         if let Some(base) = base {
             open.version = packed.patch.apply(&base.version());
-            if open.version.len() <= REPLICAS_MAX {
+            if open.version.len() <= VERSION_ENTRIES_MAX {
                 return Ok(Some(base));
             }
             self.fail(link, ErrorCode::BadFrame, 0);

@@ -289,7 +289,9 @@ impl Node {
             _ if self.is_purged(name) => ErrorCode::Purged,
             _ if self.is_encrypted(name.as_str()) => ErrorCode::KEY_MISSING,
             (Some(document), _) if has_advanced(document) => ErrorCode::Gap,
-            (Some(document), _) if document.replicas_with(to) > self.cx.config.limits.replicas => {
+            (Some(document), _)
+                if document.exceeds_replicas(to, self.cx.config.limits.replicas) =>
+            {
                 ErrorCode::LimitReplicas
             }
             (Some(document), Some(key)) if document.version.includes(from) => {

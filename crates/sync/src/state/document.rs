@@ -234,6 +234,13 @@ impl Document {
         self.version.len() + version.iter().filter(is_new).count()
     }
 
+    /// Whether merging `version` would leave more than `max` counted replica IDs. O(entries of `version`) below the limit.
+    pub(crate) fn exceeds_replicas(&self, version: &VersionVector, max: usize) -> bool {
+        let new = version.iter().filter(|it| self.version.get(it.0) == 0);
+        let ids = self.version.iter().chain(new).map(|it| it.0.get());
+        self.replicas_with(version) > max && driftwood_crdt::limits::counted_replicas(ids) > max
+    }
+
     /// The highest sequence number of `replica` that is saved at a durability level.
     pub(crate) fn saved(&self, role: Role, level: Level, replica: ReplicaId) -> u64 {
         match (role, level) {

@@ -365,7 +365,7 @@ fn read_others(
         known += usize::from(seen > 0);
         others.push((other, seen));
     }
-    if known > limits::REPLICAS_MAX {
+    if known > limits::VERSION_ENTRIES_MAX {
         return Err(input.exceeds(Limit::Replicas));
     }
     if others.is_empty() {

@@ -225,7 +225,7 @@ impl<'de> Visitor<'de> for EntriesSerializer {
         while let Some((replica, seq)) = map.next_entry()? {
             check_seq(seq)?;
             version.advance(replica, seq);
-            if version.len() > limits::REPLICAS_MAX {
+            if version.len() > limits::VERSION_ENTRIES_MAX {
                 return Err(de::Error::invalid_length(version.len(), &"fewer replicas"));
             }
         }

@@ -130,7 +130,7 @@ impl Node {
             seq <= (document.durable.get(replica)).max(outcome.version.get(replica))
         };
         let mut queue = document.tracking.iter().flat_map(|it| &it.queue);
-        document.replicas_with(&outcome.version) > self.cx.config.limits.replicas
+        document.exceeds_replicas(&outcome.version, self.cx.config.limits.replicas)
             || queue
                 .any(|it| it.may_be_overtaken_by(&outcome.version) || it.to.iter().all(is_stored))
     }
