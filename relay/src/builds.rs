@@ -134,7 +134,7 @@ impl Builds {
             maintenance: Mutex::default(),
             kept: Kept::new(memory),
             set_aside,
-            first_downloads: FirstDownloads::default(),
+            first_downloads: FirstDownloads::new(memory),
             stopped_histories: StoppedHistories::default(),
             before_checkpoint: OnceLock::new(),
         }

@@ -27,7 +27,6 @@ pub use self::backup::LiveBackup;
 use crate::access::Access;
 use crate::attachments::{block_on, Attachments};
 use crate::auth;
-use crate::builds::first_download::FirstDownloads;
 use crate::builds::set_aside::{Place, SetAside};
 use crate::builds::Builds;
 use crate::expiry::{Parts, Sweeper};
@@ -139,7 +138,7 @@ impl Relay {
         let (decoded_max, set_aside) = (memory.limits.decoded_bytes, SetAside::open(Place::Memory));
         let mut builds = Builds::new(build_memory, decoded_max, set_aside);
         if is_eager {
-            builds.first_downloads = FirstDownloads::eager();
+            builds.first_downloads.make_eager();
         }
         let builds = Arc::new(builds);
         let metrics = Arc::new(Metrics::default());

@@ -12,7 +12,7 @@ use driftwood_net::clock::monotonic;
 use driftwood_store::{Store, StoreError};
 use driftwood_sync::{deletion, DocumentName, PurgeId};
 
-use super::{Builds, Reservation, BUILD_FACTOR};
+use super::{merge, BuildError, Builds, Needs, Reservation, BUILD_FACTOR};
 
 const DOCUMENTS_MAX: usize = 256;
 const IDLE_MAX: Duration = Duration::from_secs(120);
@@ -114,6 +114,37 @@ impl Merged {
 }
 
 impl Builds {
+    /// Calls `read` with the stored document, and keeps the document for the next call. Returns `None` if the log cannot be merged.
+    pub(crate) fn inspect<T>(
+        &self,
+        store: &dyn Store,
+        name: &DocumentName,
+        read: impl FnOnce(&Doc) -> T,
+    ) -> Result<Option<T>, BuildError> {
+        // The result of `read` may be as large as the document.
+        let memory = &|size: u64| (size * (BUILD_FACTOR + 1)).min(self.budget);
+        let (merged, _reservation) = if let Some(kept) = self.resume(store, name, memory)? {
+            kept
+        } else {
+            let needs = Needs {
+                memory,
+                exact: true,
+                delta: None,
+            };
+            let build = self.load(store, name, needs)?;
+            let Ok(doc) = merge(name, &build.log) else {
+                return Ok(None);
+            };
+            let decoded_bytes = build.size.merged;
+            (Merged { doc, decoded_bytes }, build.reservation)
+        };
+        let result = read(&merged.doc);
+        if !merged.doc.version().is_empty() {
+            self.kept.put(name, State::Present, merged);
+        }
+        Ok(Some(result))
+    }
+
     /// Returns a kept document at the store's version, and reserves the memory for it; see [`Needs::memory`](super::Needs::memory).
     /// Returns `None` if the document must be built. It never waits.
     pub(crate) fn resume(

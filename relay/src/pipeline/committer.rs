@@ -62,8 +62,6 @@ pub(crate) enum Task {
     Fetch {
         link: LinkId,
         documents: Vec<DocumentName>,
-        /// Whether the client accepts states without old tombstones.
-        collects: bool,
     },
     /// Report the stored sizes of `documents`. If a write's size check is waiting for these sizes, `trial` holds that
     /// check, and is returned unchanged with the answer.
@@ -85,18 +83,31 @@ pub(crate) enum Extra {
     None,
     /// The garbage-collected tombstones that the peer needs again. See [`driftwood_sync::Output::Load`].
     Anchors(Vec<Dot>),
-    /// The peer has no copy, and gets the merged state if that is much smaller. See [`Builds::first_download`].
+    /// The peer may be a new reader, which must get no deleted content. See [`Builds::first_download`].
     FirstDownload {
+        wanted: VersionVector,
         is_quick: bool,
     },
 }
 
 impl Extra {
+    /// Allows a first download to wait for memory.
+    pub(crate) fn slow(mut self) -> Self {
+        if let Self::FirstDownload { is_quick, .. } = &mut self {
+            *is_quick = false;
+        }
+        self
+    }
+
     /// Whether the read may wait for memory and merge a large document.
     pub(crate) fn is_slow(&self) -> bool {
         matches!(
             self,
-            Self::Anchors(_) | Self::FirstDownload { is_quick: false }
+            Self::Anchors(_)
+                | Self::FirstDownload {
+                    is_quick: false,
+                    ..
+                }
         )
     }
 }
@@ -130,6 +141,8 @@ pub(crate) enum Done {
         link: LinkId,
         document: DocumentName,
     },
+    /// A [`Task::Load`] must be repeated among the slow reads.
+    Deferred(Box<Task>),
     /// The purge is complete: no data of these documents remains on disk, and all earlier reads have been answered.
     Purged { ids: Vec<PurgeId> },
     /// A checkpoint has changed the stored size of a document.

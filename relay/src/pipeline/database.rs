@@ -24,6 +24,7 @@ use self::checkpoints::Checkpoints;
 pub(crate) use self::health::Health;
 use super::committer::{self, Done, Extra, Trial};
 use super::purge_status::{Lift, PurgeStatus};
+use crate::builds::first_download::Download;
 use crate::builds::Builds;
 use crate::telemetry::metrics::Metrics;
 
@@ -297,15 +298,34 @@ impl Executor {
             } else {
                 &this.0.loads
             };
-            let turn = turns.acquire().await;
+            let mut turn = turns.acquire().await.ok();
             let (inner, name) = (Arc::clone(&this.0), document.clone());
             let deltas = async {
-                let first = match extra {
-                    Extra::None => None,
-                    Extra::FirstDownload { is_quick } => {
-                        let store = Arc::clone(&inner.connections.store);
-                        blocking(move || inner.builds.first_download(&*store, &name, is_quick))
-                            .await?
+                let download = match extra {
+                    Extra::None => Download::Stored,
+                    Extra::FirstDownload { wanted, is_quick } => {
+                        let request = Arc::new((name, since.clone(), wanted));
+                        let ask = |is_quick| {
+                            let (inner, request) = (Arc::clone(&inner), Arc::clone(&request));
+                            blocking(move || {
+                                let (store, (name, since, wanted)) =
+                                    (&*inner.connections.store, &*request);
+                                (inner.builds).first_download(
+                                    store,
+                                    name,
+                                    (since, wanted),
+                                    is_quick,
+                                )
+                            })
+                        };
+                        match ask(is_quick).await? {
+                            Download::Slow => {
+                                drop(turn.take());
+                                turn = this.0.tombstones.acquire().await.ok();
+                                ask(false).await?
+                            }
+                            download => download,
+                        }
                     }
                     Extra::Anchors(anchors) => {
                         let read = move || {
@@ -315,8 +335,8 @@ impl Executor {
                         return blocking(read).await;
                     }
                 };
-                if first.is_some() {
-                    return Ok(first);
+                if let Download::Deltas(deltas) = download {
+                    return Ok(Some(deltas));
                 }
                 let database = &this.connections().database;
                 let deltas = database.load(&document, &since, Some(&upto), LOAD_BYTES);
@@ -339,14 +359,14 @@ impl Executor {
 
     /// Reads whole documents for a workspace download. The client opens individually any document that is missing from
     /// the result.
-    pub(crate) fn fetch(&self, link: LinkId, documents: Vec<DocumentName>, collects: bool) {
+    pub(crate) fn fetch(&self, link: LinkId, documents: Vec<DocumentName>) {
         let this = self.clone();
         tokio::spawn(async move {
             let _turn = this.0.loads.acquire().await;
             let logs = async {
                 let logs = this.connections().database.load_many(&documents).await?;
                 let builds = Arc::clone(&this.0.builds);
-                let shorten = move |log| committer::shorten(&builds, log, collects);
+                let shorten = move |log| committer::shorten(&builds, log);
                 blocking(|| Ok(logs.into_iter().filter_map(shorten).collect())).await
             };
             let documents = this.or_pause(logs.await).await.unwrap_or_default();

@@ -34,7 +34,7 @@ use super::handle::Request;
 use super::pending::PendingCommits;
 use super::purge_status::{Lift, PeerStates, PurgeStatus};
 use crate::access::{Resource, Sessions};
-use crate::builds::first_download::QUICK_BYTES_MAX;
+use crate::builds::first_download::{may_be_new, QUICK_BYTES_MAX};
 use crate::builds::Builds;
 use crate::telemetry::metrics::{Metrics, ReplicationLag, Report};
 use crate::telemetry::traces::OpenSpans;
@@ -262,15 +262,8 @@ impl EventLoop {
                 let upto = self.node.saved(&document, Level::Relay);
                 shared.executor.load((link, document), (since, upto), extra);
             }
-            (
-                Storage::Shared(shared),
-                Task::Fetch {
-                    link,
-                    documents,
-                    collects,
-                },
-            ) => {
-                shared.executor.fetch(link, documents, collects);
+            (Storage::Shared(shared), Task::Fetch { link, documents }) => {
+                shared.executor.fetch(link, documents);
             }
             (Storage::Shared(shared), Task::Try(trial)) => {
                 shared.refresh(
@@ -411,6 +404,7 @@ impl EventLoop {
                     .extend(self.node.load_too_large(now, link, &document));
                 self.drain();
             }
+            Done::Deferred(task) => self.ask(*task),
             Done::Purged { ids } => self.handle(Input::Purged { ids }),
             Done::Checkpointed { document } => self.query_sizes(vec![document], None),
             Done::Tried(trial) => self.update_sizes(trial),
@@ -495,12 +489,7 @@ impl EventLoop {
                 }
             }
             NodeEvent::Read { link, documents } => {
-                let collects = self.node.accepts_collected_state(link);
-                self.ask(Task::Fetch {
-                    link,
-                    documents,
-                    collects,
-                });
+                self.ask(Task::Fetch { link, documents });
             }
             NodeEvent::CheckAnchors { document, delta } => self.check_anchors(document, delta),
             NodeEvent::Notice { payload } => {
@@ -636,18 +625,16 @@ impl EventLoop {
                 since,
                 anchors,
             } => {
-                let bytes = self.node.size(&document);
-                let extra = if !anchors.is_empty() {
-                    Extra::Anchors(anchors)
-                } else if since.is_empty()
-                    && !self.node.is_encrypted(document.as_str())
-                    && self.node.accepts_collected_state(link)
-                    && self.budgets.builds.first_downloads.may_shrink(bytes)
-                {
-                    let is_quick = bytes <= QUICK_BYTES_MAX;
-                    Extra::FirstDownload { is_quick }
-                } else {
-                    Extra::None
+                let is_reader = self.node.accepts_collected_state(link)
+                    && !self.node.is_encrypted(document.as_str());
+                let version = self.node.version(&document);
+                let extra = match version.filter(|it| is_reader && may_be_new(&since, it)) {
+                    _ if !anchors.is_empty() => Extra::Anchors(anchors),
+                    Some(version) => Extra::FirstDownload {
+                        wanted: version.clone(),
+                        is_quick: !since.is_empty() || self.node.size(&document) <= QUICK_BYTES_MAX,
+                    },
+                    None => Extra::None,
                 };
                 self.ask(Task::Load {
                     link,

@@ -7,11 +7,12 @@ use std::time::Duration;
 use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{Dot, VersionVector};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{DocumentLog, DocumentName, FETCH_DELTAS_MAX};
+use driftwood_sync::{DocumentLog, DocumentName};
 
 use super::groups::Groups;
 use super::recent::Recent;
 use super::{failed, Done, Extra, PassOn, Results, Task};
+use crate::builds::first_download::Download;
 use crate::builds::{merge, sealed_log, BuildError, Builds, Needs};
 
 /// The maximum bytes of deltas read at a time for one peer. The rest is read once the peer's send queue has room.
@@ -23,6 +24,15 @@ const READ_AGAIN: Duration = Duration::from_millis(100);
 /// The maximum bytes read for one batch of load tasks. After each batch, the thread waits until the running group commit
 /// is durable, and then sends the results.
 const LOADS_BYTES: usize = 4 << 20;
+
+/// The outcome of a [`Task::Load`].
+enum Found {
+    Deltas(Vec<Arc<[u8]>>),
+    /// See [`Done::Deferred`].
+    Slow,
+    /// See [`Done::LoadTooLarge`].
+    TooLarge,
+}
 
 pub(super) fn load(
     (store, recent, builds): (&dyn Store, &Recent, &Builds),
@@ -72,16 +82,11 @@ fn read(
         answers.push(Done::Purged { ids });
         return Ok(0);
     }
-    if let Task::Fetch {
-        link,
-        documents,
-        collects,
-    } = task
-    {
+    if let Task::Fetch { link, documents } = task {
         // Unreadable documents are left out. The client then opens each of them individually, which reports the error.
         let documents: Vec<_> = documents
             .into_iter()
-            .filter_map(|name| shorten(builds, (name.clone(), store.load(&name).ok()?), collects))
+            .filter_map(|name| shorten(builds, (name.clone(), store.load(&name).ok()?)))
             .collect();
         let bytes = documents
             .iter()
@@ -101,30 +106,42 @@ fn read(
         return Ok(0);
     };
     let find = || {
-        match &extra {
+        let download = match &extra {
             Extra::Anchors(anchors) => {
-                return with_anchors((store, builds), &document, &since, anchors)
+                let deltas = with_anchors((store, builds), &document, &since, anchors)?;
+                return Ok(deltas.map_or(Found::TooLarge, Found::Deltas));
             }
-            Extra::FirstDownload { is_quick } => {
-                if let Some(deltas) = builds.first_download(store, &document, *is_quick)? {
-                    return Ok(Some(deltas));
-                }
+            Extra::FirstDownload { wanted, is_quick } => {
+                builds.first_download(store, &document, (&since, wanted), *is_quick)?
             }
-            Extra::None => {}
-        }
-        match recent.since(&document, &since, LOAD_BYTES) {
-            Some(deltas) => Ok(Some(deltas)),
-            None => store.load_some(&document, &since, LOAD_BYTES).map(Some),
-        }
+            Extra::None => Download::Stored,
+        };
+        Ok(match download {
+            Download::Deltas(deltas) => Found::Deltas(deltas),
+            Download::Slow => Found::Slow,
+            Download::Stored => Found::Deltas(match recent.since(&document, &since, LOAD_BYTES) {
+                Some(deltas) => deltas,
+                None => store.load_some(&document, &since, LOAD_BYTES)?,
+            }),
+        })
     };
-    let mut found = find();
+    let mut found: Result<_, StoreError> = find();
     while found.as_ref().is_err_and(StoreError::is_out_of_descriptors) && !groups.have_ended() {
         thread::sleep(READ_AGAIN);
         found = find();
     }
     let deltas = match found {
-        Ok(Some(deltas)) => deltas,
-        Ok(None) => {
+        Ok(Found::Deltas(deltas)) => deltas,
+        Ok(Found::Slow) => {
+            answers.push(Done::Deferred(Box::new(Task::Load {
+                link,
+                document,
+                since,
+                extra: extra.slow(),
+            })));
+            return Ok(0);
+        }
+        Ok(Found::TooLarge) => {
             let document = document.clone();
             answers.push(Done::LoadTooLarge { link, document });
             Vec::new()
@@ -167,25 +184,12 @@ pub(crate) fn with_anchors(
     Ok(Some(vec![delta.encode().into()]))
 }
 
-/// Merges a long list of deltas into one, so that the client stores fewer records. Returns `None` if the merge fails or
-/// no memory is free. `collects` allows a state without old tombstones. Sealed records become one bundle.
-pub(crate) fn shorten(
-    builds: &Builds,
-    (name, mut deltas): DocumentLog,
-    collects: bool,
-) -> Option<DocumentLog> {
+/// Prepares a log for a workspace's bulk download; see [`Builds::condense`]. Sealed records become one bundle. After `None`, the
+/// client opens the document instead.
+pub(crate) fn shorten(builds: &Builds, (name, deltas): DocumentLog) -> Option<DocumentLog> {
     if sealed_log::is_sealed(&deltas) {
         let (_, records) = sealed::compact(deltas.iter().map(|it| &**it)).ok()?;
-        deltas = vec![sealed::bundle(&records).into()];
-    } else if let Some(state) = collects.then(|| builds.condense(&deltas)).flatten() {
-        deltas = vec![state];
-    } else if deltas.len() > FETCH_DELTAS_MAX {
-        let _reservation = builds.try_reserve(&deltas)?;
-        let mut doc = driftwood_store::empty_document();
-        for delta in &deltas {
-            doc.merge_without_events(delta).ok()?;
-        }
-        deltas = vec![doc.encode_whole().into()];
+        return Some((name, vec![sealed::bundle(&records).into()]));
     }
-    Some((name, deltas))
+    Some((name, builds.condense(deltas)?))
 }
