@@ -10,5 +10,6 @@ pub(crate) mod handle;
 pub(crate) mod pending;
 pub(crate) mod purge_status;
 pub(crate) mod rollback;
+pub(crate) mod runs;
 pub(crate) mod siblings;
 pub(crate) mod startup;

@@ -415,6 +415,7 @@ impl Server {
             // Refresh the folder's `identity` file. A copy of the folder that was made while the relay ran then has an
             // outdated file, so restoring that copy is detected as a rollback.
             let _already_logged = rollback::check_folder(&folder);
+            crate::pipeline::runs::end(&folder);
         }
         // Drop this reference first. Closing the store blocks, so the last reference must be dropped on one of the
         // store's threads.

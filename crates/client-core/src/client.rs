@@ -15,7 +15,7 @@ use driftwood_sync::{
 
 use crate::clock::ClockCheck;
 use crate::command::{Command, Notice};
-use crate::comparison::Comparison;
+use crate::comparison::{Comparison, Epoch};
 use crate::comparison_state::ComparisonState;
 use crate::outbox::OutboxEntry;
 use crate::problem::{is_over_capacity, Impact, MergeRefusal};
@@ -82,8 +82,16 @@ impl Core {
                 Command::Notify(Notice::Event(Event::Refresh { document })) => {
                     self.workspaces.to_refresh.push(document);
                 }
-                Command::Notify(Notice::Event(Event::RelayEpoch { link, epoch })) => {
-                    if self.comparison.replaces_epoch(&self.session, epoch) {
+                Command::Notify(Notice::Event(Event::RelayEpoch {
+                    link,
+                    epoch,
+                    earlier,
+                })) => {
+                    let epoch = Epoch {
+                        current: epoch,
+                        earlier,
+                    };
+                    if self.comparison.replaces_epoch(&self.session, &epoch) {
                         // These downloads would be stored as acknowledged, and too late for the comparison.
                         self.workspaces.refresh_fetched();
                         self.comparison.on_epoch_replaced(&mut self.session);

@@ -26,6 +26,24 @@ const DOCUMENTS_PER_WRITE: usize = 256;
 /// The pause after the shell has failed to read its storage.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
+/// A relay's statement about its store; see [`Event::RelayEpoch`](driftwood_sync::Event::RelayEpoch).
+#[derive(Debug)]
+pub(crate) struct Epoch {
+    pub(crate) current: u64,
+    pub(crate) earlier: Vec<u64>,
+}
+
+impl Epoch {
+    /// Whether the store has everything that it acknowledged under `epoch`.
+    fn continues(&self, epoch: u64) -> bool {
+        self.current == epoch || self.earlier.contains(&epoch)
+    }
+
+    fn is_known(&self, state: &ComparisonState) -> bool {
+        state.epochs.iter().any(|&it| self.continues(it))
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     /// No command awaits an answer.
@@ -45,7 +63,7 @@ pub(crate) struct Comparison {
     /// The latest state, which storage may not have yet.
     state: Option<ComparisonState>,
     /// The epochs that relays have stated.
-    epochs: Vec<(LinkId, u64)>,
+    epochs: Vec<(LinkId, Epoch)>,
     phase: Phase,
     is_read_due: bool,
     pub(crate) retry_at: Option<Time>,
@@ -70,7 +88,7 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
-    pub(crate) fn on_epoch(&mut self, link: LinkId, epoch: u64) {
+    pub(crate) fn on_epoch(&mut self, link: LinkId, epoch: Epoch) {
         self.epochs.retain(|(other, _)| *other != link);
         self.epochs.push((link, epoch));
         (self.is_read_due, self.covers_link) = (true, false);
@@ -93,9 +111,9 @@ impl Comparison {
     }
 
     /// Returns whether a connection that has ended had another epoch.
-    pub(crate) fn replaces_epoch(&self, session: &Session, epoch: u64) -> bool {
+    pub(crate) fn replaces_epoch(&self, session: &Session, epoch: &Epoch) -> bool {
         let mut all = self.epochs.iter();
-        all.any(|(link, other)| *other != epoch && !session.has_link(*link))
+        all.any(|(link, other)| !epoch.continues(other.current) && !session.has_link(*link))
     }
 
     /// Doubts the open documents if no state records the earlier epoch, because storage was failing. Another tab may store the new one.
@@ -200,15 +218,22 @@ impl Comparison {
         if self.epochs.is_empty() {
             return;
         }
-        let epochs: Vec<u64> = self.epochs.iter().map(|(_, it)| *it).collect();
-        let knows = |state: &ComparisonState| epochs.iter().all(|it| state.epochs.contains(it));
+        let epochs: Vec<u64> = self.epochs.iter().map(|(_, it)| it.current).collect();
+        let knows = |state: &ComparisonState| self.epochs.iter().all(|(_, it)| it.is_known(state));
         let is_first = self.state.is_none() && stored.is_none();
         let is_other_store = self.state.as_ref().is_some_and(|it| !knows(it));
         let stored = stored.filter(knows);
-        let mut needs_write = stored.is_none();
+        let is_current =
+            |state: &ComparisonState| epochs.iter().all(|it| state.epochs.contains(it));
+        let mut needs_write = !stored.as_ref().is_some_and(is_current);
         if is_other_store || self.state.is_none() {
             // Another tab or an earlier session may have met this epoch already.
             (self.state, self.is_running, self.is_first) = (stored, false, false);
+        }
+        // Further acknowledgements come from the relay's current run, which a later snapshot must have too.
+        for known in self.state.iter_mut().flat_map(|it| &mut it.epochs) {
+            let mut stated = self.epochs.iter().map(|(_, it)| it);
+            *known = (stated.find(|it| it.continues(*known))).map_or(*known, |it| it.current);
         }
         let has_seen_loss = take(&mut self.has_seen_loss);
         let must_start = self
@@ -276,9 +301,9 @@ impl Comparison {
     }
 
     pub(crate) fn on_failure(&mut self, session: &mut Session, now: Time) {
-        let newest = self.epochs.last().map(|(_, epoch)| *epoch);
-        let is_other_store = (self.state.as_ref().zip(newest))
-            .is_some_and(|(state, epoch)| !state.epochs.contains(&epoch));
+        let newest = self.epochs.last().map(|(_, epoch)| epoch);
+        let is_other_store =
+            (self.state.as_ref().zip(newest)).is_some_and(|(state, epoch)| !epoch.is_known(state));
         if self.phase == Phase::Reading && is_other_store {
             // The state in memory is enough to show the loss.
             return self.on_read(session, None);

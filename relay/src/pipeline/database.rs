@@ -73,6 +73,8 @@ pub(crate) enum Answer {
     RolledBack(Time),
     /// The database has this new epoch, because it was rolled back or replaced.
     Epoch(u64),
+    /// The database's server has this new [run](super::runs).
+    Run(u64),
     /// This relay has purged a document or lifted its purge. `existed` is true if any content was deleted.
     Purged {
         document: DocumentName,
@@ -90,6 +92,8 @@ pub(crate) struct Connections {
     pub(crate) rollback: Option<Time>,
     /// The database's epoch at start-up, if it could be read.
     pub(crate) epoch: Option<u64>,
+    /// The server's run at start-up, if it could be read.
+    pub(crate) run: Option<u64>,
 }
 
 impl Connections {
@@ -113,6 +117,7 @@ impl Connections {
         Ok(Self {
             rollback: database.detect_rollback().await.ok().flatten(),
             epoch: database.epoch().await.ok().flatten(),
+            run: database.server_run().await.ok(),
             store: Arc::new(PostgresStore::new(database.clone(), Handle::current())),
             database,
             bus,
@@ -194,6 +199,7 @@ impl Executor {
             .is_none()
         {}
         let (mut known, mut known_epoch) = (self.connections().rollback, self.connections().epoch);
+        let mut known_run = self.connections().run;
         loop {
             let detected = self.or_pause(database.detect_rollback().await).await;
             if let Some(time) = detected.flatten().filter(|&it| known < Some(it)) {
@@ -205,6 +211,10 @@ impl Executor {
             let epoch = epoch.map(Option::unwrap_or_default);
             if let Some(epoch) = epoch.filter(|&it| known_epoch.replace(it) != Some(it)) {
                 self.answer(Answer::Epoch(epoch));
+            }
+            let run = self.or_pause(database.server_run().await).await;
+            if let Some(run) = run.filter(|&it| known_run.replace(it) != Some(it)) {
+                self.answer(Answer::Run(run));
             }
             sleep(ROLLBACK_CHECK_INTERVAL).await;
         }

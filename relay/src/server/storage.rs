@@ -24,9 +24,9 @@ use crate::history::History;
 use crate::pipeline::committer::{Committer, Done, Task};
 use crate::pipeline::database::{Connections, Executor};
 use crate::pipeline::event_loop::{Budgets, Shared, Storage};
-use crate::pipeline::rollback;
 use crate::pipeline::siblings::Announcement;
 use crate::pipeline::startup::{restore, warn_of_plain_documents};
+use crate::pipeline::{rollback, runs};
 use crate::settings::history::HistorySettings;
 use crate::settings::memory::Memory;
 use crate::settings::Options;
@@ -78,6 +78,10 @@ impl<'a> Place<'a> {
                         .set_store_epoch(clock::now(), driftwood_net::random())
                         .for_each(drop),
                 }
+                if let Some(folder) = folder {
+                    node.set_store_runs(clock::now(), runs::begin(folder))
+                        .for_each(drop);
+                }
                 Opened::Store(store, unfinished)
             }
             Self::Database(url) => {
@@ -86,6 +90,8 @@ impl<'a> Place<'a> {
                 if let Some(epoch) = connections.epoch {
                     node.set_store_epoch(clock::now(), epoch).for_each(drop);
                 }
+                let runs = connections.run.into_iter().collect();
+                node.set_store_runs(clock::now(), runs).for_each(drop);
                 if let Some(detected) = connections.rollback {
                     rollback::report(node, detected).for_each(drop);
                 }

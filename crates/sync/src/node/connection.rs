@@ -279,7 +279,7 @@ impl Node {
                     });
                 }
             }
-            Control::Epoch { epoch } => self.on_epoch(link, epoch),
+            Control::Epoch { epoch, runs } => self.on_epoch(link, epoch, &runs),
             Control::Notice {
                 id,
                 ttl_ms,

@@ -7,7 +7,7 @@ use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
 use crate::base::time::Time;
 use crate::node::Node;
-use crate::protocol::control::Control;
+use crate::protocol::control::{Control, RUNS_MAX};
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
@@ -31,19 +31,41 @@ impl Node {
     pub fn set_store_epoch(&mut self, now: Time, epoch: u64) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         if RELAY && self.cx.store_epoch.replace(epoch) != Some(epoch) {
-            // The cached listing of a shared store may describe documents that are gone.
-            self.resync(now);
-            let told = self.cx.links.iter().filter(|(_, it)| takes_epoch(it));
-            for link in told.map(|(&link, _)| link).collect::<Vec<LinkId>>() {
-                self.cx.outputs.push(Output::Disconnect {
-                    link,
-                    code: CLOSE_RESTART,
-                    reason: ErrorCode::Timeout,
-                });
-                self.disconnected(link);
-            }
+            self.restate_epoch(now);
         }
         self.finish_call()
+    }
+
+    /// Sets the *runs* that this relay states with its epoch: the current one, and then earlier ones of which the store has every
+    /// acknowledged change. They reveal a restored disk snapshot, which keeps its epoch. Only the first [`RUNS_MAX`] are used.
+    ///
+    /// A change closes the clients' links, as that of the epoch does.
+    pub fn set_store_runs(
+        &mut self,
+        now: Time,
+        mut runs: Vec<u64>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        runs.truncate(RUNS_MAX);
+        if RELAY && self.cx.store_runs != runs {
+            self.cx.store_runs = runs;
+            self.restate_epoch(now);
+        }
+        self.finish_call()
+    }
+
+    fn restate_epoch(&mut self, now: Time) {
+        // The cached listing of a shared store may describe documents that are gone.
+        self.resync(now);
+        let told = self.cx.links.iter().filter(|(_, it)| takes_epoch(it));
+        for link in told.map(|(&link, _)| link).collect::<Vec<LinkId>>() {
+            self.cx.outputs.push(Output::Disconnect {
+                link,
+                code: CLOSE_RESTART,
+                reason: ErrorCode::Timeout,
+            });
+            self.disconnected(link);
+        }
     }
 
     /// Makes a client emit [`Event::RelayEpoch`] and [`Event::RelayVersion`].
@@ -104,18 +126,26 @@ impl Node {
             .store_epoch
             .filter(|_| RELAY && takes_epoch(session))
         {
-            let frame = Control::Epoch { epoch }.encode();
+            let runs = self.cx.store_runs.clone();
+            let frame = Control::Epoch { epoch, runs }.encode();
             self.cx.outputs.send_frame(link, None, frame);
         }
     }
 
-    pub(super) fn on_epoch(&mut self, link: LinkId, epoch: u64) {
+    pub(super) fn on_epoch(&mut self, link: LinkId, epoch: u64, runs: &[u64]) {
         let session = self.cx.links.get_mut(&link);
         if let Some(session) = session.filter(|it| it.kind == LinkKind::Up) {
             session.epoch = Some(epoch);
         }
         if self.cx.watches_relays && self.cx.is_uplink(link) {
-            self.cx.events.push(Event::RelayEpoch { link, epoch });
+            // A device that has only met relays without runs has stored the bare epoch.
+            let mut earlier: Vec<u64> = runs.iter().map(|run| run ^ epoch).chain([epoch]).collect();
+            let epoch = earlier.remove(0);
+            self.cx.events.push(Event::RelayEpoch {
+                link,
+                epoch,
+                earlier,
+            });
         }
     }
 }

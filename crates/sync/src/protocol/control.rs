@@ -15,6 +15,9 @@ use crate::protocol::wire::read_code;
 /// The largest payload of a [`Control::Notice`], in bytes.
 pub const NOTICE_BYTES_MAX: usize = 4 << 10;
 
+/// The most runs in a [`Control::Epoch`].
+pub const RUNS_MAX: usize = 16;
+
 const STATUS: u8 = 0x16;
 const WARNING: u8 = 0x17;
 const NOTICE: u8 = 0x18;
@@ -66,6 +69,8 @@ pub enum Control {
     Epoch {
         /// An opaque number that changes when the store may have lost acknowledged data.
         epoch: u64,
+        /// See [`Node::set_store_runs`](crate::Node::set_store_runs).
+        runs: Vec<u64>,
     },
 }
 
@@ -105,9 +110,12 @@ impl Control {
                 out.varint(*ttl_ms);
                 out.bytes(payload);
             }
-            Self::Epoch { epoch } => {
+            Self::Epoch { epoch, runs } => {
                 out.byte(EPOCH);
                 out.u64_le(*epoch);
+                for &run in runs {
+                    out.u64_le(run);
+                }
             }
         }
         out.into_vec().into()
@@ -144,9 +152,13 @@ impl Control {
                     payload: payload.into(),
                 }
             }
-            EPOCH => Self::Epoch {
-                epoch: input.u64_le()?,
-            },
+            EPOCH => {
+                let (epoch, mut runs) = (input.u64_le()?, Vec::new());
+                while input.remaining() > 0 && runs.len() < RUNS_MAX {
+                    runs.push(input.u64_le()?);
+                }
+                Self::Epoch { epoch, runs }
+            }
             _ => return Ok(None),
         };
         input.finish()?;

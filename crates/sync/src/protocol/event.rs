@@ -67,8 +67,10 @@ pub enum Event {
     RelayEpoch {
         /// The link to the relay.
         link: LinkId,
-        /// An opaque number; see [`Node::set_store_epoch`](crate::Node::set_store_epoch).
+        /// An opaque number for the store's [epoch](crate::Node::set_store_epoch) and its current [run](crate::Node::set_store_runs).
         epoch: u64,
+        /// Earlier values of `epoch`, under which the store has lost nothing.
+        earlier: Vec<u64>,
     },
     /// A relay has stated its version of an open document. Emitted after [`Node::watch_relays`](crate::Node::watch_relays).
     RelayVersion {

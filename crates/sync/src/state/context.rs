@@ -64,6 +64,8 @@ pub(crate) struct Context {
     pub(crate) rollback: Option<Time>,
     /// The epoch that a relay states to its clients.
     pub(crate) store_epoch: Option<u64>,
+    /// The runs that a relay states with its epoch.
+    pub(crate) store_runs: Vec<u64>,
     /// Whether a client emits `Event::RelayEpoch` and `Event::RelayVersion`.
     pub(crate) watches_relays: bool,
     /// The documents that a client knows to be purged, each with the epoch of the relay that said so. A relay with that epoch accepts
@@ -96,6 +98,7 @@ impl Context {
             shared: None,
             rollback: None,
             store_epoch: None,
+            store_runs: Vec::new(),
             watches_relays: false,
             purge_epochs: BTreeMap::new(),
             memory: None,

@@ -167,6 +167,7 @@ fn control_messages_match_test_vectors_and_reject_wrong_lengths() {
 fn the_epoch_message_matches_its_test_vector() {
     let message = Control::Epoch {
         epoch: 0x0102_0304_0506_0708,
+        runs: Vec::new(),
     };
     let bytes = message.encode();
     let hex = bytes

@@ -156,6 +156,11 @@ impl EventLoop {
                     .extend(self.node.set_store_epoch(clock::now(), epoch));
                 self.drain();
             }
+            DatabaseAnswer::Run(run) => {
+                self.outputs
+                    .extend(self.node.set_store_runs(clock::now(), vec![run]));
+                self.drain();
+            }
             DatabaseAnswer::Purged { document, existed } => {
                 if let Some(changed) = self.changed.as_ref().filter(|_| existed) {
                     changed.note(&document, ChangeKind::Purged);

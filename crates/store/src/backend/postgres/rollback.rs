@@ -24,6 +24,9 @@ const READ: &str = "select seq from driftwood.owners where id = 'identity' and s
 const EPOCH: &str = "select ('x' || left(encode(sha256(principal || int8send(seq)), 'hex'), 15))::bit(60)::bigint as epoch
     from driftwood.owners where id = 'identity'";
 
+const STARTED: &str =
+    "select (extract(epoch from pg_postmaster_start_time()) * 1000000)::bigint as started";
+
 impl Database {
     /// Creates the row that identifies this database for rollback detection, unless it exists. Call this only at
     /// start-up: during a restore, the new row could collide with the restored one.
@@ -53,6 +56,15 @@ impl Database {
     pub async fn epoch(&self) -> Result<Option<u64>> {
         let row = self.query(EPOCH, &[], SHORT).await?.pop();
         Ok(row.map(|row| unsigned(&row, "epoch")))
+    }
+
+    /// Returns a number that differs after each start of the server. A restored disk snapshot leaves no other trace.
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub async fn server_run(&self) -> Result<u64> {
+        let row = self.query_one(STARTED, &[], SHORT).await?;
+        Ok(unsigned(&row, "started"))
     }
 
     /// Makes the next [`detect_rollback`](Self::detect_rollback) report a rollback.
