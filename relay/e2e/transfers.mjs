@@ -16,11 +16,13 @@ const hash = createHash("sha256").update(FILE).digest("hex");
 export const filePath = (document, suffix = "") =>
   `/api/attachments/${hash}${suffix}?document=${document}&size=${FILE.length}`;
 
-/** @param {Relay} relay @param {string} document @param {string} token */
+/** Uploads `FILE`, and refers to it in the document. @param {Relay} relay @param {string} document @param {string} token */
 export async function storeFile(relay, document, token) {
   const headers = { authorization: `Bearer ${token}`, connection: "close" };
   const response = await fetch(`http://${relay.host}${filePath(document)}`, { method: "PUT", headers, body: FILE });
   assert.equal(response.status, 200, await response.text());
+  const changes = [{ op: "set", at: ["files"], key: "large", value: hash }];
+  assert.equal((await relay.request(`/api/documents/${document}`, token, { changes })).status, 200);
 }
 
 /**

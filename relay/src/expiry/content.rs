@@ -14,7 +14,7 @@ use crate::history::{Cut, History};
 const HASH_DIGITS: usize = 64;
 
 /// Returns the files whose hashes occur nowhere in the document. O(size of the document).
-pub(super) fn unreferenced(doc: &Doc, mut files: BTreeSet<Sha256>) -> BTreeSet<Sha256> {
+pub(crate) fn unreferenced(doc: &Doc, mut files: BTreeSet<Sha256>) -> BTreeSet<Sha256> {
     if !files.is_empty() {
         // The value has whole keys and texts. The encoding also has marks, embeds and the losers of concurrent writes.
         in_value(&doc.to_value(), &mut files);

@@ -512,6 +512,9 @@ fn a_refused_file_is_reported_once_and_uploads_with_a_better_token() -> Result<(
         drop(doc);
         repo.set_token(relay.token("ada", "*:write")?);
         repo.synced().await?;
+        let doc = repo.doc("trip").await?;
+        doc.edit(|edit| edit.map("files").set("a", &reference))?;
+        doc.saved(Level::Relay).await?;
         let token = relay.token("bob", "trip:read")?;
         let options = Options::default()
             .token_callback(move || std::future::ready(anyhow::Ok(token.clone())));

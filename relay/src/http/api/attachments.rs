@@ -1,6 +1,7 @@
 //! The routes under `/api/attachments`. `docs/relay/attachments.md` specifies them.
 
 mod download;
+mod references;
 mod rejection;
 #[cfg(feature = "simulation")]
 pub(crate) mod simulated;
@@ -18,6 +19,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::timeout;
 
+use self::references::References;
 use self::rejection::Rejection;
 use super::caller::Caller;
 use super::problem::Problem;
@@ -40,6 +42,7 @@ pub(crate) struct AttachmentApi {
     /// The rate limiter for attachments. It is separate from those for edits, so that an upload does not delay the
     /// user's edits.
     rate_limiter: Mutex<RateLimiter>,
+    references: Arc<References>,
 }
 
 impl AttachmentApi {
@@ -47,6 +50,7 @@ impl AttachmentApi {
         Self {
             replicator,
             rate_limiter: Mutex::default(),
+            references: Arc::default(),
         }
     }
 }
@@ -210,8 +214,11 @@ impl Call<'_> {
         let document = self.document(Right::Read).await?;
         self.attachments.check_document(&document).await?;
         let files = self.attachments.store.files(&document).await?;
+        let hashes = files.iter().map(|it| it.sha256).collect();
+        let hidden = self.unreferenced(&document, hashes).await?;
         Ok(files
             .iter()
+            .filter(|file| !hidden.contains(&file.sha256))
             .map(|file| json!({ "sha256": file.sha256.to_string(), "size": file.size }))
             .collect())
     }
@@ -223,7 +230,13 @@ impl Call<'_> {
             Some(Wait::Stored) => |status| status.stored,
             Some(Wait::Replicated) => |status| status.replicated || !status.stored,
         };
-        Ok(self.attachments.wait(&document, sha256, done).await?)
+        let status = self.attachments.wait(&document, sha256, done).await?;
+        // A client that waits for a file downloads it next.
+        let is_awaited = matches!(self.parameters.wait, Some(Wait::Stored));
+        if is_awaited && status.stored && !self.may_download(&document, sha256).await? {
+            return Ok(Status::default());
+        }
+        Ok(status)
     }
 
     async fn exchange(&self, body: Body) -> Result<serde_json::Value, Problem> {

@@ -78,8 +78,19 @@ impl Caller {
         // Record the dependency before querying the authorization endpoint, so that a revocation during the query also
         // applies to this request.
         rely_on(state, &target, right);
-        let allowed = self.may(document, right) || self.ask(state, target).await?.0 >= Some(right);
+        let allowed = self.has(state, document, right).await?;
         allowed.then_some(()).ok_or(Problem::Forbidden)
+    }
+
+    /// Whether the token or the authorization endpoint grants `right` on the document.
+    pub(super) async fn has(
+        &self,
+        state: &HttpState,
+        document: &DocumentName,
+        right: Right,
+    ) -> Result<bool, Problem> {
+        let target = Target::Document(document.as_str().into());
+        Ok(self.may(document, right) || self.ask(state, target).await?.0 >= Some(right))
     }
 
     /// Returns one of `documents` that the caller may read. Those that the token or a cached answer allows are tried first,

@@ -171,6 +171,14 @@ async fn attachment_access_follows_the_document_permissions() {
         "users do not share parts"
     );
     writer.upload(&file).await;
+    assert_eq!(reader.download_error(&file).await, "ATTACHMENT_MISSING");
+    let change = serde_json::json!({ "changes": [{ "op": "set", "at": ["files"], "key": "a", "value": file.hash }] });
+    let request = writer.request(Method::POST, "/api/documents/trip");
+    let request = request.header("content-type", "application/json");
+    assert_eq!(
+        json(request.body(change.to_string())).await["changed"],
+        true
+    );
     reader.assert_serves(&file).await;
     assert_eq!(anonymous.download_error(&file).await, "UNAUTHENTICATED");
     for request in [

@@ -267,15 +267,22 @@ pub(super) async fn unread_attachments(scene: &Scene) -> Vec<TcpStream> {
     const DOWNLOAD_BYTES: usize = 512 << 10;
     let file = vec![1; LARGE_BYTES];
     let path = attachment_path(&file);
-    let put = format!("PUT {path}?document=large&size={LARGE_BYTES}");
-    let (code, text) = exchange(scene.address, &scene.token, &put, &file).await;
-    assert_eq!(code, 200, "{text}");
+    let put = format!("PUT {path}?document=album&size={LARGE_BYTES}");
+    let change = serde_json::json!({ "op": "set", "at": ["files"], "key": "a", "value": path });
+    let reference = serde_json::json!({ "changes": [change] }).to_string();
+    for (line, body) in [
+        (&*put, &*file),
+        ("POST /api/documents/album", reference.as_bytes()),
+    ] {
+        let (code, text) = exchange(scene.address, &scene.token, line, body).await;
+        assert_eq!(code, 200, "{text}");
+    }
 
     let attempts = EXCESS * SHARE / DOWNLOAD_BYTES;
     let streams = requests(
         scene,
         attempts,
-        |_| format!("GET {path}?document=large"),
+        |_| format!("GET {path}?document=album"),
         "",
     )
     .await;

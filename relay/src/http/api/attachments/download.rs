@@ -17,6 +17,9 @@ pub(super) async fn respond(call: &Call<'_>, sha256: Sha256) -> Result<Answer, R
         .stored
         .then_some(status.offset)
         .ok_or(AttachmentError::Missing)?;
+    if !call.may_download(&document, sha256).await? {
+        return Err(Rejection::Unreferenced);
+    }
     let mut response = Response::builder()
         .header(header::CONTENT_TYPE, "application/octet-stream")
         .header(header::CONTENT_DISPOSITION, "attachment")

@@ -19,6 +19,8 @@ pub(super) enum Rejection {
     IncompleteBody,
     #[error("the relay has not stored the upload yet; repeat the request")]
     NotStoredYet,
+    #[error("the document does not refer to this attachment; store its reference there, or use a token with `admin`")]
+    Unreferenced,
     #[error("the range is outside the attachment's {size} bytes")]
     Range { size: u64 },
     #[error("this relay has no storage for attachments; see --attachments")]
@@ -37,6 +39,7 @@ impl Rejection {
                     Problem::Busy
                     | Problem::BuildQueue
                     | Problem::Authorizer
+                    | Problem::Store(_)
                     | Problem::Buffers(_) => "UNAVAILABLE",
                     Problem::UserBuffers(_) => "RATE_LIMITED",
                     _ => "BAD_REQUEST",
@@ -58,6 +61,7 @@ impl Rejection {
             Self::IncompleteBody => (408, "INCOMPLETE_BODY"),
             // 429 is the only status that released clients retry without a limit and without reporting an error.
             Self::NotStoredYet => (429, "NOT_STORED_YET"),
+            Self::Unreferenced => (404, "ATTACHMENT_MISSING"),
             Self::Range { .. } => (416, "BAD_RANGE"),
             Self::Unsupported => (501, "ATTACHMENTS_UNSUPPORTED"),
         }
