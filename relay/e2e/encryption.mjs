@@ -43,7 +43,7 @@ async function workspaceOn(t, relay, vault) {
 
 /** A document's entry in the listing. @param {Relay} relay @returns {Promise<{ bytes: number, version: string, damaged: boolean } | undefined>} */
 export async function listed(relay, name = NAME) {
-  return JSON.parse((await relay.request(`/api/documents?prefix=${name}`)).text).documents[0];
+  return JSON.parse((await relay.request(`/api/documents?prefix=${name}&deleted=show`)).text).documents[0];
 }
 
 /** Inserts a text, and returns the code with which the relay refuses it. @param {Awaited<ReturnType<typeof openOn>>} doc @param {string} text */

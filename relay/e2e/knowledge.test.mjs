@@ -120,7 +120,7 @@ await describe("what a device knows", { concurrency: 3 }, () => {
       if (run === 4) {
         await notes.delete("notes/job");
         assert.deepEqual(
-          [(await relay.read("notes/job?deleted=hide")).status, JSON.parse((await relay.read("notes/job")).text)],
+          [(await relay.request("/api/documents/notes/job")).status, JSON.parse((await relay.read("notes/job")).text)],
           [404, { runs: 5 }],
         );
       }

@@ -23,7 +23,8 @@ await test("a document near its decoded limit counts after a restart, and no lon
 await test("a large document that is far from its limit is merged once most of it is deleted", async (t) => {
   const relay = await startRelay(t, ["--memory", "256MiB"]);
   const doc = await connect(t, relay);
-  const stored = async () => JSON.parse((await relay.request("/api/documents?prefix=notes/")).text).documents[0].bytes;
+  const stored = async () =>
+    JSON.parse((await relay.request("/api/documents?prefix=notes/&deleted=show")).text).documents[0].bytes;
   await doc.text("body").insert(0, noise(1_000).repeat(5_000)).saved("relay");
   assert.ok((await stored()) > 500_000);
   await doc

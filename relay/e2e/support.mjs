@@ -187,7 +187,8 @@ export function run(args, env = {}) {
 export async function startRelay(t, args = [], env = {}, launcher = []) {
   const [command, ...rest] = [...launcher, program, ...args];
   const child = spawn(command, rest, {
-    env: { ...inherited, DRIFTWOOD_LISTEN: "127.0.0.1:0", DRIFTWOOD_DATA: scratch(), ...env },
+    // A killed relay leaves a file in its temporary folder.
+    env: { ...inherited, TMPDIR: folder, DRIFTWOOD_LISTEN: "127.0.0.1:0", DRIFTWOOD_DATA: scratch(), ...env },
   });
   const exited = once(child, "close");
   const stop = async () => {
@@ -224,8 +225,8 @@ export async function startRelay(t, args = [], env = {}, launcher = []) {
     request,
     log: () => log,
     hasExited: () => child.exitCode !== null || child.signalCode !== null,
-    /** @param {string} name @param {string} [token] */
-    read: (name, token) => request(`/api/documents/${name}`, token),
+    /** Reads a document, even a deleted one. @param {string} name @param {string} [token] */
+    read: (name, token) => request(`/api/documents/${name}?deleted=show`, token),
     /** Sets `m.value`. @param {string} name @param {unknown} value @param {string} [token] */
     write: (name, value, token) =>
       request(`/api/documents/${name}`, token, { changes: [{ op: "set", at: ["m"], key: "value", value }] }),

@@ -349,7 +349,9 @@ test("two erasures that cross lead to a state without either text", async () => 
   await bob.erase(bob.text("right")).saved("relay");
   await ada.erase(ada.text("left")).saved("relay");
   await eventually(async () => {
-    const response = await fetch(`http://127.0.0.1:${relay.port}/api/documents?prefix=${encodeURIComponent(name)}`);
+    const response = await fetch(
+      `http://127.0.0.1:${relay.port}/api/documents?deleted=show&prefix=${encodeURIComponent(name)}`,
+    );
     expect((await response.json()).documents[0].bytes).toBeLessThan(2_000);
   });
 });

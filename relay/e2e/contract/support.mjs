@@ -187,7 +187,7 @@ export async function startSite(t, profile, flags) {
     /** Returns the relay's text of each note, or `undefined` for one that it lacks. @param {string[]} names */
     async texts(...names) {
       const texts = [];
-      for (const name of names) texts.push((await get(`/api/documents/${name}`)).body);
+      for (const name of names) texts.push((await get(`/api/documents/${name}?deleted=show`)).body);
       return texts;
     },
     /** Returns the hashes of a note's files on the relay. @param {string} name @returns {Promise<string[]>} */

@@ -117,7 +117,7 @@ export async function startRelays(t, { store, relays: count }, origin, server) {
       await Promise.all(
         names.map(async (name) => {
           const [{ body = "" }, { attachments = [] }] = await Promise.all([
-            get(`/api/documents/${name}`),
+            get(`/api/documents/${name}?deleted=show`),
             get(`/api/attachments?document=${name}`),
           ]);
           return [name, { text: body, files: attachments.map(({ sha256 }) => sha256) }];

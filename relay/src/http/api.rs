@@ -131,36 +131,56 @@ struct ListQuery {
     prefix: String,
     after: Option<String>,
     limit: Option<usize>,
+    #[serde(default)]
+    deleted: Deleted,
+}
+
+/// Whether a request covers the documents that a workspace has deleted.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Deleted {
+    #[default]
+    Hide,
+    Show,
+}
+
+impl Deleted {
+    fn hides(self, version: &VersionVector) -> bool {
+        self == Self::Hide && deletion::is_deleted(version)
+    }
 }
 
 impl ListQuery {
-    /// The first `max` names that match the query and that `may_read` accepts. Seeks to the start of the range, and
+    /// The first `max` documents that match the query and that `may_read` accepts. Seeks to the start of the range, and
     /// stops at its end.
-    fn names(
+    fn documents(
         &self,
         store: &dyn Store,
         may_read: impl Fn(&DocumentName) -> bool,
         max: usize,
-    ) -> Result<Vec<DocumentName>, StoreError> {
+    ) -> Result<Vec<Stored>, StoreError> {
         // Appending a zero byte to a name gives the smallest name that sorts after it.
         let behind = |name: &str| format!("{name}\0");
         let mut from = self.after.as_deref().map(behind).unwrap_or_default();
         from = from.max(self.prefix.clone());
-        let mut names = Vec::new();
-        while names.len() < max {
-            let some = store.names(&from, max)?;
-            let Some(last) = some.last() else {
+        let mut found = Vec::new();
+        while found.len() < max {
+            let mut names = store.names(&from, max)?;
+            let Some(last) = names.last() else {
                 break;
             };
+            let is_end = !last.as_str().starts_with(&self.prefix);
             from = behind(last.as_str());
-            for name in some {
-                if !name.as_str().starts_with(&self.prefix) || names.len() == max {
-                    return Ok(names);
-                }
-                names.extend(may_read(&name).then_some(name));
+            names.retain(|it| it.as_str().starts_with(&self.prefix) && may_read(it));
+            // `describe` omits any document that was purged after the names were listed.
+            let described = store.describe(&names)?.into_iter();
+            found.extend(described.filter(|it| !self.deleted.hides(&it.version)));
+            if is_end {
+                break;
             }
         }
-        Ok(names)
+        found.truncate(max);
+        Ok(found)
     }
 }
 
@@ -181,12 +201,11 @@ async fn list(
             let may_read = |name: &DocumentName| {
                 caller.may(name, Right::Read) || shares.iter().any(|it| it.right(name).is_some())
             };
-            let mut names = page.names(store, may_read, limit + 1)?;
-            let more = names.len() > limit;
-            names.truncate(limit);
-            let next = names.last().filter(|_| more).map(DocumentName::as_str);
-            // `describe` omits any document that was purged after the names were listed.
-            let documents: Vec<_> = store.describe(&names)?.iter().map(entry).collect();
+            let mut found = page.documents(store, may_read, limit + 1)?;
+            let more = found.len() > limit;
+            found.truncate(limit);
+            let next = found.last().filter(|_| more).map(|it| it.name.as_str());
+            let documents: Vec<_> = found.iter().map(entry).collect();
             let text = format!("{}\n", json!({ "documents": documents, "next": next }));
             let body = document_body::charged(text.into_bytes(), charge)?;
             Ok(json_body_response(body, None))
@@ -204,6 +223,7 @@ fn entry(stored: &Stored) -> serde_json::Value {
         "version": digest(stored.version.digest()),
         "bytes": stored.bytes,
         "damaged": stored.damaged,
+        "deleted": deletion::is_deleted(&stored.version),
     })
 }
 
@@ -214,8 +234,8 @@ struct ReadQuery {
     texts: TextFormat,
     #[serde(default)]
     trees: TreeFormat,
-    /// With `hide`, a deleted document counts as unknown.
-    deleted: Option<String>,
+    #[serde(default)]
+    deleted: Deleted,
     /// The most bytes of JSON that the caller accepts, before compression.
     max: Option<u64>,
 }
@@ -246,12 +266,14 @@ async fn read(
         require_plain(&state, &name)?;
         let api = Arc::clone(&state.api);
         let known = EntityTags::read(&headers, &header::IF_NONE_MATCH);
-        let (document, hides_deleted) = (name.clone(), deleted.as_deref() == Some("hide"));
+        let document = name.clone();
         let read = api.read(caller.principal().cloned(), move |store, builds| {
-            let version = store
-                .version(&document)?
-                .filter(|it| !(it.is_empty() || hides_deleted && deletion::is_deleted(it)));
-            let now = tag(&version.ok_or(Problem::Unknown)?);
+            let version = store.version(&document)?.filter(|it| !it.is_empty());
+            let version = version.ok_or(Problem::Unknown)?;
+            if deleted.hides(&version) {
+                return Err(Problem::Deleted);
+            }
+            let now = tag(&version);
             if known.is_some_and(|known| known.name(Some(&now))) {
                 let mut answer = Response::new(Body::empty());
                 *answer.status_mut() = StatusCode::NOT_MODIFIED;
@@ -260,6 +282,10 @@ async fn read(
             }
             let built = open(store, builds, &document, &|_| 0)?;
             let doc = built.doc.ok_or(Problem::Unknown)?;
+            // The deletion may have arrived during the wait for memory.
+            if deleted.hides(doc.version()) {
+                return Err(Problem::Deleted);
+            }
             let tag = tag(doc.version());
             let (body, headers) = document_body::of(doc, format, built.decoded_bytes, charge)?;
             let mut answer = json_body_response(body, Some(tag));

@@ -77,7 +77,7 @@ async fn posted_changes_are_stored_broadcast_and_readable() {
         &[],
         json!([
             { "op": "text", "at": ["body"], "index": 0, "insert": "Boots, 👢! " },
-            { "op": "text", "at": ["body"], "index": 7, "delete": 1 },
+            { "op": "text", "at": ["body"], "index": 7, "delete": 1, "unit": "chars" },
             { "op": "set", "at": ["meta"], "key": "days", "value": 3 },
             { "op": "set", "at": ["meta", "where"], "key": "hut", "value": { "beds": [1, 2.5, null] } },
             { "op": "set", "at": ["meta"], "key": "gone", "value": true },

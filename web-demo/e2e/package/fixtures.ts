@@ -142,7 +142,7 @@ export async function replaceDelay(tab: Tab, ms: number, newMs: number): Promise
 /** The text `body` of a document on a relay. */
 export async function onRelay(relay, name, token) {
   const headers = token ? { authorization: `Bearer ${token}` } : {};
-  const response = await fetch(`http://127.0.0.1:${relay.port}/api/documents/${name}`, { headers });
+  const response = await fetch(`http://127.0.0.1:${relay.port}/api/documents/${name}?deleted=show`, { headers });
   expect([200, 404]).toContain(response.status);
   return (await response.json()).body;
 }

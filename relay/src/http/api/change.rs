@@ -1,7 +1,9 @@
 //! The JSON operations of a write request, and how they are applied to a document.
 
 use driftwood_crdt::serde::AssignError;
-use driftwood_crdt::{limits, Doc, EditError, Item, Kind, ListEdit, MapEdit, NodeEdit, Path};
+use driftwood_crdt::{
+    limits, Doc, EditError, Item, Kind, ListEdit, MapEdit, NodeEdit, Path, Side, TextEdit, Unit,
+};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
@@ -14,7 +16,21 @@ pub(super) struct Changes {
     changes: Vec<Change>,
 }
 
-/// One operation. Offsets and lengths of texts count Unicode scalar values.
+/// What the offsets and lengths of a text count.
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Offsets {
+    /// UTF-16 code units.
+    Utf16,
+    /// Unicode scalar values.
+    Chars,
+}
+
+/// The remedy for a request without a unit whose result depends on one.
+pub(super) const AMBIGUOUS_OFFSETS: &str = "the offsets are ambiguous, because the text has characters such as emoji; \
+    set `unit` to `utf16` (as JavaScript counts) or `chars` (Unicode scalar values, as Python counts)";
+
+/// One operation.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "op", rename_all = "lowercase", deny_unknown_fields)]
 enum Change {
@@ -34,6 +50,8 @@ enum Change {
         delete: usize,
         #[serde(default)]
         insert: String,
+        /// It may be left out if both units give the same range.
+        unit: Option<Offsets>,
     },
     /// Splices a list.
     List {
@@ -150,10 +168,21 @@ impl Change {
                 index,
                 delete,
                 insert,
-            } => at.find(target, Kind::Text, &mut |node| {
-                let range = index..index.saturating_add(delete);
-                Ok(driftwood_crdt::TextEdit::from(node).replace(range, &insert)?)
-            }),
+                unit,
+            } => {
+                let end = index.saturating_add(delete);
+                if unit.is_none() && at.is_ambiguous(target.doc, end) {
+                    let (path, message) = (at.describe(at.steps.len()), AMBIGUOUS_OFFSETS.into());
+                    return Err(AssignError::Unsupported { path, message });
+                }
+                at.find(target, Kind::Text, &mut |node| {
+                    let mut text = TextEdit::from(node);
+                    Ok(match unit {
+                        Some(Offsets::Utf16) => text.replace_utf16(index..end, &insert),
+                        Some(Offsets::Chars) | None => text.replace(index..end, &insert),
+                    }?)
+                })
+            }
             Self::List {
                 at,
                 index,
@@ -197,6 +226,40 @@ impl ContainerPath {
         within(edit.at(&first), &self.steps, kind, then)
     }
 
+    /// Whether the two units differ at an offset of the text at this path. O(log n).
+    fn is_ambiguous(&self, doc: &Doc, offset: usize) -> bool {
+        let mut node = doc.at(&Path::root(
+            &self.root,
+            kind_before(&self.steps, Kind::Text),
+        ));
+        for (gone, step) in self.steps.iter().enumerate() {
+            let kind = kind_before(&self.steps[gone + 1..], Kind::Text);
+            node = match step {
+                PathSegment::Key(key) => node.as_map().child(key, kind),
+                PathSegment::Index(at) => node.as_list().child(*at, kind),
+            };
+        }
+        let text = node.as_text();
+        let cursor = text.cursor(Unit::Chars, offset.min(text.len()), Side::Left);
+        cursor.is_ok_and(|cursor| {
+            let before = text.resolve(&cursor);
+            before.chars != before.utf16
+        })
+    }
+
+    /// Writes the first `steps` segments for an error message.
+    fn describe(&self, steps: usize) -> String {
+        let mut path = self.root.clone();
+        for step in &self.steps[..steps] {
+            path.push('/');
+            match step {
+                PathSegment::Key(key) => path.push_str(key),
+                PathSegment::Index(index) => path.push_str(&index.to_string()),
+            }
+        }
+        path
+    }
+
     /// Fails if an existing item along the path is not a container of the expected kind. A map key shows only its latest
     /// value, so creating a container there would hide either the existing item or the new container.
     fn check(&self, doc: &Doc, kind: Kind) -> Result<(), AssignError> {
@@ -233,14 +296,7 @@ impl ContainerPath {
             Some(Item::Container(kind)) => format!("a {kind:?}"),
             Some(Item::Value(_)) => "a plain value".to_owned(),
         };
-        let mut path = self.root.clone();
-        for step in &self.steps[..steps] {
-            path.push('/');
-            match step {
-                PathSegment::Key(key) => path.push_str(key),
-                PathSegment::Index(index) => path.push_str(&index.to_string()),
-            }
-        }
+        let path = self.describe(steps);
         // Root containers cannot be deleted.
         let advice = if steps == 0 {
             "write elsewhere"

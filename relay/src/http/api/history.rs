@@ -6,6 +6,7 @@ mod page_marks;
 mod rejection;
 mod restore;
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
@@ -20,6 +21,7 @@ use serde_json::json;
 
 use self::rejection::Rejection;
 use super::caller::Caller;
+use super::change::{Offsets, AMBIGUOUS_OFFSETS};
 use super::problem::Problem;
 use super::{cors, document, document_body, json_body_response, json_response, open};
 use super::{request_body, Answer};
@@ -60,13 +62,6 @@ struct Parameters {
 enum Format {
     Json,
     Binary,
-}
-
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Offsets {
-    Utf16,
-    Chars,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -283,10 +278,24 @@ impl Call {
         ))
     }
 
-    fn unit(&self) -> Unit {
+    /// Returns a response that has text offsets. Without `unit`, both units must give the same one.
+    fn with_unit(
+        &self,
+        mut respond: impl FnMut(Unit) -> Result<Vec<u8>, Rejection>,
+    ) -> Result<Vec<u8>, Rejection> {
         match self.parameters.unit {
-            Some(Offsets::Chars) | None => Unit::Chars,
-            Some(Offsets::Utf16) => Unit::Utf16,
+            Some(Offsets::Chars) => respond(Unit::Chars),
+            Some(Offsets::Utf16) => respond(Unit::Utf16),
+            None => {
+                // Only one response is in memory at a time.
+                let hasher = RandomState::new();
+                let other = hasher.hash_one(respond(Unit::Utf16)?);
+                let response = respond(Unit::Chars)?;
+                if hasher.hash_one(&response) != other {
+                    return Err(Problem::Bad(AMBIGUOUS_OFFSETS.into()).into());
+                }
+                Ok(response)
+            }
         }
     }
 
@@ -392,12 +401,18 @@ impl Call {
             values: self.parameters.values == Some(Tagging::Tagged),
             paths: self.parameters.paths == Some(Tagging::Tagged),
         };
-        json::diff(
-            &comparison,
-            &self.history.authors(&self.name)?,
-            (self.unit(), tags),
-            (charge, self.history.response_bytes_max()),
-        )
+        let (authors, bytes_max) = (
+            self.history.authors(&self.name)?,
+            self.history.response_bytes_max(),
+        );
+        self.with_unit(|unit| {
+            json::diff(
+                &comparison,
+                &authors,
+                (unit, tags),
+                (&mut *charge, bytes_max),
+            )
+        })
     }
 
     fn blame(
@@ -407,9 +422,8 @@ impl Call {
         let path = required(self.parameters.path.as_ref(), "path")?;
         let blame = |doc: &Doc| {
             let text = json::text_at(doc, path)?;
-            Ok(json::ranges(
-                &self.history.authors(&self.name)?.blame(text, self.unit()),
-            ))
+            let authors = self.history.authors(&self.name)?;
+            self.with_unit(|unit| Ok(json::ranges(&authors.blame(text, unit))))
         };
         let Some(id) = &self.parameters.version else {
             let built = open(store, builds, &self.name, &|_| 0)?;

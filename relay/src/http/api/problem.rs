@@ -29,6 +29,8 @@ pub(super) enum Problem {
     Method,
     #[error("no such document")]
     Unknown,
+    #[error("the document is deleted; restore it, or read it with `deleted=show`")]
+    Deleted,
     #[error("the document was purged")]
     Gone,
     #[error("a document whose name contains `.e2ee/` is encrypted, so only a sync client with its key can read or change it; for an existing plain document, start the relay with --plain-prefix PREFIX")]
@@ -99,7 +101,7 @@ impl Problem {
             Self::Origin | Self::Forbidden | Self::PageWrite => StatusCode::FORBIDDEN,
             Self::Login(_) => StatusCode::UNAUTHORIZED,
             Self::Bad(_) => StatusCode::BAD_REQUEST,
-            Self::Unknown | Self::NoRoute => StatusCode::NOT_FOUND,
+            Self::Unknown | Self::Deleted | Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
             Self::Encrypted | Self::NotPlain => StatusCode::CONFLICT,
             Self::Gone => StatusCode::GONE,
