@@ -255,7 +255,7 @@ async fn refuse_forwarded(
                 .iter()
                 .any(|it| request.uri().path().starts_with(it)));
     if remote.forwarded && !is_probe {
-        let message = "forwarded request refused because authentication is off; start the relay with --auth-issuer, --auth-key or --insecure-allow-anyone";
+        let message = "forwarded request refused because authentication is off; connect to localhost directly, or start the relay with --auth-issuer, --auth-key or --insecure-allow-anyone";
         tracing::warn!(address = %remote.address, "{message}");
         return public_error(StatusCode::FORBIDDEN, "REMOTE_REFUSED", message);
     }

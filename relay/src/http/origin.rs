@@ -67,6 +67,11 @@ impl Origins {
     }
 }
 
+/// Whether a `Host` header names this machine.
+pub(super) fn is_loopback_host(named: &str) -> bool {
+    Origins::Loopback.allow_host(named)
+}
+
 /// Whether a browser could send `text` as an origin. Browsers send `null` for a page loaded from a file.
 fn is_origin(text: &str) -> bool {
     let never = |letter: char| letter.is_whitespace() || "/?#@*".contains(letter);

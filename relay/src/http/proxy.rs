@@ -5,8 +5,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use axum::http::HeaderMap;
+use axum::http::{header, HeaderMap};
 use ipnet::IpNet;
+
+use super::origin::is_loopback_host;
 
 /// A request with any of these headers counts as proxied, even if its sender is not a trusted proxy.
 const FORWARDING_HEADERS: [&str; 6] = [
@@ -70,9 +72,13 @@ impl TrustedProxies {
         let marked = FORWARDING_HEADERS
             .iter()
             .any(|&name| headers.contains_key(name));
+        // A client on this machine names this machine. Any other name has come through a proxy or a tunnel.
+        let host = headers.get(header::HOST);
+        let is_foreign = host.is_some_and(|it| !it.to_str().is_ok_and(is_loopback_host));
+        let is_tunnelled = is_foreign && peer.to_canonical().is_loopback();
         Remote {
             address: address.to_canonical(),
-            forwarded: marked || self.contains(peer),
+            forwarded: marked || is_tunnelled || self.contains(peer),
         }
     }
 }

@@ -278,7 +278,7 @@ async fn out_of_order_and_future_deltas_are_refused_without_disconnecting() {
 /// Performs the WebSocket handshake and returns the TCP stream, for sending raw frames.
 async fn raw(relay: SocketAddr) -> TcpStream {
     let mut stream = TcpStream::connect(relay).await.expect("it listens");
-    let request = "GET /sync HTTP/1.1\r\nHost: relay\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+    let request = "GET /sync HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
                    Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     stream.write_all(request.as_bytes()).await.expect("sent");
     let mut head = Vec::new();

@@ -74,7 +74,7 @@ impl Hostile {
     /// Connects and completes the WebSocket handshake.
     pub(crate) async fn upgraded(relay: SocketAddr, from: Ipv4Addr) -> Self {
         let mut hostile = Self::tcp(relay, from).await;
-        let request = "GET /sync HTTP/1.1\r\nHost: relay\r\nConnection: Upgrade\r\n\
+        let request = "GET /sync HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\n\
                        Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
                        Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
         hostile.raw(request.as_bytes()).await;

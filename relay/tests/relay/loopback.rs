@@ -188,7 +188,7 @@ async fn http_routes_return_the_right_status_and_check_the_origin() {
     };
     let relay = Relay::start_with(&config, Arc::new(MemoryStore::new())).await;
     let get = |path: &str, more: &str| {
-        format!("GET {path} HTTP/1.1\r\nHost: relay\r\nConnection: close\r\n{more}\r\n")
+        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{more}\r\n")
     };
     let health = http(relay.address, &get("/healthz", "")).await;
     assert!(
@@ -213,7 +213,7 @@ async fn http_routes_return_the_right_status_and_check_the_origin() {
 
     let upgrade = |origin: &str| {
         format!(
-            "GET /sync HTTP/1.1\r\nHost: relay\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+            "GET /sync HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
              Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
              Origin: {origin}\r\n\r\n"
         )

@@ -263,7 +263,7 @@ async fn exports_contain_spans_and_metrics_but_no_content_or_credentials() {
     })
     .await;
     let asked = format!(
-        "GET /api/documents/trip HTTP/1.1\r\nHost: relay\r\nAuthorization: Bearer {token}\r\n\
+        "GET /api/documents/trip HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\
          Connection: close\r\n\r\n"
     );
     let answer = http(relay.address, &asked).await;

@@ -82,8 +82,12 @@ async fn the_preflight_admits_a_read_with_a_token_but_no_write() -> Result<()> {
 }
 
 #[tokio::test]
-async fn without_authentication_only_an_allowed_page_may_use_any_host_name() -> Result<()> {
-    let relay = start(Config::default(), "Boots").await?;
+async fn on_a_relay_for_anyone_only_an_allowed_page_may_use_any_host_name() -> Result<()> {
+    let config = Config {
+        insecure_allow_anyone: true,
+        ..Config::default()
+    };
+    let relay = start(config, "Boots").await?;
     let read = || request(&relay, Method::GET, "trip").header("host", "relay.example");
     assert_eq!(read().send().await?.status(), 403);
     for (origin, status) in [(PAGE, 200), ("http://relay.example", 403)] {

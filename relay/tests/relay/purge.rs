@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 use crate::loopback::http;
 use crate::operation::command;
+use crate::operation::get;
 use crate::store_contract::{append, replay, ON_DISK};
 use crate::support::{copy_folder, name, soon, until, Author, Guest, Program, Relay};
 
@@ -146,10 +147,6 @@ async fn run(data: &Path, args: &'static [&'static str]) -> (bool, String) {
     let data = data.to_owned();
     let task = tokio::task::spawn_blocking(move || command(&data, args).expect("the command runs"));
     task.await.expect("no panic")
-}
-
-fn get(path: &str) -> String {
-    crate::operation::get(path).replace("Host: relay", "Host: localhost")
 }
 
 fn start(data: &Path, listen: &str, peer: Option<SocketAddr>) -> Program {

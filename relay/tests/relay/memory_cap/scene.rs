@@ -266,7 +266,7 @@ pub(super) async fn request(
         .await
         .expect("the relay listens");
     let head = format!(
-        "{line} HTTP/1.1\r\nHost: relay\r\nConnection: close\r\nAuthorization: Bearer {token}\r\n\
+        "{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nAuthorization: Bearer {token}\r\n\
          Content-Type: application/json\r\n{headers}\r\n"
     );
     stream.write_all(head.as_bytes()).await.expect("sent");
