@@ -52,6 +52,8 @@ pub(crate) enum TokenError {
     Issuer,
     #[error("token was revoked by an administrator")]
     Revoked,
+    #[error("the user was revoked, and this token has no `iat` claim to show that it is newer; issue tokens with `iat`")]
+    RevokedWithoutIssueTime,
     #[error("token's signing key was removed from this relay or a linked relay")]
     KeyRemoved,
     #[error("invalid token claims: {0}")]

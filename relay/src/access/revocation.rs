@@ -209,6 +209,9 @@ impl Denylist {
         if predates || self.tokens.contains(&entry(login)) {
             return Err(TokenError::Revoked);
         }
+        if revoked_s.is_some() && login.issued_s.is_none() {
+            return Err(TokenError::RevokedWithoutIssueTime);
+        }
         // Logins of other relays are exempt, so that they can still deliver the notice that a removed key was restored.
         if !login.rights.relay && matches!(self.keys.get(&login.key), Some((_, true))) {
             return Err(TokenError::KeyRemoved);
@@ -225,8 +228,8 @@ impl Denylist {
         Subject::User(user.to_owned()).entry(time_s)
     }
 
-    /// Adds one token to the denylist. Revoking a user refuses tokens by their issue time, which misses tokens without
-    /// `iat` and tokens from an issuer whose clock is ahead.
+    /// Adds one token to the denylist. Revoking a user refuses tokens by their issue time, which misses tokens
+    /// from an issuer whose clock is ahead.
     pub(super) fn add_token(&mut self, login: &Login) -> RevocationEntry {
         let (expires_ms, token) = entry(login);
         self.revision += u64::from(self.tokens.insert((expires_ms, token)));
