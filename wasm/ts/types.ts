@@ -338,6 +338,7 @@ export interface Doc<S = DocSnapshot, P = unknown> {
   /**
    * The content of an attachment, from this device or downloaded and verified. It stays pending while a download is needed and the
    * device is offline or the author has not finished uploading. Rejects with `HASH_MISMATCH`, `CLOSED` or the relay's refusal.
+   * The blob has the reference's type, unless that could run scripts, as HTML and SVG can. It is then `application/octet-stream`.
    */
   attachment(ref: AttachmentRef, options?: AttachmentOptions): Promise<Blob>;
   /**

@@ -22,7 +22,7 @@ export function bindPictures(
 
   /** Excalidraw shows a placeholder until the file is here. It draws files only as images, so an SVG cannot run scripts. */
   async function load(id: FileId, ref: AttachmentRef): Promise<void> {
-    const dataURL = await getDataURL(await doc.attachment(ref));
+    const dataURL = await getDataURL(new Blob([await doc.attachment(ref)], { type: ref.type }));
     api.addFiles([{ id, dataURL, mimeType: ref.type as BinaryFileData["mimeType"], created: Date.now() }]);
   }
 

@@ -9,6 +9,7 @@ import { Downloader } from "./downloader.js";
 import { hashOf, readerOf, type ReadRange } from "./hash.js";
 import { isReachable } from "./http.js";
 import { Link } from "./link.js";
+import { inertType } from "./media-type.js";
 import { MemoryTable } from "./memory-table.js";
 import { fileCipher, type FileContent, plainFileError, SEALED_FORMAT } from "./sealing.js";
 import {
@@ -85,7 +86,7 @@ export class DocumentAttachments {
 
   async get(ref: AttachmentRef, given?: AttachmentOptions): Promise<Blob> {
     const [id, options] = [checkedRef(ref), checkedOptions(given)];
-    const type = typeof ref.type === "string" ? ref.type : "";
+    const type = inertType(ref.type);
     const key = secretOf(ref);
     this.#link.checkOpen();
     if (key !== undefined) {

@@ -114,7 +114,10 @@ class Pictures implements PictureLoader {
 
   async load(source: string, signal: AbortSignal): Promise<Blob> {
     await this.#arriving.get(source);
-    return this.doc.attachment(pictureRef(source)!, { signal });
+    const ref = pictureRef(source)!;
+    const blob = await this.doc.attachment(ref, { signal });
+    // The view needs the type of an SVG, which it shows through a `data:` URL.
+    return blob.slice(0, blob.size, ref.type);
   }
 
   failed(error: unknown): void {

@@ -44,7 +44,7 @@ export async function exportDocument(source: unknown, options: ExportYjsOptions 
         url,
         await doc
           .attachment(pictureRef(url)!, { wait: false, ...(signal && { signal }) })
-          .then(dataUrlOf, asDriftwoodError),
+          .then((blob) => dataUrlOf(blob.slice(0, blob.size, pictureRef(url)!.type)), asDriftwoodError),
       );
   }
 }
