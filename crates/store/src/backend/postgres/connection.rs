@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::future::{poll_fn, ready, Future};
-use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::problem::describe_connecting;
 use super::tls::{self, Verify};
-use super::url::DatabaseUrl;
+use super::url::{is_remote, DatabaseUrl};
 use super::{Result, StoreError, SHORT};
 
 /// The connection timeout if the database URL lists only one host.
@@ -31,6 +30,7 @@ pub(super) struct Endpoint {
     primary: Arc<AtomicUsize>,
     tls: MakeRustlsConnect,
     verify: Verify,
+    verifies_by_default: bool,
 }
 
 /// The reason why connecting failed for every host.
@@ -71,17 +71,11 @@ impl Endpoint {
             primary: Arc::default(),
             tls,
             verify: url.tls.verify,
+            verifies_by_default: url.verifies_by_default,
         })
     }
 
     pub(super) fn is_unverified(&self) -> bool {
-        let is_remote = |config: &Config| match (config.get_hostaddrs(), config.get_hosts()) {
-            ([address], _) => !address.is_loopback(),
-            (_, [Host::Tcp(name)]) => {
-                name != "localhost" && !name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-            }
-            _ => false,
-        };
         self.verify == Verify::Nothing && self.hosts.iter().any(is_remote)
     }
 
@@ -108,6 +102,10 @@ impl Endpoint {
                 }
                 Err(_) => problems.push(format!("no answer within {limit:?}")),
             }
+        }
+        let concerns_tls = |it: &String| it.contains("TLS") || it.contains("certificate");
+        if self.verifies_by_default && problems.iter().any(concerns_tls) {
+            problems.push("a remote host needs a valid certificate by default, so add sslrootcert=FILE to the URL, or sslmode=prefer on a private network".into());
         }
         Err(ConnectFailure {
             problem: problems.join("; "),

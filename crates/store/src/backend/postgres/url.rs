@@ -76,6 +76,8 @@ pub(super) struct DatabaseUrl {
     /// accepts TCP and then hangs.
     pub(super) hosts: Vec<Config>,
     pub(super) tls: TlsSettings,
+    /// Whether `verify-full` applies because the URL names a remote host and no TLS mode.
+    pub(super) verifies_by_default: bool,
 }
 
 impl DatabaseUrl {
@@ -113,10 +115,36 @@ impl DatabaseUrl {
             common.connect_timeout(CONNECT_TIME);
         }
         let overrides = config(&format!("?{}", parameters.addresses.join("&")))?;
+        let (mut hosts, mut tls) = (
+            for_each_host(&common, &authority, &overrides)?,
+            parameters.tls,
+        );
+        let verifies_by_default = !parameters.names_mode && hosts.iter().any(is_remote);
+        if verifies_by_default {
+            tls.verify = Verify::IssuerAndName;
+            for host in &mut hosts {
+                host.ssl_mode(SslMode::Require);
+            }
+        }
         Ok(Self {
-            hosts: for_each_host(&common, &authority, &overrides)?,
-            tls: parameters.tls,
+            hosts,
+            tls,
+            verifies_by_default,
         })
+    }
+}
+
+/// Whether the connection to a host crosses a network.
+pub(super) fn is_remote(config: &Config) -> bool {
+    match (config.get_hostaddrs(), config.get_hosts()) {
+        ([address], _) => !address.is_loopback(),
+        (_, [Host::Tcp(name)]) => {
+            name != "localhost"
+                && !name
+                    .parse::<std::net::IpAddr>()
+                    .is_ok_and(|ip| ip.is_loopback())
+        }
+        _ => false,
     }
 }
 
@@ -173,6 +201,8 @@ struct Parameters {
     /// The `name=value` pairs for `host`, `hostaddr` and `port`. Comma-separated lists are split into one pair per value.
     addresses: Vec<String>,
     mode: SslMode,
+    /// Whether a parameter has chosen how TLS is used.
+    names_mode: bool,
     tls: TlsSettings,
 }
 
@@ -182,6 +212,7 @@ impl Parameters {
             passed: Vec::new(),
             addresses: Vec::new(),
             mode: SslMode::Prefer,
+            names_mode: false,
             tls: TlsSettings::default(),
         };
         for pair in query.split('&').filter(|it| !it.is_empty()) {
@@ -202,6 +233,8 @@ impl Parameters {
 
     fn add(&mut self, name: &str, encoded: &str) -> Result<(), String> {
         let value = decode(encoded);
+        self.names_mode |=
+            ["sslmode", "sslrootcert", "sslaccept", "ssl", "requiressl"].contains(&name);
         match (name, &*value) {
             _ if PASSED.contains(&name) => self.passed.push(format!("{name}={encoded}")),
             ("keepalives_count", _) => self.passed.push(format!("keepalives_retries={encoded}")),
@@ -296,6 +329,24 @@ mod tests {
 
     fn parse(query: &str) -> Result<DatabaseUrl, String> {
         DatabaseUrl::parse(&format!("postgres://ada:hunter2@localhost/app?{query}"))
+    }
+
+    #[test]
+    fn a_remote_host_is_verified_unless_the_url_names_a_mode() {
+        use {SslMode::*, Verify::*};
+        for (rest, mode, verify) in [
+            ("db.example/app", Require, IssuerAndName),
+            ("localhost,192.0.2.1/app", Require, IssuerAndName),
+            ("localhost/app?hostaddr=192.0.2.1", Require, IssuerAndName),
+            ("db.example/app?sslmode=prefer", Prefer, Nothing),
+            ("db.example/app?sslmode=require", Require, Nothing),
+            ("db.example/app?sslmode=disable", Disable, Nothing),
+            ("127.0.0.1/app", Prefer, Nothing),
+        ] {
+            let url = DatabaseUrl::parse(&format!("postgres://{rest}")).unwrap();
+            let found = (url.hosts[0].get_ssl_mode(), url.tls.verify);
+            assert_eq!(found, (mode, verify), "{rest}");
+        }
     }
 
     #[test]
