@@ -30,6 +30,30 @@ await test("as root, the entrypoint prepares a data folder only if there is one"
   assert.ok(existsSync(data));
 });
 
+await test("the entrypoint does not serve from /data unless it is a volume", { skip }, (t) => {
+  const bin = mkdtempSync(join(tmpdir(), "driftwood-bin-"));
+  t.after(() => rmSync(bin, { recursive: true }));
+  for (const [name, script] of Object.entries({
+    id: "echo 1",
+    mountpoint: "exit $UNMOUNTED",
+    "driftwood-relay": "echo started",
+  })) {
+    writeFileSync(join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  }
+  /** @param {object} env @param {string[]} args */
+  const start = (env, ...args) =>
+    execFileSync("sh", [join(root, "relay/deploy/entrypoint.sh"), ...args], {
+      encoding: "utf8",
+      stdio: "pipe",
+      env: { PATH: `${bin}:${process.env.PATH}`, DRIFTWOOD_DATA: "/data", UNMOUNTED: "1", ...env },
+    });
+  assert.throws(() => start({}), /is not a volume/);
+  assert.throws(() => start({}, "--log", "debug"), /is not a volume/);
+  for (const env of [{ UNMOUNTED: "0" }, { DRIFTWOOD_DATA: "/data/trial" }, { DRIFTWOOD_DATABASE_URL: "postgres://" }])
+    assert.equal(start(env), "started\n");
+  assert.equal(start({}, "token", "--new-key", "eddsa"), "started\n");
+});
+
 await test(
   "a checkout on Windows keeps the line ends of scripts and deployment files",
   { skip: missing({ git: installed("--version", "git") }) },
