@@ -66,11 +66,12 @@ export async function sendsNewReadersNoDeletedContent(t, relay) {
     const writer = await device(t, relay, name);
     seed(writer);
     await writer.map("terms").set("annex", randomBytes(bytes).toString("base64")).saved("relay");
-    for (const [way, download] of [...Object.entries(ways), ["cached", ways.open]]) {
+    // The second `open` meets a cached state.
+    for (const way of ["open", "seeded", "workspace", "open"]) {
       await typeAndDelete(writer);
       const folder = scratch();
       const options = { storage: fileStorage(folder), namespace: "reader" };
-      assert.deepEqual(await download(name, options), writer.toJSON(), `${way} of ${name}`);
+      assert.deepEqual(await ways[way](name, options), writer.toJSON(), `${way} of ${name}`);
       const files = readdirSync(folder, { recursive: true, withFileTypes: true }).filter((it) => it.isFile());
       const stored = Buffer.concat(files.map((it) => readFileSync(join(it.parentPath, it.name))));
       assert.ok(stored.length > 0 && !stored.includes(SECRET), `${way} of ${name} stores deleted content`);
