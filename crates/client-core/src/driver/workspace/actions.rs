@@ -337,9 +337,8 @@ impl<S: Shell> Workspace<S> {
                 Readiness::Failed(error) => return Err(error.into()),
                 Readiness::Offline => return Err(Error::NotDownloaded(name.clone()).into()),
             }
-            let (now, node) = (client.now(), client.node());
-            let progress = node.download_progress(name).or(node.receiving(name));
-            drop(node);
+            let (now, first) = (client.now(), client.node().download_progress(name));
+            let progress = first.or(client.node().receiving(name));
             if progress != answer.1 {
                 answer = (now + answer_time, progress);
             }
