@@ -105,7 +105,8 @@ impl Editor<Client> for Update {
         let is_ready = run(workspace, name, Task::Prepare(Purpose::Edit)).await;
         if is_ready && self.is_asynchronous() {
             let client = &workspace.client;
-            let duration_ms = [FUNCTION_MS, SLOW_FUNCTION_MS][usize::from(self.call % 2 == 0)];
+            let is_slow = self.call.is_multiple_of(2);
+            let duration_ms = [FUNCTION_MS, SLOW_FUNCTION_MS][usize::from(is_slow)];
             let (end, due) = (
                 client.await_function(client.last_call()),
                 client.host().now + duration_ms,
@@ -172,7 +173,8 @@ impl Shell {
                 if call.workspace.client.profile == Profile::Browser {
                     return Workspace::update(Rc::new(call), update).await;
                 }
-                (call.turn().await.ok()).expect("a native app has no asynchronous functions");
+                let turn = call.turn().await;
+                turn.expect("a native app has no asynchronous functions");
                 for name in &call.names {
                     update.edit_open(name).await;
                 }
