@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { WebSocket } from "ws";
 import { open } from "../../wasm/dist/index.node.js";
 import { EVERYTHING, run, scratch, service, signingKey, startRelay, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 
@@ -16,7 +17,7 @@ const key = signingKey();
 /** @param {Test} t @param {import("./support.mjs").Relay} relay @param {string} name @param {string} token */
 async function client(t, relay, name, token, namespace = randomUUID()) {
   const doc = await open(name, { relay: relay.url, token, namespace });
-  t.after(() => doc.close());
+  t.after(() => closeLosingEdits(doc));
   /** @type {{ code: string, message: string }[]} */
   const errors = [];
   doc.on("error", (error) => errors.push(error));

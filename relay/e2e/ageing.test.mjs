@@ -12,7 +12,7 @@ import {
   recoversAnOfflineEdit,
   recoversOnceFromSeveralDevices,
 } from "./expiry.mjs";
-import { run, scratch, startRelay, until } from "./support.mjs";
+import { replicated, run, scratch, startRelay, until } from "./support.mjs";
 
 const PROCESSES = process.env.DRIFTWOOD_FULL_SCALE ? 5_000 : 30;
 const EXPIRE = ["--expire", "notes/:deleted=1s,attachments=3s"];
@@ -72,7 +72,7 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
     let near = await start(0, []);
     let far = await start(1, ["--peer", near.url]);
     const ada = await device(t, near);
-    await ada.edit("notes/old", (note) => note.map("m").set("secret", secret).saved("replicated"));
+    await ada.edit("notes/old", (note) => replicated(note.map("m").set("secret", secret)));
     await ada.notes.delete("notes/old");
     await ada.edit("notes/old", (note) => note.saved("replicated"));
     await Promise.all([ada.notes.close(), near.stop(), far.stop()]);
@@ -88,7 +88,7 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
       const { notes, edit } = await device(t, relay);
       await edit("notes/old", async (note) => {
         await note.synced();
-        await note.saved("replicated");
+        await replicated(note);
       });
       await notes.synced();
       assert.deepEqual([notes.names(), notes.deletedNames(), await notes.read("notes/old")], [[], [], {}]);

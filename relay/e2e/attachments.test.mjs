@@ -9,6 +9,7 @@ import { discardAttachment, evictAttachments, prefetchAttachments } from "../../
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { destroy, onSaving, open, unsent, workspace } from "../../wasm/dist/index.node.js";
 import { scratch, signingKey, startRelay, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
@@ -21,7 +22,7 @@ const file = (size = 1_000) => new Blob([randomBytes(size)]);
 /** @param {Test} t @param {Relay} relay @param {object} [options] */
 async function device(t, relay, options) {
   const notes = await workspace("notes/", { relay: relay.url, storage: fileStorage(scratch()), ...options });
-  t.after(() => notes.close());
+  t.after(() => closeLosingEdits(notes));
   return notes;
 }
 
@@ -43,7 +44,7 @@ async function hashesOn(relay, name, token) {
 await test("a workspace's status counts a file as soon as it is attached", async (t) => {
   const notes = await device(t, await startRelay(t));
   const note = await notes.open("notes/a");
-  t.after(() => note.close());
+  t.after(() => closeLosingEdits(note));
   await notes.synced();
   await note.attach(file());
   assert.deepEqual([notes.status.unsent, notes.status.synced], [1, false]);
@@ -55,7 +56,7 @@ await test("prefetchAttachments reports a referenced file that is not uploaded y
   author.offline(true);
   const ref = await attach(author, "notes/a", file());
   const note = await reader.open("notes/a");
-  t.after(() => note.close());
+  t.after(() => closeLosingEdits(note));
   await note.map("files").set("copy", ref).saved("relay");
   const warnings = [];
   note.on("warning", ({ code, message }) => warnings.push(`${code}: ${message}`));
@@ -73,7 +74,7 @@ await test("prefetchAttachments reports a referenced file that is not uploaded y
 
 await test("undoing the removal of a refused file queues it again", async (t) => {
   const note = await (await device(t, await startRelay(t, QUOTA))).open("notes/a");
-  t.after(() => note.close());
+  t.after(() => closeLosingEdits(note));
   const files = note.map("files");
   await assert.rejects(files.set("photo", await note.attach(file(200_000))).saved("relay"), { code: "QUOTA_BYTES" });
   const undo = note.undoManager();
@@ -109,7 +110,7 @@ await test("the relay copies a file that the device lacks, but only from a docum
   await author.synced();
   const notes = await device(t, relay, { token: key.token({ docs: [{ prefix: "notes/shared/", right: "write" }] }) });
   const copy = await notes.open("notes/shared/b");
-  t.after(() => copy.close());
+  t.after(() => closeLosingEdits(copy));
   /** @type {string[]} */
   const warnings = [];
   copy.on("warning", ({ code }) => warnings.push(code));
@@ -122,7 +123,7 @@ await test("eviction keeps a file offline, and uploads one that the relay lacks"
   const data = scratch();
   const relay = await startRelay(t, [], { DRIFTWOOD_DATA: data });
   const note = await (await device(t, relay)).open("notes/a");
-  t.after(() => note.close());
+  t.after(() => closeLosingEdits(note));
   const ref = await note.attach(file());
   await note.saved("relay");
   note.offline(true);
@@ -158,7 +159,7 @@ await test("a device without a workspace refills an emptied relay with the files
 
   const emptied = await startRelay(t, [], { DRIFTWOOD_LISTEN: relay.host });
   const home = await open("home", { relay: relay.url, storage });
-  t.after(() => home.close());
+  t.after(() => closeLosingEdits(home));
   await until("the file", async () => (await hashesOn(emptied, "notes/a")).includes(ref.sha256));
   await until("the end of all uploads", async () => (await unsent({ storage })).length === 0);
   assert.deepEqual(await hashesOn(emptied, "foreign"), []);
@@ -170,7 +171,7 @@ await test("an unsent file that is moved to another note survives the removal of
   const removals = {
     destroy: async (source) => {
       await source.close();
-      await destroy(source.name, { storage });
+      await destroy(source.name, { storage, discardUnsent: true });
     },
     discard: (source, ref) => discardAttachment(source, ref),
   };
@@ -191,7 +192,7 @@ await test("a copied reference is saved locally only once its file is", async (t
   const notes = await device(t, await startRelay(t));
   notes.offline(true);
   const [ref, copy] = [await attach(notes, "notes/a", file(2_500_000)), await notes.open("notes/b")];
-  t.after(() => copy.close());
+  t.after(() => closeLosingEdits(copy));
   await copy.map("files").set("photo", ref).saved("local");
   assert.equal((await copy.attachment(ref, { wait: false })).size, ref.size);
 });
@@ -201,7 +202,7 @@ await test("reading a copied reference fetches a file whose source was uploaded 
   const [author, copier] = [await device(t, relay), await device(t, relay)];
   author.offline(true);
   const [ref, copy] = [await attach(author, "notes/a", file()), await copier.open("notes/b")];
-  t.after(() => copy.close());
+  t.after(() => closeLosingEdits(copy));
   copy.on("warning", () => undefined);
   await copy.map("files").set("photo", ref).saved("relay");
   author.offline(false);
@@ -212,7 +213,7 @@ await test("reading a copied reference fetches a file whose source was uploaded 
 await test("the workspace and the save indicator report a refused file", async (t) => {
   const notes = await device(t, await startRelay(t, QUOTA));
   const [note, errors, states] = [await notes.open("notes/a"), [], []];
-  t.after(() => note.close());
+  t.after(() => closeLosingEdits(note));
   note.on("error", () => undefined);
   notes.on("error", ({ code }) => errors.push(code));
   t.after(onSaving(note, (state) => states.push(state)));

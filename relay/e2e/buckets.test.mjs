@@ -7,6 +7,7 @@ import { WebSocket } from "ws";
 import { open } from "../../wasm/dist/index.node.js";
 import { Bucket } from "./bucket.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
@@ -98,7 +99,7 @@ await test("a slow assembly", { concurrency: true }, async (suite) => {
         relay: [relay.url, spare.url.replace("127.0.0.1", "localhost")],
         namespace: randomUUID(),
       });
-      t.after(() => doc.close());
+      t.after(() => closeLosingEdits(doc));
       const errors = [];
       doc.on("error", (error) => errors.push(error));
       const bytes = randomBytes(2 * PART);

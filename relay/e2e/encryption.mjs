@@ -9,6 +9,7 @@ import { open, workspace } from "../../wasm/dist/index.node.js";
 import { deleteNote, expired, hasFile } from "./expiry.mjs";
 import { prints, startBalancer, within } from "./postgres/support.mjs";
 import { FULL_SCALE, run, scratch, startRelay, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
@@ -36,7 +37,7 @@ export async function openOn(t, relay, options, name = NAME) {
 /** @param {Test} t @param {Relay} relay @param {Vault} vault */
 async function workspaceOn(t, relay, vault) {
   const notes = await workspace(vault.scope, { relay: relay.url, namespace: randomUUID(), storage: "memory", vault });
-  t.after(() => notes.close());
+  t.after(() => closeLosingEdits(notes));
   await within("the workspace is synced", notes.synced());
   return notes;
 }

@@ -7,12 +7,13 @@ import "../../wasm/dist/attachments.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { workspace } from "../../wasm/dist/index.node.js";
 import { run, scratch, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 globalThis.WebSocket ??= WebSocket;
 
 export async function device(t, relay, storage = fileStorage(scratch()), token) {
   const notes = await workspace("notes/", { relay: relay.url, namespace: randomUUID(), storage, token });
-  t.after(() => notes.close());
+  t.after(() => closeLosingEdits(notes));
   return {
     notes,
     lists: (...names) => until(`the names [${names.join()}]`, () => isDeepStrictEqual(notes.names(), names)),
@@ -167,7 +168,7 @@ export async function listsNoDiscardedDocumentAsDeleted(t, first, second) {
 export async function freesOnlyUnusedFiles(t, first, second) {
   const { notes } = await device(t, first);
   const note = await notes.open("notes/album");
-  t.after(() => note.close());
+  t.after(() => closeLosingEdits(note));
   const attach = () => note.attach(new Blob([randomBytes(100)]));
   const everywhere = (ref, wanted) =>
     until(

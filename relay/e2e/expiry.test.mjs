@@ -6,7 +6,8 @@ import { connect, createServer } from "node:net";
 import { describe, it } from "node:test";
 import { deleteNote, device, expired, hasFile, inspects, pausesAndResumes } from "./expiry.mjs";
 import { routes } from "./history.mjs";
-import { run, scratch, startRelay, until } from "./support.mjs";
+import { replicated, run, scratch, startRelay, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 const EXPIRE = ["--expire", "notes/:deleted=1s"];
 const body = async (relay) => JSON.parse((await relay.read("notes/old")).text).body;
@@ -20,7 +21,7 @@ async function stoppedMesh(t) {
   const first = await startRelay(t, main);
   const second = await startRelay(t, [...spare, "--peer", first.url]);
   const ada = await deleteNote(t, first);
-  await ada.edit("notes/old", (note) => note.saved("replicated"));
+  await ada.edit("notes/old", replicated);
   await until("the first relay knows its peer", () => {
     try {
       return readFileSync(`${main[1]}/expiry-clock.json`);
@@ -169,7 +170,7 @@ await describe("expiry on doubtful evidence", { concurrency: 3 }, () => {
       const { notes } = await device(t, strict);
       notes.on("error", () => {});
       const note = await notes.open("notes/album");
-      t.after(() => note.close());
+      t.after(() => closeLosingEdits(note));
       note.on("error", () => {});
       await note.text("body").insert(0, "Title").saved("relay");
       // The relay refuses this change, and all that follow it.
@@ -189,7 +190,7 @@ await it("undo does not take apart a record that was recovered after an expiry",
   const relay = await startRelay(t, ["--expire", "notes/:deleted=1s"]);
   const [name, ada, ben] = ["notes/board", await device(t, relay), await device(t, relay)];
   const board = await ada.notes.open(name);
-  t.after(() => board.close());
+  t.after(() => closeLosingEdits(board));
   const [shape, undo] = [board.map("shapes").map("a"), board.undoManager({ groupMs: 0 })];
   await shape.assign({ type: "box", x: 1 }).saved("relay");
   await ben.lists(name);

@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { open } from "../../wasm/dist/index.node.js";
 import { HISTORY, NAME, routes } from "./history.mjs";
 import { run, scratch, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
@@ -20,7 +21,7 @@ export const noise = (length) => randomBytes(length).toString("base64").slice(0,
 /** @param {Test} t @param {Relay} relay */
 export async function connect(t, relay) {
   const doc = await open(NAME, { relay: relay.url, namespace: randomUUID(), storage: "memory" });
-  t.after(() => doc.close());
+  t.after(() => closeLosingEdits(doc));
   await doc.synced();
   return doc;
 }

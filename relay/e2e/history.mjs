@@ -7,6 +7,7 @@ import { history as historyOf } from "../../wasm/dist/history.js";
 import { open } from "../../wasm/dist/index.node.js";
 import { device, hasFile } from "./expiry.mjs";
 import { EVERYTHING, scratch, signingKey, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 export const key = signingKey();
 export const HISTORY = ["--history", "notes/"];
@@ -65,7 +66,7 @@ export async function signedIn(t, relay, sub) {
     namespace: randomUUID(),
     storage: "memory",
   });
-  t.after(() => doc.close());
+  t.after(() => closeLosingEdits(doc));
   await doc.synced();
   return doc;
 }
@@ -186,7 +187,7 @@ export async function erasesAndPurgesEveryVersion(t, first, second, holds) {
 export async function keepsTheFilesOfNamedVersions(t, first, second) {
   const { notes } = await device(t, second);
   const [note, history] = [await notes.open(NAME), routes(second)];
-  t.after(() => note.close());
+  t.after(() => closeLosingEdits(note));
   const everywhere = (ref, wanted) =>
     until(
       `the file is ${wanted ? "stored" : "gone"}`,
@@ -221,7 +222,7 @@ export async function dropsTheVersionsOfAReusedName(t, relay) {
   notes.offline(true);
   await notes.delete(NAME, { discard: true });
   const fresh = await notes.open(NAME);
-  t.after(() => fresh.close());
+  t.after(() => closeLosingEdits(fresh));
   fresh.text("body").insert(0, "Shopping");
   notes.offline(false);
   await fresh.saved("relay");
@@ -254,7 +255,7 @@ export async function losesNoConfirmedName(t, count, start) {
   const relays = [];
   for (let index = 0; index < count; index++) relays.push(await start(index, 0));
   const doc = await open(NAME, { relay: relays[0].url });
-  t.after(() => doc.close());
+  t.after(() => closeLosingEdits(doc));
   await doc.text("body").insert(0, randomBytes(100_000).toString("hex")).saved("relay");
   const confirmed = new Map();
   let [number, isRunning] = [0, true];

@@ -6,6 +6,7 @@ import { WebSocket } from "ws";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { list, open, wipe, workspace } from "../../wasm/dist/index.node.js";
 import { scratch, signingKey, startRelay, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 globalThis.WebSocket ??= WebSocket;
 const key = signingKey();
@@ -21,16 +22,18 @@ const outcome = (promise) =>
 
 async function device(t, relay, options = stored()) {
   const notes = await workspace("notes/", { relay: relay.url, ...options });
-  t.after(() => notes.close());
+  t.after(() => closeLosingEdits(notes));
   return notes;
 }
 
 /** Returns the text that a bulk edit sees in each document, or the code of its failure. */
 async function seenByUpdate(notes, names) {
   const seen = {};
-  const { failed } = await notes.update(names, (note, name) => {
-    seen[name] = note.text("body").toString();
-  });
+  const { failed } = await notes
+    .update(names, (note, name) => {
+      seen[name] = note.text("body").toString();
+    })
+    .catch((error) => error);
   for (const { name, error } of failed) seen[name] = error.code;
   return names.map((name) => seen[name]);
 }
@@ -75,7 +78,7 @@ await describe("what a device knows", { concurrency: 3 }, () => {
     await notes.update(["notes/closed", "notes/open"], (note) => note.text("body").insert(0, "Text"));
     await notes.synced();
     const note = await notes.open("notes/open");
-    t.after(() => note.close());
+    t.after(() => closeLosingEdits(note));
     await note.synced();
     for (const name of notes.names()) await purge(relay, name);
     await until("the purges arrive", () => notes.names().length === 0 && note.status.refusal?.code === "PURGED");
@@ -98,11 +101,13 @@ await describe("what a device knows", { concurrency: 3 }, () => {
     note.on("status", (status) => {
       shown = status;
     });
-    const { failed } = await notes.update(names, (it) => it.counter("edits").add(1), {
-      onProgress() {
-        wipes[0] ??= wipe(account);
-      },
-    });
+    const { failed } = await notes
+      .update(names, (it) => it.counter("edits").add(1), {
+        onProgress() {
+          wipes[0] ??= wipe({ ...account, discardUnsent: true });
+        },
+      })
+      .catch((error) => error);
     await Promise.all(wipes);
     assert.ok(failed.length > 0);
     assert.deepEqual([await list(account), shown.synced], [[], false]);
@@ -134,9 +139,9 @@ await describe("what a device knows", { concurrency: 3 }, () => {
     const relay = await startRelay(t, ["--auth-key", key.file]);
     const tokenWith = (right) => key.token({ docs: [{ prefix: "", right }] });
     const doc = await open("plan", { relay: relay.url, token: tokenWith("read"), ...stored() });
-    t.after(() => doc.close());
+    t.after(() => closeLosingEdits(doc));
     const write = doc.text("body").insert(0, "Text");
-    const [patient, options] = [write.saved("relay"), { rejectOnRefusal: true }];
+    const [patient, options] = [write.saved("relay", { rejectOnRefusal: false }), { rejectOnRefusal: true }];
     assert.deepEqual(
       await Promise.all(
         [write.saved("relay", options), doc.saved("relay", options), write.saved("local", options)].map(outcome),

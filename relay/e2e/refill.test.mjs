@@ -7,6 +7,7 @@ import { WebSocket } from "ws";
 import { open, unsent, workspace } from "../../wasm/dist/index.node.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { run, scratch, signingKey, startRelay, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 globalThis.WebSocket ??= WebSocket;
 const MANY = process.env.DRIFTWOOD_FULL_SCALE ? 10_000 : 200;
@@ -52,7 +53,7 @@ async function write(names, options, value = 1) {
 /** Opens a document that only keeps the client connected. */
 async function connect(t, options) {
   const home = await open("home", options);
-  t.after(() => home.close());
+  t.after(() => closeLosingEdits(home));
   home.offline(false);
   await home.synced();
   return home;

@@ -6,6 +6,7 @@ import { WebSocket } from "ws";
 import { open, workspace } from "../../wasm/dist/index.node.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { scratch, startRelay, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 globalThis.WebSocket ??= WebSocket;
 const DAY_MS = 86_400_000;
@@ -13,7 +14,7 @@ const DAY_MS = 86_400_000;
 /** @param {import("./support.mjs").Test} t @param {import("./support.mjs").Relay} relay */
 async function device(t, relay) {
   const notes = await workspace("notes/", { relay: relay.url, storage: fileStorage(scratch()) });
-  t.after(() => notes.close());
+  t.after(() => closeLosingEdits(notes));
   /** @type {string[]} */
   const errors = [];
   notes.on("error", ({ code }) => errors.push(code));
@@ -70,13 +71,13 @@ await test("an open note shows the refusal while the clock is ahead", async (t) 
   const [relay, now] = [await startRelay(t), Date.now];
   const clock = t.mock.method(Date, "now", () => now() + 3 * DAY_MS);
   const note = await open("notes/diary", { relay: relay.url });
-  t.after(() => note.close());
+  t.after(() => closeLosingEdits(note));
   await note.synced();
   const write = note.map("meta").set("title", "Diary");
   await assert.rejects(write.saved("relay", { rejectOnRefusal: true }), { code: "CLOCK_AHEAD" });
   assert.equal(note.status.refusal?.code, "CLOCK_AHEAD");
   clock.mock.restore();
-  await write.saved("relay");
+  await write.saved("relay", { rejectOnRefusal: false });
   await until("the end of the refusal", () => note.status.state === "online" && !note.status.refusal);
 });
 
@@ -88,7 +89,7 @@ await test("a token is renewed within its lifetime although the clock is slow", 
     return `e30.${Buffer.from(JSON.stringify({ sub: "ada", iat, exp: iat + 2, jti: ++calls })).toString("base64url")}.`;
   }
   const note = await open("notes/diary", { relay: relay.url, token });
-  t.after(() => note.close());
+  t.after(() => closeLosingEdits(note));
   await note.synced();
   const before = calls;
   await until("a renewal", () => calls > before);

@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import { workspace } from "../../wasm/dist/index.node.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { scratch, service, signingKey, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 const key = signingKey();
 
@@ -45,7 +46,7 @@ export async function checkShares(t, start) {
     namespace: randomUUID(),
     storage: fileStorage(scratch()),
   });
-  t.after(() => issues.close());
+  t.after(() => closeLosingEdits(issues));
   /** @type {string[]} */
   const errors = [];
   issues.on("error", ({ code }) => errors.push(code));
@@ -74,7 +75,9 @@ export async function checkShares(t, start) {
   await lists("issues/1", "issues/2", "issues/4");
   await until("the change arrives", async () => isDeepStrictEqual(await issues.read("issues/1"), { m: { value: 2 } }));
 
-  const { updated, failed } = await issues.update(issues.names(), (issue) => issue.map("m").set("value", "guest"));
+  const { updated, failed } = await issues
+    .update(issues.names(), (issue) => issue.map("m").set("value", "guest"))
+    .catch((error) => error);
   assert.deepEqual([updated, failed.map(({ error }) => error.code)], [["issues/2"], ["FORBIDDEN", "FORBIDDEN"]]);
   await issues.synced();
   assert.match((await first.request("/api/documents/issues/2", key.admin)).text, /guest/);
@@ -82,7 +85,7 @@ export async function checkShares(t, start) {
   await share("issues/1", "none");
   await lists("issues/2", "issues/4");
   assert.deepEqual(
-    (await issues.update(["issues/1"], (issue) => issue.map("m").set("value", 3))).failed.map(
+    (await issues.update(["issues/1"], (issue) => issue.map("m").set("value", 3)).catch((error) => error)).failed.map(
       ({ error }) => error.code,
     ),
     ["FORBIDDEN"],

@@ -52,6 +52,18 @@ export function scratch(content) {
   return path;
 }
 
+/** Waits until a document is on two relays. The relay that is dialled has no peer until the other one has connected. @param {{ saved(level: "replicated"): Promise<void> }} target */
+export const replicated = (target) =>
+  until("the change is replicated", () =>
+    target.saved("replicated").then(
+      () => true,
+      (error) => {
+        if (error.code !== "NOT_REPLICATED") throw error;
+        return false;
+      },
+    ),
+  );
+
 /** Waits for a truthy result. @template T @param {string} what @param {() => T | Promise<T>} condition */
 export async function until(what, condition) {
   for (const end = Date.now() + 60_000; Date.now() < end; await sleep(25)) {

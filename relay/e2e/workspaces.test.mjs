@@ -8,6 +8,7 @@ import { workspace } from "../../wasm/dist/index.node.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { checkShares } from "./shares.mjs";
 import { run, scratch, service, signingKey, startRelay, until } from "./support.mjs";
+import { closeLosingEdits } from "./teardown.mjs";
 
 globalThis.WebSocket ??= WebSocket;
 const key = signingKey();
@@ -20,7 +21,7 @@ async function device(t, relay, token) {
     namespace: randomUUID(),
     storage: fileStorage(scratch()),
   });
-  t.after(() => notes.close());
+  t.after(() => closeLosingEdits(notes));
   /** @type {string[]} */
   const errors = [];
   notes.on("error", ({ code }) => errors.push(code));

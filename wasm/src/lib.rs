@@ -24,7 +24,7 @@ pub use bindings::attachments::{poll_pause, retry_delay, retry_rule_of, RawQueue
 pub use bindings::client::{
     check_links, on_restart, on_upload, set_adapter_opener, set_shared_socket_opener, RawClient,
 };
-pub use bindings::device::{destroy_stored, list_stored, list_unsent, wipe_stored};
+pub use bindings::device::{destroy_stored, list_stored, list_unsent, upload_unsent, wipe_stored};
 pub use bindings::document::{on_panic, open_with, RawDocument};
 pub use bindings::workspace::{open_workspace, RawCall, RawWorkspace};
 pub use platform::error::Failure;

@@ -35,7 +35,7 @@ test.each([0, 1, MIB, MIB + 1, 17 * MIB])(
     const blob = await doc.attachment(ref);
     expect([blob.type, bytes.equals(Buffer.from(await blob.arrayBuffer()))]).toEqual(["application/pdf", true]);
     expect(await unsent(options)).toEqual(["note"]);
-    await destroy("note", options);
+    await destroy("note", { ...options, discardUnsent: true });
     expect([valueFiles(folder), await unsent(options)]).toEqual([[], []]);
   },
 );

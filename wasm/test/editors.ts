@@ -1,6 +1,7 @@
 /** What the tests of editors share. */
 import type { Doc, DocText } from "driftwood-sync";
 import { afterEach } from "vitest";
+import { closeLosingEdits } from "./teardown.js";
 
 /** An editor of a text, and the document in which that is. */
 export interface Editor<View extends { destroy(): void }> {
@@ -13,7 +14,7 @@ const editors: Editor<{ destroy(): void }>[] = [];
 afterEach(async () => {
   for (const { view, doc } of editors.splice(0)) {
     view.destroy();
-    await doc.close();
+    await closeLosingEdits(doc);
   }
 });
 

@@ -84,7 +84,7 @@ describe.each(["a folder", "memory"])("in %s", (kind) => {
     const vault = new Vault(`${team.scope}private/`, [generateKey()]);
     const name = `${vault.scope}diary`;
     await write(name, vault, "private");
-    await wipe({ namespace: options.namespace, storage: options.storage });
+    await wipe({ namespace: options.namespace, storage: options.storage, discardUnsent: true });
     await append(await syncedDoc(name, { ...options, vault: team }), "shared");
     expect(body(await syncedDoc(name, { ...device(relay), vault: team }))).toBe("shared");
   });

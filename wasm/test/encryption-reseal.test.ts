@@ -5,7 +5,17 @@ import { list, wipe } from "driftwood-sync";
 import { generateKey, reseal, Vault } from "driftwood-sync/encryption";
 import { fileStorage } from "driftwood-sync/node";
 
-import { append, body, device, newVault, openDoc, openWorkspace, startRelay, syncedDoc } from "./encryption-support.js";
+import {
+  append,
+  body,
+  device,
+  eventually,
+  newVault,
+  openDoc,
+  openWorkspace,
+  startRelay,
+  syncedDoc,
+} from "./encryption-support.js";
 import { released, temporaryFolder } from "./folders.js";
 
 const relay = await startRelay();
@@ -55,8 +65,29 @@ test.each(["reseal", "open"])("a pending %s stores nothing after a wipe", async 
   await notes.update(names, (doc) => doc.text("body").insert(0, "secret"));
   await notes.synced();
   const pending = Promise.allSettled(call === "reseal" ? [reseal(notes)] : names.map((name) => notes.open(name)));
-  await wipe(local);
+  await wipe({ ...local, discardUnsent: true });
   await pending;
   await released(folder);
   expect(await list(local)).toEqual([]);
+});
+
+test("an unreadable document is resealed although another one looks like a rotation", async () => {
+  const [{ vault, name }, lost] = [newVault(), generateKey()];
+  const team = vault.keys;
+  const withKeys = (...keys: string[]) => ({ ...device(relay), vault: new Vault(vault.scope, keys) });
+  const own = withKeys(...team, lost);
+  await append(await syncedDoc(name, withKeys(lost, ...team)), "lost");
+  const note = (end: string) => syncedDoc(name + end, own);
+  const [damaged, rotated, intact] = [await note(""), await note("-b"), await note("-c")];
+  // The key check reads only the last record, which is under the team's key.
+  for (const doc of [damaged, rotated, intact]) await append(doc, " key");
+  own.vault.setKeys(team);
+  await append(await syncedDoc(rotated.name, withKeys(generateKey(), ...team)), " rotated");
+  await eventually(() => expect(rotated.status.refusal?.code).toBe("KEY_MISSING"));
+  await expect(append(damaged, "!")).rejects.toMatchObject({ code: "KEY_MISSING" });
+
+  await reseal(damaged);
+  expect(body(await syncedDoc(name, withKeys(...team)))).toBe("lost key!");
+  // A readable document must not be sealed under a key that may be outdated.
+  await expect(reseal(intact)).rejects.toMatchObject({ code: "KEY_MISSING" });
 });

@@ -10,6 +10,8 @@ import { WebSocket, WebSocketServer } from "ws";
 import { type Doc, open, type OpenOptions, type Workspace, workspace, type WorkspaceOptions } from "driftwood-sync";
 import { generateKey, Vault } from "driftwood-sync/encryption";
 
+import { closeLosingEdits } from "./teardown.js";
+
 export interface Relay {
   readonly url: string;
   readonly port: number;
@@ -127,7 +129,7 @@ export const device = ({ url }: { url: string }): { relay: string; namespace: st
 /** Opens a document until the test ends. */
 export async function openDoc(name: string, options: OpenOptions): Promise<Doc> {
   const doc = await open(name, options);
-  onTestFinished(() => doc.close());
+  onTestFinished(() => closeLosingEdits(doc));
   return doc;
 }
 
@@ -139,7 +141,7 @@ export async function syncedDoc(name: string, options: OpenOptions): Promise<Doc
 
 export async function openWorkspace(prefix: string, options: WorkspaceOptions): Promise<Workspace> {
   const notes = await workspace(prefix, options);
-  onTestFinished(() => notes.close());
+  onTestFinished(() => closeLosingEdits(notes));
   return notes;
 }
 
@@ -155,7 +157,7 @@ export async function writeOffline(name: string, options: OpenOptions, text: str
   const doc = await open(name, options);
   doc.offline(true);
   doc.text("body").insert(0, text);
-  await doc.close();
+  await closeLosingEdits(doc);
 }
 
 export const body = (doc: Doc): string => doc.text("body").toString();

@@ -142,9 +142,9 @@ test("a workspace reports a missing key, syncs its other documents, and recovers
   await eventually(() => expect(notes.status.stored).toBe(1));
   await eventually(async () => expect(await notes.read(readable.name)).toEqual({ body: "older" }));
   expect([notes.status.refusal?.code, codes]).toEqual(["KEY_MISSING", ["KEY_MISSING"]]);
-  expect((await notes.update([name], (doc) => doc.text("body").insert(0, "blind"))).failed).toMatchObject([
-    { error: KEY_MISSING },
-  ]);
+  await expect(notes.update([name], (doc) => doc.text("body").insert(0, "blind"))).rejects.toMatchObject({
+    failed: [{ error: KEY_MISSING }],
+  });
 
   outdated.setKeys(vault.keys);
   await notes.synced();

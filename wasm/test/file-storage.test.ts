@@ -234,10 +234,10 @@ test("list, destroy and wipe cover one namespace of one folder, and remove conte
     expect(doc.status).toMatchObject({ persistent: true, evictable: false });
   }
   expect(await list(options)).toEqual(["../first é", "second"]);
-  await destroy("../first é", options);
+  await destroy("../first é", { ...options, discardUnsent: true });
   expect(await list(options)).toEqual(["second"]);
   expect(dump(folder).match(/secret-./g)).toEqual(["secret-2"]);
-  await wipe(options);
+  await wipe({ ...options, discardUnsent: true });
   expect(dump(folder)).not.toMatch(/secret|second/);
   expect(await list({ storage: options.storage })).toEqual(["note"]);
   if (process.platform !== "win32") expect(statSync(logOf(folder)).mode & 0o777).toBe(0o600);

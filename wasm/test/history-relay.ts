@@ -9,6 +9,8 @@ import { WebSocket } from "ws";
 import { type Doc, open } from "driftwood-sync";
 import { history } from "driftwood-sync/history";
 
+import { closeLosingEdits } from "./teardown.js";
+
 // In a DOM environment, Vite would rewrite the module's own URL.
 const { signingKey, startRelay } = createRequire(import.meta.filename)("../../relay/e2e/support.mjs");
 
@@ -21,7 +23,7 @@ afterAll(() => Promise.all(stops.map((stop) => stop())));
 let count = 0;
 
 export async function historyRelay(...args: string[]) {
-  const relay = await startRelay({ after: (stop) => stops.push(stop) }, [
+  const relay = await startRelay({ after: (stop: () => Promise<void>) => stops.push(stop) }, [
     "--auth-key",
     key.file,
     "--history",
@@ -36,7 +38,7 @@ export async function historyRelay(...args: string[]) {
       namespace: `device-${count++}`,
       ...options,
     });
-    onTestFinished(() => doc.close());
+    onTestFinished(() => closeLosingEdits(doc));
     return doc;
   };
   /** A new document that Ada and Bob have open. */

@@ -8,6 +8,7 @@ import { fileStorage } from "driftwood-sync/node";
 import { released, temporaryFolder } from "./folders.js";
 import { historyRelay, tokenOf } from "./history-relay.js";
 import { proxyTo } from "./proxy.js";
+import { closeLosingEdits } from "./teardown.js";
 
 const relay = await historyRelay();
 const eventually = (read) => expect.poll(read, { timeout: 60_000 });
@@ -20,7 +21,7 @@ async function visit(name, options, use) {
   try {
     return await use(doc);
   } finally {
-    await doc.close();
+    await closeLosingEdits(doc);
   }
 }
 

@@ -1,11 +1,11 @@
 import { once } from "node:events";
-import { connect, createServer } from "node:net";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { onTestFinished } from "vitest";
 
 /** A proxy that refuses connections while `isDown`, and holds back the requests of those that `hold` selects by number. */
-export async function proxyTo({ port }) {
-  const [waiting, sockets] = [[], []];
-  let isHeld = () => false;
+export async function proxyTo({ port }: { port: number }) {
+  const [waiting, sockets]: [(() => unknown)[], Socket[]] = [[], []];
+  let isHeld: (number: number) => boolean = () => false;
   const server = createServer((socket) => {
     if (proxy.isDown) return socket.destroy();
     const [number, upstream] = [sockets.push(socket), connect(port, "127.0.0.1")];
@@ -18,9 +18,9 @@ export async function proxyTo({ port }) {
     server.close();
   });
   const proxy = {
-    url: `ws://127.0.0.1:${server.address().port}`,
+    url: `ws://127.0.0.1:${(server.address() as AddressInfo).port}`,
     isDown: false,
-    hold: (selects = () => true) => {
+    hold: (selects: typeof isHeld = () => true) => {
       isHeld = selects;
     },
     goDown() {

@@ -49,13 +49,16 @@ test("closing a document in memory waits for the upload of its file", async () =
   expect((await request(`attachments/${ref.sha256}?document=closed`, "HEAD")).status).toBe(200);
 });
 
-test.each(["destroy", "wipe"])("%s drops the unsent changes of a document in memory", async (name) => {
+test.each(["destroy", "wipe"])("%s can discard the unsent changes of a document in memory", async (name) => {
   const options = { relay: relay.url, token: tokenOf("ada"), namespace: name, storage: "memory" };
   const doc = await open(name, { ...options, waitForDownload: false });
   doc.text("body").insert(0, "Dropped");
   expect(doc.status.state).toBe("connecting");
-  if (name === "wipe") await wipe(options);
-  else await expect(destroy(name, options)).rejects.toMatchObject({ code: "STORAGE_UNAVAILABLE" });
+  if (name === "wipe") await wipe({ ...options, discardUnsent: true });
+  else
+    await expect(destroy(name, { ...options, discardUnsent: true })).rejects.toMatchObject({
+      code: "STORAGE_UNAVAILABLE",
+    });
   const again = await relay.join(name, "ada", "write", options);
   await again.synced();
   expect(again.toJSON()).toEqual({});

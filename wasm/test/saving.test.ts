@@ -6,7 +6,8 @@ test("the module is not asked about each of many who wait, and none is passed ov
   let [saved, asked] = [0, 0];
   const raw = {
     isDiscarded: () => false,
-    storeNow: () => undefined,
+    storeNow: () => 0,
+    checkSave: () => undefined,
     isSaved: (_: number, mark: number) => (asked++, mark % 2 ** 42 <= saved),
   };
   const saving = new Saving({ raw, status: { current: { state: "offline" } }, askState: (call: (_: typeof raw) => unknown) => call(raw) } as unknown as Session);

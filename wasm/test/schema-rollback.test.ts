@@ -285,7 +285,7 @@ test("a refused first transaction creates no document, and later edits are store
   });
   onTestFinished(() => all.close());
   const write = (text: string) => all.update(["a"], (doc) => doc.transact(() => doc.text("body").insert(0, text)));
-  expect(await write("Far too long")).toMatchObject({ failed: [{ error: { code: "INVALID_EDIT" } }] });
+  await expect(write("Far too long")).rejects.toMatchObject({ failed: [{ error: { code: "INVALID_EDIT" } }] });
   await all.synced();
   expect([all.names(), all.revision("a")]).toEqual([[], undefined]);
   await write("Short");

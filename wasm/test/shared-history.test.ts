@@ -532,7 +532,7 @@ describe("blame", () => {
     await doc.synced();
     doc.offline(true);
     doc.text("body").insert(6, " offline");
-    await doc.close();
+    await expect(doc.close()).rejects.toMatchObject({ code: "UNSENT_CHANGES" });
     other.offline(false);
     await expect.poll(() => ada.text("body").toString(), { timeout: 60_000 }).toBe("online offline");
     expect(words(ada.text("body"), await past.blame(ada.text("body")))).toEqual([

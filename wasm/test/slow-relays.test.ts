@@ -34,13 +34,15 @@ async function create(prefix, names) {
 /** Returns the text that `update` shows its callback, or the code with which it fails. */
 async function seenByUpdate(notes, name, options) {
   let seen;
-  const { failed } = await notes.update(
-    [name],
-    (doc) => {
-      seen = doc.text("body").toString();
-    },
-    options,
-  );
+  const { failed } = await notes
+    .update(
+      [name],
+      (doc) => {
+        seen = doc.text("body").toString();
+      },
+      options,
+    )
+    .catch((error) => error);
   return failed[0]?.error.code ?? seen;
 }
 

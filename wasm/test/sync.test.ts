@@ -267,7 +267,7 @@ describe("opening", () => {
     const doc = await open(id);
     doc.map("m").set("old", 1);
     // Here nothing is stored that could be deleted.
-    const gone = expect(destroy(id)).rejects.toThrow(code("STORAGE_UNAVAILABLE"));
+    const gone = expect(destroy(id, { discardUnsent: true })).rejects.toThrow(code("STORAGE_UNAVAILABLE"));
     const again = await open(id);
     await gone;
     again.map("m").set("new", 1);
@@ -327,7 +327,7 @@ describe("opening", () => {
     doc.offline(true);
     expect(doc.status.state).toBe("offline");
     doc.offline(false);
-    await Promise.all([expect(saved).rejects.toThrow(code("CLOSED")), doc.close()]);
+    await Promise.all([expect(saved).rejects.toThrow(code("CLOSED")), expect(doc.close()).rejects.toThrow(code("UNSENT_CHANGES"))]);
   });
 });
 

@@ -5,6 +5,7 @@ import { randomId, workspace } from "driftwood-sync";
 import { mapCollectionOptions, workspaceCollectionOptions } from "driftwood-sync/tanstack";
 
 import { historyRelay, tokenOf } from "./history-relay.js";
+import { closeLosingEdits } from "./teardown.js";
 
 const relay = await historyRelay();
 const done = (transaction) => transaction.when("settled");
@@ -29,7 +30,7 @@ async function device(prefix, right, options = {}) {
     summarize: ({ meta }) => meta,
     ...options,
   });
-  onTestFinished(() => documents.close());
+  onTestFinished(() => closeLosingEdits(documents));
   await documents.synced();
   return { documents, rows: await started(workspaceCollectionOptions({ workspace: documents, map: "meta" })) };
 }

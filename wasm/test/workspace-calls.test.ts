@@ -66,7 +66,11 @@ test("calls that an asynchronous function holds up for too long fail, and change
     notes.delete(name),
   ]);
   const error = expect.objectContaining({ code: "CALL_BLOCKED" });
-  expect([update.value, deletion.reason]).toEqual([{ updated: ["blocked/b"], failed: [{ name, error }] }, error]);
+  expect([update.reason.updated, update.reason.failed, deletion.reason]).toEqual([
+    ["blocked/b"],
+    [{ name, error }],
+    error,
+  ]);
   proceed();
   expect([(await first).failed, await notes.read(name), notes.has(name)]).toEqual([[], { body: "1" }, true]);
 });

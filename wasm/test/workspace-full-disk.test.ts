@@ -37,11 +37,11 @@ test("the workspace is synced once the kept edit is stored, without waiting for 
   await notes.synced();
   expect(globalThis.hasIdleClock).toBe(true);
 
-  const { failed } = await notes.update(["full-disk/a"], (note) => {
+  const updating = notes.update(["full-disk/a"], (note) => {
     isFull = true;
     note.text("body").insert(3, " and new");
   });
-  expect(failed).toMatchObject([{ edited: true, error: { code: "STORAGE_FULL" } }]);
+  await expect(updating).rejects.toMatchObject({ failed: [{ edited: true, error: { code: "STORAGE_FULL" } }] });
   isFull = false;
   await expect.poll(() => notes.status).toMatchObject({ synced: true, unsent: 0 });
 });

@@ -92,7 +92,7 @@ test("an open workspace removes erased text from the packs", async () => {
 test("a removal deletes the packs, and those that an earlier release has left are replaced", async () => {
   const { storage, values, reads, packs, packedText } = countingStore(new Map(filled.values));
   const old = packs();
-  await destroy("issues/7", { storage });
+  await destroy("issues/7", { storage, discardUnsent: true });
   expect(packs()).toEqual([]);
   for (const [key, value] of old) values.set(key, value);
   expect([(await visit(storage)).size, reads.rows]).toEqual([NAMES.length - 1, NAMES.length - 1]);

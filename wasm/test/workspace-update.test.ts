@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 
-import { type Doc, type DocSnapshot, type Workspace, destroy, wipe, workspace } from "driftwood-sync";
+import { type Doc, type DocSnapshot, type UpdateError, type Workspace, destroy, wipe, workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 
 import { temporaryFolder } from "./folders.js";
@@ -43,11 +43,16 @@ test.each(["destroy", "wipe"])(
     const storage = fileStorage(temporaryFolder());
     const issues = await workspace<Issue>("issues/", { storage });
     onTestFinished(() => issues.close());
-    const result = await issues.update(["issues/0"], async (doc, name) => {
+    const updating = issues.update(["issues/0"], async (doc, name) => {
       close(doc);
-      await (removal === "wipe" ? wipe({ storage }) : destroy(name, { storage }));
+      await (removal === "wipe"
+        ? wipe({ storage, discardUnsent: true })
+        : destroy(name, { storage, discardUnsent: true }));
     });
-    expect(result).toMatchObject({ updated: [], failed: [{ name: "issues/0", error: { code: "DESTROYED" } }] });
+    await expect(updating).rejects.toMatchObject({
+      updated: [],
+      failed: [{ name: "issues/0", error: { code: "DESTROYED" } }],
+    });
   },
 );
 
@@ -83,10 +88,12 @@ test("callbacks that wait do not hold up the other documents", async () => {
 
 test("a failure affects only its own document, which keeps its earlier writes", async () => {
   const [issues, thrown] = [await openIssues(), new RangeError("no such state")];
-  const { updated, failed } = await issues.update(["issues/0", "other/1", "issues/2", "issues/3"], (doc, name) => {
-    close(doc);
-    if (name === "issues/2") throw thrown;
-  });
+  const { updated, failed } = await issues
+    .update(["issues/0", "other/1", "issues/2", "issues/3"], (doc, name) => {
+      close(doc);
+      if (name === "issues/2") throw thrown;
+    })
+    .catch((error: UpdateError) => error);
   expect(updated).toEqual(["issues/0", "issues/3"]);
   expect(failed).toEqual([
     { name: "other/1", error: expect.objectContaining({ code: "INVALID_ARGUMENT" }) },
@@ -111,8 +118,7 @@ test("a schema refuses the same writes as in an open document", async () => {
     doc.map("meta").text("note").insert(0, "M4");
   });
   expect(created.failed).toEqual([]);
-  const result = await items.update<DocSnapshot>(names, (doc, name) => edits[name]!(doc));
-  expect(result).toMatchObject({
+  await expect(items.update<DocSnapshot>(names, (doc, name) => edits[name]!(doc))).rejects.toMatchObject({
     updated: [],
     failed: names.map((name) => ({ name, error: { code: "INVALID_EDIT" } })),
   });

@@ -45,7 +45,7 @@ export function onSaving(doc: Pick<Doc, "on" | "saved" | "status">, fn: (state: 
       seen = written;
       await new Promise((resolve) => { setTimeout(resolve, PAUSE_MS); });
       // Where it cannot be, nothing is ever said to be saved.
-      wasRejected = !isOwnWorkSaved() && await doc.saved(level).then(() => false, () => true);
+      wasRejected = !isOwnWorkSaved() && await doc.saved(level, { rejectOnRefusal: false }).then(() => false, () => true);
       if (wasRejected) return look();
     }
     isSaving = false;

@@ -202,7 +202,8 @@ export type RawStatus = Omit<Status, "evictable">;
 
 export function openWith(name: string, setup: Setup, sink: Sink): Promise<RawDocument>;
 export function listStored(setup: Setup): Promise<string[]>;
-export function listUnsent(setup: Setup): Promise<string[]>;
+export function listUnsent(setup: Setup, ofAllUsers: boolean): Promise<string[]>;
+export function uploadUnsent(setup: Setup, name: string): boolean;
 export function destroyStored(name: string, setup: Setup): Promise<void>;
 export function wipeStored(setup: Setup): Promise<void>;
 
@@ -519,10 +520,13 @@ export class RawDocument {
   isDiscarded(mark: Mark): boolean;
   isVersionSaved(level: number, version: Uint8Array): boolean;
   requestAck(): void;
-  /** Starts the writes that wait for a group. */
-  storeNow(): void;
-  /** Throws `NOT_REPLICATED`. */
-  checkReplication(): void;
+  /** Starts the writes that wait for a group or for a retry. Returns the `failures` for `checkSave`. */
+  storeNow(): number;
+  /** Throws `NOT_REPLICATED` and, unless the wait is patient, a refusal or a storage failure. */
+  checkSave(level: number, isPatient: boolean, failures: number | undefined): void;
+  askRelays(): number;
+  hasAnswer(probe: number): boolean;
+  hasWorkspace(): boolean;
   /** Throws `FORMAT_TOO_NEW`. */
   checkStorage(): void;
   /** `undefined` if it is the same as at the last call. */
@@ -535,5 +539,6 @@ export class RawDocument {
   unpark(saved: Uint8Array): void;
   isInParent(handle: Handle): boolean;
   releaseHandle(handle: Handle): void;
-  close(): Promise<void>;
+  /** The result holds the upload of changes that remain only in memory. */
+  close(): Promise<[Promise<void>] | undefined>;
 }

@@ -1,16 +1,23 @@
 /** `list`, `unsent`, `destroy` and `wipe`. They are documented in the package's entry. */
 import { attachmentHooks } from "./attachment-hooks.js";
-import { checkedCharacters, checkedNamespace, checkOptions } from "./check.js";
-import { destroyStored, listStored, listUnsent, type Setup, wipeStored } from "./core.js";
-import { guardedAsync, load, type Locate } from "./load.js";
+import { checkedCharacters, checkedFlag, checkedNamespace, checkOptions } from "./check.js";
+import { destroyStored, listStored, listUnsent, type Setup, uploadUnsent, wipeStored } from "./core.js";
+import { UnsentError } from "./error.js";
+import { guarded, guardedAsync, load, type Locate } from "./load.js";
 import { parseToken, requestLogin } from "./login.js";
 import { OPTIONS, whileRemoving } from "./open.js";
 import { storageSetup } from "./storage/setup.js";
-import type { StorageOptions } from "./types.js";
+import type { RemovalOptions, StorageOptions } from "./types.js";
+
+const REMOVAL_OPTIONS = [...OPTIONS, "discardUnsent"];
+/** How long a removal waits for uploads. It polls, because no event tells of the acknowledgements that other tabs receive. */
+const UPLOAD_WAIT_MS = 5_000;
+const POLL_MIN_MS = 20;
+const POLL_MAX_MS = 250;
 
 /** The options of `open` are accepted too, so that an app can pass one object everywhere. */
-function checked(caller: string, options: StorageOptions | undefined): StorageOptions {
-  checkOptions(caller, options, OPTIONS);
+function checked(caller: string, options: RemovalOptions | undefined, names = OPTIONS): RemovalOptions {
+  checkOptions(caller, options, names);
   checkedNamespace(options?.namespace);
   return options ?? {};
 }
@@ -43,31 +50,68 @@ export async function listAt(locate: Locate, options?: StorageOptions): Promise<
   return sorted(await guardedAsync(() => listStored(setup)));
 }
 
-export async function unsentAt(locate: Locate, options?: StorageOptions): Promise<string[]> {
-  const setup = await prepare(locate, checked("unsent", options));
-  const [names, inMemory = []] = await Promise.all([
-    guardedAsync(() => listUnsent(setup)),
-    attachmentHooks.unsent?.(setup),
-  ]);
-  return sorted([...names, ...inMemory]);
+async function unsentOf(setup: Setup, ofAllUsers: boolean): Promise<string[]> {
+  // The module is asked last, so that its answer includes the latest edits.
+  const inMemory = (await attachmentHooks.unsent?.(setup)) ?? [];
+  return sorted([...inMemory, ...(await guardedAsync(() => listUnsent(setup, ofAllUsers)))]);
 }
 
-export async function destroyAt(locate: Locate, name: string, given?: StorageOptions): Promise<void> {
+export async function unsentAt(locate: Locate, options?: StorageOptions): Promise<string[]> {
+  return unsentOf(await prepare(locate, checked("unsent", options)), false);
+}
+
+/** Waits briefly for the upload of one document, or of all users' documents, and rejects if anything remains unsent. */
+async function checkSent(setup: Setup, name: string | undefined): Promise<void> {
+  const deadlineMs = performance.now() + UPLOAD_WAIT_MS;
+  for (let pauseMs = POLL_MIN_MS; ; pauseMs = Math.min(2 * pauseMs, POLL_MAX_MS)) {
+    await attachmentHooks.finishCopies?.();
+    const names = (await unsentOf(setup, name === undefined)).filter((other) => other === (name ?? other));
+    if (names.length === 0) return;
+    if (
+      performance.now() >= deadlineMs ||
+      !names.some((other) => guarded(() => uploadUnsent(setup, other), undefined))
+    ) {
+      const what = names.length > 1 ? `"${names[0]}" and ${names.length - 1} more have` : `"${names[0]}" has`;
+      throw new UnsentError(
+        `${what} changes that no relay has acknowledged, so nothing was deleted; sync first, or pass { discardUnsent: true }`,
+        names,
+      );
+    }
+    await new Promise((resolve) => {
+      setTimeout(resolve, pauseMs);
+    });
+  }
+}
+
+const discardsUnsent = (options: RemovalOptions): boolean =>
+  checkedFlag(options.discardUnsent ?? false, "discardUnsent");
+
+export async function destroyAt(locate: Locate, name: string, given?: RemovalOptions): Promise<void> {
   checkedCharacters(name, "the document name");
   // `Set.forEach(destroy)` passes each name twice.
-  const options = checked("destroy", given === name ? undefined : given);
-  await whileRemoving(locationOf(options), name, async () => {
-    const setup = await prepare(locate, options);
-    await attachmentHooks.finishCopies?.();
-    await attachmentHooks.remove?.(setup, name);
-    await guardedAsync(() => destroyStored(name, setup));
-  });
+  const options = checked("destroy", given === name ? undefined : given, REMOVAL_OPTIONS);
+  const prepared = discardsUnsent(options) ? undefined : prepare(locate, options);
+  await whileRemoving(
+    locationOf(options),
+    name,
+    prepared?.then((setup) => checkSent(setup, name)),
+    async () => {
+      const setup = await (prepared ?? prepare(locate, options));
+      await attachmentHooks.finishCopies?.();
+      await attachmentHooks.remove?.(setup, name);
+      await guardedAsync(() => destroyStored(name, setup));
+    },
+  );
 }
 
-export async function wipeAt(locate: Locate, options?: StorageOptions): Promise<void> {
-  const setup = locationOf(checked("wipe", options));
-  await whileRemoving(setup, undefined, async () => {
-    await load(locate, options?.wasm);
+export async function wipeAt(locate: Locate, given?: RemovalOptions): Promise<void> {
+  const options = checked("wipe", given, REMOVAL_OPTIONS);
+  const setup = locationOf(options);
+  const check = discardsUnsent(options)
+    ? undefined
+    : load(locate, options.wasm).then(() => checkSent(setup, undefined));
+  await whileRemoving(setup, undefined, check, async () => {
+    await load(locate, options.wasm);
     await attachmentHooks.remove?.(setup);
     await guardedAsync(() => wipeStored(setup));
   });

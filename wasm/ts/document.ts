@@ -74,6 +74,8 @@ export class DocumentFace implements Doc {
   #hasFailed = false;
   #isTelling = false;
   #isOpening = true;
+  /** Waits for the changes and files of the closed document that exist only in memory. */
+  #finishUploads: (() => Promise<void>) | undefined;
   /** The `error` and `storage` events from while `open` was waiting for the journal or the attachments. */
   readonly #heldEvents: (() => void)[] = [];
 
@@ -447,7 +449,9 @@ export class DocumentFace implements Doc {
 
   async close(): Promise<void> {
     await this.release();
-    if (this.#session.closed && !this.#session.isDestroyed && !this.#hasFailed) await this.#session.attachments?.finishUploads();
+    const finish = this.#finishUploads;
+    this.#finishUploads = undefined;
+    if (!this.#session.isDestroyed && !this.#hasFailed) await finish?.();
   }
 
   /** Ends a draft, which the module stores without having opened it. */
@@ -470,10 +474,18 @@ export class DocumentFace implements Doc {
     this.#forget();
     this.#unwatch();
     try {
-      await Promise.all([this.#session.attachments?.close(), guardedAsync(() => {
+      const files = this.#session.attachments?.close();
+      const closing = guardedAsync(() => {
         if (this.#session.isDestroyed) this.#session.raw.abandon();
         return this.#session.raw.close();
-      })]);
+      });
+      // The upload can fail before `close` awaits it.
+      closing.then((upload) => upload?.[0]).catch(() => undefined);
+      const [, upload] = await Promise.all([files, closing]);
+      this.#finishUploads = async () => {
+        if (upload !== undefined) await guardedAsync(() => upload[0]);
+        await this.#session.attachments?.finishUploads();
+      };
     } finally {
       this.#session.saving.look();
       this.#session.saving.end(new DriftwoodError("CLOSED", "the document was closed before it was saved"));

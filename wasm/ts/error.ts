@@ -13,6 +13,17 @@ export class DriftwoodError extends Error implements DriftwoodErrorShape {
   }
 }
 
+/** The rejection of `wipe` and `destroy` with the code `UNSENT_CHANGES`. Nothing was deleted. */
+export class UnsentError extends DriftwoodError {
+  constructor(
+    message: string,
+    /** The documents with changes or files that no relay has acknowledged. */
+    readonly names: readonly string[],
+  ) {
+    super("UNSENT_CHANGES", message);
+  }
+}
+
 /** Takes an error that crossed over from WebAssembly for what it is. */
 export function asDriftwoodError(error: unknown): DriftwoodError {
   if (error instanceof DriftwoodError) return error;

@@ -4,7 +4,7 @@ import { readModule } from "./module-file.js";
 import { openAt } from "./open.js";
 import type { SchemaOptions } from "./schema-types.js";
 import { installSchemas } from "./schema/install.js";
-import type { Doc, DocSnapshot, OpenOptions, StorageOptions } from "./types.js";
+import type { Doc, DocSnapshot, OpenOptions, RemovalOptions, StorageOptions } from "./types.js";
 import type { Workspace, WorkspaceOptions } from "./workspace/types.js";
 import { workspaceAt } from "./workspace/workspace.js";
 
@@ -30,16 +30,16 @@ export const list: {
 
 /** Deletes a stored document. Rejects with `STORAGE_UNAVAILABLE` unless `storage` is an adapter. */
 export const destroy: {
-  (name: string, options?: StorageOptions): Promise<void>;
+  (name: string, options?: RemovalOptions): Promise<void>;
   /** This signature allows `names.map(destroy)`. */
   (name: string): Promise<void>;
-} = (name: string, options?: StorageOptions) => destroyAt(locate, name, options);
+} = (name: string, options?: RemovalOptions) => destroyAt(locate, name, options);
 
 /** The names of the documents in this process with changes that no relay has acknowledged. */
 export const unsent = (options?: StorageOptions): Promise<string[]> => unsentAt(locate, options);
 
-/** Closes all documents of a namespace and drops their unsent changes. */
-export const wipe = (options?: StorageOptions): Promise<void> => wipeAt(locate, options);
+/** Closes and deletes all documents of a namespace. Unsent changes make it reject; see the browser's entry. */
+export const wipe = (options?: RemovalOptions): Promise<void> => wipeAt(locate, options);
 
 /** Lists and syncs all documents whose names start with `prefix`; see the browser's entry. */
 export const workspace = <S = DocSnapshot, T = never>(prefix: string, options?: WorkspaceOptions<S, T> & SchemaOptions<S>): Promise<Workspace<S, T>> =>

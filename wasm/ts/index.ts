@@ -1,7 +1,7 @@
 import { destroyAt, listAt, unsentAt, wipeAt } from "./device.js";
 import { openAt } from "./open.js";
 import type { SchemaOptions } from "./schema-types.js";
-import type { Doc, DocSnapshot, OpenOptions, StorageOptions } from "./types.js";
+import type { Doc, DocSnapshot, OpenOptions, RemovalOptions, StorageOptions } from "./types.js";
 import { foundByVite } from "./vite.js";
 import type { Workspace, WorkspaceOptions } from "./workspace/types.js";
 import { workspaceAt } from "./workspace/workspace.js";
@@ -43,22 +43,25 @@ export const list: {
 
 /**
  * Deletes a document from this device; it is closed first if it is open in this page. What relays and other devices
- * have stays. Other tabs close their copies and emit an `error` with the code `DESTROYED`.
+ * have stays. Other tabs close their copies and emit an `error` with the code `DESTROYED`. Unsent changes make it reject, as in {@link wipe}.
  */
 export const destroy: {
-  (name: string, options?: StorageOptions): Promise<void>;
+  (name: string, options?: RemovalOptions): Promise<void>;
   /** This signature allows `names.map(destroy)`. */
   (name: string): Promise<void>;
-} = (name: string, options?: StorageOptions) => destroyAt(locate, name, options);
+} = (name: string, options?: RemovalOptions) => destroyAt(locate, name, options);
 
 /** The names of the documents, open or closed, with changes or files that no relay has acknowledged, even if none was configured. */
 export const unsent = (options?: StorageOptions): Promise<string[]> => unsentAt(locate, options);
 
 /**
- * Deletes all documents of a namespace from this device, unsent changes included. Call it at sign-out, after checking
- * {@link unsent}. Every tab closes its copies. Without `namespace`, it deletes the default namespace for all users.
+ * Deletes all documents of a namespace from this device. Call it at sign-out. Every tab closes its copies. Without `namespace`,
+ * it deletes the default namespace for all users.
+ *
+ * It waits up to five seconds for running uploads. If anything is then {@link unsent}, it deletes nothing and rejects with an
+ * `UnsentError`, unless `discardUnsent` is set.
  */
-export const wipe = (options?: StorageOptions): Promise<void> => wipeAt(locate, options);
+export const wipe = (options?: RemovalOptions): Promise<void> => wipeAt(locate, options);
 
 /**
  * Lists and syncs all documents whose names start with `prefix`, without keeping them open.

@@ -265,12 +265,15 @@ function forget(holding: Holding): void {
   else holdings.delete(holding.name);
 }
 
-/** Closes one document of a namespace, or all of them, and runs `remove`. Calls of `open` wait until it has finished. */
-export async function whileRemoving(setup: Setup, name: string | undefined, remove: () => Promise<void>): Promise<void> {
+/** Closes one document of a namespace, or all of them, and runs `remove`, unless `check` rejects. Calls of `open` wait until it has finished. */
+export async function whileRemoving(setup: Setup, name: string | undefined, check: Promise<void> | undefined, remove: () => Promise<void>): Promise<void> {
   const database = databaseOf(setup);
-  const open = allHoldings().filter((holding) => holding.database === database && holding.name === (name ?? holding.name));
-  for (const { document } of open) document.then((it) => { DocumentFace.sessionOf(it).isDestroyed = true; }, () => undefined);
-  const done: Promise<void> = Promise.allSettled(open.map(closeForAll)).then(remove).finally(() => removals.delete(removal));
+  const closeAndRemove = (): Promise<void> => {
+    const open = allHoldings().filter((holding) => holding.database === database && holding.name === (name ?? holding.name));
+    for (const { document } of open) document.then((it) => { DocumentFace.sessionOf(it).isDestroyed = true; }, () => undefined);
+    return Promise.allSettled(open.map(closeForAll)).then(remove);
+  };
+  const done: Promise<void> = (check?.then(closeAndRemove) ?? closeAndRemove()).finally(() => removals.delete(removal));
   const removal: Removal = { database, name, done };
   removals.add(removal);
   await done;

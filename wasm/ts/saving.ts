@@ -3,7 +3,6 @@ import type { Mark } from "./core.js";
 import { DriftwoodError } from "./error.js";
 import { microtask } from "./microtask.js";
 import type { Session } from "./session.js";
-import { refusalOf } from "./status.js";
 import { callBack, untilPoisoned } from "./trap.js";
 import type { Level, SavedOptions, Write } from "./types.js";
 
@@ -84,19 +83,18 @@ export class Saving {
     // Asking the module commits the transaction, which its schema may still refuse.
     if (this.session.inTransaction && this.session.guard?.hasSchema) await undefined;
     const files = level === "relay" || level === "replicated" ? this.session.attachments?.saved(level) : level === "local" ? this.session.attachments?.savedLocally() : undefined;
-    const rejectsOnRefusal = level !== "local" && Boolean(options?.rejectOnRefusal);
+    const rejectsOnRefusal = Boolean(options?.rejectOnRefusal ?? true);
     const changes = this.#waitForChanges(level, writer, place, isSaved, rejectsOnRefusal);
-    return files === undefined ? changes : untilPoisoned(Promise.all([changes, rejectsOnRefusal ? this.session.status.unlessRefused(files) : files])).then(() => undefined);
+    return files === undefined ? changes : untilPoisoned(Promise.all([changes, rejectsOnRefusal && level !== "local" ? this.session.status.unlessRefused(files) : files])).then(() => undefined);
   }
 
   async #waitForChanges(level: Level, writer: number, place: number, isSaved: (level: number) => boolean, rejectsOnRefusal: boolean): Promise<void> {
     const number = checkedName(level, LEVELS, "the level");
+    let failures: number | undefined;
     const ask = (): boolean => this.session.askState((raw) => {
       if (isSaved(number)) return true;
       if (level === "local") raw.checkStorage();
-      if (level === "replicated") raw.checkReplication();
-      const refusal = rejectsOnRefusal ? refusalOf(this.session.status.ofChanges) : undefined;
-      if (refusal !== undefined) throw refusal;
+      raw.checkSave(number, !rejectsOnRefusal, failures);
       return false;
     });
     if (ask()) return;
@@ -109,7 +107,7 @@ export class Saving {
     }
     if (this.session.closed) throw new DriftwoodError("CLOSED", "the document was closed before it was saved");
     // An edit is queued for storage by a microtask, which runs before this one.
-    microtask(() => callBack(() => this.session.askState((raw) => raw.storeNow())));
+    microtask(() => callBack(() => { failures = this.session.askState((raw) => raw.storeNow()); }));
     // A version may have other clients' changes, which a relay otherwise acknowledges in batches.
     if (level !== "local" && writer === ALL_WRITERS) this.session.ask((raw) => raw.requestAck());
     await new Promise<void>((resolve, reject) => {

@@ -1,9 +1,13 @@
 /** A document's status, and the promises that wait for it to change. */
 import type { RawStatus } from "./core.js";
-import { DriftwoodError } from "./error.js";
+import { asDriftwoodError, DriftwoodError } from "./error.js";
+import { microtask } from "./microtask.js";
 import { isEvictable } from "./persistence.js";
 import type { Session } from "./session.js";
+import { callBack } from "./trap.js";
 import type { Status } from "./types.js";
+
+const RELAY_LEVEL = 1;
 
 /** Returns whether the wait is over, or the error that ends it. */
 type Condition = (status: Status) => boolean | DriftwoodError;
@@ -14,7 +18,7 @@ interface Waiter {
   readonly reject: (error: DriftwoodError) => void;
 }
 
-export function refusalOf({ refusal }: Pick<Status, "refusal">): DriftwoodError | undefined {
+function refusalOf({ refusal }: Pick<Status, "refusal">): DriftwoodError | undefined {
   return refusal && new DriftwoodError(refusal.code, refusal.message);
 }
 
@@ -61,19 +65,33 @@ export class StatusTracker {
   }
 
   synced(): Promise<void> {
-    this.#session.isAwaited = true;
-    const isConfirmed = (): boolean => !this.#session.askState((raw) => raw.client().liveness());
-    return this.#until((status) => (status.synced && isConfirmed()) || (refusalOf(status) ?? false));
+    const session = this.#session;
+    session.isAwaited = true;
+    let probe: number | undefined;
+    const isCurrent = (): boolean =>
+      session.askState((raw) => probe !== undefined && raw.hasAnswer(probe) && !raw.client().liveness());
+    const wait = this.#until(
+      (status) => (status.synced && (status.state === "local" || isCurrent())) || (refusalOf(status) ?? false),
+    );
+    // The call would commit a transaction that is still open.
+    microtask(() =>
+      callBack(() => {
+        if (this.#ended !== undefined) return;
+        probe = session.askState((raw) => raw.askRelays());
+        this.update();
+      }),
+    );
+    return wait;
   }
 
   /** Waits for the first download, unless no relay can be reached. */
-  downloaded(rejectsOnRefusal = false): Promise<void> {
+  downloaded(rejectsOnRefusal = true): Promise<void> {
     return this.#until(
       (status) =>
         status.loaded ||
         status.state === "offline" ||
         status.state === "local" ||
-        (rejectsOnRefusal && (refusalOf(status) ?? false)),
+        (rejectsOnRefusal && (this.#uploadRefusal() ?? false)),
     );
   }
 
@@ -81,7 +99,7 @@ export class StatusTracker {
   async unlessRefused(upload: Promise<void>): Promise<void> {
     let waiter: Waiter | undefined;
     const refused = new Promise<void>((resolve, reject) => {
-      waiter = { condition: (status) => (status.upload && refusalOf(status)) ?? false, resolve, reject };
+      waiter = { condition: (status) => (status.upload && this.#uploadRefusal()) ?? false, resolve, reject };
       // The upload itself reports that the document was closed.
       if (this.#ended === undefined) this.#check(waiter);
     });
@@ -98,6 +116,17 @@ export class StatusTracker {
     this.#ended ??= error;
     for (const { reject } of this.#waiters) reject(error);
     this.#waiters.clear();
+  }
+
+  /** Unlike the status, this leaves out a refused login that the token function may still end. */
+  #uploadRefusal(): DriftwoodError | undefined {
+    if (this.current.refusal === undefined) return undefined;
+    try {
+      this.#session.askState((raw) => raw.checkSave(RELAY_LEVEL, false, undefined));
+      return undefined;
+    } catch (error) {
+      return asDriftwoodError(error);
+    }
   }
 
   #until(condition: Condition): Promise<void> {

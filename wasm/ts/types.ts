@@ -54,13 +54,13 @@ export type Unsubscribe = () => void;
 /** What a write hands back: ask it how far the change got, or ignore it. */
 export interface Write {
   /**
-   * Resolves when the change is saved at `level`. While storage or the relay fails it stays pending (the write is
-   * retried; `status` and the `storage` event tell), so a resolved promise always means saved.
+   * Resolves when the change is saved at `level`. It stays pending while no relay can be reached. It rejects with the relay's
+   * refusal or, at the level `"local"`, with the storage's failure. The change stays queued, and the client keeps trying.
    *
-   * Rejects with a {@link DriftwoodErrorShape} of code `NOT_PERSISTENT` (level `"local"`, but the document lives in
+   * It also rejects with a {@link DriftwoodErrorShape} of code `NOT_PERSISTENT` (level `"local"`, but the document lives in
    * memory only), `FORMAT_TOO_NEW` (level `"local"`, but a later release has upgraded the database),
    * `NO_RELAY` (the document was opened without one), `NOT_REPLICATED` (level `"replicated"`, but the
-   * relay's database has no synchronous standby) or `CLOSED` (closed before it was saved).
+   * relay has no peer, or its database no synchronous standby) or `CLOSED` (closed before it was saved).
    *
    * Above `"local"`, it also waits for the document's pending attachments, and rejects if a relay refuses one.
    */
@@ -69,10 +69,7 @@ export interface Write {
 
 /** The options of {@link Write.saved}. */
 export interface SavedOptions {
-  /**
-   * Rejects with the code of {@link Status.refusal} while the relay refuses the changes. They stay on this device, and the client still
-   * retries. By default, the promise stays pending until the refusal ends.
-   */
+  /** With `false`, the promise stays pending while the relay refuses the changes or the storage fails, until a retry succeeds. */
   readonly rejectOnRefusal?: boolean;
 }
 
@@ -319,8 +316,7 @@ export interface Doc<S = DocSnapshot, P = unknown> {
    */
   saved(level?: Level, options?: SavedOptions): Promise<void>;
   /**
-   * Resolves when the document has caught up with a relay; see {@link Status.synced}. It stays pending while offline.
-   * After the page or process has slept, it also waits until the relay has answered again.
+   * Resolves when the document has everything that its relay holds now, which takes at least one round trip. It stays pending while offline.
    * Rejects with the code of {@link Status.refusal}, or with `CLOSED`.
    */
   synced(): Promise<void>;
@@ -406,6 +402,9 @@ export interface Doc<S = DocSnapshot, P = unknown> {
    * Lets go of the document. All in this page who open it have this same `Doc`, and it ends when `close` was called as often
    * as `open`: then what is left is stored, and later writes throw `CLOSED`. So call it once for each `open`: one more is taken
    * for somebody else's. Unsent changes are uploaded in the background.
+   *
+   * Without storage, it waits for that upload, and rejects with `UNSENT_CHANGES` after a refusal or five seconds without progress.
+   * While a workspace covers the document, the workspace's `close` does that instead.
    */
   close(): Promise<void>;
 }
@@ -452,6 +451,12 @@ export type TokenProvider = () => string | Promise<string>;
 
 /** Selects the documents for `list`, `unsent`, `destroy` and `wipe`. Without a token, they are those of the last user. */
 export type StorageOptions = Pick<OpenOptions, "namespace" | "token" | "storage" | "wasm">;
+
+/** The options of `destroy` and `wipe`. */
+export interface RemovalOptions extends StorageOptions {
+  /** Also deletes the changes and files that no relay has acknowledged, instead of rejecting with `UNSENT_CHANGES`. */
+  readonly discardUnsent?: boolean;
+}
 
 /** How to open a document. */
 export interface OpenOptions<P = unknown> {

@@ -148,7 +148,7 @@ export class Notebook {
     try {
       const doc = await this.note(id);
       begin(doc, words);
-      await doc.saved();
+      await doc.saved("local", { rejectOnRefusal: false });
       this.#typed.forget(id);
     } catch {
       // The status banner reports the cause, and the text stays in session storage.

@@ -32,7 +32,7 @@ export class OwnWrites {
     while (level.saved < this.written) {
       const written = this.written;
       // Without a relay or a store, or closed, it will never be: no need to ask again.
-      if (!(await this.doc.saved(level.name).then(() => true, () => false))) return;
+      if (!(await this.doc.saved(level.name, { rejectOnRefusal: false }).then(() => true, () => false))) return;
       level.saved = written;
     }
     level.isAwaited = false;

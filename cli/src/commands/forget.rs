@@ -44,7 +44,7 @@ pub(super) fn run(
     let notebook = store.read(&note::notebook());
     let is_listed =
         notebook.is_ok_and(|notebook| note::listed(&notebook).contains_key(&name.document));
-    store.remove(&document)?;
+    store.force_remove(&document)?;
     if let Err(error) = store.scrub() {
         complain(format_args!(
             "the deleted data could not be removed from the store's files yet: {error}"

@@ -230,7 +230,7 @@ fn give_way(
     let mut stored = store.documents()?.into_iter();
     // Another command may have edited the note meanwhile.
     if let Some(stored) = stored.find(|it| it.name == *document && it.version == *ours.version()) {
-        store.remove(&stored)?;
+        store.force_remove(&stored)?;
     }
     Ok(())
 }

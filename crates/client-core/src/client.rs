@@ -213,6 +213,13 @@ impl Core {
         self.session.call(Call::CheckLinks);
     }
 
+    /// Starts a [probe](Node::probe), and returns its number.
+    pub(crate) fn probe(&mut self) -> u64 {
+        self.session.probes += 1;
+        self.session.call(Call::Probe(self.session.probes));
+        self.session.probes
+    }
+
     /// Follows [`Input::Token`], which makes the relays decide the rights again. With `has_new_grants`, the listings of all workspaces are
     /// outdated too.
     pub(crate) fn await_rights(&mut self, has_new_grants: bool) {
@@ -267,7 +274,9 @@ impl Core {
         version: &VersionVector,
         is_set: bool,
     ) {
-        if (self.node().unreadable_version(name)).is_some_and(|it| version.includes(it)) {
+        let is_covered =
+            (self.node().unreadable_version(name)).is_some_and(|it| version.includes(it));
+        if is_covered || is_set && self.node().holds_reseal(name) {
             self.lift_key_fault(name);
         }
         self.session.call(Call::SetOverwrites(name.clone(), is_set));
@@ -428,6 +437,11 @@ impl Core {
         self.session.mark_unsent(name, version)
     }
 
+    /// See [`Node::note_relayed`].
+    pub(crate) fn note_relayed(&mut self, name: &DocumentName, version: &VersionVector) {
+        (self.session).call(Call::NoteRelayed(name.clone(), version.clone()));
+    }
+
     /// Records that an open document has a relay's content, which may be none.
     pub(crate) fn mark_loaded(&mut self, name: &DocumentName) {
         if let Some(progress) = self.session.update(name) {
@@ -539,6 +553,19 @@ impl Core {
     /// Forgets the status of the closed documents that are neither held nor followed, and have settled.
     pub fn evict(&mut self) {
         self.scheduler.evict(&self.session);
+    }
+
+    /// Returns whether a document was closed at `version` because of its keys, with nothing unsent. The relay then never acknowledges
+    /// the changes that it had just sent, so the copy alone would make them look like edits.
+    pub(crate) fn has_closed_unreadable(
+        &self,
+        name: &DocumentName,
+        version: &VersionVector,
+    ) -> bool {
+        self.scheduler.status(name).is_some_and(|it| {
+            it.error().is_some_and(|it| it.code.depends_on_keys())
+                && (it.unsent, it.changes) == (0, version.ahead_of(&VersionVector::new()))
+        })
     }
 
     /// Returns whether a document is held or syncs in the background.

@@ -41,6 +41,7 @@ mod removal;
 mod repair;
 mod restart;
 mod retained;
+mod saving;
 mod setup;
 mod tasks;
 mod timers;

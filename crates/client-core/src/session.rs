@@ -46,6 +46,8 @@ pub(crate) enum Call {
     WithdrawAcks(DocumentName),
     StateTime(LinkId, Time),
     CheckLinks,
+    Probe(u64),
+    NoteRelayed(DocumentName, VersionVector),
     Relist(bool),
     BorrowIds,
     ReturnId(DocumentName, Dot),
@@ -87,6 +89,8 @@ pub(crate) struct Session {
     pub(crate) has_root_queries: bool,
     /// Whether the token has changed since the connections were last confirmed.
     pub(crate) awaits_rights: bool,
+    /// The number of [probes](Node::probe) that have been requested.
+    pub(crate) probes: u64,
     links: Vec<(LinkId, LinkKind)>,
     /// Whether changes may be sent before they are stored.
     bypasses_storage: bool,
@@ -114,6 +118,7 @@ impl Session {
             has_made_room: false,
             has_root_queries: false,
             awaits_rights: false,
+            probes: 0,
             links: Vec::new(),
             bypasses_storage: false,
             deferral_due: None,
@@ -204,6 +209,8 @@ impl Session {
             Call::SetOverwrites(name, is_set) => keep(&mut node.set_overwrites(now, &name, is_set)),
             Call::ExpectWorkspaces(prefixes) => keep(&mut node.expect_workspaces(now, prefixes)),
             Call::CheckLinks => keep(&mut node.check_links(now)),
+            Call::Probe(number) => keep(&mut node.probe(now, number)),
+            Call::NoteRelayed(name, version) => keep(&mut node.note_relayed(now, &name, &version)),
             Call::Relist(all) => keep(&mut node.relist_workspaces(now, all)),
             Call::BorrowIds => keep(&mut node.borrow_replica_ids(now)),
             Call::ReturnId(name, last) => keep(&mut node.return_replica_id(now, name, last)),
@@ -319,6 +326,9 @@ impl Session {
             (document.unreported_since).get_or_insert_with(|| copy.acks.relay.clone());
         }
         self.announce(name, own);
+        if is_received {
+            self.call(Call::NoteRelayed(name.clone(), copy.version.clone()));
+        }
     }
 
     /// Gives the node a document's sendable version and replica ID.

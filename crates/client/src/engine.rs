@@ -154,6 +154,7 @@ impl Engine {
 
     /// Keeps a document in sync in the background.
     pub(crate) fn track(&mut self, name: &DocumentName, level: Level) {
+        self.tracked(name).needs_replication |= level == Level::Replicated;
         self.with_copy(name, |shell, copy| {
             shell.update(|core| core.follow(name, level, copy));
         });

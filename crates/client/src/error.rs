@@ -17,6 +17,7 @@ use driftwood_sync::{DocumentName, ErrorCode, NameError, ProtocolError, Reporter
 pub use self::attachment::AttachmentError;
 pub use self::encryption::EncryptionError;
 pub use self::history::HistoryError;
+use crate::UpdateResult;
 
 /// The result of a client operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -44,7 +45,7 @@ pub enum Error {
         cause: Arc<StoreError>,
     },
     /// A stored document is corrupt. Remove it with
-    /// [`Transaction::remove`](crate::storage::Transaction::remove) and download it again.
+    /// [`Transaction::force_remove`](crate::storage::Transaction::force_remove) and download it again.
     #[error("the stored document `{document}` is damaged: {reason}")]
     Damaged {
         /// The document.
@@ -142,6 +143,12 @@ pub enum Error {
         /// Its error.
         cause: Arc<Error>,
     },
+    /// [`Workspace::update`](crate::Workspace::update) has failed for at least one document. The others are edited.
+    #[error("{}", .0.describe_failures())]
+    Update(Arc<UpdateResult>),
+    /// [`Transaction::remove`](crate::storage::Transaction::remove) would delete the only copy of some changes or attachments.
+    #[error("`{0}` has changes or attachments that no relay has acknowledged; sync it first, or delete them with `Transaction::force_remove`")]
+    Unsent(DocumentName),
     /// A name lacks the workspace's prefix.
     #[error("`{document}` is outside the workspace; names must start with `{prefix}`")]
     OutsideWorkspace {
@@ -177,6 +184,7 @@ impl Error {
             Self::Protocol(error) => Some(error.code),
             Self::Store { cause, .. } => cause.code(),
             Self::Reseal { cause, .. } => cause.code(),
+            Self::Update(result) => result.failed.first()?.1.code(),
             Self::Damaged { .. } | Self::JournalDamaged { .. } => Some(ErrorCode::StoreCorrupt),
             Self::Attachment(error) => named(error.code()),
             Self::Encryption(error) => named(error.code()),
@@ -235,6 +243,7 @@ impl From<driver::Error<Self>> for Error {
             | E::OtherUsersToken
             | E::Destroyed
             | E::Incomplete
+            | E::Unsent(..)
             | E::Wiped => Self::Closed,
         }
     }

@@ -219,6 +219,21 @@ impl Node {
         unsaved.collect()
     }
 
+    /// Records that the changes of an open document up to `version` have come from a relay, in an earlier session or to another tab.
+    /// The sibling tabs that get them from this client then do not take them for its edits.
+    pub fn note_relayed(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+        version: &VersionVector,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if let Some(key) = self.cx.documents.key(document) {
+            acks::note_relayed(&mut self.cx, key, version);
+        }
+        self.finish_call()
+    }
+
     /// Whether this client or a sibling tab has received a change from a relay, since the document was opened.
     pub fn is_relayed(&self, document: &DocumentName, (replica, seq): (ReplicaId, u64)) -> bool {
         let document = self.cx.documents.by_name(document);
@@ -242,7 +257,9 @@ impl Node {
     pub fn replication_error(&self, document: &DocumentName) -> Option<ProtocolError> {
         let peers = &self.cx.documents.by_name(document)?.peers;
         let mut up = peers.iter().filter(|&(&link, _)| self.cx.is_uplink(link));
-        let is_refused = up.clone().next().is_some() && up.all(|(_, peer)| peer.single_copy);
+        let is_lone = |link| self.cx.links.get(link).is_some_and(|it| it.is_lone_relay);
+        let is_refused =
+            up.clone().next().is_some() && up.all(|(link, peer)| peer.single_copy || is_lone(link));
         is_refused.then_some(ProtocolError {
             code: ErrorCode::NOT_REPLICATED,
             value: 0,
@@ -593,6 +610,27 @@ impl Node {
         self.cx.events.clear();
         self.cx.advance_clock(now, true);
         self.finish_call()
+    }
+
+    /// Asks each connected relay for an answer, which follows the changes and the workspace news that it has by then. `number` must
+    /// exceed that of the previous probe. [`Event::Liveness`] reports the answers.
+    pub fn probe(&mut self, now: Time, number: u64) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.cx.probe(number);
+        self.finish_call()
+    }
+
+    /// Whether each relay that was asked by a [probe](Self::probe) has answered or disconnected.
+    pub fn is_probe_answered(&self, number: u64) -> bool {
+        self.cx.is_probe_answered(number)
+    }
+
+    /// As [`Self::is_probe_answered`], but the answer of one relay with which the document is synced suffices.
+    pub fn is_probe_answered_for(&self, document: &DocumentName, number: u64) -> bool {
+        let document = self.cx.documents.by_name(document);
+        let mut peers = document.into_iter().flat_map(|it| &it.peers);
+        self.is_probe_answered(number)
+            || peers.any(|(&link, peer)| peer.synced && self.cx.has_answered_probe(link, number))
     }
 
     /// Whether this client holds everything that a connected relay had when it opened the document. After a pause, it may

@@ -35,11 +35,11 @@ async function triage(issues: Issues, names: readonly string[]): Promise<void> {
     const { meta, description = "", bot } = (await issues.read(name)) ?? {};
     if (meta && !bot?.triaged && /\b(crash|error)/i.test(`${meta.title} ${description}`)) bugs.push(name);
   }
-  const { failed } = await issues.update(bugs, (issue) =>
+  const labelling = issues.update(bugs, (issue) =>
     issue.transact(() => {
       issue.map("meta").setOf("labels").add("bug");
       issue.map("bot").set("triaged", true);
     }),
   );
-  for (const { name, error } of failed) console.error(`The bot could not label ${name}: ${error.message}`);
+  await labelling.catch((error: Error) => console.error(`The bot could not label every bug: ${error.message}`));
 }

@@ -14,13 +14,11 @@ export function BulkEdit({ ids }: { ids: string[] }): ReactNode {
   const [progress, setProgress] = useState<{ done: number; total: number }>();
 
   async function apply(choice: string): Promise<void> {
-    const { failed } = await documents.update(
+    await documents.update(
       ids.map((id) => PREFIX + id),
       EDITS.get(choice)!,
       { onProgress: setProgress },
     );
-    if (failed[0])
-      throw new Error(`${failed.length} of ${ids.length} issues were not changed: ${failed[0].error.message}`);
   }
 
   return (

@@ -8,7 +8,7 @@ import { documents } from "./store.ts";
 
 async function discard(name: string): Promise<void> {
   // discardUnsent() downloads the relay's copy, which needs the right to read.
-  if (!documents.has(name)) return destroy(name, { namespace: user.id });
+  if (!documents.has(name)) return destroy(name, { namespace: user.id, discardUnsent: true });
   const doc = await documents.open(name);
   await doc.discardUnsent().finally(() => doc.close());
 }

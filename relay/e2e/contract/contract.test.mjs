@@ -11,8 +11,6 @@ const CLIENTS = {
   node: {
     /** The code with which `synced()` and the error event report that the relay refuses a closed note. @param {string} _cause */
     uploadError: (_cause) => "UPLOAD_FAILED",
-    /** Whether `saved` rejects while storage fails or the relay refuses, instead of waiting for the retry. */
-    savedRejects: false,
     /** Whether the client promises not to upload an edit that it cannot store. */
     withholdsUnstored: false,
     /** Whether a workspace can keep a summary of each note. */
@@ -22,7 +20,6 @@ const CLIENTS = {
   },
   rust: {
     uploadError: (/** @type {string} */ cause) => cause,
-    savedRejects: true,
     withholdsUnstored: true,
     hasSummaries: false,
     syncsWithoutWorkspace: true,
@@ -101,17 +98,16 @@ contract("login: a token is renewed before it expires, on the same connection", 
   assert.deepEqual([await site.texts(A), app.connections(), app.errors()], [[`renewed ${A}`], connections, []]);
 });
 
-contract("login: a refused login keeps the edits, and a new token uploads them", async (site, client) => {
+contract("login: a refused login keeps the edits, and a new token uploads them", async (site) => {
   const app = await site.device({ token: "invalid" });
   await app.call("open", { name: A });
   await app.write(A, "kept");
   await app.reaches({ state: "refused", isSynced: false, unsentCount: 1 });
   await assert.rejects(app.synced(), { code: "UNAUTHENTICATED" });
-  const saved = watch(app.call("saved", { name: A }));
-  if (client.savedRejects) await assert.rejects(saved.promise, { code: "UNAUTHENTICATED" });
+  await assert.rejects(app.call("saved", { name: A }), { code: "UNAUTHENTICATED" });
 
   await app.call("token", { token: tokenFor() });
-  await (client.savedRejects ? app.call("saved", { name: A }) : saved.promise);
+  await app.call("saved", { name: A });
   assert.deepEqual(await site.texts(A), ["kept"]);
   await app.reaches(SYNCED);
 });
@@ -237,7 +233,7 @@ contract(
     await app.synced();
     await app.shows({ ...SYNCED, listed: [A] });
     assert.deepEqual(app.errors(), []);
-    if (client.savedRejects) await assert.rejects(app.call("saved", { name: B }), { code: "QUOTA_DOCUMENTS" });
+    await assert.rejects(app.call("saved", { name: B }), { code: "QUOTA_DOCUMENTS" });
 
     await writeClosed(app, B, "again");
     await isRefused(app, client, "QUOTA_DOCUMENTS");
@@ -255,16 +251,15 @@ contract(
     const app = await authorOf(site, [A]);
     await app.call("open", { name: A });
     await app.setDiskFull(true);
-    const write = watch(app.write(A, "retried "));
-    if (client.savedRejects) await assert.rejects(write.promise, { code: "STORAGE_FAILED" });
+    await assert.rejects(app.write(A, "retried "), { code: /^STORAGE_(FAILED|FULL)$/ });
     await app.reaches({ hasStorageFailed: true });
-    assert.equal(write.isSettled, client.savedRejects);
     if (client.withholdsUnstored) assert.deepEqual(await site.texts(A), [A]);
 
     await app.setDiskFull(false);
-    if (!client.savedRejects) await write.promise;
     await becomes(() => site.texts(A), [`retried ${A}`]);
     await app.reaches(SYNCED);
+    // The npm package has uploaded the edit without storing it. Writes keep their order.
+    await app.write(B, "later");
     app.goOffline();
     await app.restart();
     assert.deepEqual(await app.texts(A), [`retried ${A}`]);
@@ -282,6 +277,69 @@ async function converge(site, apps, words) {
     apps.flatMap((app) => app.errors()),
     [],
   );
+}
+
+contract("saving: the wait for a reader's edit rejects, and the edit stays", async (site) => {
+  await authorOf(site, [A]);
+  const app = await site.device({ token: tokenFor(READ_ONLY) });
+  await app.synced();
+  await app.call("open", { name: A });
+  await app.write(A, "mine ");
+  await assert.rejects(app.call("saved", { name: A }), { code: "FORBIDDEN" });
+  assert.deepEqual(await app.texts(A), [`mine ${A}`]);
+});
+
+contract("saving: a relay without peers fails the wait for replication, of writers and readers", async (site) => {
+  for (const app of [await authorOf(site, [A]), await site.device({ token: tokenFor(READ_ONLY) })]) {
+    await app.call("open", { name: A });
+    await app.call("download", { name: A });
+    await assert.rejects(app.call("replicated", { name: A }), { code: "NOT_REPLICATED" });
+  }
+});
+
+contract("saving: a bulk edit rejects if one name fails, and edits the others", async (site) => {
+  const app = await site.device();
+  await assert.rejects(app.call("writeNames", { names: [A, "elsewhere"] }), { code: "INVALID_ARGUMENT" });
+  assert.deepEqual(await app.texts(A), [A]);
+});
+
+contract("saving: a local copy with unsent edits or files is removed only on request", async (site) => {
+  const app = await authorOf(site, [A, B, C]);
+  app.goOffline();
+  await app.reaches({ state: "offline" });
+  await app.write(A, "unsent ");
+  await app.write(B, "photo", "pixels");
+  for (const name of [A, B]) await assert.rejects(app.call("destroy", { name }), { code: "UNSENT_CHANGES" });
+  await app.call("destroy", { name: B, discardUnsent: true });
+  await app.call("destroy", { name: C });
+  app.goOnline();
+  await app.synced();
+  assert.deepEqual(await site.texts(A, B), [`unsent ${A}`, B]);
+});
+
+for (const [op, what] of [
+  ["download", "a note"],
+  ["synced", "a workspace"],
+]) {
+  contract(`waiting: synced() of ${what} that is idle covers a change on its way`, async (site) => {
+    const [author, app] = [await authorOf(site, [A]), await site.device()];
+    await app.call("open", { name: A });
+    await app.call(op, { name: A });
+    await app.synced();
+    app.stallAfter(1);
+    // Only the first change gets through.
+    for (const text of ["1", "2"]) {
+      await author.write(A, text);
+      await author.synced();
+      await until("the connection has stalled", app.hasStalled);
+    }
+    const waiting = watch(app.call(op, { name: A }));
+    await app.call("status");
+    assert.equal(waiting.isSettled, false);
+    app.goOnline();
+    await waiting.promise;
+    assert.equal((await app.call("report", { names: [] })).open[A], `21${A}`);
+  });
 }
 
 contract("fork: a folder and its copy both edit offline, and lose nothing", async (site) => {

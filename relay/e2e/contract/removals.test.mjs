@@ -102,7 +102,7 @@ const WAYS = {
     "on the device": {
       alsoReports: ["OFFLINE"],
       interrupts: ["CLOSED", "DESTROYED", "OFFLINE"],
-      run: ({ app, targets }) => callForEach(app, "destroy", targets),
+      run: ({ app, targets }) => Promise.all(targets.map((name) => app.call("destroy", { name, discardUnsent: true }))),
     },
   },
   wipe: {
@@ -110,7 +110,7 @@ const WAYS = {
       coversDevice: true,
       endsWorkspace: true,
       interrupts: ["CLOSED", "DESTROYED"],
-      run: ({ app }) => app.call("wipe"),
+      run: ({ app }) => app.call("wipe", { discardUnsent: true }),
     },
   },
   "change of account": {

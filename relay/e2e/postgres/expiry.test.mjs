@@ -16,6 +16,7 @@ import {
 } from "../expiry.mjs";
 import { until } from "../support.mjs";
 import { announced, needsSeaweed, readyRelay, readyRelays, startSeaweed, startServer, suite } from "./support.mjs";
+import { closeLosingEdits } from "../teardown.mjs";
 
 const EXPIRE = ["--expire", "notes/:deleted=1s,attachments=3s"];
 
@@ -102,7 +103,7 @@ await suite("expiry across relays", 3, (test) => {
     // A pass is over once a later deletion has expired.
     await second.write("other/witness", 1);
     const others = await workspace("other/", { relay: second.url, namespace: randomUUID(), storage: "memory" });
-    t.after(() => others.close());
+    t.after(() => closeLosingEdits(others));
     await others.synced();
     await others.delete("other/witness");
     await expired(second, "other/witness");

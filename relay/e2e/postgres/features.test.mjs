@@ -20,6 +20,7 @@ import {
   suite,
   within,
 } from "./support.mjs";
+import { closeLosingEdits } from "../teardown.mjs";
 
 const key = signingKey();
 
@@ -151,7 +152,7 @@ await suite("features across relays", 5, (test) => {
     const { first, second } = await twoRelays(t, server);
     for (const name of ["notes/a", "notes/b", "notes0", "other"]) await first.write(name, name);
     const notes = await workspace("notes/", { relay: second.url, namespace: randomUUID() });
-    t.after(() => notes.close());
+    t.after(() => closeLosingEdits(notes));
     const lists = (/** @type {string[]} */ ...names) =>
       until(`the names [${names.join()}]`, () => isDeepStrictEqual(notes.names(), names));
     const has = (/** @type {string} */ name, /** @type {unknown} */ value) =>
@@ -167,7 +168,7 @@ await suite("features across relays", 5, (test) => {
     await lists("notes/a", "notes/c");
 
     const remote = await workspace("notes/", { relay: first.url, namespace: randomUUID() });
-    t.after(() => remote.close());
+    t.after(() => closeLosingEdits(remote));
     await within("the second workspace is synced", remote.synced());
     await remote.delete("notes/c");
     await lists("notes/a");

@@ -25,6 +25,7 @@ import {
   storeFlags,
   suite,
 } from "./support.mjs";
+import { closeLosingEdits } from "../teardown.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 
@@ -175,7 +176,7 @@ await suite("operations", 4, (test) => {
     const database = await server.createDatabase();
     const frozen = createServer((socket) => socket.on("error", () => {}).resume());
     await once(frozen.listen(0, "127.0.0.1"), "listening");
-    t.after(() => frozen.close());
+    t.after(() => closeLosingEdits(frozen));
     const relay = await readyRelay(
       t,
       storeFlags(`${databaseUrl([frozen.address().port, server.port], database.name)}?connect_timeout=2`),

@@ -5,6 +5,7 @@ import { open, workspace } from "../../../wasm/dist/index.node.js";
 import { fileStorage } from "../../../wasm/dist/file-storage.js";
 import { run, scratch, signingKey, until } from "../support.mjs";
 import { client, freePort, readyRelay, startPair, startServer, storeFlags, suite } from "./support.mjs";
+import { closeLosingEdits } from "../teardown.mjs";
 
 const key = signingKey();
 const AUTHENTICATION = ["--auth-key", key.file, "--auth-rule", "*:write"];
@@ -78,7 +79,7 @@ await suite("rollback", 3, (test) => {
     const restore = await database.dump();
     const options = { relay: relay.url, storage: fileStorage(scratch()) };
     const notes = await workspace("notes/", options);
-    t.after(() => notes.close());
+    t.after(() => closeLosingEdits(notes));
     const names = ["notes/listed", "outside"];
     for (const name of names) {
       const doc = await open(name, options);

@@ -13,6 +13,7 @@ import { isDeepStrictEqual } from "node:util";
 import { WebSocket } from "ws";
 import { open } from "../../../wasm/dist/index.node.js";
 import { execute, installed, missing, run, startRelay, temporaryRoot, until } from "../support.mjs";
+import { closeLosingEdits } from "../teardown.mjs";
 
 /** @typedef {import("../support.mjs").Test} Test */
 /** @typedef {import("../support.mjs").Relay} Relay */
@@ -514,7 +515,7 @@ export async function client(t, relay, name, token) {
     ...(token && { token }),
     namespace: randomUUID(),
   });
-  t.after(() => doc.close());
+  t.after(() => closeLosingEdits(doc));
   /** @type {{ code: string, message: string }[]} */
   const errors = [];
   doc.on("error", (error) => errors.push(error));
@@ -524,7 +525,7 @@ export async function client(t, relay, name, token) {
     map: doc.map("m"),
     /** Sets a key and waits for the acknowledgement. @param {string} key @param {unknown} value */
     save: (key, value, level = "relay") =>
-      within(`${key} of ${name} is saved`, doc.map("m").set(key, value).saved(level)),
+      within(`${key} of ${name} is saved`, doc.map("m").set(key, value).saved(level, { rejectOnRefusal: false })),
     synced: () => within(`${name} is synced`, doc.synced()),
     /** @param {string} code */
     gets: (code) => until(`${code} for ${name}`, () => errors.find((error) => error.code === code)),

@@ -57,6 +57,11 @@ async function cachedRows(namespace) {
   );
 }
 
+/** Throws the first failure of a bulk edit. @param {Error & Failure} error @returns {never} */
+function throwCause(error) {
+  throw error.code === "UPDATE_FAILED" ? error.cause : error;
+}
+
 /**
  * Returns a function that runs one request and replies to it.
  * @param {Package} driftwood @param {(folder: string) => object | undefined} storageIn @param {(reply: Reply) => void} send
@@ -205,10 +210,7 @@ export function createApp(driftwood, storageIn, send) {
     /** Reads a note and passes it through bulk edits that change nothing, until `rest`. Returns the codes of the failures. */
     async keepBusy({ name }) {
       const [workspace, codes] = [notes, new Set()];
-      const update = async () => {
-        const { failed } = await workspace.update([name], () => {});
-        if (failed.length > 0) throw failed[0].error;
-      };
+      const update = () => workspace.update([name], () => {}).catch(throwCause);
       busy = new AbortController();
       do {
         for (const { reason } of await Promise.allSettled([update(), workspace.read(name)]))
@@ -235,13 +237,11 @@ export function createApp(driftwood, storageIn, send) {
       }),
     /** Inserts each note's name into its text, in one bulk edit. */
     async writeNames({ names }) {
-      const { failed } = await notes.update(names, (doc, name) => doc.text("body").insert(0, name));
-      if (failed.length > 0) throw failed[0].error;
+      await notes.update(names, (doc, name) => doc.text("body").insert(0, name)).catch(throwCause);
     },
     /** Inserts a text in a bulk edit, which fails if it sees a shorter note. */
     async insert({ name, index, text }) {
-      const { failed } = await notes.update([name], (doc) => doc.text("body").insert(index, text));
-      if (failed.length > 0) throw failed[0].error;
+      await notes.update([name], (doc) => doc.text("body").insert(index, text)).catch(throwCause);
     },
     /** Sets the reference under a key, or removes it if `reference` is missing. Waits until that is saved locally. */
     refer: ({ name, key, reference }) =>
@@ -260,12 +260,12 @@ export function createApp(driftwood, storageIn, send) {
         await doc.erase(doc.text("body")).saved("local");
       }),
     /** Removes the local copy. */
-    async destroy({ name }) {
-      await driftwood.destroy(name, account);
+    async destroy({ name, discardUnsent }) {
+      await driftwood.destroy(name, { ...account, discardUnsent });
       await commands.close({ name });
     },
     /** Removes the user's data. Only the npm package has this command. */
-    wipe: () => driftwood.wipe(account),
+    wipe: ({ discardUnsent }) => driftwood.wipe({ ...account, discardUnsent }),
     /** Returns whether an offline device has a file. */
     hasFile: ({ name, reference }) =>
       withNote(name, (doc) =>
@@ -315,6 +315,7 @@ export function createApp(driftwood, storageIn, send) {
         await doc.saved("relay");
         return text;
       }),
+    replicated: ({ name }) => withNote(name, (doc) => doc.saved("replicated")),
     synced: () => notes.synced(),
     /** Returns the names of the notes whose files await uploading. The npm package also names those with unsent edits. */
     unsent: () => driftwood.unsent(account),

@@ -111,9 +111,12 @@ impl Peers {
 
 /// Tells the node which relays the data folder knows, and records the present `--peer` addresses there.
 pub(super) fn recall(data: Option<&Path>, config: &Config, node: &mut Node) {
+    let callers = data.map_or(Ok(Vec::new()), known_peers::callers);
+    if config.peers.is_empty() && callers.as_ref().is_ok_and(Vec::is_empty) {
+        node.expect_no_peers();
+    }
     let Some(data) = data else { return };
-    let callers =
-        known_peers::callers(data).map(|all| all.into_iter().for_each(|it| node.remember_peer(it)));
+    let callers = callers.map(|all| all.into_iter().for_each(|it| node.remember_peer(it)));
     // A relay must start on a full disk, and it replaces a damaged record.
     if let Err(error) = callers.and(known_peers::set_addresses(data, &config.peers)) {
         let error = format!("{error:#}");

@@ -1,6 +1,7 @@
 //! `list`, `unsent`, `destroy` and `wipe`: the calls that work on a device's storage without an open document.
 
 use driftwood_client_core::driver::io::Content as _;
+use driftwood_client_core::Core;
 use driftwood_sync::DocumentName;
 use js_sys::Promise;
 use wasm_bindgen::prelude::*;
@@ -77,9 +78,10 @@ pub fn wipe_stored(setup: JsValue) -> Promise {
     })
 }
 
-/// The names of the documents with unsent changes, possibly repeated. Rejects as [`wipe_stored`] does.
+/// The names of the documents with unsent changes, possibly repeated. With `of_all_users`, they are those that [`wipe_stored`] would
+/// delete. Rejects as that function does.
 #[wasm_bindgen(js_name = listUnsent)]
-pub fn list_unsent(setup: JsValue) -> Promise {
+pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
     host::promise(async move {
         let setup = Selection::read(&setup)?.setup;
         let clients = || registry::clients_of(&setup.database);
@@ -90,34 +92,67 @@ pub fn list_unsent(setup: JsValue) -> Promise {
                 store.commit_now();
             }
         }
-        let (mut entries, mut user) = (Vec::new(), setup.owner());
-        let mut unsent = Vec::new();
+        let (mut unsent, mut user) = (Vec::new(), setup.owner());
         if has_backend(&setup) {
             let database;
             (database, user) = connect(&setup).await?;
-            let rows = layout::outbox(&database, user.as_deref()).await?;
-            entries.extend(rows.into_iter().map(|it| (it.name, it.destination)));
-            unsent = layout::unsent_attachments(&database, user.as_deref()).await?;
-            let unconfirmed = unconfirmed(&setup, &database, user.as_deref()).await?;
-            unsent.extend(unconfirmed.iter().map(|name| name.as_str().to_owned()));
+            unsent = stored_unsent(&setup, &database, user.as_deref()).await?;
+            if of_all_users {
+                for other in layout::owners(&database).await? {
+                    if user.as_deref() != Some(&other) {
+                        unsent.append(&mut stored_unsent(&setup, &database, Some(&other)).await?);
+                    }
+                }
+            }
         }
-        let is_visible =
-            |owner: Option<&str>| owner.zip(user.as_deref()).is_none_or(|(a, b)| a == b);
-        entries.extend(registry::process().unsent_in(&setup.database, &is_visible));
+        let is_visible = |owner: Option<&str>| {
+            of_all_users || owner.zip(user.as_deref()).is_none_or(|(a, b)| a == b)
+        };
+        for (name, _) in registry::process().unsent_in(&setup.database, &is_visible) {
+            unsent.push(name.as_str().to_owned());
+        }
         for changes in stash::documents(&setup.database) {
             if !changes.outbox.is_empty() && is_visible(changes.owner.as_deref()) {
                 unsent.push(changes.name.as_str().to_owned());
             }
         }
-        let mut open: Vec<_> = clients().iter().flat_map(|it| it.documents()).collect();
-        open.retain(|it| it.has_unsent() && is_visible(it.owner.borrow().as_deref()));
-        let names = entries
-            .iter()
-            .map(|(name, _)| name)
-            .chain(open.iter().map(|it| &it.name));
-        unsent.extend(names.map(|name| name.as_str().to_owned()));
+        for document in clients().iter().flat_map(|it| it.documents()) {
+            document.commit();
+            if document.has_unsent() && is_visible(document.owner.borrow().as_deref()) {
+                unsent.push(document.name.as_str().to_owned());
+            }
+        }
         Ok(serialize(&unsent))
     })
+}
+
+/// Starts an upload round in each of this page's clients that may be able to upload a document. Returns whether there is one.
+///
+/// # Errors
+/// `INVALID_ARGUMENT`.
+#[wasm_bindgen(js_name = uploadUnsent)]
+pub fn upload_unsent(setup: JsValue, name: &str) -> Result<bool, Failure> {
+    let (setup, name) = (Selection::read(&setup)?.setup, document_name(name)?);
+    let mut clients = registry::clients_of(&setup.database);
+    clients.retain(|it| it.may_reach_relay() && !it.core().is_refused(&name));
+    for client in &clients {
+        client.update(Core::upload);
+    }
+    Ok(!clients.is_empty())
+}
+
+/// The names of a user's and the guest's stored documents with unsent changes or files, possibly repeated.
+async fn stored_unsent(
+    setup: &Setup,
+    database: &Database,
+    user: Option<&str>,
+) -> Result<Vec<String>, Failure> {
+    let rows = layout::outbox(database, user).await?;
+    let mut names = layout::unsent_attachments(database, user).await?;
+    let unconfirmed = unconfirmed(setup, database, user).await?;
+    let all = rows.iter().map(|it| &it.name).chain(&unconfirmed);
+    names.extend(all.map(|name| name.as_str().to_owned()));
+    Ok(names)
 }
 
 /// The stored documents whose changes a relay may lack, although they have no outbox entry.

@@ -379,10 +379,10 @@ impl RawDocument {
         is_saved(level) && (!self.0.awaits_disk(level) || is_saved(Level::Local))
     }
 
-    /// Starts the writes that wait for a group.
+    /// Starts the writes that wait for a group or for a retry. Returns the argument of [`Self::check_save`].
     #[wasm_bindgen(js_name = storeNow)]
-    pub fn store_now(&self) {
-        self.0.client.store_now();
+    pub fn store_now(&self) -> u32 {
+        self.0.client.begin_storage_wait()
     }
 
     /// Asks the relays to acknowledge other clients' changes before their next batch.
@@ -391,14 +391,44 @@ impl RawDocument {
         self.0.client.update(|core| core.request_ack(&self.0.name));
     }
 
-    /// Checks that changes can reach the replicated level.
+    /// Checks that changes can reach a level. A patient wait outlasts refusals and storage failures. `failures` is the result of
+    /// [`Self::store_now`], once the wait has called that.
     ///
     /// # Errors
-    /// `NOT_REPLICATED`.
-    #[wasm_bindgen(js_name = checkReplication)]
-    pub fn check_replication(&self) -> Result<(), Failure> {
-        let error = self.0.client.node().replication_error(&self.0.name);
-        error.map_or(Ok(()), |error| Err(error.into()))
+    /// `NOT_REPLICATED`, the relay's refusal, or the storage's failure.
+    #[wasm_bindgen(js_name = checkSave)]
+    pub fn check_save(
+        &self,
+        level: u8,
+        is_patient: bool,
+        failures: Option<u32>,
+    ) -> Result<(), Failure> {
+        let (document, level) = (&self.0, self::level(level));
+        let failure = document.obstacle(level).or_else(|| match level {
+            _ if is_patient => None,
+            Level::Local => document.client.write_failure_since(failures?),
+            _ => document.upload_refusal(),
+        });
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Asks the relays for everything that they have stored by now. Returns the argument of [`Self::has_answer`].
+    #[wasm_bindgen(js_name = askRelays)]
+    pub fn ask_relays(&self) -> f64 {
+        self.0.client.ask_relays() as f64
+    }
+
+    /// Whether the relays have answered [`Self::ask_relays`].
+    #[wasm_bindgen(js_name = hasAnswer)]
+    #[allow(clippy::cast_sign_loss, reason = "probes are counted from 1")]
+    pub fn has_answer(&self, probe: f64) -> bool {
+        self.0.has_answer(probe as u64)
+    }
+
+    /// Whether an open workspace covers the document, and so reports its unsent changes when it closes.
+    #[wasm_bindgen(js_name = hasWorkspace)]
+    pub fn has_workspace(&self) -> bool {
+        self.0.client.has_open_workspace_for(&self.0.name)
     }
 
     /// Checks that changes can still be stored.
@@ -472,11 +502,25 @@ impl RawDocument {
     }
 
     /// Stores pending changes and closes the document. The promise rejects if they cannot be stored.
+    ///
+    /// If unsent changes remain only in memory, it resolves to an array with the promise of their upload, which rejects with
+    /// `UNSENT_CHANGES`. The app can open the document again meanwhile.
     pub fn close(&self) -> Promise {
         let document = self.0.clone();
         host::promise(async move {
-            document.close().await?;
-            Ok(JsValue::UNDEFINED)
+            let client = document.client.retain();
+            let result = document.close().await;
+            if result.is_err() || !document.has_volatile_changes() {
+                client.release();
+                return result.map(|()| JsValue::UNDEFINED);
+            }
+            let name = document.name.clone();
+            let upload = host::promise(async move {
+                let result = client.upload_volatile(&|it| *it == name).await;
+                client.release();
+                result.map(|()| JsValue::UNDEFINED)
+            });
+            Ok(Array::of1(&upload).into())
         })
     }
 

@@ -392,13 +392,13 @@ impl RawWorkspace {
         host::promise(async move { Ok(answer.await.into()) })
     }
 
-    /// Waits for the running calls, unsubscribes and releases the client. Call it once.
+    /// Waits for the running calls, unsubscribes and releases the client. Call it once. The promise rejects with `UNSENT_CHANGES`.
     pub fn finish(&self) -> Promise {
         let workspace = self.0.clone();
         host::promise(async move {
-            workspace.finish().await;
+            let result = workspace.finish().await;
             workspace.free();
-            Ok(JsValue::UNDEFINED)
+            result.map(|()| JsValue::UNDEFINED)
         })
     }
 }

@@ -212,6 +212,19 @@ impl From<driver::Error<Self>> for Failure {
                 let what = format!("changes to the closed document \"{name}\" remain unsent");
                 return not_uploaded(&what, cause);
             }
+            E::Unsent(names, refusal) => {
+                let first = names.first().map_or("", |it| it.as_str());
+                let others = match names.len() {
+                    0 | 1 => String::new(),
+                    count => format!(" and {} more", count - 1),
+                };
+                let cause = refusal.map_or_else(
+                    || "no relay has acknowledged them".to_owned(),
+                    |it| format!("the relay refuses them: {} ({})", it.message, it.code),
+                );
+                let message = format!("changes to \"{first}\"{others} exist only in memory, and {cause}; they are lost when this process or page ends, unless you pass a `storage`");
+                return Self::new("UNSENT_CHANGES", message);
+            }
             E::DownloadFailed(name, cause) => {
                 let message = format!("\"{name}\" could not be synced: {}", cause.message);
                 return Self::new(cause.code, message);

@@ -468,6 +468,22 @@ pub(crate) async fn list(database: &Database, user: Option<&str>) -> Result<Vec<
     names_in(DOCUMENTS, database, user).await
 }
 
+/// The users who have stored documents or attachments.
+pub(crate) async fn owners(database: &Database) -> Result<Vec<String>, Failure> {
+    let mut owners = Vec::new();
+    for kind in [DOCUMENTS, ATTACHMENTS] {
+        // "A" is the character after "@".
+        let bound = |end: char| Array::of1(&format!("{kind}{end}").into());
+        for key in database.keys(&between(&bound('@'), &bound('A'))?).await? {
+            let owner = part(&key, 0).split_off(kind.len() + 1);
+            if !owners.contains(&owner) {
+                owners.push(owner);
+            }
+        }
+    }
+    Ok(owners)
+}
+
 /// As [`list`], for the documents with attachments that await uploading. Names may repeat.
 pub(crate) async fn unsent_attachments(
     database: &Database,

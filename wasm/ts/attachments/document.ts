@@ -23,7 +23,7 @@ import {
 } from "./store.js";
 import type { Owner } from "./table.js";
 import { finishCopies, SaveTracker } from "./tracker.js";
-import { type Uploader, uploaderOf, warnUnsent } from "./uploader.js";
+import { type Uploader, uploaderOf } from "./uploader.js";
 
 /** What attachments need from their document. */
 export interface Host {
@@ -258,12 +258,14 @@ export class DocumentAttachments {
     await this.#tracker.stored();
     if (!(table instanceof MemoryTable)) return;
     await this.#store.delete((file) => !isUnsent(file) || info?.state === "local");
-    if (!isReachable(info) && (await this.#store.files()).size > 0) warnUnsent(this.host.name);
   }
 
   /** Waits for the uploads of a closed document whose files exist only in memory. */
   async finishUploads(): Promise<void> {
-    if (this.#uploader.table instanceof MemoryTable) await this.#uploader.finish(this.host.name);
+    const { name, session } = this.host;
+    if (!(this.#uploader.table instanceof MemoryTable)) return;
+    await this.#uploader.finish(name);
+    if (!session.askState((raw) => raw.hasWorkspace())) await this.#uploader.checkUploaded([name], this.#owner());
   }
 
   async #attach(blob: Blob, earlierKey: string | undefined): Promise<AttachmentRef> {

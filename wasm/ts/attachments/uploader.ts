@@ -302,6 +302,18 @@ export class Uploader {
     }
   }
 
+  /** Rejects if one of these documents is closed and has a file that still awaits its upload. */
+  async checkUploaded(documents: readonly string[], owner: Owner): Promise<void> {
+    const unsent = (await readOutbox(this.table, [owner])).find(
+      ({ document }) => documents.includes(document) && !this.observers.has(document),
+    );
+    if (unsent === undefined) return;
+    throw new DriftwoodError(
+      "UNSENT_CHANGES",
+      `an attachment of "${unsent.document}" exists only in memory, and no relay has stored it; it is lost when this process or page ends, unless you pass a \`storage\``,
+    );
+  }
+
   /** Reports an event to the queue, and executes the commands that follow. An event that can queue files needs `storeOf`. */
   update(event: (queue: RawQueue) => void, storeOf?: StoreOf): void {
     const [commands, deadline] = guarded((queue) => {
@@ -561,7 +573,7 @@ export class Uploader {
 }
 
 /** The document is closed, so it cannot emit an event. */
-export function warnUnsent(document: string): void {
+function warnUnsent(document: string): void {
   console.warn(
     `driftwood-sync: "${document}" was closed with unsent attachments that exist only in memory; open it again and wait until it is saved`,
   );

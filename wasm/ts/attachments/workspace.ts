@@ -4,7 +4,9 @@ import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { guardedAsync } from "../load.js";
 import { Downloader, type Requester } from "./downloader.js";
 import { onAnyRelay, retryRule } from "./http.js";
+import { MemoryTable } from "./memory-table.js";
 import { AttachmentStore } from "./store.js";
+import type { Owner } from "./table.js";
 import { destinationOf, ownerOfClient, type Uploader, uploaderOf, type WorkspaceObserver } from "./uploader.js";
 
 /** What attachments need from their workspace. */
@@ -23,6 +25,8 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   isSettled = true;
   #refusals: FilesOutcome[2] = [];
   #hasEarlierFiles = false;
+  /** It outlasts the client. */
+  #owner: Owner;
 
   constructor(
     private readonly raw: RawWorkspace,
@@ -96,11 +100,21 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     if (this.raw.covers(document)) this.host.error(new DriftwoodError("UPLOAD_FAILED", `${message} (${code})`));
   }
 
+  /** Waits for the uploads of the files that exist only in memory, and rejects if one remains. */
+  async finishUploads(): Promise<void> {
+    const [uploader, documents] = [this.#uploader, this.unsent];
+    if (!(uploader.table instanceof MemoryTable)) return;
+    await Promise.all(documents.map((document) => uploader.finish(document)));
+    await uploader.checkUploaded(documents, this.#owner);
+  }
+
   close(): void {
     this.#uploader.workspaces.delete(this);
   }
 
   queueChanged(): void {
+    const info = this.#uploader.client.info();
+    if (info !== undefined) this.#owner = ownerOfClient(info);
     const [unsent, result, refusals] = this.#uploader.outcome(this.raw);
     const [isSettled, error] = [result !== false, typeof result === "boolean" ? undefined : asDriftwoodError(result)];
     const areListsSame = isSameList(unsent, this.unsent) && isSameList(refusals.flat(), this.#refusals.flat());

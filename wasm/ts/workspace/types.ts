@@ -67,7 +67,7 @@ export interface WorkspaceEvents {
 export interface UpdateOptions {
   /** Called each time a document is stored or has failed. */
   readonly onProgress?: (progress: { readonly done: number; readonly total: number }) => void;
-  /** Stops the update. The documents that were not edited yet fail with `ABORTED`. */
+  /** Stops the update. The documents that were not edited yet are in `failed` with `ABORTED`, which does not reject the call. */
   readonly signal?: AbortSignal;
 }
 
@@ -108,7 +108,8 @@ export interface Workspace<S = DocSnapshot, T = never> {
    * Calls `edit` once for each document, and resolves when the edits are stored locally. `synced()` waits for their upload.
    * Only a few documents are in memory at a time, and the callback must not close them or keep them.
    *
-   * The update is not atomic. A failure affects only its own document, which keeps the writes that preceded the failure.
+   * The update is not atomic. A failure affects only its own document, which keeps the writes that preceded the failure. The call then
+   * rejects with an `UpdateError`, which has the result. If nothing awaits the call, the `error` event reports that instead.
    */
   update<D = S>(
     names: Iterable<string>,
@@ -138,6 +139,6 @@ export interface Workspace<S = DocSnapshot, T = never> {
   offline(off: boolean): void;
   /** As {@link Doc.setToken}. */
   setToken(token: string): void;
-  /** Stops listing and downloading, and waits for the calls that have been made. Open documents stay open. */
+  /** Stops listing and downloading, and waits for the calls that have been made. Open documents stay open. Without storage, it rejects as {@link Doc.close} does. */
   close(): Promise<void>;
 }

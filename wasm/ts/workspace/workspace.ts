@@ -26,7 +26,8 @@ import { newScope } from "../workerd.js";
 import { internals, type WorkspaceInternals } from "./internals.js";
 import type { IndexOptions } from "./local-index.js";
 import { Publisher, unreadableError } from "./publisher.js";
-import type { Workspace, WorkspaceOptions } from "./types.js";
+import type { UpdateResult, Workspace, WorkspaceOptions } from "./types.js";
+import { checkedResult, reportedUnlessAwaited } from "./update-error.js";
 import { update, type UpdateHost } from "./update.js";
 
 const PREFIX_BYTES_MAX = 256;
@@ -255,7 +256,8 @@ function facade<S, T>(
         publisher.checkAccount();
       });
     },
-    report: (error) => (events.error.size > 0 ? publisher.error(error) : console.error(error)),
+    report: (error) =>
+      events.error.size > 0 && !publisher.status.closed ? publisher.error(error) : console.error(error),
     async close(document) {
       await document.close();
       if (!DocumentFace.sessionOf(document as DocumentFace).closed)
@@ -311,11 +313,14 @@ function facade<S, T>(
         checkOptions("workspace.open", options, ["presence", "journal", "view", "waitForDownload"]);
         return (await downloading(name, () => openChecked(name, options))) as unknown as Doc<D, P>;
       }),
-    async update(names, edit, options) {
-      publisher.checkOpen();
-      const result = await update(updateHost, names, edit as (document: unknown, name: string) => void, options);
-      publisher.publish();
-      return result;
+    update(names, edit, options) {
+      const updating = async (): Promise<UpdateResult> => {
+        publisher.checkOpen();
+        const result = await update(updateHost, names, edit as (document: unknown, name: string) => void, options);
+        publisher.publish();
+        return checkedResult(result, options?.signal);
+      };
+      return reportedUnlessAwaited(updating(), (error) => updateHost.report(error));
     },
     async delete(name, options) {
       checkOptions("workspace.delete", options, ["discard"]);

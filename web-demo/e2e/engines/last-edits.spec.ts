@@ -155,7 +155,7 @@ test("a large download that is not stored yet does not crowd an edit out of the 
 test("another namespace does not see the copy", async ({ tab }) => {
   await reloadWithUnstoredEdit(tab, { namespace: "first" });
   expect([await tab.read("note", { namespace: "second" }), await tab.read("note")]).toEqual(["", ""]);
-  await tab.run(async (app) => (await app.package()).wipe({ namespace: "second" }));
+  await tab.run(async (app) => (await app.package()).wipe({ namespace: "second", discardUnsent: true }));
   expect(await tab.read("note", { namespace: "first" })).toBe(`stored, ${SECRET}`);
 });
 
@@ -174,8 +174,8 @@ const removals: Record<string, Action<undefined, unknown>> = {
     const note = await (await app.package()).open("note");
     await note.erase(note.text("body")).saved("local");
   },
-  destroy: async (app) => (await app.package()).destroy("note"),
-  wipe: async (app) => (await app.package()).wipe(),
+  destroy: async (app) => (await app.package()).destroy("note", { discardUnsent: true }),
+  wipe: async (app) => (await app.package()).wipe({ discardUnsent: true }),
 };
 
 for (const [name, remove] of Object.entries(removals)) {

@@ -151,7 +151,7 @@ test(
     await tab.read("note");
     await tab.write("private");
     await tab.followLink(async (app) => {
-      void (await app.package()).wipe().then(() => {
+      void (await app.package()).wipe({ discardUnsent: true }).then(() => {
         document.title = "wiped";
       });
     });

@@ -12,7 +12,7 @@ test("namespaces have their own documents, tab links and replica IDs", async ({ 
   const author = () => doc.text("body").blame(0, 1)[0].replica;
   expect(await other.run(author)).not.toBe(await tab.run(author));
 
-  await tab.call("wipe", { namespace: "a" });
+  await tab.call("wipe", { namespace: "a", discardUnsent: true });
   await expect.poll(sibling.codes).toEqual(["DESTROYED"]);
   expect(await tab.dump("driftwood:a")).not.toMatch(/note|in a/);
   await other.write(", still");
@@ -96,12 +96,23 @@ for (const removal of [["destroy", "diary"], ["wipe"]]) {
     });
     await tab.open("diary");
     await tab.write("private");
-    await (await newTab(tab)).call(...removal);
+    await (await newTab(tab)).call(...removal, { discardUnsent: true });
     await expect(tab.write("private too")).rejects.toThrow(/closed/);
     expect(await tab.codes()).toEqual(["DESTROYED"]);
     expect(await tab.dump()).not.toMatch(/diary|private/);
   });
 }
+
+test("wipe keeps the default namespace while any of its users has unsent changes", async ({ tab }) => {
+  const tokenOf = (sub) => `e30.${btoa(JSON.stringify({ sub })).replaceAll("=", "")}.signature`;
+  await tab.edit("diary", { token: tokenOf("ada") }, "private");
+  await tab.open("empty", { token: tokenOf("ben") });
+  expect(await tab.run(() => dw.wipe().catch(({ code, names }) => [code, names]))).toEqual([
+    "UNSENT_CHANGES",
+    ["diary"],
+  ]);
+  expect(await tab.call("list", { token: tokenOf("ada") })).toEqual(["diary"]);
+});
 
 test("destroying one document disturbs neither the others nor its successor", async ({ tab, newTab }) => {
   const [deaf, sibling] = [await newTab(tab), await newTab(tab)];
@@ -112,7 +123,7 @@ test("destroying one document disturbs neither the others nor its successor", as
   await sibling.open("diary");
   await sibling.write("old");
   await tab.open("keeps the client running");
-  await tab.run(() => Promise.all([dw.destroy("diary"), openDoc("diary")]));
+  await tab.run(() => Promise.all([dw.destroy("diary", { discardUnsent: true }), openDoc("diary")]));
   await tab.write("new");
   await deaf.write("kept");
   await expect.poll(sibling.codes).toEqual(["DESTROYED"]);
@@ -157,7 +168,7 @@ test("a reader learns its access, and discardUnsent restores the relay's state i
     doc.set("extra").add("refused");
     doc.text("body").delete(0, 2);
     doc.toJSON();
-    window.outcome = doc.saved("relay").catch(({ code }) => code);
+    window.outcome = doc.saved("relay", { rejectOnRefusal: false }).catch(({ code }) => code);
   });
   await expect.poll(tab.status).toMatchObject({ state: "refused", refusal: { code: "FORBIDDEN" } });
   await expect.poll(sibling.text).toBe("ared");

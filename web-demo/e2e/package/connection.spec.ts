@@ -148,7 +148,7 @@ test("the writer is warned before the size limit, refused beyond it, and can dis
     });
     for (let i = 0; i < 40; i++) {
       const write = doc.map("photos").set(`${i}`, crypto.getRandomValues(new Uint8Array(60_000)));
-      if (await Promise.race([write.saved("relay"), refused])) return i;
+      if (await Promise.race([write.saved("relay", { rejectOnRefusal: false }), refused])) return i;
       window.warnings = [...codes];
     }
     return 40;

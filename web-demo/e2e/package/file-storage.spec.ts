@@ -96,7 +96,7 @@ for (const [what, write] of [
       print(await dw.list(options));`,
     );
     await once(lines, "line");
-    await runScript(options, `await dw.destroy("note", options);`);
+    await runScript(options, `await dw.destroy("note", { ...options, discardUnsent: true });`);
     child.stdin.end();
     expect(await printed).toEqual(["ready", "DESTROYED", "CLOSED", []]);
   });

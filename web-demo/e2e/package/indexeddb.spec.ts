@@ -152,8 +152,9 @@ test("list and destroy work as callbacks, and still refuse misspelt options", as
       );
       const misspelt = await dw.list({ namspace: "a" }).catch(({ code }) => code);
       const wiped = await dw.wipe("user-1").catch(({ code }) => code);
-      await dw.destroy("a", "a");
-      return [new Set(lists.map(String)).size, lists[0], misspelt, wiped, await dw.list()];
+      const kept = await dw.destroy("a", "a").catch(({ code }) => code);
+      await dw.destroy("a", { discardUnsent: true });
+      return [new Set(lists.map(String)).size, lists[0], misspelt, wiped, kept, await dw.list()];
     }),
-  ).toEqual([1, ["a", "b"], "INVALID_ARGUMENT", "INVALID_ARGUMENT", ["b"]]);
+  ).toEqual([1, ["a", "b"], "INVALID_ARGUMENT", "INVALID_ARGUMENT", "UNSENT_CHANGES", ["b"]]);
 });

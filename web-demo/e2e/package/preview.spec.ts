@@ -155,7 +155,10 @@ test("a peer's erasure, discardUnsent, destroy and wipe delete the stored view",
   expect(await storedViews(tab)).toEqual([]);
 
   // Here the document is open with a pending view while it is removed.
-  for (const remove of [() => tab.call("destroy", "removed"), () => tab.call("wipe")]) {
+  for (const remove of [
+    () => tab.call("destroy", "removed", { discardUnsent: true }),
+    () => tab.call("wipe", { discardUnsent: true }),
+  ]) {
     await tab.edit("removed", { view }, "Secret");
     await tab.open("removed", { view });
     await tab.write(" too");
@@ -206,7 +209,7 @@ test("a workspace's preview has the listed names and their current summaries", a
   expect(await storedViews(tab)).toEqual([]);
   await synced(tab);
   await call(tab, "close");
-  await tab.call("destroy", "notes/destroyed");
+  await tab.call("destroy", "notes/destroyed", { discardUnsent: true });
   await tab.edit("notes/changed", team.first, " again");
   await tab.reload();
 

@@ -48,10 +48,10 @@ test("a stale tab is told once, its calls reject, and a reload has all its edits
       workspace: () => dw.workspace("other/"),
       "workspace.open": () => window.notes.open("closed"),
       "workspace.read": () => window.notes.read("closed"),
-      "workspace.update": async () => {
-        const { failed } = await window.notes.update(["closed"], (it) => void it.text("body").insert(0, "x"));
-        for (const { error } of failed) throw error;
-      },
+      "workspace.update": () =>
+        window.notes
+          .update(["closed"], (it) => void it.text("body").insert(0, "x"))
+          .catch((error: Error) => Promise.reject(error.cause ?? error)),
       list: () => dw.list(),
       unsent: () => dw.unsent(),
       destroy: () => dw.destroy("closed"),

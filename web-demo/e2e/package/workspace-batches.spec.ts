@@ -8,8 +8,7 @@ const titled = (title, names = NAMES) => Object.fromEntries(names.map((name) => 
 const appendToAll = (tab, names, text) =>
   tab.run(
     async ([names, text]) => {
-      const { failed } = await ws.update(names, (note) => note.text("body").insert(note.text("body").length, text));
-      if (failed.length > 0) throw failed[0].error;
+      await ws.update(names, (note) => note.text("body").insert(note.text("body").length, text));
       await ws.synced();
     },
     [names, text],

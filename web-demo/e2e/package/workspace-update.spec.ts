@@ -8,7 +8,9 @@ const titled = (title, names = NAMES) => Object.fromEntries(names.map((name) => 
 const update = (tab, names, text) =>
   tab.run(
     async ([names, text]) => {
-      const { failed } = await ws.update(names, (note) => note.text("body").insert(note.text("body").length, text));
+      const { failed } = await ws
+        .update(names, (note) => note.text("body").insert(note.text("body").length, text))
+        .catch((error) => error);
       return Object.fromEntries(failed.map(({ name, error }) => [name, error.code]));
     },
     [names, text],

@@ -78,7 +78,7 @@ test("summaries follow edits that were made without a workspace or a relay", asy
   await openWorkspace(tab, { summaryVersion: 2 });
   await synced(tab);
   expect(await tab.run(() => summarized)).toBe(2);
-  await tab.call("destroy", "notes/a");
+  await tab.call("destroy", "notes/a", { discardUnsent: true });
   await expect.poll(() => call(tab, "names")).toEqual(["notes/b"]);
   expect(await tab.dump()).not.toContain("notes/a");
 });

@@ -51,6 +51,30 @@ impl<S: Shell> Driver<S> {
         self.core_mut().outbox_observed(entries);
     }
 
+    /// Merges into the open documents under a prefix what other clients have stored and not uploaded.
+    pub(super) async fn merge_unsent_of_others(&self, prefix: &str) {
+        if self.documents.borrow().is_empty() {
+            return;
+        }
+        // This deletes the entries of this client's acknowledged changes.
+        self.store_acks();
+        let mut counts = BTreeMap::<_, usize>::new();
+        for entry in self.outbox_entries(false).await {
+            *counts.entry(entry.document).or_default() += 1;
+        }
+        for (name, count) in &counts {
+            let document = self.document(name);
+            let Some(document) = document.filter(|_| self.core().covers(prefix, name)) else {
+                continue;
+            };
+            // A sibling replaces the entries that this tab has inherited, so their number does not show its changes.
+            let is_own = document.has_unsent() && *count <= document.outbox.borrow().len();
+            if !is_own || self.has_tab_link() {
+                document.merge_stored().await;
+            }
+        }
+    }
+
     /// Returns the current user's documents with unsent changes that the storage may not show: the open ones, those that are kept
     /// in memory, and those that a relay may have lost.
     pub fn unsent_in_memory(&self) -> Vec<DocumentName> {

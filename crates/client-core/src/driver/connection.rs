@@ -340,7 +340,10 @@ impl<S: Shell> Driver<S> {
     /// Returns whether closed documents can sync. A client without open documents may never become [`State::Online`], because
     /// the relay has nothing to answer.
     pub fn is_reachable(&self) -> bool {
-        self.may_reach_relay() && self.has_relay_link()
+        // Such a client also stays offline after it has reconnected, so it normally ends and leaves the outbox to a successor.
+        let has_reconnected = self.lifetime.volatile_uploads.get() > 0
+            && matches!(self.connection.reported.get(), Some((State::Offline, _)));
+        (self.may_reach_relay() || has_reconnected) && self.has_relay_link()
     }
 
     /// Tells the app if the connection state has changed.

@@ -253,9 +253,16 @@ impl<S: Shell> Document<S> {
 
     /// Returns the status.
     pub fn status(&self) -> DocumentStatus<S::Error> {
-        let (state, peers) = self.client.connectivity();
+        // A closed document emits no further status, so its status must not follow the connection.
+        let is_closed = !self.is_open() && self.draft.borrow().is_none();
+        let (state, peers) = match self.client.connectivity() {
+            (State::Local, _) if is_closed => (State::Local, 0),
+            _ if is_closed => (State::Offline, 0),
+            connectivity => connectivity,
+        };
         let is_connecting = state == State::Connecting;
         let refusal = match state {
+            _ if is_closed => None,
             State::Refused => self.client.refusal(),
             _ => self.refusal(),
         };
@@ -264,7 +271,7 @@ impl<S: Shell> Document<S> {
         let synced = if is_local {
             !self.awaits_storage()
         } else {
-            !is_connecting && node.is_synced(&self.name)
+            !(is_connecting || is_closed) && node.is_synced(&self.name)
         };
         let progress = self.progress();
         let loaded = synced || progress.is_loaded;
@@ -289,7 +296,7 @@ impl<S: Shell> Document<S> {
             } else {
                 progress.access
             },
-            progress: node.download_progress(&self.name),
+            progress: node.download_progress(&self.name).filter(|_| !is_closed),
             refusal,
         }
     }

@@ -78,6 +78,11 @@ impl<S: Shell> StorageState<S> {
     pub(super) fn write_retry_delay(&self) -> Duration {
         self.retry_delay.get().max(WRITE_RETRY_MIN)
     }
+
+    /// Returns whether a write has failed at least twice in a row.
+    pub(super) fn has_retry_failed(&self) -> bool {
+        self.retry_delay.get() > WRITE_RETRY_MIN
+    }
 }
 
 impl<S: Shell> Driver<S> {
@@ -250,7 +255,9 @@ impl<S: Shell> Document<S> {
                     self.follow_withdrawal(acks, &decoded.version);
                 }
             }
-            if !copy.is_received() {
+            if copy.is_received() {
+                client.core_mut().note_relayed(&self.name, &decoded.version);
+            } else {
                 self.inherit_outbox(copy.outbox);
                 self.mark_stored_unsent(&decoded.version);
             }
@@ -272,13 +279,8 @@ impl<S: Shell> Document<S> {
     /// Waits until the current version is stored. Later remote changes do not extend the wait.
     pub(super) async fn wait_until_stored(&self) -> Result<(), S::Error> {
         let (client, content) = (&self.client, self.content());
-        let (journal, failures) = (content.store_journal(), client.storage.failures.get());
-        let version = content.version().clone();
-        if client.write_failure().is_some() {
-            // Space may have been freed since.
-            client.commit_now();
-        }
-        client.store_now();
+        let (journal, version) = (content.store_journal(), content.version().clone());
+        let failures = client.begin_storage_wait();
         while !(self.is_version_saved(Level::Local, &version) && client.has_written(journal)) {
             if !self.is_open() || !content.version().includes(&version) {
                 // Another client has removed the copy meanwhile.

@@ -41,6 +41,8 @@ pub enum Error<E> {
     OutboxUnreadable(E),
     /// The changes of a closed document remain unsent.
     UploadFailed(DocumentName, E),
+    /// These closed documents have changes that exist only in memory. The relay's refusal is included, if there is one.
+    Unsent(Vec<DocumentName>, Option<E>),
     /// A workspace's document could not be downloaded.
     DownloadFailed(DocumentName, E),
 }

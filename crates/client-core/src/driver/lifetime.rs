@@ -27,6 +27,8 @@ pub(super) struct Lifetime {
     /// How often the client has been suspended.
     pub(super) suspensions: Cell<u32>,
     has_ended: Cell<bool>,
+    /// The number of running calls of [`Driver::upload_volatile`].
+    pub(super) volatile_uploads: Cell<usize>,
     /// See [`Driver::note_unsent_files`].
     pub(super) has_unsent_files: Cell<bool>,
     /// The documents that were closed without being stored. Their replica IDs go back to the relay when the client ends.

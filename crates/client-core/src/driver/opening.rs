@@ -1,20 +1,17 @@
 //! Opens and closes documents.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use driftwood_sync::{DocumentName, Input, Level};
 
 use super::drafts::Draft;
 use super::io::{Content as _, Event, Shell, Stage, StoredCopy, Write};
 use super::outbox::marks_empty_copy;
+use super::saving::CLOSE_UPLOAD_TIME;
 use super::{Document, Driver, Error};
 use crate::identity::{salted, Identity, Opening, Trust};
 use crate::progress::LocalCopy;
 use crate::status::Goal;
-
-/// How long `close` waits for a stalled upload of a document that is not stored.
-const CLOSE_UPLOAD_TIME: Duration = Duration::from_secs(5);
 
 impl<S: Shell> Driver<S> {
     /// Opens a document for the app, or without a handle for the client's own work. The app must not have it open.
@@ -130,9 +127,11 @@ impl<S: Shell> Driver<S> {
         let mark = copy.origin.take_if(|it| marks_empty_copy(it));
         document.has_synced_empty.set(mark.is_some());
         let acks = copy.acks(&decoded.version);
+        let is_unchanged_download = !self.options.has_outbox()
+            && (self.core()).has_closed_unreadable(&document.name, &decoded.version);
         let draft = Draft {
             has_receipt: (copy.metadata.as_ref()).is_some_and(|it| it.0 != acks),
-            is_received: copy.is_received(),
+            is_received: copy.is_received() || is_unchanged_download,
             is_plain: decoded.is_plain,
             deltas: Vec::new(),
             copy: LocalCopy {

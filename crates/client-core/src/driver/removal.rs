@@ -39,6 +39,7 @@ impl<S: Shell> Driver<S> {
             self.core_mut().outbox_observed(Vec::new());
         }
         self.apply_removal(removal, false);
+        self.activity.wake();
         if !self.documents_under(removal).is_empty() || !self.workspaces.borrow().is_empty() {
             self.shell().rejoin_tabs();
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use driftwood_sync::{Input, Liveness, Time};
 
-use super::io::Shell;
+use super::io::{Event, Shell};
 use super::Driver;
 use crate::session::earliest;
 
@@ -23,6 +23,8 @@ pub(super) struct Timers {
     pub(super) write_retry: Deadline,
     /// When a workspace has something to do.
     workspaces: Deadline,
+    /// When a refused login stops counting as temporary.
+    status: Deadline,
     /// The first timeout of a waiting task.
     timeout: Deadline,
     /// When the shell's timer fires.
@@ -47,6 +49,9 @@ impl<S: Shell> Driver<S> {
         }
         if fires(&timers.workspaces) {
             self.wake_workspaces();
+        }
+        if fires(&timers.status) {
+            self.emit_all(&Event::Status);
         }
         if fires(&timers.recovery) {
             self.recover();
@@ -91,6 +96,13 @@ impl<S: Shell> Driver<S> {
         }
     }
 
+    /// Makes the app's waits check their conditions again at a time.
+    pub(super) fn emit_status_at(&self, due: Time) {
+        if self.timers.status.replace(Some(due)) != Some(due) {
+            self.schedule_timer();
+        }
+    }
+
     /// Waits for the next event, or until a time.
     pub(super) async fn next_event_until(&self, due: Time) {
         let timeout = &self.timers.timeout;
@@ -116,6 +128,7 @@ impl<S: Shell> Driver<S> {
                 &timers.burst,
                 &timers.recovery,
                 &timers.workspaces,
+                &timers.status,
                 &timers.timeout,
             ] {
                 next = earliest(next, deadline.get());

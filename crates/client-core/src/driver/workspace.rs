@@ -326,8 +326,9 @@ impl<S: Shell> Workspace<S> {
         }
     }
 
-    /// Waits for the calls that have been made, stores the caches, and [closes](Self::close) the workspace.
-    pub async fn finish(&self) {
+    /// Waits for the calls that have been made, stores the caches, and [closes](Self::close) the workspace. Without storage, it then
+    /// [uploads](Driver::upload_volatile) the closed documents, and fails if that is impossible.
+    pub async fn finish(&self) -> Result<(), S::Error> {
         self.resign();
         while self.calls.get() > 0 {
             self.client.next_event().await;
@@ -335,7 +336,12 @@ impl<S: Shell> Workspace<S> {
         if !self.has_ended() && self.staged.borrow().is_none() {
             self.store_caches(true).await;
         }
+        let (client, is_evicted) = (self.client.retain(), self.has_ended());
         self.close();
+        let covers = |name: &DocumentName| !is_evicted && self.covers(name);
+        let result = client.upload_volatile(&covers).await;
+        client.release();
+        result
     }
 
     /// Unsubscribes, and releases the client. Call it once.
@@ -367,6 +373,11 @@ impl<S: Shell> Driver<S> {
             (!it.has_ended(), it.leads.get().is_some(), has_started)
         };
         covering.max_by_key(rank).cloned()
+    }
+
+    /// Returns whether a workspace covers a document, and has not ended.
+    pub fn has_open_workspace_for(&self, name: &DocumentName) -> bool {
+        self.workspace_for(name).is_some_and(|it| !it.has_ended())
     }
 
     /// Returns whether a workspace shows that the relay has a document, and that this device has none of it.

@@ -193,7 +193,8 @@ impl Document {
     /// Waits until the content at the time of this call, and the attachments so far, are durable at `level`.
     ///
     /// The relay levels need an acknowledgement since the document was opened, so they stay pending while offline.
-    /// [`Level::Replicated`] needs a second, linked relay, or a database with a synchronous standby.
+    /// [`Level::Replicated`] needs a second, linked relay, or a database with a synchronous standby. Without either, the call fails
+    /// with `NOT_REPLICATED`.
     ///
     /// # Errors
     /// If storage fails, or if the level needs a relay and there is none or it refuses. The edits and
@@ -219,16 +220,15 @@ impl Document {
         }
     }
 
-    /// Waits until the document has all changes that the relay held when this connection opened it.
-    /// It stays pending while offline. After the process has slept, it also waits until the relay has answered again.
+    /// Waits until the document has all changes that the relay holds now, which takes at least one round trip.
+    /// It stays pending while offline.
     ///
     /// # Errors
     /// If there is no relay, or it refuses the login or the document.
     pub async fn synced(&self) -> Result<()> {
-        let name = self.name().clone();
-        self.registration
-            .worker
-            .wait_until(move |engine| engine.is_downloaded(&name))
+        let (name, probe) = (self.name().clone(), self.worker().ask_relay().await?);
+        self.worker()
+            .wait_until(move |engine| engine.is_downloaded(&name, probe))
             .await
     }
 

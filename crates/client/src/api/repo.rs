@@ -177,7 +177,9 @@ impl Repo {
     /// If there is no relay, the login is refused or storage fails. If a document is refused, the others finish
     /// first, and [`status`](Self::status) names it. Purged documents are skipped.
     pub async fn synced(&self) -> Result<()> {
-        self.worker.wait_until(Engine::is_repo_synced).await
+        let probe = self.worker.ask_relay().await?;
+        let is_synced = move |it: &Engine| Ok(it.is_repo_synced()? && it.has_answer(probe));
+        self.worker.wait_until(is_synced).await
     }
 
     /// Returns the connection state and the progress of each document, in O(documents).

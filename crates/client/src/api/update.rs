@@ -1,6 +1,7 @@
 //! Edits many documents of a workspace, of which only a few are in memory at a time.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use driftwood_crdt::{Edit, EditError};
 use driftwood_sync::{DocumentName, Level};
@@ -18,10 +19,20 @@ const OPEN_DOCUMENTS_MAX: usize = 64;
 pub struct UpdateResult {
     /// The documents whose edit is stored on this device.
     pub updated: Vec<DocumentName>,
-    /// The other names, each with its error.
+    /// The other names, each with its error. It is empty unless the result is part of an [`Error::Update`].
     pub failed: Vec<(String, Error)>,
     /// The failed documents whose edit was made but could not be stored. The repo keeps trying, so do not repeat those edits.
     pub edited: Vec<DocumentName>,
+}
+
+impl UpdateResult {
+    pub(crate) fn describe_failures(&self) -> String {
+        let (failed, total) = (self.failed.len(), self.failed.len() + self.updated.len());
+        let first = self.failed.first();
+        let cause = first.map(|(name, error)| format!(", such as `{name}`: {error}"));
+        let cause = cause.unwrap_or_default();
+        format!("the update failed for {failed} of {total} documents{cause}")
+    }
 }
 
 /// The progress of [`Workspace::update_with`].
@@ -45,27 +56,30 @@ impl Workspace {
     /// ```no_run
     /// # async fn example(issues: driftwood_client::Workspace) -> driftwood_client::Result<()> {
     /// let names = issues.names().await?;
-    /// let result = issues.update(&names, |edit, _| edit.map("meta").set("state", "closed")).await;
-    /// for (name, error) in &result.failed {
-    ///     eprintln!("{name}: {error}");
-    /// }
+    /// issues.update(&names, |edit, _| edit.map("meta").set("state", "closed")).await?;
     /// # Ok(()) }
     /// ```
+    ///
+    /// # Errors
+    /// [`Error::Update`] with the whole result, if any document has failed.
     pub async fn update<T>(
         &self,
         names: impl IntoIterator<Item = impl AsRef<str>>,
         edit: impl FnMut(&mut Edit<'_>, &DocumentName) -> Result<T, EditError>,
-    ) -> UpdateResult {
+    ) -> Result<UpdateResult> {
         self.update_with(names, edit, |_| ()).await
     }
 
     /// Like [`update`](Self::update), and calls `on_progress` each time a document is stored or has failed.
+    ///
+    /// # Errors
+    /// As for [`update`](Self::update).
     pub async fn update_with<T>(
         &self,
         names: impl IntoIterator<Item = impl AsRef<str>>,
         mut edit: impl FnMut(&mut Edit<'_>, &DocumentName) -> Result<T, EditError>,
         mut on_progress: impl FnMut(UpdateProgress),
-    ) -> UpdateResult {
+    ) -> Result<UpdateResult> {
         let (names, mut result) = (distinct(names), UpdateResult::default());
         let _turn = self.turn(&names).await;
         for group in names.chunks(OPEN_DOCUMENTS_MAX) {
@@ -95,7 +109,10 @@ impl Workspace {
                 });
             }
         }
-        result
+        if result.failed.is_empty() {
+            return Ok(result);
+        }
+        Err(Error::Update(Arc::new(result)))
     }
 }
 

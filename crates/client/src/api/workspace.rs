@@ -308,10 +308,12 @@ impl Workspace {
         self.0
             .worker
             .send(|engine| engine.attachments.retry_prefetches());
+        let probe = self.0.worker.ask_relay().await?;
         let wait = Mutex::new(SyncWait::default());
         let is_synced = move |engine: &Engine| {
             let wait = &mut wait.lock().unwrap_or_else(PoisonError::into_inner);
-            Ok(engine.is_workspace_synced(&prefix)? || engine.has_caught_up(&prefix, wait)?)
+            let is_idle = engine.is_workspace_synced(&prefix)?;
+            Ok(engine.has_answer(probe) && (is_idle || engine.has_caught_up(&prefix, wait)?))
         };
         self.0.worker.wait_until(is_synced).await
     }

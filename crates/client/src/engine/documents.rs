@@ -21,6 +21,8 @@ const EVICTION_CHECKS_PER_CALL: usize = 100;
 #[derive(Default)]
 pub(crate) struct Tracked {
     pub(super) status: DocumentStatus,
+    /// Whether the app tracks the document at the replicated level.
+    pub(super) needs_replication: bool,
     /// The limits that the app was warned about.
     pub(super) warned: BTreeSet<ErrorCode>,
     pub(crate) peers: BTreeMap<PeerId, Arc<[u8]>>,

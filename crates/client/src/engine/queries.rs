@@ -78,11 +78,9 @@ impl Engine {
             return Ok(true);
         }
         self.shell.uplink.borrow().check()?;
-        if let (Level::Replicated, Some(error)) = (level, self.node().replication_error(name)) {
-            return Err(Error::Protocol(error));
-        }
-        if let Some(error) = self.shell.core().progress(name).and_then(|it| it.abandoned) {
-            return Err(Error::Protocol(error));
+        let document = self.shell.document(name);
+        if let Some(error) = document.and_then(|it| it.obstacle(level).or(it.upload_refusal())) {
+            return Err(error);
         }
         self.document_status(name)?
             .error
@@ -90,12 +88,21 @@ impl Engine {
             .map_or(Ok(false), Err)
     }
 
-    pub(crate) fn is_downloaded(&self, name: &DocumentName) -> Result<bool> {
+    pub(crate) fn ask_relay(&self) -> u64 {
+        self.shell.ask_relays()
+    }
+
+    pub(crate) fn has_answer(&self, probe: u64) -> bool {
+        self.shell.has_answer(probe)
+    }
+
+    pub(crate) fn is_downloaded(&self, name: &DocumentName, probe: u64) -> Result<bool> {
+        let has_answer = (self.shell.document(name)).is_none_or(|it| it.has_answer(probe));
         self.shell.uplink.borrow().check()?;
         let status = self.document_status(name)?;
         match &status.error {
             Some(error) if !status.synced && !error.is_over_capacity() => Err(error.clone()),
-            _ => Ok(status.synced && self.is_confirmed()),
+            _ => Ok(status.synced && has_answer && self.is_confirmed()),
         }
     }
 
@@ -160,12 +167,22 @@ impl Engine {
             SyncState::Synced => files,
             SyncState::Refused(error) => Err(error),
             SyncState::Failed(name) => self.failure_of(&name),
+            SyncState::Pending => self.check_replication(covers).map(|()| false),
             // Failed downloads are retried.
-            SyncState::Pending
-            | SyncState::Unconfirmed
-            | SyncState::Unreadable
-            | SyncState::DownloadsFailed(_) => Ok(false),
+            SyncState::Unconfirmed | SyncState::Unreadable | SyncState::DownloadsFailed(_) => {
+                Ok(false)
+            }
         }
+    }
+
+    /// Fails if a tracked document is on the relay, and waits for a replication that cannot happen.
+    fn check_replication(&self, covers: &dyn Fn(&str) -> bool) -> Result<()> {
+        let all = self.documents.all.iter();
+        let waiting = all.filter(|(name, it)| {
+            it.needs_replication && it.status.saved == Some(Level::Relay) && covers(name.as_str())
+        });
+        let mut open = waiting.filter_map(|(name, _)| self.shell.document(name));
+        (open.find_map(|it| it.obstacle(Level::Replicated))).map_or(Ok(()), Err)
     }
 
     /// Returns the error of a document that cannot sync, or `false` while it has none.

@@ -119,6 +119,11 @@ impl Worker {
             .await
     }
 
+    /// Asks the relay for everything that it has stored by now; see [`Engine::has_answer`].
+    pub(crate) async fn ask_relay(&self) -> Result<u64> {
+        self.call(|engine| Ok(engine.ask_relay())).await
+    }
+
     pub(crate) fn close(&self) -> oneshot::Receiver<Result<()>> {
         let (reply, result) = oneshot::channel();
         let _ = self.commands.send(Command::Close(reply));

@@ -301,13 +301,29 @@ impl Transaction {
         Ok(())
     }
 
-    /// Durably removes the local copy of a document, with its unsent changes, journal and attachments. Other devices keep
+    /// Durably removes the local copy of a document, with its journal and attachments. Other devices keep
     /// their copies. A repo that has the document open keeps its content until the last handle is dropped, and reports
     /// [`Error::NotFound`](crate::Error::NotFound) for it. A change stores it again.
     ///
     /// # Errors
-    /// If the folder cannot be written.
+    /// [`Error::Unsent`] if no relay has acknowledged some of its changes or attachments, or if it is too damaged to tell. Also if the
+    /// folder cannot be written.
     pub fn remove(&mut self, document: &Stored) -> Result<()> {
+        let name = &document.name;
+        if document.damaged
+            || !self.acknowledged(name).includes(&document.version)
+            || self.storage.unsent_attachments()?.contains_key(name)
+        {
+            return Err(Error::Unsent(name.clone()));
+        }
+        self.force_remove(document)
+    }
+
+    /// Like [`remove`](Self::remove), and also deletes unsent changes and attachments.
+    ///
+    /// # Errors
+    /// If the folder cannot be written.
+    pub fn force_remove(&mut self, document: &Stored) -> Result<()> {
         // In a new document of the same name, these IDs would repeat their sequence numbers.
         self.retire(|replica| document.version.get(replica) > 0)?;
         // The journal and the files go first, because the removal can be repeated after a crash only while the document is listed.

@@ -587,7 +587,7 @@ fn repos_on_one_folder_share_files_and_notice_a_removal() -> Result<()> {
             // The wait has begun once a later call is answered.
             repo.status().await?;
             let mut transaction = sibling.storage().transaction()?;
-            transaction.remove(&transaction.documents()?[0])
+            transaction.force_remove(&transaction.documents()?[0])
         };
         let (saved, removed) = tokio::join!(biased; doc.saved(Level::Relay), remove);
         removed?;
@@ -644,7 +644,11 @@ fn waiting_for_replication_uploads_a_lost_file_again() -> Result<()> {
         second.config.peers = vec![relay.url()];
         second.restart().await?;
 
-        doc.saved(Level::Replicated).await?;
+        // The relay has no peer until the second one has connected.
+        while let Err(error) = doc.saved(Level::Replicated).await {
+            assert_eq!(error.code(), Some(ErrorCode::NOT_REPLICATED));
+            tokio::task::yield_now().await;
+        }
         assert_eq!(doc.status().saved, Some(Level::Replicated));
         let reader = second.repo("b").await?.doc("trip").await?;
         reader

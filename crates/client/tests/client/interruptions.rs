@@ -69,8 +69,8 @@ fn update_waits_for_a_slow_token_before_it_edits_an_unknown_document() -> Result
             .await?;
         let result = notes
             .update(["notes/1"], |edit, _| edit.text("body").insert(5, "!"))
-            .await;
-        assert!(result.failed.is_empty(), "{result:?}");
+            .await?;
+        assert_eq!(result.updated.len(), 1);
         Ok(())
     })
 }
@@ -87,6 +87,9 @@ fn update_names_the_edits_that_wait_for_a_failing_disk() -> Result<()> {
                 edit.text("body").insert(0, "Boots")
             })
             .await;
+        let Err(Error::Update(result)) = result else {
+            anyhow::bail!("the update did not fail: {result:?}");
+        };
         assert_eq!(result.failed.len(), 2);
         assert_eq!(result.edited, ["notes/1".try_into()?]);
         Ok(())
@@ -103,7 +106,7 @@ fn an_open_document_that_was_removed_is_not_saved_or_sent_until_it_changes() -> 
         doc.saved(Level::Local).await?;
         let mut transaction = repo.storage().transaction()?;
         for stored in transaction.documents()? {
-            transaction.remove(&stored)?;
+            transaction.force_remove(&stored)?;
         }
         drop(transaction);
         receive(&mut events, |it| {

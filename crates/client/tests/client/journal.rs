@@ -78,7 +78,7 @@ async fn labels(journal: &Journal) -> Result<Vec<String>> {
 fn remove_document(storage: &Storage) -> Result<()> {
     let mut transaction = storage.transaction()?;
     let stored = transaction.documents()?.pop().context("a document")?;
-    Ok(transaction.remove(&stored)?)
+    Ok(transaction.force_remove(&stored)?)
 }
 
 #[test]

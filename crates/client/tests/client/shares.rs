@@ -80,6 +80,9 @@ fn guest_workspace_follows_grants_and_revocations() -> Result<()> {
         let result = issues
             .update(&names, |edit, _| edit.text("body").insert(0, "new "))
             .await;
+        let Err(driftwood_client::Error::Update(result)) = result else {
+            anyhow::bail!("the update did not fail: {result:?}");
+        };
         assert_eq!(result.updated, names[1..]);
         assert_eq!(result.failed[0].1.code(), Some(ErrorCode::Forbidden));
         issues.synced().await?;

@@ -244,7 +244,7 @@ fn undo_works_across_a_change_of_the_replica_id() -> Result<()> {
         let mut transaction = repo.storage().transaction()?;
         let stored = transaction.documents()?;
         let scrap = stored.iter().find(|it| it.name.as_str() == "scrap");
-        transaction.remove(scrap.context("the scrap is stored")?)?;
+        transaction.force_remove(scrap.context("the scrap is stored")?)?;
         drop(transaction);
         receive(&mut events, |it| matches!(it, Event::ReplicaChanged { .. })).await;
         assert_ne!(doc.read(Doc::replica), first_id);

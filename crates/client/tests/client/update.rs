@@ -1,6 +1,6 @@
 //! Editing many documents of a workspace with one call.
 
-use anyhow::Result;
+use anyhow::{bail, Result};
 use driftwood_client::{Error, Keep, Repo};
 
 use crate::support::{body, create_notes, run, Relay};
@@ -32,6 +32,9 @@ fn update_edits_each_document_once_and_reports_progress_and_failures() -> Result
             (result, progress)
         })
         .await?;
+        let Err(Error::Update(result)) = result else {
+            bail!("the update did not fail: {result:?}");
+        };
         assert!(progress.into_iter().eq((1..=151).map(|done| (done, 151))));
         assert_eq!(result.updated.len(), 149);
         assert!(matches!(
@@ -67,8 +70,8 @@ fn update_downloads_a_document_before_the_listing_has_arrived() -> Result<()> {
             .update(["notes/0", "notes/1"], |edit, _| {
                 edit.text("body").insert(7, "!")
             })
-            .await;
-        assert!(result.failed.is_empty(), "{result:?}");
+            .await?;
+        assert_eq!(result.updated.len(), 2);
         Ok(())
     })
 }
@@ -88,8 +91,8 @@ fn update_downloads_a_missing_document_or_fails_offline() -> Result<()> {
         // The index is valid only in the downloaded text.
         let result = notes
             .update(["notes/0"], |edit, _| edit.text("body").insert(7, "!"))
-            .await;
-        assert!(result.failed.is_empty(), "{result:?}");
+            .await?;
+        assert_eq!(result.updated.len(), 1);
         online.close().await?;
 
         let offline = Repo::open(dir.join("b"))?;
@@ -99,6 +102,9 @@ fn update_downloads_a_missing_document_or_fails_offline() -> Result<()> {
                 edit.text("body").insert(0, "?")
             })
             .await;
+        let Err(Error::Update(result)) = result else {
+            bail!("the update did not fail: {result:?}");
+        };
         assert!(matches!(result.failed[..], [(_, Error::NotFound(_))]));
         assert_eq!(body(&notes.open("notes/0").await?), "?notes/0!");
         Ok(())

@@ -149,6 +149,9 @@ enum Action {
     Saved {
         name: String,
     },
+    Replicated {
+        name: String,
+    },
     Synced,
     Unsent,
     Status,
@@ -180,6 +183,8 @@ enum RemovalAction {
     },
     Destroy {
         name: String,
+        #[serde(default, rename = "discardUnsent")]
+        discards_unsent: bool,
     },
     HasFile {
         name: String,
@@ -262,7 +267,12 @@ fn reply(id: u64, result: Result<Value>) {
 
 /// Gives an error the code that the npm package has for the same cause.
 fn describe(error: &anyhow::Error) -> Value {
-    let code = match error.downcast_ref::<Error>() {
+    let cause = match error.downcast_ref::<Error>() {
+        Some(Error::Update(result)) => result.failed.first().map(|it| &it.1),
+        other => other,
+    };
+    let code = match cause {
+        Some(Error::Unsent(_)) => "UNSENT_CHANGES",
         Some(Error::Attachment(error)) => error.code(),
         Some(Error::Encryption(error)) => error.code(),
         Some(Error::Io { .. } | Error::Store { .. }) => "STORAGE_FAILED",
@@ -360,8 +370,8 @@ impl Session {
     async fn insert(&self, name: &str, index: usize, text: &str) -> Result<()> {
         let update =
             (self.notes()?).update([name], |edit, _| edit.text("body").insert(index, text));
-        let failure = update.await.failed.pop();
-        failure.map_or(Ok(()), |(_, error)| Err(error.into()))
+        update.await?;
+        Ok(())
     }
 
     async fn run(&self, action: Action) -> Result<Value> {
@@ -395,15 +405,11 @@ impl Session {
             } => return self.glance(&name, wait_for_download != Some(false)).await,
             Action::Insert { name, index, text } => self.insert(&name, index, &text).await?,
             Action::WriteNames { names } => {
-                let report = self
-                    .notes()?
+                self.notes()?
                     .update(names, |edit, name| {
                         edit.text("body").insert(0, name.as_str())
                     })
-                    .await;
-                if let Some((_, error)) = report.failed.into_iter().next() {
-                    return Err(error.into());
-                }
+                    .await?;
             }
             Action::Refer {
                 name,
@@ -440,6 +446,9 @@ impl Session {
                 let text = document.read(body);
                 document.saved(Level::Relay).await?;
                 return Ok(text.into());
+            }
+            Action::Replicated { name } => {
+                self.open_note(name).await?.saved(Level::Replicated).await?;
             }
             Action::Synced => match &self.notes {
                 Some(notes) => notes.synced().await?,
@@ -490,7 +499,7 @@ impl Session {
             RemovalAction::KeepBusy { name } => {
                 let mut codes = BTreeSet::new();
                 while self.is_busy.load(Ordering::Relaxed) {
-                    for (_, error) in self.notes()?.update([&name], |_, _| Ok(())).await.failed {
+                    if let Err(error) = self.notes()?.update([&name], |_, _| Ok(())).await {
                         codes.extend(describe(&error.into())["code"].as_str().map(str::to_owned));
                     }
                     tokio::time::sleep(Duration::from_millis(20)).await;
@@ -509,10 +518,15 @@ impl Session {
                 }
                 document.saved(Level::Local).await?;
             }
-            RemovalAction::Destroy { name } => {
+            RemovalAction::Destroy {
+                name,
+                discards_unsent,
+            } => {
                 let mut transaction = self.repo.storage().transaction()?;
                 for stored in transaction.documents()? {
-                    if stored.name.as_str() == name {
+                    if stored.name.as_str() == name && discards_unsent {
+                        transaction.force_remove(&stored)?;
+                    } else if stored.name.as_str() == name {
                         transaction.remove(&stored)?;
                     }
                 }

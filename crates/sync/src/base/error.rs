@@ -283,7 +283,7 @@ impl ProtocolError {
             ErrorCode::LIMIT_DOCUMENT_SIZE => "the change exceeds the document size limit of # bytes, stored or decoded; delete content, and if that does not help, raise the relay's --max-document-bytes or --memory",
             ErrorCode::QUOTA_BYTES => "the change exceeds the storage quota of # bytes; delete content, or raise the relay's --quota",
             ErrorCode::QUOTA_DOCUMENTS => "a quota or the relay's memory allows no more than # documents; discard this one, purge a document, or raise the relay's --quota or --memory",
-            ErrorCode::NOT_REPLICATED => "the relay's database has no synchronous standby; add one, or wait for the level `relay`",
+            ErrorCode::NOT_REPLICATED => "the relay has no peer, or its database has no synchronous standby; add one, or wait for the level `relay`",
             ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
             ErrorCode::LIMIT_MEMORY => "the user's share of the relay's memory, or the total for all users, is full (# bytes); close connections or documents, or raise the relay's --user-memory or --memory",
             ErrorCode::KEY_MISSING if self.value == 1 => "this device has used a newer key or a longer scope for the document; pass that scope's current vault",

@@ -216,7 +216,9 @@ impl Node {
                 },
             );
         }
-        if session.is_mesh() {
+        let is_mesh = session.is_mesh();
+        acks::on_link_ready(&mut self.cx, link);
+        if is_mesh {
             anti_entropy::join_mesh(&mut self.cx, &self.feed, &self.purges, &self.notices, link);
             if RELAY {
                 self.revocations.join(&mut self.cx, link);

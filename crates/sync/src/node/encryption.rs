@@ -38,10 +38,10 @@ impl Node {
         self.cx.keyring.set_cipher(scope, cipher);
         for key in self.cx.documents.open().collect::<Vec<DocumentKey>>() {
             if self.cx.is_encrypted(key) {
-                sealing::on_new_keys(&mut self.cx, key);
+                sealing::check_keys_again(&mut self.cx, key);
             }
         }
-        self.workspaces.on_new_keys(&mut self.cx);
+        self.workspaces.check_keys_again(&mut self.cx);
         self.finish_call()
     }
 
@@ -55,16 +55,33 @@ impl Node {
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         let is_covered = self.covers_unreadable_log(document);
+        let is_held = overwrites && self.holds_reseal(document);
         if let Some(key) = self.cx.documents.key(document) {
             if let Some(document) = self.cx.documents.get_mut(key) {
                 document.overwrites = overwrites;
+                let peers = document.peers.values_mut().filter(|_| !overwrites);
+                for log in peers.filter_map(|it| it.sealed.as_mut()) {
+                    log.is_resealing = false;
+                    log.overwrites &= log.needs_state;
+                }
             }
             if is_covered {
                 self.cx.keyring.unlock(document);
                 sealing::reopen(&mut self.cx, key);
+            } else if is_held {
+                self.cx.keyring.unlock(document);
+                sealing::check_keys_again(&mut self.cx, key);
             }
         }
         self.finish_call()
+    }
+
+    /// Returns whether other documents hold back the uploads of one whose own log is not known to be unreadable.
+    #[doc(hidden)]
+    pub fn holds_reseal(&self, document: &DocumentName) -> bool {
+        let keyring = &self.cx.keyring;
+        keyring.holds(document, Operation::Seal)
+            && (keyring.locks.get(document)).is_none_or(|it| it.error().is_held())
     }
 
     fn covers_unreadable_log(&self, name: &DocumentName) -> bool {

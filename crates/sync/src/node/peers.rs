@@ -62,6 +62,12 @@ impl Node {
         self.purges.meet(relay);
     }
 
+    /// States that this relay has no peer, so that its clients do not wait for [`Level::Replicated`](crate::Level::Replicated). That
+    /// ends when another relay connects. Call it before the first connection. It has no effect on a shared store.
+    pub fn expect_no_peers(&mut self) {
+        self.cx.is_lone = !self.cx.is_shared();
+    }
+
     /// Returns whether [`Self::take_callers`] has a result.
     pub fn has_callers(&self) -> bool {
         !self.cx.callers.is_empty()

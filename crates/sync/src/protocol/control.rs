@@ -45,7 +45,8 @@ pub enum Control {
         bytes: u64,
     },
     /// A document has reached 75 % of a limit. If `code` is [`ErrorCode::NOT_REPLICATED`], the message instead
-    /// means that the relay's store keeps `used` durable copies, and the replicated level needs `limit`.
+    /// means that the relay's store keeps `used` durable copies, and the replicated level needs `limit`. With the
+    /// largest channel number, that holds for all documents.
     Warning {
         /// The receiver's channel for the document.
         about: Channel,

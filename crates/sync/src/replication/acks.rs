@@ -20,6 +20,9 @@ use crate::protocol::output::{Level, Output};
 use crate::replication::packing;
 use crate::state::context::Context;
 
+/// Takes the place of a channel in a warning that concerns every document.
+const ALL_DOCUMENTS: Channel = Channel::MAX;
+
 /// On a relay, sends the initial acknowledgements right after its `Open` message for a document.
 pub(crate) fn send_first_acks(cx: &mut Context, link: LinkId, key: DocumentKey) {
     if !RELAY || cx.config.role() != Role::Relay {
@@ -201,8 +204,47 @@ pub(crate) fn report_copies(cx: &mut Context, key: DocumentKey, is_single: bool)
     }
 }
 
+/// Tells a client whether this relay is without peers.
+fn report_lone(cx: &mut Context, link: LinkId) {
+    if (cx.links.get(&link)).is_some_and(|it| it.kind == LinkKind::Down && it.is_ready()) {
+        let warning = Control::Warning {
+            about: ALL_DOCUMENTS,
+            code: ErrorCode::NOT_REPLICATED,
+            used: if cx.is_lone { 1 } else { 2 },
+            limit: 2,
+        };
+        cx.outputs.send_frame(link, None, warning.encode());
+    }
+}
+
+/// On a relay without peers, tells a new client so. If the link is to the first peer, withdraws that from all clients.
+pub(crate) fn on_link_ready(cx: &mut Context, link: LinkId) {
+    if !(RELAY && cx.is_lone) {
+        return;
+    }
+    if !cx.links.get(&link).is_some_and(|it| it.is_mesh()) {
+        return report_lone(cx, link);
+    }
+    cx.is_lone = false;
+    for client in cx.links.keys().copied().collect::<Vec<_>>() {
+        report_lone(cx, client);
+    }
+}
+
 /// Records on a client whether a relay's store keeps only a single copy.
 pub(crate) fn on_copies(cx: &mut Context, link: LinkId, key: DocumentKey, is_single: bool) {
+    if let Some(session) = cx.links.get_mut(&link).filter(|_| key == ALL_DOCUMENTS) {
+        session.is_lone_relay = is_single;
+        for document in session
+            .documents
+            .iter()
+            .filter_map(|&it| cx.documents.get(it))
+        {
+            let document = document.name.clone();
+            cx.events.push(Event::Replication { document });
+        }
+        return;
+    }
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };

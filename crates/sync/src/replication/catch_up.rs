@@ -16,6 +16,7 @@ use crate::replication::packing::Outgoing;
 use crate::replication::{acks, sealing, transfer};
 use crate::state::context::Context;
 use crate::state::header_compression::{HeaderTable, LastWrite};
+use crate::state::key_history::Operation;
 use crate::state::outgoing::{ResumableUpload, Transfer};
 use crate::state::peer::Loading;
 use crate::state::sealed_log::KeyCheck;
@@ -79,15 +80,24 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
             continue;
         };
         if let Some(log) = &mut peer.sealed {
-            let needs_check = (log.key_check == KeyCheck::Due)
-                .then(|| sealing::needs_key_check(&cx.keyring, &document.name, log, &since))
-                .flatten();
+            // Only an unreadable record lets a reseal pass a hold, and it may be anywhere in the log.
+            let checks_all = document.overwrites
+                && !since.is_empty()
+                && cx.keyring.holds(&document.name, Operation::Seal);
+            let needs_check = match log.key_check {
+                KeyCheck::Due if checks_all => log.is_verified.then_some(true),
+                KeyCheck::Due => sealing::needs_key_check(&cx.keyring, &document.name, log, &since),
+                _ => None,
+            };
             if needs_check == Some(false) {
                 log.key_check = KeyCheck::Passed;
             } else if needs_check == Some(true) {
                 log.key_check = KeyCheck::Running;
-                let version =
-                    sealing::version_for_key_check(&document.version, &since, document.own);
+                let version = if checks_all {
+                    VersionVector::new()
+                } else {
+                    sealing::version_for_key_check(&document.version, &since, document.own)
+                };
                 let channel = key;
                 cx.outputs.send(link, &Message::Gap { channel, version });
             }

@@ -57,7 +57,8 @@ pub(crate) fn seal(
         if is_requested && !log.confirms_state(record.len()) {
             return Ok(None);
         }
-        (log.needs_state, log.overwrites) = (false, false);
+        log.needs_state = false;
+        log.overwrites &= log.is_resealing;
         log.last_state = Some(State::of(&delta));
         log.sent_state.clone_from(delta.to());
     }
@@ -158,9 +159,15 @@ pub(crate) fn on_unreadable(
         && ours.includes(&theirs)
         && ours.includes(&record.to)
     {
-        let log = cx.sealed_log(link, key);
-        if let Some(log) = log.filter(|it| it.key_check == KeyCheck::Running) {
+        // A check of the whole log passes with its first readable record.
+        let is_resealing = document.overwrites;
+        let checks_all = is_resealing && cx.keyring.holds(&name, Operation::Seal);
+        let is_checking = |it: &&mut SealedLog| {
+            it.key_check == KeyCheck::Running || checks_all && it.key_check == KeyCheck::Passed
+        };
+        if let Some(log) = cx.sealed_log(link, key).filter(is_checking) {
             (log.key_check, log.needs_state, log.overwrites) = (KeyCheck::Passed, true, true);
+            log.is_resealing = is_resealing;
             cx.keyring.unlock(&name);
             catch_up::schedule(cx, link, key);
             uplink::check_synced_soon(cx, key);
@@ -226,8 +233,8 @@ pub(crate) fn on_synced(cx: &mut Context, link: LinkId, key: DocumentKey) {
     }
 }
 
-/// Checks the keys again before the next upload, because they have changed.
-pub(crate) fn on_new_keys(cx: &mut Context, key: DocumentKey) {
+/// Checks the keys again before the next upload, because they have changed or a reseal begins.
+pub(crate) fn check_keys_again(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };

@@ -56,6 +56,10 @@ pub(crate) struct Context {
     pub(crate) borrows: bool,
     /// Set on a relay that shares its store with others.
     pub(crate) shared: Option<Box<SharedStore>>,
+    /// See [`Node::expect_no_peers`](crate::Node::expect_no_peers).
+    pub(crate) is_lone: bool,
+    /// The number of the latest [probe](crate::Node::probe).
+    pub(crate) last_probe: u64,
     /// The prefixes of the documents whose uploaders a relay records.
     pub(crate) credited: Vec<Arc<str>>,
     /// The user who made the relay's next local change.
@@ -96,6 +100,8 @@ impl Context {
             confirms_login: false,
             borrows: false,
             shared: None,
+            is_lone: false,
+            last_probe: 0,
             rollback: None,
             store_epoch: None,
             store_runs: Vec::new(),

@@ -15,7 +15,7 @@ use crate::base::rights::{Right, Rights, Scope};
 use crate::base::time::Time;
 use crate::protocol::input::LinkKind;
 use crate::state::link_access::LinkAccess;
-use crate::state::liveness::Check;
+use crate::state::liveness::{Check, Probes};
 use crate::state::mesh_link::AntiEntropyState;
 
 /// One connection.
@@ -42,6 +42,9 @@ pub(crate) struct Link {
     /// Whether a timeout has been restarted since the last message.
     was_extended: bool,
     pub(crate) check: Check,
+    pub(crate) probes: Probes,
+    /// On a client, whether the relay has stated that it keeps the only copy of every document.
+    pub(crate) is_lone_relay: bool,
     pub(crate) congested: Option<Time>,
     /// The congested document streams, and since when.
     pub(crate) crowded: BTreeMap<DocumentKey, Time>,
@@ -113,6 +116,8 @@ impl Link {
             pinged: None,
             was_extended: false,
             check: Check::default(),
+            probes: Probes::default(),
+            is_lone_relay: false,
             congested: None,
             crowded: BTreeMap::new(),
             paused: None,

@@ -3,6 +3,8 @@
 //! A connection can die unnoticed during the pause, and messages from before its end may still be buffered. Only the answer to
 //! a new `Ping` shows that it works. That answer also follows the changes that the relay has sent meanwhile.
 
+use std::collections::VecDeque;
+
 use crate::base::config::Role;
 use crate::base::ids::LinkId;
 use crate::base::time::Time;
@@ -34,6 +36,24 @@ pub(crate) struct Check {
     liveness: Liveness,
     /// Only the last answer counts, because earlier ones may have been sent before a further pause.
     unanswered: u32,
+}
+
+/// The most probes that are on their way on one connection. Further ones wait for an answer, and then share a `Ping`.
+const PROBES_MAX: usize = 16;
+
+/// The probes of one connection; see [`Node::probe`](crate::Node::probe).
+#[derive(Debug, Default)]
+pub(crate) struct Probes {
+    /// For each unanswered [`CHECK_PING`], the first probe that it stands for, or `None` if it belongs to a [`Check`].
+    sent: VecDeque<Option<u64>>,
+    /// The first probe that has yet to be sent.
+    waiting: Option<u64>,
+}
+
+impl Probes {
+    fn first_unanswered(&self) -> Option<u64> {
+        self.sent.iter().flatten().next().copied().or(self.waiting)
+    }
 }
 
 fn needs_checks(link: &Link) -> bool {
@@ -81,6 +101,7 @@ impl Context {
             };
             link.check.liveness = link.check.liveness.max(liveness);
             link.check.unanswered += 1;
+            link.probes.sent.push_back(None);
             link.pinged.get_or_insert(self.now);
             self.outputs.send(id, &Message::Ping { number: CHECK_PING });
             self.events.push(Event::Liveness);
@@ -88,14 +109,51 @@ impl Context {
         }
     }
 
-    pub(crate) fn on_check_answer(&mut self, link: LinkId) {
-        let Some(link) = self.links.get_mut(&link) else {
+    pub(crate) fn probe(&mut self, number: u64) {
+        self.last_probe = number;
+        for id in self.client_links() {
+            if let Some(link) = self.links.get_mut(&id).filter(|link| needs_checks(link)) {
+                link.probes.waiting.get_or_insert(number);
+                self.send_probe(id);
+            }
+        }
+    }
+
+    fn send_probe(&mut self, id: LinkId) {
+        let link = self.links.get_mut(&id);
+        let Some(link) = link.filter(|it| it.probes.sent.len() < PROBES_MAX) else {
             return;
         };
-        if link.check.unanswered > 1 {
+        if let Some(first) = link.probes.waiting.take() {
+            link.probes.sent.push_back(Some(first));
+            link.pinged.get_or_insert(self.now);
+            self.outputs.send(id, &Message::Ping { number: CHECK_PING });
+            self.arm_link(id);
+        }
+    }
+
+    pub(crate) fn is_probe_answered(&self, number: u64) -> bool {
+        let mut unanswered = (self.links.values()).filter_map(|it| it.probes.first_unanswered());
+        number <= self.last_probe && unanswered.all(|first| first > number)
+    }
+
+    pub(crate) fn has_answered_probe(&self, link: LinkId, number: u64) -> bool {
+        let link = self.links.get(&link).filter(|it| needs_checks(it));
+        let unanswered = link.map(|it| it.probes.first_unanswered());
+        number <= self.last_probe && unanswered.is_some_and(|it| it.is_none_or(|it| it > number))
+    }
+
+    pub(crate) fn on_check_answer(&mut self, id: LinkId) {
+        let Some(link) = self.links.get_mut(&id) else {
+            return;
+        };
+        if link.probes.sent.pop_front().flatten().is_some() {
+            self.events.push(Event::Liveness);
+        } else if link.check.unanswered > 1 {
             link.check.unanswered -= 1;
         } else if std::mem::take(&mut link.check).unanswered == 1 {
             self.events.push(Event::Liveness);
         }
+        self.send_probe(id);
     }
 }

@@ -68,6 +68,8 @@ pub(crate) struct SealedLog {
     pub(crate) last_state: Option<State>,
     /// Whether the next upload takes the place of a log that this client cannot read.
     pub(crate) overwrites: bool,
+    /// Whether that lasts until a running reseal ends. Unsent edits can cause a state before the one with its marker.
+    pub(crate) is_resealing: bool,
     /// The changes of other replicas that this client has uploaded. They may come from an import.
     pub(crate) forwarded: VersionVector,
     /// Whether the download has been decrypted. Until then nothing is sent, because this client's key may be wrong or retired.

@@ -14,7 +14,7 @@ use crate::workspace::Workspaces;
 
 impl Workspaces {
     /// Ends the locks that new keys may lift.
-    pub(crate) fn on_new_keys(&mut self, cx: &mut Context) {
+    pub(crate) fn check_keys_again(&mut self, cx: &mut Context) {
         self.release(cx, &|cx, name, lock| {
             (lock.key.as_ref()).is_none_or(|key| cx.keyring.has_key(name, key))
         });

@@ -45,6 +45,31 @@ fn idle_client_needs_no_check() {
 }
 
 #[test]
+fn probes_end_in_order_and_apart_from_a_check() {
+    let (mut world, link) = connected();
+    let (now, node) = (world.now, &mut world.hosts[CLIENT].node);
+    let mut pings = node.probe(now, 1).count() + node.check_links(now).count();
+    for number in 2..=100 {
+        pings += node.probe(now, number).count();
+    }
+    assert_eq!(pings, 16, "the later probes share one ping");
+    let answered = |world: &World| {
+        let node = &world.hosts[CLIENT].node;
+        (1..=101)
+            .take_while(|&it| node.is_probe_answered(it))
+            .count()
+    };
+    let mut seen = vec![(answered(&world), liveness(&world))];
+    for _ in 0..=pings {
+        receive(&mut world, link, &Message::Pong { number: 3 });
+        seen.push((answered(&world), liveness(&world)));
+    }
+    let (checking, confirmed) = (Liveness::Checking, Liveness::Confirmed);
+    assert_eq!(seen[..3], [(0, checking), (1, checking), (1, confirmed)]);
+    assert_eq!(seen[16..], [(15, confirmed), (100, confirmed)]);
+}
+
+#[test]
 fn working_connection_is_confirmed_after_a_sleep() {
     for (seconds, expected) in [(15, Liveness::Checking), (26, Liveness::Stale)] {
         let (mut world, _) = connected();

@@ -99,15 +99,6 @@ impl World {
             }
         }
         for (index, _, name) in self.repairs() {
-            // Another unreadable log looks like a rotation, so the device must not seal anything.
-            let is_held = self.devices[index].shell().is_some_and(|shell| {
-                let core = shell.core();
-                let mut locks = core.node().locked_documents();
-                locks.any(|(other, error)| *other == name && error.is_held())
-            });
-            if is_held {
-                continue;
-            }
             let kind = Kind::UnreadableLog("a reseal has not replaced it".into());
             self.report_on(kind, index, &name);
         }

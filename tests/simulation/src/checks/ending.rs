@@ -101,6 +101,7 @@ impl World {
                 .for_each(|it| self.report(it));
         }
         self.check_busy_wait();
+        self.check_sibling_wait();
         self.check_idle_upload();
         self.check_repairs();
         self.check_downloads();

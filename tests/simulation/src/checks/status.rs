@@ -57,16 +57,13 @@ impl World {
         // A first comparison may doubt the first download. Its outbox entry lasts until the acknowledgement is stored.
         let confirmed_after = ACKNOWLEDGEMENT_MAX_MS + ACKS_DELAY_MS;
         let is_confirming = self.now < self.monitor.watches[index].connected_at + confirmed_after;
-        // A change that a sibling tab has read from the disk may be that tab's own.
-        let is_exempt = is_confirming || device.host.has_sibling;
-        if !is_exempt && !self.monitor.has_loss && !self.monitor.may_have_unsent.contains(&index) {
+        if !is_confirming
+            && !self.monitor.has_loss
+            && !self.monitor.may_have_unsent.contains(&index)
+        {
             let shown = shell.shown_as_unsent(&device.host);
             let listed = names.iter().filter(|it| shown.contains(it));
             found.extend(listed.map(|name| (Kind::UnsentWithoutEdit, name)));
-        }
-        // A client closes an unreadable document, and so misses the acknowledgement of the part that it could read.
-        if shell.core().node().locked_documents().next().is_some() {
-            self.monitor.allow_unsent(index);
         }
         for (kind, name) in found {
             self.report_on(kind, index, name);
@@ -115,7 +112,7 @@ impl World {
         let made = claims
             .into_iter()
             .filter(|(_, is_made)| *is_made && is_owed);
-        // A tab learns only after a while that its sibling has stored a change.
+        // The status reads no storage, and so shows what the tab knows. `check_sibling_wait` holds the call `synced()` to the disk.
         let known = host
             .has_sibling
             .then(|| host.disk.known_version(host.user, name));

@@ -18,6 +18,7 @@ const RECOVERY_MS: u64 = 30_000;
 /// No step of a story has a later letter.
 const FIRST_LETTER: u32 = 0x1000;
 const IDLE_LETTER: char = '\u{2100}';
+const SIBLING_LETTER: char = '\u{2101}';
 /// The longest time from the return of the network until an app without open documents has uploaded its outbox.
 const IDLE_UPLOAD_MS: u64 = 40_000;
 
@@ -103,6 +104,50 @@ impl World {
                 self.report_on(Kind::SyncedTooEarly, waiter, name);
             }
         }
+        for violation in self.settle(SETTLE_MAX_MS) {
+            self.report(violation);
+        }
+    }
+
+    /// Plays this at the end of a story with two tabs: one stores an edit that it cannot upload, and the other calls `synced()`.
+    pub(super) fn check_sibling_wait(&mut self) {
+        let is_plain = self.monitor.violations.is_empty() && self.monitor.purges.is_empty();
+        let tabs = (0..self.devices.len()).find_map(|waiter| {
+            let writer = self.monitor.sibling(waiter)?;
+            (self.devices[waiter].host.setup.has_workspace).then_some((waiter, writer))
+        });
+        let Some((waiter, writer)) = tabs.filter(|_| is_plain && self.rng.one_in(2)) else {
+            return;
+        };
+        self.wait(RECOVERY_MS);
+        self.log(format_args!(
+            "END: device {waiter} waits for an edit of its sibling {writer}"
+        ));
+        let name = self.devices[waiter].host.notebook().notes[0].clone();
+        let usage = [Use::Open, Use::Close][usize::from(self.rng.one_in(2))];
+        self.apply(Op::Note(waiter, 0, usage), ' ');
+        self.apply(Op::Device(writer, DeviceEvent::Offline(RECOVERY_MS)), ' ');
+        self.wait(1_000);
+        let before = self.both_versions(waiter, &name).0;
+        self.apply(Op::Note(writer, 0, Use::Write(0)), SIBLING_LETTER);
+        for _ in 0..1_000 {
+            if self.both_versions(waiter, &name).0 != before {
+                break;
+            }
+            self.wait(1);
+        }
+        let (stored, mut result) = (self.both_versions(waiter, &name).0, None);
+        self.devices[waiter].with(|shell, host| result = shell.wait_until_synced(host));
+        let result = result.expect("it has a workspace");
+        for _ in (0..RECOVERY_MS / 5).take_while(|_| result().is_none()) {
+            self.wait(5);
+        }
+        let held = self.both_versions(waiter, &name).1;
+        if result() == Some(true) && !held.includes(&stored) && !self.is_abandoned(waiter, &name) {
+            let kind = Kind::FalseClaim(Claim::Synced, self.lack(waiter, &name, &stored));
+            self.report_on(kind, waiter, &name);
+        }
+        self.heal();
         for violation in self.settle(SETTLE_MAX_MS) {
             self.report(violation);
         }

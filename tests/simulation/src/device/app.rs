@@ -105,7 +105,7 @@ impl Shell {
                 shell.close_document(&name);
             }
             if let Some(workspace) = shell.workspace.take() {
-                shell.spawn(async move { workspace.finish().await });
+                shell.spawn(async move { drop(workspace.finish().await) });
             }
             shell.client.release();
         });

@@ -196,3 +196,21 @@ fn hold_of_one_vault_does_not_keep_the_outbox_of_another_from_uploading() {
         4. device 1 switches to the other user; wait 446 ms",
     );
 }
+
+/// The client leaves the document before the relay has acknowledged the record that it could read.
+#[test]
+fn reader_of_an_unreadable_document_has_nothing_unsent() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s, encrypted
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Native, bob, relay 0, workspace
+        0. device 0 opens note 0; wait 3000 ms
+        1. device 1 opens note 0; wait 3000 ms
+        2. device 0 writes in note 0; wait 3000 ms
+        3. device 0 writes in note 0; wait 60 ms
+        4. device 0 rotates the key; wait 0 ms
+        5. device 0 writes in note 0; wait 3000 ms
+        6. device 1 closes note 0; wait 3000 ms
+        7. device 1 opens note 0; wait 3000 ms",
+    );
+}

@@ -567,3 +567,22 @@ fn outbox_outlasts_a_client_whose_token_had_expired() {
         10. device 2 gets no new token for 45885 ms; wait 45885 ms",
     );
 }
+
+/// The tab that downloads passes the stored copy to a sibling that is offline.
+#[test]
+fn download_of_a_sibling_tab_is_not_unsent() {
+    check(
+        "seed 946: a shared workspace, tokens for 3600 s, 2 linked relays
+        device 0: Browser, ann, relay 0, workspace, journal
+        device 1: Browser, bob, relay 0, workspace
+        device 2: Native, bob, relay 0
+        device 3: Browser, bob, relay 0, workspace, tab of device 1
+        0. device 0 writes in note 0; wait 0 ms
+        1. device 0 opens note 0; wait 0 ms
+        2. device 3 opens note 0; wait 2425 ms
+        3. device 3 is offline for 2000 ms; wait 70 ms
+        7. note 0 gets a Visit { is_hasty: false, is_killed: true, lifetime_ms: 476 } like device 0; wait 100 ms
+        10. note 0 gets a Visit { is_hasty: false, is_killed: true, lifetime_ms: 878 } like device 0; wait 0 ms
+        12. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 1882 } like device 0; wait 100 ms",
+    );
+}

@@ -50,14 +50,13 @@ export async function openRecords(name, relay) {
   const issues = await (await load()).workspace(prefix, { relay, summarize: ({ fields }) => fields });
   /** @param {string[]} ids @param {(id: string) => import("./page.mjs").Fields} fieldsOf */
   async function update(ids, fieldsOf) {
-    const { failed } = await issues.update(
+    await issues.update(
       ids.map((id) => prefix + id),
       (issue) => {
         for (const [key, value] of Object.entries(fieldsOf(issue.name.slice(prefix.length))))
           issue.map("fields").set(key, value);
       },
     );
-    if (failed.length > 0) throw failed[0].error;
   }
   return {
     name,

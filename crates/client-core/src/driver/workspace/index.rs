@@ -244,7 +244,7 @@ impl<S: Shell> Workspace<S> {
         Ok(())
     }
 
-    async fn observe_outbox(&self) {
+    pub(super) async fn observe_outbox(&self) {
         self.client.observe_outbox().await;
         let unsent = self.client.core().unsent(&self.prefix);
         self.indexing.has_unsent.set(!unsent.is_empty());

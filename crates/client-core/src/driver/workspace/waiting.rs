@@ -13,7 +13,6 @@ use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Liveness, Time, WorkspaceEntry};
 
 use super::{Backlog, SyncState, Task, Workspace};
-use crate::client::Core;
 use crate::driver::io::{Content as _, Index as _, Shell};
 use crate::driver::{Error, State};
 
@@ -79,19 +78,31 @@ impl<S: Shell> Workspace<S> {
     /// Waits until everything that exists now is downloaded, uploaded and indexed, or cannot be. It stays pending while offline.
     pub async fn synced(self: &Rc<Self>) -> Result<SyncState<S::Error>, S::Error> {
         let waiters = &self.indexing.waiters;
-        // The relay delays the news of changes, and sends it before it answers a check. Overlapping waits share one check, or it might never end.
-        if waiters.replace(waiters.get() + 1) == 0 && self.client.liveness() == Liveness::Confirmed
-        {
-            self.client.update(Core::check_links);
-        }
+        waiters.set(waiters.get() + 1);
+        // The relay delays the news of changes, and sends it before it answers.
+        let probe = self.client.ask_relays();
         self.client.store_now();
         self.hurry();
-        let result = self.wait_until_synced().await;
+        if self.is_stored()
+            && self.client.options.has_outbox()
+            && self.client.options.settings.has_relay
+        {
+            // The notice of a sibling tab's write may still be on its way, or may never come.
+            let client = self.client.retain();
+            client.merge_unsent_of_others(&self.prefix).await;
+            self.observe_outbox().await;
+            self.hurry();
+            client.release();
+        }
+        let result = self.wait_until_synced(probe).await;
         waiters.set(waiters.get() - 1);
         result
     }
 
-    async fn wait_until_synced(self: &Rc<Self>) -> Result<SyncState<S::Error>, S::Error> {
+    async fn wait_until_synced(
+        self: &Rc<Self>,
+        probe: u64,
+    ) -> Result<SyncState<S::Error>, S::Error> {
         let (mut wait, failures) = (SyncWait::default(), self.indexing.failures.borrow().0);
         let mut has_stored_caches = false;
         loop {
@@ -104,8 +115,9 @@ impl<S: Shell> Workspace<S> {
                 _ => {}
             }
             let state = match self.sync_state() {
-                SyncState::Pending | SyncState::Unconfirmed => self.has_caught_up(&mut wait),
                 state @ SyncState::Refused(_) => return Ok(state),
+                _ if !self.client.has_answer(probe) => None,
+                SyncState::Pending | SyncState::Unconfirmed => self.has_caught_up(&mut wait),
                 state => Some(state),
             };
             let Some(state) = state else {

@@ -264,8 +264,8 @@ fn a_passphrase_unlocks_all_notes_on_a_new_device_and_fails_for_another_scope() 
             .update(names, |edit, name| {
                 edit.text("body").insert(0, name.as_str())
             })
-            .await;
-        assert_eq!(result.updated.len(), count, "{:?}", result.failed);
+            .await?;
+        assert_eq!(result.updated.len(), count);
         notes.synced().await?;
 
         let blob = vault.wrap("correct horse")?;

@@ -208,7 +208,7 @@ impl Shell {
         self.call(host, |shell| {
             let may_reopen = shell.client.profile == Profile::Browser && !shell.is_signed_out;
             if let Some(old) = shell.workspace.take_if(|_| may_reopen) {
-                shell.spawn(async move { old.finish().await });
+                shell.spawn(async move { drop(old.finish().await) });
                 shell.open_workspace();
             }
         });
