@@ -16,5 +16,5 @@ pub use self::journal::{Journal, VersionRef};
 pub use self::options::Options;
 pub use self::repo::Repo;
 pub use self::undo::{UndoManager, UndoStep};
-pub use self::update::{UpdateProgress, UpdateResult};
+pub use self::update::UpdateProgress;
 pub use self::workspace::Workspace;

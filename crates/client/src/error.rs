@@ -3,6 +3,7 @@
 mod attachment;
 mod encryption;
 mod history;
+mod update;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use driftwood_sync::{DocumentName, ErrorCode, NameError, ProtocolError, Reporter
 pub use self::attachment::AttachmentError;
 pub use self::encryption::EncryptionError;
 pub use self::history::HistoryError;
-use crate::UpdateResult;
+pub use self::update::UpdateResult;
 
 /// The result of a client operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -15,7 +15,7 @@ mod vault;
 
 pub use api::{Document, Options, Repo, Workspace};
 pub use api::{History, HistoryChange, Version};
-pub use api::{Journal, UndoManager, UndoStep, UpdateProgress, UpdateResult, VersionRef};
+pub use api::{Journal, UndoManager, UndoStep, UpdateProgress, VersionRef};
 pub use attachment::{AttachmentRef, DownloadOptions, TransferProgress};
 pub use driftwood_crdt as crdt;
 pub use driftwood_net::clock::now;
@@ -25,7 +25,7 @@ pub use driftwood_sync::{
     AuthoredRange, Authors, ChangeKind, DocumentName, ErrorCode, Keep, Level, PeerId,
     ProtocolError, Reporter,
 };
-pub use error::{AttachmentError, EncryptionError, Error, HistoryError, Result};
+pub use error::{AttachmentError, EncryptionError, Error, HistoryError, Result, UpdateResult};
 pub use event::{Change, Event, Origin, Subscription, WorkspaceChange};
 pub use status::{Connection, DocumentStatus, Status, WorkspaceStatus};
 pub use vault::{generate_key, Vault};

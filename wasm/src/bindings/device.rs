@@ -131,8 +131,8 @@ pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
 /// # Errors
 /// `INVALID_ARGUMENT`.
 #[wasm_bindgen(js_name = uploadUnsent)]
-pub fn upload_unsent(setup: JsValue, name: &str) -> Result<bool, Failure> {
-    let (setup, name) = (Selection::read(&setup)?.setup, document_name(name)?);
+pub fn upload_unsent(setup: &JsValue, name: &str) -> Result<bool, Failure> {
+    let (setup, name) = (Selection::read(setup)?.setup, document_name(name)?);
     let mut clients = registry::clients_of(&setup.database);
     clients.retain(|it| it.may_reach_relay() && !it.core().is_refused(&name));
     for client in &clients {

@@ -385,7 +385,7 @@ export class Publisher implements WorkspaceSink {
     this.#stop(new DriftwoodError("CLOSED", "the workspace was closed"));
     // A function of the app that awaits this call would never end otherwise.
     const isNested = untilPoisoned(this.raw.blocksFunction());
-    const finished = guardedAsync(() => this.raw.finish()).finally(() => {
+    const finished = guardedAsync(() => untilPoisoned(this.raw.finish())).finally(() => {
       this.#work.abort(this.#reason);
       this.#unwatchPanic();
       this.attachments?.close();
