@@ -28,6 +28,7 @@ impl Access {
     pub(crate) fn options(&self) -> Result<Options> {
         let mut options = Options::default()
             .agent(concat!("driftwood-cli/", env!("CARGO_PKG_VERSION")))
+            .new_relay(self.new_relay)
             .sync_all(false);
         if let Some(token) = self.token()? {
             options = options.token(token);

@@ -21,4 +21,5 @@ pub(crate) mod snapshot;
 pub(crate) mod text;
 pub(crate) mod tree;
 pub(crate) mod undo;
+pub(crate) mod verification;
 pub(crate) mod workspace;

@@ -42,6 +42,8 @@ pub(crate) struct Selection {
     pub(crate) provider: JsValue,
     /// A promise of the login, while the token function has not answered. It resolves to `undefined` if the function fails.
     pub(crate) late_login: JsValue,
+    /// Whether the token function has just failed.
+    pub(crate) has_token_failed: bool,
     /// The function that applies the options `vault` and `plain` to the client, or `undefined`.
     pub(crate) configure: JsValue,
 }
@@ -51,6 +53,7 @@ impl Selection {
     /// `INVALID_ARGUMENT` if a property has the wrong type.
     pub(crate) fn read(options: &JsValue) -> Result<Self, Failure> {
         let namespace: Option<String> = option(options, "namespace")?;
+        let flag = |name| option::<Option<bool>>(options, name).map(Option::unwrap_or_default);
         let provider = host::member(options, "provider");
         let late_login = host::member(options, "lateLogin");
         // This is also the name of the `BroadcastChannel`.
@@ -69,14 +72,17 @@ impl Selection {
             login: option(options, "login")?,
             expects_login: !provider.is_undefined(),
             awaits_login: !late_login.is_undefined(),
-            memory: option::<Option<_>>(options, "memory")?.unwrap_or_default(),
+            memory: flag("memory")?,
             scope: option(options, "scope")?,
+            verifies_logins: flag("verifiesLogins")?,
+            new_relay: flag("newRelay")?,
             ..Setup::default()
         };
         Ok(Self {
             setup,
             provider,
             late_login,
+            has_token_failed: flag("hasTokenFailed")?,
             configure: host::member(options, "configure"),
         })
     }
@@ -88,8 +94,17 @@ impl From<Setup> for Selection {
             setup,
             provider: JsValue::UNDEFINED,
             late_login: JsValue::UNDEFINED,
+            has_token_failed: false,
             configure: JsValue::UNDEFINED,
         }
+    }
+}
+
+/// The database of the default namespace, on the same backend.
+pub(crate) fn default_database(setup: &Setup) -> String {
+    match setup.database.split_once('\n') {
+        Some((adapter, _)) if has_adapter(setup) => format!("{adapter}\n"),
+        _ => DATABASE.to_owned(),
     }
 }
 

@@ -59,7 +59,12 @@ test.each(["plain", "encrypted", "memory"])("what is closed offline is uploaded 
   const proxy = await proxyTo(relay);
   const vault = kind === "encrypted" ? new Vault("later.e2ee/", [generateKey()]) : undefined;
   const name = `${vault?.scope ?? "later/"}${kind}`;
-  const options = online({ relay: proxy.url, vault, storage: kind === "memory" ? kind : newStorage() });
+  const options = online({
+    relay: proxy.url,
+    namespace: "ada",
+    vault,
+    storage: kind === "memory" ? kind : newStorage(),
+  });
   proxy.isDown = true;
   await visit(name, options, attach);
   expect(await unsent(options)).toEqual([name]);
@@ -100,11 +105,11 @@ test("edits and files from before a relay are unsent until a workspace has uploa
 });
 
 test("an acknowledgement under a new address ends what was unsent under the old one", async () => {
-  const [old, storage] = [await proxyTo(relay), newStorage()];
+  const [old, options] = [await proxyTo(relay), online({ namespace: "ada", storage: newStorage() })];
   old.isDown = true;
-  await visit("moved/a", online({ relay: old.url, storage }), attach);
-  await (await join("moved/", online({ storage }))).synced();
-  expect([await unsent(online({ storage })), await photoOn("moved/a")]).toEqual([[], "pixels"]);
+  await visit("moved/a", { ...options, relay: old.url }, attach);
+  await (await join("moved/", options)).synced();
+  expect([await unsent(options), await photoOn("moved/a")]).toEqual([[], "pixels"]);
 });
 
 test("the file of a copied reference is queued before the reference is stored", async () => {

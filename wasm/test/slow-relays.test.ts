@@ -78,7 +78,7 @@ test("update, delete and restore do not take a lagging relay's answer for the do
 test("update waits for the token that follows an expired one", async () => {
   await create("expired/", ["a"]);
   const tokens = [tokenOf("ada", "write", { exp: Math.floor(Date.now() / 1000) - 600 })];
-  const notes = await join("expired/", { token: () => tokens.pop() ?? tokenOf("ada") });
+  const notes = await join("expired/", { namespace: "ada", token: () => tokens.pop() ?? tokenOf("ada") });
   notes.on("error", () => undefined);
   expect(await seenByUpdate(notes, "expired/a")).toBe("Base");
 });

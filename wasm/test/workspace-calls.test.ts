@@ -142,11 +142,12 @@ test("a silent network delays no new name, and an unknown name does not count as
   await desk.synced();
   const proxy = await proxyTo(relay);
   proxy.hold();
-  const [phone, name] = [await join("silent/", { relay: proxy.url }), `silent/${randomId()}`];
+  const silent = { relay: proxy.url, namespace: "ada" };
+  const [phone, name] = [await join("silent/", silent), `silent/${randomId()}`];
   expect(await phone.update([name], append("New"))).toEqual({ updated: [name], failed: [] });
   await expect(phone.read("silent/profile")).rejects.toMatchObject({ code: "OFFLINE" });
 
-  const tablet = await join("silent/", { relay: proxy.url });
+  const tablet = await join("silent/", silent);
   const rows = createCollection(workspaceCollectionOptions({ workspace: tablet, map: "meta" }));
   onTestFinished(() => rows.cleanup());
   await rows.preload();

@@ -79,6 +79,10 @@ export interface Setup {
   readonly provider?: object | undefined;
   /** Set while the token function has not answered. It resolves to `undefined` if the function fails. */
   readonly lateLogin?: Promise<Login | undefined> | undefined;
+  readonly hasTokenFailed?: boolean | undefined;
+  /** Whether a guest's connection passes to a user only once a relay has accepted the token. */
+  readonly verifiesLogins?: boolean;
+  readonly newRelay?: boolean;
   readonly memory?: boolean;
   /** The name under which `storageSetup` registered an adapter. */
   readonly adapter?: string;
@@ -137,6 +141,9 @@ export class RawClient {
   rotations(): string[];
   announceRotations(): void;
   allowPlain(name: string, isPrefix: boolean): void;
+  allowNewRelay(): void;
+  /** The stored documents that belong to other relays. */
+  foreignDocuments(): Promise<string[]>;
   /** Makes the client store every later change before it sends it. */
   storeFirst(): void;
   isEncrypted(name: string): boolean;
@@ -201,6 +208,7 @@ export function pollPause(): number;
 export type RawStatus = Omit<Status, "evictable">;
 
 export function openWith(name: string, setup: Setup, sink: Sink): Promise<RawDocument>;
+export function verifyLogin(setup: Setup, digest: string, wasAccepted: boolean): Promise<boolean>;
 export function listStored(setup: Setup): Promise<string[]>;
 export function listUnsent(setup: Setup, ofAllUsers: boolean): Promise<string[]>;
 export function uploadUnsent(setup: Setup, name: string): boolean;

@@ -4,8 +4,8 @@ import { checkedCharacters, checkedFlag, checkedNamespace, checkOptions } from "
 import { destroyStored, listStored, listUnsent, type Setup, uploadUnsent, wipeStored } from "./core.js";
 import { UnsentError } from "./error.js";
 import { guarded, guardedAsync, load, type Locate } from "./load.js";
-import { parseToken, requestLogin } from "./login.js";
-import { OPTIONS, whileRemoving } from "./open.js";
+import { parseToken, requestLogin, verification } from "./login.js";
+import { OPTIONS, relayAddresses, whileRemoving } from "./open.js";
 import { storageSetup } from "./storage/setup.js";
 import type { RemovalOptions, StorageOptions } from "./types.js";
 
@@ -38,7 +38,10 @@ async function prepare(locate: Locate, options: StorageOptions): Promise<Setup> 
   const { namespace, token, wasm } = options;
   await load(locate, wasm);
   if (token === undefined || namespace !== undefined) return locationOf(options);
-  return { ...locationOf(options), login: typeof token === "function" ? await requestLogin(token) : parseToken(token) };
+  const login = typeof token === "function" ? await requestLogin(token) : parseToken(token);
+  const setup = { ...locationOf(options), login };
+  await verification.verify?.({ ...setup, relays: relayAddresses(options.relay) }, () => load(locate, wasm));
+  return setup;
 }
 
 function sorted(names: readonly string[]): string[] {

@@ -44,7 +44,7 @@ const ADVICE: { readonly [code: string]: string } = {
 
 /** A problem with a relay or another tab, and what was said of it. */
 export function linkError(code: string, said: string): DriftwoodError {
-  const advice = said.startsWith("the token function") ? undefined : ADVICE[code];
+  const advice = ADVICE[code];
   return new DriftwoodError(code, advice === undefined ? said : `${said} (${advice})`);
 }
 

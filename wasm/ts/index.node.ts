@@ -5,6 +5,7 @@ import { openAt } from "./open.js";
 import type { SchemaOptions } from "./schema-types.js";
 import { installSchemas } from "./schema/install.js";
 import type { Doc, DocSnapshot, OpenOptions, RemovalOptions, StorageOptions } from "./types.js";
+import { installVerification } from "./verification.js";
 import type { Workspace, WorkspaceOptions } from "./workspace/types.js";
 import { workspaceAt } from "./workspace/workspace.js";
 
@@ -13,6 +14,7 @@ export * from "./api.js";
 // Only browser bundles need to opt in.
 installAttachments();
 installSchemas();
+installVerification();
 
 // Read at once, as `import` does: by way of the threads it takes three times as long.
 const locate = () => WebAssembly.compile(readModule());

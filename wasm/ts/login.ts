@@ -22,6 +22,12 @@ const pending = new WeakMap<TokenProvider, Promise<Login>>();
 /** For each call, a promise that resolves when `open` stops waiting for it. */
 const patiences = new WeakMap<Promise<Login>, Promise<void>>();
 
+/**
+ * Node's entry sets `verify`. It returns a promise unless the setup's token may be used at once, which rejects if no relay accepts
+ * the token.
+ */
+export const verification: { verify?: (setup: Setup, load: () => Promise<unknown>) => Promise<void> | undefined } = {};
+
 export function parseToken(token: string): Login {
   const { sub, iss, aud, docs, role, exp, ...others } = claimsOf(checkedText(token, "token"));
   if (typeof sub !== "string" || sub === "") return { token, identity: token };
@@ -55,7 +61,7 @@ function hash(text: string): string {
 }
 
 /** The result of the `token` option when a document or a workspace opens. */
-export interface FirstLogin extends Pick<Setup, "login" | "provider" | "lateLogin"> {
+export interface FirstLogin extends Pick<Setup, "login" | "provider" | "lateLogin" | "hasTokenFailed"> {
   /** Resolves when the token function has answered, with its error if it has failed. */
   readonly failure?: Promise<DriftwoodError | undefined>;
 }
@@ -87,6 +93,7 @@ export async function firstLogin(
     login,
     failure,
     provider: namespace === undefined ? undefined : token,
+    hasTokenFailed: hasAnswered && login === undefined,
     lateLogin: hasAnswered ? undefined : answer,
   };
 }

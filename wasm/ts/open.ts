@@ -5,7 +5,7 @@ import { DocumentFace } from "./document.js";
 import { prepareEncryption } from "./encryption-hooks.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { guardedAsync, load, type Locate } from "./load.js";
-import { firstLogin, fixedLogin, parseToken } from "./login.js";
+import { firstLogin, fixedLogin, parseToken, verification } from "./login.js";
 import { claimFreshName } from "./random-id.js";
 import { socketUrl } from "./relay-url.js";
 import { prepareSchema } from "./schema-hooks.js";
@@ -46,7 +46,7 @@ interface Opener extends Pick<Setup, "provider" | "scope"> {
 }
 
 /** The keys of {@link OpenOptions} and {@link SchemaOptions}. */
-export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "view", "wasm", "schema", "schemaVersion", "vault", "plain", "storeFirst", "waitForDownload"];
+export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "view", "wasm", "schema", "schemaVersion", "vault", "plain", "newRelay", "storeFirst", "waitForDownload"];
 
 /** The open documents, by name. */
 const holdings = new Map<string, readonly Holding[]>();
@@ -76,6 +76,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   const storesFirst = checkedFlag(options.storeFirst ?? false, "storeFirst");
   const isFresh = claimFreshName(name);
   const waits = checkedFlag(options.waitForDownload ?? true, "waitForDownload") && !isFresh;
+  const newRelay = checkedFlag(options.newRelay ?? false, "newRelay");
   const configure = prepareEncryption(name, options, workspace ? "member" : "document");
   const schema = prepareSchema(options);
   const relays = relayAddresses(options.relay);
@@ -90,6 +91,10 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   if (login === undefined && provider !== inherited && unanswered.size >= UNANSWERED_MAX && !unanswered.has(provider!)) {
     [login, provider, lateLogin] = [await lateLogin, undefined, undefined];
   }
+  // A workspace passes its connection's token.
+  const verifying = workspace ? undefined : verification.verify?.({ namespace, relays, login, ...storage }, () => load(locate, options.wasm));
+  if (verifying) await verifying;
+  const flags = { newRelay, hasTokenFailed: first.hasTokenFailed, verifiesLogins: verification.verify !== undefined };
 
   const [route, identity] = [routeOf({ namespace, relays, scope, ...storage }), login?.identity ?? (provider === undefined ? "" : undefined)];
   const database = databaseOf({ namespace, ...storage });
@@ -104,7 +109,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   const shared = held();
   const holding: Holding = shared ?? {
     name, database, route, identity, holders: 0, unanswered: login === undefined ? provider : undefined,
-    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, provider, lateLogin, scope, configure, ...storage })),
+    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, provider, lateLogin, scope, configure, ...flags, ...storage })),
   };
   if (shared === undefined) {
     holdings.set(name, [...(holdings.get(name) ?? []), holding]);
@@ -123,6 +128,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
       throw error;
     }
     if (storesFirst) DocumentFace.sessionOf(document).ask((raw) => raw.client().storeFirst());
+    if (newRelay && shared !== undefined) DocumentFace.sessionOf(document).ask((raw) => raw.client().allowNewRelay());
     if (shared !== undefined && options.vault !== undefined) {
       const session = DocumentFace.sessionOf(document);
       if (!session.isEncrypted) throw new DriftwoodError("INVALID_ARGUMENT", `"${name}" is open with { plain: true }; import its content under a new name to encrypt it`);

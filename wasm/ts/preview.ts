@@ -150,7 +150,7 @@ async function attempt<R>(
     const store = storage === "memory" ? undefined : await begin(namespace).catch(() => undefined);
     return read({
       store,
-      suffixes: store ? await owners(store, ownerToken, relays) : [],
+      suffixes: store ? owners(ownerToken) : [],
       relays,
       getToken,
       signal: controller.signal,

@@ -449,8 +449,11 @@ export interface ExportOptions {
 /** Returns a current token. It is called by `open`, before each reconnect, and before the token expires. With a namespace, `open` does not wait for a slow call. */
 export type TokenProvider = () => string | Promise<string>;
 
-/** Selects the documents for `list`, `unsent`, `destroy` and `wipe`. Without a token, they are those of the last user. */
-export type StorageOptions = Pick<OpenOptions, "namespace" | "token" | "storage" | "wasm">;
+/**
+ * Selects the documents for `list`, `unsent`, `destroy` and `wipe`. Without a token, `list` names the guest's documents, and `unsent` and
+ * `destroy` also cover those of the last user. In Node, `relay` verifies the token.
+ */
+export type StorageOptions = Pick<OpenOptions, "relay" | "namespace" | "token" | "storage" | "wasm">;
 
 /** The options of `destroy` and `wipe`. */
 export interface RemovalOptions extends StorageOptions {
@@ -470,6 +473,8 @@ export interface OpenOptions<P = unknown> {
   readonly vault?: Vault;
   /** Syncs an existing document without encryption although its name contains `.e2ee/`. The relay needs `--plain-prefix`. */
   readonly plain?: boolean;
+  /** Lets this relay have stored documents that belong to an unrelated one. Otherwise they are refused with `UNRELATED_RELAY`. */
+  readonly newRelay?: boolean;
   /** The first presence, as by `doc.presence.set`. */
   readonly presence?: P;
   /** `"memory"` keeps the document out of IndexedDB. An adapter, such as `fileStorage(folder)`, replaces IndexedDB. */

@@ -9,6 +9,8 @@ export interface Settings {
   readonly relays: readonly string[];
   /** Whether the page shows an encrypted notebook in place of the shared one. */
   readonly isPrivate: boolean;
+  /** Whether the stored notes may move to an unrelated relay. */
+  readonly newRelay?: boolean;
 }
 
 /** A key in the tab's session storage. */
@@ -21,12 +23,12 @@ export function readSettings(search: string): Settings {
   const query = new URLSearchParams(search);
   const given = query.getAll("relay").filter((relay) => relay !== "");
   const relays = given.length === 0 ? [DEFAULT_RELAY] : given.filter((relay) => relay !== "none");
-  return { notebook: query.get("notebook") || DEFAULT_NOTEBOOK, relays, isPrivate: query.has("private") };
+  return { notebook: query.get("notebook") || DEFAULT_NOTEBOOK, relays, isPrivate: query.has("private"), newRelay: query.has("new-relay") };
 }
 
 /** The options with which documents are opened and previewed. */
-export function connectionOptions({ relays }: Settings): { relay?: readonly string[]; token?: string; namespace?: string } {
-  return relays.length > 0 ? { relay: relays, ...login(), ...namespaceOption() } : namespaceOption();
+export function connectionOptions({ relays, newRelay }: Settings): { relay?: readonly string[]; newRelay?: boolean; token?: string; namespace?: string } {
+  return relays.length > 0 ? { relay: relays, newRelay, ...login(), ...namespaceOption() } : namespaceOption();
 }
 
 export function login(): { token?: string } {

@@ -117,6 +117,11 @@ export function relayTrouble(error: unknown): Trouble {
       return { title: "The picture is too large", advice: messageOf(error) };
     case "ENCRYPTION_UNSUPPORTED":
       return { title: "The relay does not take this private notebook", advice: messageOf(error) };
+    case "UNRELATED_RELAY":
+      return {
+        title: "These notes belong to another relay",
+        advice: "Nothing was sent. Go back to that relay, or add &new-relay to the address to upload all notes here.",
+      };
     case "UNSUPPORTED_VERSION":
       return { title: "The relay speaks another version", advice: messageOf(error) };
     case "CLOCK_AHEAD":

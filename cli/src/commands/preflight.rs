@@ -1,14 +1,14 @@
 //! What a command checks before its repo connects, because an upload cannot be taken back.
 //!
-//! It reads the relay through a temporary data folder, which has nothing to upload. If the relay is the usual one and no
-//! imported note awaits its first upload, there is nothing to check.
+//! The repo itself refuses a relay that is unrelated to the data folder's. The other checks read the relay through a temporary data
+//! folder, which has nothing to upload. If the relay is the usual one and no imported note awaits its first upload, there is nothing to check.
 
 use std::fmt;
 use std::time::Duration;
 
 use anyhow::{bail, ensure, Context as _, Result};
 use driftwood_client::storage::{Storage, Stored, Transaction};
-use driftwood_client::{Connection, Document, DocumentName, Error, Event, Repo};
+use driftwood_client::{Connection, Document, DocumentName, Error, ErrorCode, Event, Repo};
 use driftwood_crdt::Doc;
 
 use crate::access::Access;
@@ -44,22 +44,22 @@ pub(super) async fn run(
     url: &str,
     choice: Option<&Choice>,
 ) -> Result<()> {
-    let (previous, is_new, imports) = {
+    let (last, is_new, imports) = {
         let store = storage.transaction()?;
         let stored = store.documents()?;
         let last = store.last_relay().filter(|_| !stored.is_empty());
-        // A folder's files are notes too, even if its data folder is new.
-        let mut previous = last
-            .into_iter()
-            .chain(choice.and_then(|it| it.previous.as_deref()));
-        let previous = previous.find(|it| *it != url).map(str::to_owned);
+        let last = last.map(str::to_owned);
         let imports = stored.into_iter().filter(|it| is_unsent_import(&store, it));
         (
-            previous,
+            last,
             store.last_relay() != Some(url),
             imports.collect::<Vec<_>>(),
         )
     };
+    let moves_data = last.as_ref().is_some_and(|it| it != url);
+    // A folder's files are notes too, even if its data folder is new.
+    let of_files = choice.and_then(|it| it.previous.clone());
+    let previous = last.into_iter().chain(of_files).find(|it| it != url);
     let rivals = is_new.then(|| source::rivals(storage.path(), choice.is_some()));
     let rivals = rivals.unwrap_or_default();
     // Earlier releases let a folder move to an empty relay without a confirmation.
@@ -81,23 +81,22 @@ pub(super) async fn run(
             }
         }
         if let Some(previous) = previous {
-            let ours = storage.transaction()?.read(&note::notebook());
-            match &notebook {
-                // The command reports a refusal, such as that of a token without the right to read the notebook.
-                Ok(_) | Err(Absence::Refused(_)) if access.new_relay => {}
-                Ok(theirs) if allows_empty && theirs.version().is_empty() => complain(format_args!(
+            let is_allowed = access.new_relay
+                || allows_empty && notebook.as_ref().is_ok_and(|it| it.version().is_empty());
+            if let Err(Absence::Silent(reason)) = &notebook {
+                bail!(unreachable(url, reason, &previous));
+            } else if moves_data {
+                move_data(storage, access, is_allowed, url, &previous).await?;
+            } else {
+                let ours = storage.transaction()?.read(&note::notebook());
+                let both = ours.as_ref().ok().zip(notebook.as_ref().ok());
+                let has_notes = both.is_some_and(|(ours, theirs)| have_common_note(ours, theirs));
+                ensure!(is_allowed || has_notes, unrelated(url, &previous));
+            }
+            if is_allowed && !access.new_relay {
+                complain(format_args!(
                     "warning: these notes were last synced with {previous}, and now go to {url}"
-                )),
-                Ok(theirs) if ours.is_ok_and(|ours| have_common_note(&ours, theirs)) => {}
-                Ok(_) => bail!(
-                    "these notes belong to {previous}, and {url} is not known to have them; nothing was sent. Check --relay and DRIFTWOOD_RELAY, or pass --new-relay to send all of them there"
-                ),
-                Err(Absence::Refused(reason)) => bail!(
-                    "{url} does not tell whether it has these notes, which belong to {previous}: {reason}; nothing was sent. Pass --new-relay to send all of them there"
-                ),
-                Err(Absence::Silent(reason)) => bail!(Unreachable(format!(
-                    "cannot reach the relay {url}: {reason}; nothing was sent, and the notes still belong to {previous}"
-                ))),
+                ));
             }
         }
         match notebook {
@@ -111,9 +110,56 @@ pub(super) async fn run(
     result
 }
 
+/// Connects the data folder without syncing a note, so that the repo accepts the relay as the folder's or refuses it.
+async fn move_data(
+    storage: &Storage,
+    access: &Access,
+    is_allowed: bool,
+    url: &str,
+    previous: &str,
+) -> Result<()> {
+    let repo = Repo::open_with(storage.path(), access.options()?.new_relay(is_allowed))?;
+    let mut events = repo.events();
+    let verdict = async {
+        repo.connect(url).await?;
+        loop {
+            match events.next().await.context("the repo has closed")? {
+                Event::Connection(Connection::Online(_)) => return Ok(()),
+                Event::Connection(Connection::Offline { reason, .. }) => {
+                    bail!(unreachable(url, &reason, previous))
+                }
+                Event::Connection(Connection::Refused(error)) => {
+                    ensure!(
+                        error.code != ErrorCode::UNRELATED_RELAY,
+                        unrelated(url, previous)
+                    );
+                    bail!(
+                        "{url} does not tell whether it has these notes, which belong to {previous}: {}; nothing was sent. Pass --new-relay to send all of them there",
+                        describe(&Error::Protocol(error))
+                    )
+                }
+                _ => {}
+            }
+        }
+    };
+    let result = verdict.await;
+    repo.close().await?;
+    result
+}
+
+fn unrelated(url: &str, previous: &str) -> String {
+    format!("these notes belong to {previous}, and {url} is not known to have them; nothing was sent. Check --relay and DRIFTWOOD_RELAY, or pass --new-relay to send all of them there")
+}
+
+fn unreachable(url: &str, reason: &str, previous: &str) -> Unreachable {
+    Unreachable(format!(
+        "cannot reach the relay {url}: {reason}; nothing was sent, and the notes still belong to {previous}"
+    ))
+}
+
 /// Why a relay's notebook is not available.
 enum Absence {
-    Refused(String),
+    Refused,
     Silent(String),
 }
 
@@ -131,7 +177,7 @@ async fn download_notebook(repo: &Repo, url: &str) -> Result<Result<Doc, Absence
     };
     Ok(tokio::select! {
         result = download(&notebook) => match result {
-            Some(result) => result.map_err(|it| Absence::Refused(describe(&it))),
+            Some(result) => result.map_err(|_| Absence::Refused),
             None => Err(Absence::Silent("it did not answer".into())),
         },
         reason = offline => Err(Absence::Silent(reason)),

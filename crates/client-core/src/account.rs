@@ -44,8 +44,13 @@ impl Destination {
 
     /// Returns whether the changes and a connection have a relay in common.
     pub fn shares_relay_with(&self, connection: &Self) -> bool {
-        let is_connected = |relay| connection.relays.split(' ').any(|other| other == relay);
-        !self.is_local() && self.relays.split(' ').any(is_connected)
+        connection.has_any_of(&self.relays)
+    }
+
+    /// Returns whether any of some addresses, which are separated by spaces, is one of these relays.
+    pub fn has_any_of(&self, relays: &str) -> bool {
+        let is_own = |relay| self.relays.split(' ').any(|own| own == relay);
+        !self.is_local() && relays.split(' ').any(is_own)
     }
 
     /// Returns whether a connection may upload the changes in the background.

@@ -36,6 +36,8 @@ mod login;
 mod opening;
 mod options;
 mod outbox;
+mod probe;
+mod provenance;
 mod recovery;
 mod removal;
 mod repair;
@@ -45,6 +47,7 @@ mod saving;
 mod setup;
 mod tasks;
 mod timers;
+mod verification;
 mod workspace;
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
@@ -70,6 +73,8 @@ use self::lifetime::Lifetime;
 use self::loading::Answers;
 pub use self::options::{Follow, Options};
 pub use self::outbox::{has_local_changes, marks_empty_copy};
+use self::probe::Probes;
+use self::provenance::Provenance;
 pub use self::removal::{Removal, RemovalKind};
 pub use self::restart::Restart;
 pub use self::retained::Process;
@@ -77,6 +82,7 @@ pub use self::setup::{fingerprint, Login, Owner, Setup};
 use self::tasks::Activity;
 pub use self::tasks::Tasks;
 use self::timers::Timers;
+pub use self::verification::Verdict;
 pub use self::workspace::{
     Backlog, Download, DownloadResult, Editor, LoadDraft, SyncState, SyncWait, Task, Workspace,
 };
@@ -102,6 +108,10 @@ pub struct Driver<S: Shell> {
     calls: Calls,
     connection: Connection<S::Error>,
     answers: Answers,
+    probes: Probes,
+    provenance: Provenance,
+    /// The login that the client uses once a relay has accepted it.
+    unverified: RefCell<Option<Login>>,
     storage: StorageState<S>,
     lifetime: Lifetime,
     timers: Timers,
@@ -136,6 +146,9 @@ impl<S: Shell> Driver<S> {
             burst: Burst::default(),
             calls: Calls::default(),
             answers: Answers::default(),
+            probes: Probes::default(),
+            provenance: Provenance::default(),
+            unverified: RefCell::default(),
             storage: StorageState::default(),
             lifetime: Lifetime::default(),
             timers: Timers::default(),
@@ -193,11 +206,14 @@ impl<S: Shell> Driver<S> {
     /// Passes an input to the protocol.
     pub fn input(&self, input: Input) {
         if let Input::Received { link, .. } | Input::Connected { link, .. } = input {
-            if self.relay_of(link).is_some() {
+            if self.relay_of(link).is_some() || !self.probes.is_empty() {
                 self.answers.hear();
             }
         }
-        self.update(|core| core.handle(input));
+        match self.probes.intercept(input) {
+            Some(input) => self.update(|core| core.handle(input)),
+            None => self.activity.wake(),
+        }
     }
 
     /// Executes the core's commands. Unless the shell [works in turns](Options::works_in_turns), this is [`Self::advance`].

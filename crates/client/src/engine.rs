@@ -59,6 +59,7 @@ pub(crate) struct Settings {
     pub(crate) replica: Option<ReplicaId>,
     /// Whether stored documents sync only on request.
     pub(crate) selective: bool,
+    pub(crate) new_relay: bool,
     pub(crate) vaults: Vec<Vault>,
     pub(crate) plain_prefixes: Vec<String>,
 }

@@ -226,9 +226,13 @@ impl From<driver::Error<Self>> for Error {
                 value: 0,
                 reporter: Reporter::Here,
             }),
+            E::UnrelatedRelay(_) => Self::Protocol(ProtocolError {
+                code: ErrorCode::UNRELATED_RELAY,
+                value: 0,
+                reporter: Reporter::Here,
+            }),
             E::Unreadable(cause)
             | E::OutboxUnreadable(cause)
-            | E::NoToken(cause)
             | E::UploadFailed(_, cause)
             | E::DownloadFailed(_, cause) => cause,
             E::NotEncrypted => Self::encryption(

@@ -43,6 +43,7 @@ use std::time::SystemTime;
 pub use driftwood_store::{make_folder, StoreError, Stored};
 
 pub use self::replica_pool::Lease;
+pub(crate) use self::sync_state::SyncState;
 pub use self::transaction::Transaction;
 use crate::coverage::Coverage;
 use crate::error::{Error, Result};
@@ -112,6 +113,11 @@ impl Storage {
     /// Returns the folder's absolute path.
     pub fn path(&self) -> &Path {
         &self.folder
+    }
+
+    /// Reads the sync state without the folder's lock. The file is replaced atomically.
+    pub(crate) fn read_sync_state(&self) -> SyncState {
+        SyncState::read(&self.sync_state_path())
     }
 
     /// Locks the folder and opens its log. Keep the transaction short, and do not await a repo during it.

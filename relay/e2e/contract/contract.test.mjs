@@ -129,6 +129,45 @@ contract("login: an expired token is a refusal, and a new token ends it", async 
   await app.reaches(SYNCED);
 });
 
+// Other relays and addresses.
+
+contract("move: an unrelated relay gets no note and gives none, until the app confirms it", async (site) => {
+  const [app, other] = [await authorOf(site, [A]), await site.another()];
+  await authorOf(other, [B]);
+  const relay = await other.newAddress();
+  await app.call("stop");
+  await app.restart({ relay });
+  await assert.rejects(app.synced(), { code: "UNRELATED_RELAY" });
+  await app.write(A, "kept ");
+  await app.shows({ state: "refused", listed: [A] });
+
+  await app.restart();
+  await app.synced();
+  assert.deepEqual(await site.texts(A, B), [`kept ${A}`, undefined]);
+  assert.deepEqual(await other.texts(A, B), [undefined, B]);
+
+  await app.restart({ relay, newRelay: true });
+  await app.synced();
+  await becomes(() => other.texts(A), [`kept ${A}`]);
+  await app.call("stop");
+  await app.restart({ relay });
+  await app.synced();
+});
+
+for (const isRestored of [false, true]) {
+  contract(`move: a ${isRestored ? "restored" : "running"} relay at a new address gets the edits`, async (site) => {
+    const app = await authorOf(site, [A, B]);
+    await app.call("stop");
+    if (isRestored) await (await site.backup())();
+    app.goOffline();
+    await app.restart();
+    await app.write(A, "offline ");
+    await app.restart({ relay: await site.newAddress() });
+    await app.synced();
+    assert.deepEqual([await site.texts(A), app.errors()], [[`offline ${A}`], []]);
+  });
+}
+
 // Whether a workspace is synced.
 
 contract("status: an offline workspace is not synced, and synced() waits for the upload", async (site) => {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
 import { cpSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
-import { freePort, responds } from "../postgres/support.mjs";
+import { freePort, responds, startBalancer } from "../postgres/support.mjs";
 import { createDevice } from "../stories/device.mjs";
 import { run, scratch, serveApp, signingKey, startRelay, until } from "../support.mjs";
 
@@ -11,7 +11,7 @@ import { run, scratch, serveApp, signingKey, startRelay, until } from "../suppor
 /** @typedef {import("../stories/app.mjs").Failure} Failure */
 /** @typedef {import("../stories/app.mjs").Status} Status */
 /** @typedef {import("../stories/story.mjs").Profile} Profile */
-/** @typedef {{ token?: string, keepAttachments?: boolean, summaries?: boolean, withoutWorkspace?: boolean, withoutNamespace?: boolean, waitsForList?: boolean, vault?: { scope: string, blob?: string, passphrase?: string } }} StartOptions */
+/** @typedef {{ token?: string, relay?: string, newRelay?: boolean, keepAttachments?: boolean, summaries?: boolean, withoutWorkspace?: boolean, withoutNamespace?: boolean, waitsForList?: boolean, vault?: { scope: string, blob?: string, passphrase?: string } }} StartOptions */
 /** @typedef {Awaited<ReturnType<typeof startSite>>} Site */
 /** @typedef {Awaited<ReturnType<typeof createApp>>} App */
 
@@ -175,6 +175,10 @@ export async function startSite(t, profile, flags) {
 
   await restart(() => data);
   return {
+    /** Starts an unrelated relay that accepts the same tokens. */
+    another: () => startSite(t, profile, flags),
+    /** Returns an address of this relay that no device has used. */
+    newAddress: async () => (await startBalancer(t, [{ port }])).url,
     /** Creates a device without starting it. */
     newDevice: () => createApp(t, profile, port, origin),
     /** Starts a new device. @param {StartOptions & { isOffline?: boolean, client?: Profile }} [options] */

@@ -150,6 +150,7 @@ export function createApp(driftwood, storageIn, send) {
       withoutWorkspace,
       withoutNamespace,
       waitsForList = false,
+      newRelay,
       vault: source,
     }) {
       vault = source && (await openVault(source));
@@ -157,7 +158,7 @@ export function createApp(driftwood, storageIn, send) {
       account = { namespace, storage: storageIn(folder) };
       tokens.set(namespace, token);
       const summarize = summaries ? ({ body = "" }) => body : undefined;
-      const options = { ...account, relay, token: () => tokens.get(namespace) };
+      const options = { ...account, relay, newRelay, token: () => tokens.get(namespace) };
       notes = await (withoutWorkspace
         ? singleDocuments(options)
         : driftwood.workspace(vault?.scope ?? "notes/", {

@@ -189,9 +189,12 @@ impl Device {
     pub(crate) fn set_relay(&mut self, has_relay: bool) {
         let host = &mut self.host;
         if host.setup.profile == Profile::Browser {
+            let address = host.relay_address();
+            for (user, state) in std::mem::take(&mut host.disk.comparisons) {
+                (host.disk.earlier_relays).push((user, address.clone(), state.epochs));
+            }
             (host.has_relay, host.address) = (has_relay, host.address + 1);
             host.disk.listings.clear();
-            host.disk.comparisons.clear();
         }
     }
 

@@ -116,6 +116,29 @@ impl RawClient {
 
 #[wasm_bindgen]
 impl RawClient {
+    /// The stored documents that belong to other relays, whose files this client must not upload.
+    #[wasm_bindgen(js_name = foreignDocuments)]
+    pub fn foreign_documents(&self) -> Promise {
+        let client = self.running();
+        host::promise(async move {
+            let names = js_sys::Array::new();
+            if let Some(client) = client {
+                for (name, _) in client.foreign_copies("").await? {
+                    names.push(&name.as_str().into());
+                }
+            }
+            Ok(names.into())
+        })
+    }
+
+    /// Applies the option `newRelay`.
+    #[wasm_bindgen(js_name = allowNewRelay)]
+    pub fn allow_new_relay(&self) {
+        if let Some(client) = self.running() {
+            client.allow_new_relay();
+        }
+    }
+
     /// Makes the client store every later change before it sends it.
     #[wasm_bindgen(js_name = storeFirst)]
     pub fn store_first(&self) {
@@ -136,9 +159,9 @@ impl RawClient {
             relays: &setup.relays,
             token: setup.login.as_ref().map(|login| &*login.token),
             user: setup.user(),
-            // An HTTP request would be refused without the token.
+            // An HTTP request would be refused without the token, and must not take files to a relay that is being probed.
             state: status::name_of(match client.connectivity().0 {
-                State::Connecting if setup.awaits_login => State::Offline,
+                State::Connecting if setup.awaits_login || client.probes_relays() => State::Offline,
                 state => state,
             }),
             stored: !setup.memory && has_backend(&setup),

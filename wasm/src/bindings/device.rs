@@ -17,13 +17,14 @@ use crate::storage::database::{has_backend, Database};
 use crate::storage::removal::Removal;
 use crate::storage::{comparison, first_release, layout, stash};
 
-/// Opens the database that `setup` selects. Also returns the token's user or, without a token, the user who signed in last.
+/// Opens the database that `setup` selects. Also returns the token's user or, without a token, the user who signed in last, because
+/// an app signs out after its token has gone.
 async fn connect(setup: &Setup) -> Result<(Database, Owner), Failure> {
     let database = Database::open(&setup.database).await?;
     // After a failure, the changes stay in the stash.
     let _ = stash::replay(&database, &setup.database).await;
     let user = match setup.owner() {
-        None => layout::last_user(&database.read(&[layout::users_range()?]).await?, &[]),
+        None => layout::last_user(&database).await?,
         user => user,
     };
     Ok((database, user))
@@ -43,7 +44,8 @@ pub(crate) async fn destroy(name: &DocumentName, setup: &Setup) -> Result<(), Fa
 #[wasm_bindgen(js_name = listStored)]
 pub fn list_stored(setup: JsValue) -> Promise {
     host::promise(async move {
-        let (database, user) = connect(&Selection::read(&setup)?.setup).await?;
+        let setup = Selection::read(&setup)?.setup;
+        let ((database, _), user) = (connect(&setup).await?, setup.owner());
         Ok(serialize(&layout::list(&database, user.as_deref()).await?))
     })
 }

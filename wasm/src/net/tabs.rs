@@ -52,10 +52,6 @@ thread_local! {
 pub(crate) enum Notice {
     /// Stored copies were removed.
     Removed(Removal),
-    /// `Owner(document, user)`: a tab without a token announces which user's copy of a document it has open.
-    Owner(String, Option<String>),
-    /// A tab without a token asks the other tabs to send [`Self::Owner`] for the named document.
-    AskOwner(String),
     /// The stored copies of the named documents have changed.
     Written(Vec<String>),
     /// A tab has changed a journal. Each tab stores its whole journal, so all must repeat the change.
@@ -95,10 +91,6 @@ pub(crate) struct JournalChange {
 /// Reads serde's form of an enum: an object whose only key names the variant.
 impl FromJs for Notice {
     fn from_js(notice: &JsValue) -> Option<Self> {
-        let owner = host::member(notice, "Owner");
-        if owner.is_object() {
-            return Some(Self::Owner(field(&owner, "0")?, field(&owner, "1")?));
-        }
         let plain = host::member(notice, "Replacement");
         let (parts, variant): (_, fn(_, _, _) -> Self) = if plain.is_object() {
             (plain, Self::Replacement)
@@ -123,7 +115,6 @@ impl FromJs for Notice {
         }
         field(notice, "Removed")
             .map(Self::Removed)
-            .or_else(|| field(notice, "AskOwner").map(Self::AskOwner))
             .or_else(|| field(notice, "Encrypted").map(Self::Encrypted))
             .or_else(|| field(notice, "Rotation").map(Self::Rotation))
             .or_else(|| field(notice, "KeyUse").map(Self::KeyUse))

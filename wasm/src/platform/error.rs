@@ -179,7 +179,10 @@ impl From<driver::Error<Self>> for Failure {
             E::AlreadyOpen => ("INVALID_ARGUMENT", "the document is already open"),
             E::AccountChanged => ("ACCOUNT_CHANGED", "the document was closed because this copy belongs to another user; open it again to get the current user's copy"),
             E::OtherUsersToken => ("TOKEN_FAILED", "the token function returned another user's token; open the documents in that user's namespace"),
-            E::NoToken(_) => ("UNAUTHENTICATED", "the token function has failed, and the relay needs a new token; the client keeps trying"),
+            E::UnrelatedRelay(home) => {
+                let message = format!("the stored documents belong to {home}, and this relay shares no history with it, so nothing was sent; use a namespace for each relay, or pass newRelay: true to move them");
+                return Self::new("UNRELATED_RELAY", message);
+            }
             E::Destroyed => ("DESTROYED", "the document was closed because destroy() or wipe() deleted it from this device"),
             E::Wiped => ("DESTROYED", "the workspace was closed because wipe() deleted it from this device"),
             E::Incomplete => ("STORAGE_UNAVAILABLE", "the documents on this device cannot be read, because IndexedDB is failing; try again later"),

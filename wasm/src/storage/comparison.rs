@@ -62,7 +62,7 @@ fn decode(key: &JsValue, value: &JsValue) -> Option<(Destination, ComparisonStat
 }
 
 /// An owner's states, each with its user and relays.
-async fn states(
+pub(super) async fn states(
     database: &Database,
     owner: Option<&str>,
 ) -> Result<Vec<(Destination, ComparisonState)>, Failure> {

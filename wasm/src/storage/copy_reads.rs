@@ -13,7 +13,7 @@ use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::setup::Owner;
 use crate::storage::database::Rows;
-use crate::storage::layout::{self, part, StoredCopy, USERS};
+use crate::storage::layout::{self, part, StoredCopy};
 use crate::storage::store::Store;
 use crate::util::sorted_map::SortedMap;
 
@@ -43,7 +43,7 @@ pub(super) struct CopyReads {
     wasted_rows: Cell<usize>,
 }
 
-/// Reads an owner's copy after its queued writes. The content of the guest copy and the rows of [`layout::users_range`] and of the batches are added,
+/// Reads an owner's copy after its queued writes. The content of the guest copy and the rows of the batches are added,
 /// and for a reserved name the key history.
 pub(crate) async fn read(
     store: &Rc<Store>,
@@ -113,7 +113,6 @@ async fn read_group(store: &Rc<Store>, group: &[Request]) -> Result<Vec<Rows>, F
     // The outbox is usually almost empty, so one range for the whole group is cheaper than one for each document.
     let reads_span = wasted.get() == 0;
     let mut ranges = layout::batch_ranges(owner)?;
-    ranges.push(layout::users_range()?);
     if group.iter().any(|it| is_reserved(it.name.as_str())) {
         ranges.push(layout::key_history_range()?);
     }
@@ -140,7 +139,7 @@ async fn read_group(store: &Rc<Store>, group: &[Request]) -> Result<Vec<Rows>, F
     let (mut rows, mut unwanted) = (vec![Rows::new(); group.len()], 0);
     for row in store.read_rows(ranges).await? {
         let (section, name) = (part(&row.0, 0), part(&row.0, 1));
-        if section == USERS || section == layout::KEY_HISTORY || layout::is_batch(&section) {
+        if section == layout::KEY_HISTORY || layout::is_batch(&section) {
             for own in &mut rows {
                 own.push(row.clone());
             }

@@ -21,7 +21,10 @@
 //! ["hidden", prefix]       the indexed copies that a workspace does not list    (optional)
 //! ["pack", prefix, number] copies of index rows; any removal deletes them all   (optional)
 //! ["keys", entry]          an entry of the key history, for all owners          (optional)
-//! ["user", relays]         the last user of these relays; "" for any relay      (layout 2)
+//! ["kin", relays, home]    these relays may have the copies of `home`           (optional)
+//! ["login", expiry, hash]  a token that a relay has accepted, on a server       (optional)
+//! ["moved"]                the namespace has its user's earlier copies          (optional)
+//! ["user", ""]             the user who signed in last                          (layout 2)
 //! ["removed", index]       the removal log                                      (layout 2)
 //! ```
 //!
@@ -53,7 +56,7 @@ pub(super) const LISTINGS: &str = "ws";
 pub(super) const RECORDS: &str = "rec";
 const JOURNALS: &str = "log";
 const OUTBOX: &str = "out";
-const BATCHES: &str = "batch";
+pub(super) const BATCHES: &str = "batch";
 const TOMBSTONES: &str = "gc";
 pub(super) const ORIGINS: &str = "rel";
 pub(super) const COMPARISONS: &str = "cmp";
@@ -61,13 +64,14 @@ const EXPIRED: &str = "exp";
 const ERASED: &str = "erased";
 const VIEWS: &str = "view";
 pub(super) const PACKS: &str = "pack";
-pub(super) const USERS: &str = "user";
+pub(super) const RELATED: &str = "kin";
+const USERS: &str = "user";
 pub(crate) const KEY_HISTORY: &str = "keys";
 const ATTACHMENTS: &str = "att";
 const ATTACHMENT_PARTS: &str = "att-part";
 const ATTACHMENT_OUTBOX: &str = "att-out";
 const COPY_SECTIONS: [&str; 5] = [DOCUMENTS, RECORDS, OUTBOX, REVISIONS, ORIGINS];
-const ALL_SECTIONS: [&str; 14] = [
+pub(super) const ALL_SECTIONS: [&str; 14] = [
     ERASED,
     VIEWS,
     EXPIRED,
@@ -117,6 +121,8 @@ pub(crate) enum Key {
     Comparison(DocumentName, Rc<str>),
     /// The outbox entry of many documents, under a fingerprint of the user too.
     Batch(DocumentName, Rc<str>),
+    /// The record that some relays, whose fingerprint takes the place of the name, may have the copies of others.
+    Related(DocumentName, Rc<str>),
     /// An entry of the key history, whose text takes the place of the name.
     History(DocumentName),
 }
@@ -136,6 +142,7 @@ impl Key {
             Self::View(name) => (VIEWS, name, None),
             Self::Comparison(user, relays) => (COMPARISONS, user, Some(relays)),
             Self::Batch(user, key) => (BATCHES, user, Some(key)),
+            Self::Related(relays, home) => (RELATED, relays, Some(home)),
             Self::History(entry) => (KEY_HISTORY, entry, None),
         }
     }
@@ -427,27 +434,18 @@ pub(crate) fn key_history_range() -> Result<IdbKeyRange, Failure> {
     prefix(&[KEY_HISTORY])
 }
 
-/// The key range to read for [`last_user`].
-pub(crate) fn users_range() -> Result<IdbKeyRange, Failure> {
-    prefix(&[USERS])
+fn user_key() -> JsValue {
+    Array::of2(&USERS.into(), &"".into()).into()
 }
 
-/// The user who last signed in to these relays or, if there is none, the last user of any relay.
-pub(crate) fn last_user(rows: &[(JsValue, JsValue)], relays: &[String]) -> Owner {
-    let of = |relays: &str| {
-        let mut rows = rows.iter();
-        let (_, user) = rows.find(|(key, _)| part(key, 0) == USERS && part(key, 1) == relays)?;
-        user.as_string()
-    };
-    of(&relays.join(" ")).or_else(|| of("")).map(Rc::from)
+/// The user who signed in last.
+pub(crate) async fn last_user(database: &Database) -> Result<Owner, Failure> {
+    let rows = database.read(&[only(&user_key())]).await?;
+    Ok(rows.first().and_then(|it| it.1.as_string()).map(Rc::from))
 }
 
 /// The operations that record `user` for [`last_user`], and delete the views of all other owners.
-pub(crate) fn set_last_user(user: &str, relays: &[String]) -> Result<[Operation; 4], Failure> {
-    let record = |relays: &str| {
-        let key = Array::of2(&USERS.into(), &relays.into());
-        (key.into(), Some(user.into()))
-    };
+pub(crate) fn set_last_user(user: &str) -> Result<[Operation; 3], Failure> {
     let own = section(VIEWS, Some(user)).into();
     let before = between(&Array::of1(&VIEWS.into()), &Array::of1(&own))?;
     // "A" is the character after "@".
@@ -456,8 +454,7 @@ pub(crate) fn set_last_user(user: &str, relays: &[String]) -> Result<[Operation;
         &Array::of1(&"viewA".into()),
     )?;
     Ok([
-        record(&relays.join(" ")),
-        record(""),
+        (user_key(), Some(user.into())),
         (before.into(), None),
         (after.into(), None),
     ])

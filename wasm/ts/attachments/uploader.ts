@@ -435,10 +435,15 @@ export class Uploader {
 
   async #listUnsent(retries: boolean): Promise<void> {
     const entries = await readOutbox(this.table, [undefined, this.client.info()?.user]);
+    // A file that was attached while these relays were refused as unrelated names them all the same.
+    const mayBeForeign = entries.length > 0 && !(this.table instanceof MemoryTable);
+    const foreign = new Set(mayBeForeign ? await guardedAsync(() => this.client.foreignDocuments()) : []);
     const info = this.client.info();
     const own = entries.filter(
-      ({ owner, user, relays }) =>
-        [owner, user].every((who) => who === undefined || who === info?.user) && sharesRelay(relays, info),
+      ({ document, owner, user, relays }) =>
+        [owner, user].every((who) => who === undefined || who === info?.user) &&
+        sharesRelay(relays, info) &&
+        !foreign.has(document),
     );
     const owners = new Map(own.map(({ document, sha256, owner }) => [sha256 + document, owner] as const).reverse());
     const grants = info && destinationOf(info).grants;

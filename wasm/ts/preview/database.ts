@@ -45,15 +45,7 @@ export async function begin(namespace: string | undefined): Promise<IDBObjectSto
 }
 
 /** The key suffixes of the owners whose copies `open` would use: the user's, if there is a user, and then the guest's. */
-export async function owners(
-  store: IDBObjectStore,
-  token: string | undefined,
-  relays: readonly string[],
-): Promise<string[]> {
+export function owners(token: string | undefined): string[] {
   const { sub } = claimsOf(token ?? "");
-  const lastUser = (key: string): Promise<string | undefined> => result(store.get(["user", key]));
-  const candidates =
-    typeof sub === "string" && sub !== "" ? [sub] : await Promise.all([relays.join(" "), ""].map(lastUser));
-  const user = candidates.find(Boolean);
-  return user === undefined ? [""] : [`@${user}`, ""];
+  return typeof sub === "string" && sub !== "" ? [`@${sub}`, ""] : [""];
 }

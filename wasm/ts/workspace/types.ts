@@ -4,7 +4,16 @@ import type { Doc, DocSnapshot, OpenOptions, Status, Unsubscribe } from "../type
 /** The options of `workspace()`. `S` is the content of a document, and `T` is its summary. */
 export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<
   OpenOptions,
-  "relay" | "token" | "namespace" | "storage" | "wasm" | "vault" | "plain" | "storeFirst" | "waitForDownload"
+  | "relay"
+  | "token"
+  | "namespace"
+  | "storage"
+  | "wasm"
+  | "vault"
+  | "plain"
+  | "newRelay"
+  | "storeFirst"
+  | "waitForDownload"
 > {
   /** `"all"`, the default, downloads every document. `"opened"` lists all names, but updates only the documents that are on this device. */
   readonly keep?: "all" | "opened";

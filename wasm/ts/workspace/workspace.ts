@@ -13,7 +13,7 @@ import { DocumentFace } from "../document.js";
 import { missingVaultError, prepareEncryption } from "../encryption-hooks.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { guardedAsync, load, type Locate } from "../load.js";
-import { firstLogin, fixedLogin, parseToken, requestLogin } from "../login.js";
+import { firstLogin, fixedLogin, parseToken, requestLogin, verification } from "../login.js";
 import { afterRemovals, drafts, openAt, relayAddresses } from "../open.js";
 import { claimFreshName } from "../random-id.js";
 import { checkTransactions, prepareSchema } from "../schema-hooks.js";
@@ -62,6 +62,7 @@ export async function workspaceAt<S, T>(
     "schemaVersion",
     "vault",
     "plain",
+    "newRelay",
     "storeFirst",
     "waitForDownload",
   ]);
@@ -77,6 +78,7 @@ export async function workspaceAt<S, T>(
   checkedName(keep, ["all", "opened"], "keep");
   checkedFlag(waitForDownload, "waitForDownload");
   const storesFirst = checkedFlag(connection.storeFirst ?? false, "storeFirst");
+  const newRelay = checkedFlag(connection.newRelay ?? false, "newRelay");
   if (checkedFlag(keepAttachments, "keepAttachments") && attachmentHooks.forWorkspace === undefined) {
     throw new DriftwoodError(
       "ATTACHMENTS_NOT_IMPORTED",
@@ -102,9 +104,13 @@ export async function workspaceAt<S, T>(
   const { failure, ...login } =
     typeof token === "function" ? await firstLogin(token, namespace, load(locate, connection.wasm)) : fixedLogin(token);
   await load(locate, connection.wasm);
+  await verification.verify?.({ namespace, relays, login: login.login, ...storage }, () =>
+    load(locate, connection.wasm),
+  );
   await afterRemovals({ namespace, ...storage });
   const scope = newScope(relays);
-  const setup = { namespace, relays, scope, configure, ...login, ...storage };
+  const verifiesLogins = verification.verify !== undefined;
+  const setup = { namespace, relays, scope, configure, newRelay, verifiesLogins, ...login, ...storage };
   const publisher = new Publisher(prefix, setup, keep === "all");
   const expectsMemory = isNode && connection.storage == null && !("indexedDB" in globalThis);
   for (const error of errors) publisher.error(error);

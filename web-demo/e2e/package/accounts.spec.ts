@@ -19,17 +19,19 @@ test("namespaces have their own documents, tab links and replica IDs", async ({ 
   expect(await tab.call("list", { namespace: "b" })).toEqual(["note"]);
 });
 
-test("without a namespace each user has a copy, and no token means the last user", async ({ tab, newTab, team }) => {
+test("without a namespace each user has a copy, and no token means the guest", async ({ tab, newTab, team }) => {
   await team.relay.kill();
   await tab.open("inbox", team.first);
   await tab.write("first");
   await tab.edit("diary", team.first, "private");
   const other = await newTab(tab);
   await other.edit("inbox", team.second, "second");
-  expect(await other.call("list")).toEqual(["inbox"]);
+  expect(await other.call("list")).toEqual([]);
+  expect(await other.call("list", team.second)).toEqual(["inbox"]);
   expect(await other.call("list", team.first)).toEqual(["diary", "inbox"]);
   for (const [name, options, text] of [
-    ["inbox", team.guest, "second"],
+    ["inbox", team.guest, ""],
+    ["inbox", team.second, "second"],
     ["diary", team.guest, ""],
     ["inbox", team.first, "first"],
   ]) {
@@ -58,35 +60,41 @@ test("a guest's open and closed documents go to the user who signs in, and to no
   expect(await tab.call("list", team.second)).toEqual(["earlier"]);
 });
 
-for (const opened of ["first", "guest"]) {
-  test(`another user's token closes a user's copy that was opened as ${opened}`, async ({ tab, team }) => {
-    await team.relay.kill();
-    await tab.edit("inbox", team.first, "private");
-    await tab.open("inbox", team[opened]);
-    await tab.run((token) => {
-      doc.text("body").insert(7, "!");
-      doc.setToken(token);
-    }, team.second.token);
-    await expect.poll(tab.codes).toEqual(["ACCOUNT_CHANGED"]);
-    await team.relay.restart();
-    await tab.open("inbox", team.second);
-    await tab.write("second", "relay");
-    expect(await onRelay(team.relay, "inbox", team.second.token)).toBe("second");
-    await team.relay.kill();
-    await tab.open("inbox", team.first);
-    expect(await tab.text()).toBe("private!");
-  });
-}
-
-test("tabs without a token do not mix the copies of two users", async ({ tab, newTab, team }) => {
+test("another user's token closes a user's copy", async ({ tab, team }) => {
   await team.relay.kill();
-  await tab.edit("inbox", team.first, "first");
-  await tab.open("inbox", team.guest);
-  const other = await newTab(tab);
-  await other.edit("inbox", team.second, "second");
-  await other.open("inbox", team.guest);
+  await tab.edit("inbox", team.first, "private");
+  await tab.open("inbox", team.first);
+  await tab.run((token) => {
+    doc.text("body").insert(7, "!");
+    doc.setToken(token);
+  }, team.second.token);
   await expect.poll(tab.codes).toEqual(["ACCOUNT_CHANGED"]);
-  expect([await tab.text(), await other.text()]).toEqual(["first", "second"]);
+  await team.relay.restart();
+  await tab.open("inbox", team.second);
+  await tab.write("second", "relay");
+  expect(await onRelay(team.relay, "inbox", team.second.token)).toBe("second");
+  await team.relay.kill();
+  await tab.open("inbox", team.first);
+  expect(await tab.text()).toBe("private!");
+});
+
+test("a tab without a token gets nothing from a signed-in tab", async ({ tab, newTab, team }) => {
+  await team.relay.kill();
+  await tab.open("inbox", team.first);
+  await tab.write("first");
+  const other = await newTab(tab);
+  await other.open("inbox", team.guest);
+  expect([await other.text(), (await other.status()).peers]).toEqual(["", 0]);
+});
+
+test("a namespace with the user's name takes over that user's copies", async ({ tab, team }) => {
+  await team.relay.kill();
+  await tab.edit("inbox", team.first, "unsent");
+  await tab.edit("inbox", team.second, "second");
+  await tab.reload();
+  await tab.open("inbox", { relay: team.relay.url, namespace: "user-1" });
+  expect([await tab.text(), await tab.call("unsent", { namespace: "user-1" })]).toEqual(["unsent", ["inbox"]]);
+  expect([await tab.call("list", team.first), await tab.call("list", team.second)]).toEqual([[], ["inbox"]]);
 });
 
 for (const removal of [["destroy", "diary"], ["wipe"]]) {

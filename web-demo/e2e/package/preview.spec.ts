@@ -179,7 +179,7 @@ test("a preview shows only the copy that open would use, and a sign-in deletes t
   }));
   await tab.edit("note", { ...team.first, view }, "First");
   await tab.edit("own", { namespace: "user-2", view }, "In a namespace");
-  expect([await bodyOf(tab, "note", first), await bodyOf(tab, "note", guest)]).toEqual(["First", "First"]);
+  expect([await bodyOf(tab, "note", first), await bodyOf(tab, "note", guest)]).toEqual(["First", undefined]);
   expect(await preview(tab, "note", second)).toBeUndefined();
   expect([
     await bodyOf(tab, "own", { namespace: "user-2" }),
@@ -193,7 +193,8 @@ test("a preview shows only the copy that open would use, and a sign-in deletes t
   await tab.edit("other", { ...team.second, view }, "Second");
   expect(await storedViews(tab)).toEqual(["view@user-2 other"]);
   for (const options of [first, second, guest]) expect(await preview(tab, "note", options)).toBeUndefined();
-  expect([await bodyOf(tab, "other", first), await bodyOf(tab, "other", guest)]).toEqual([undefined, "Second"]);
+  expect([await bodyOf(tab, "other", first), await bodyOf(tab, "other", second)]).toEqual([undefined, "Second"]);
+  expect(await preview(tab, "other", guest)).toBeUndefined();
 });
 
 test("a workspace's preview has the listed names and their current summaries", async ({ tab, team }) => {

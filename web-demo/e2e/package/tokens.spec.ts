@@ -130,8 +130,8 @@ test("a token function that fails after the document has opened is reported, and
   }, team.relay.url);
   await tab.run(() => first.reject(new Error("offline")));
   await expect.poll(tab.codes).toContain("TOKEN_FAILED");
-  const refusal = { code: "UNAUTHENTICATED", message: expect.stringContaining("the token function has failed") };
-  await expect.poll(tab.status).toMatchObject({ state: "refused", refusal });
+  await expect.poll(tab.status).toMatchObject({ state: "offline" });
+  expect(await tab.codes()).not.toContain("UNAUTHENTICATED");
   await tab.run((token) => {
     window.token = token;
   }, team.first.token);

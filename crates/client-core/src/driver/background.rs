@@ -185,7 +185,7 @@ impl<S: Shell> Driver<S> {
         });
     }
 
-    fn fail(&self, name: &DocumentName, goal: Goal, cause: S::Error) {
+    pub(super) fn fail(&self, name: &DocumentName, goal: Goal, cause: S::Error) {
         self.core_mut().fail(name);
         match goal {
             Goal::Upload => self.report(Error::UploadFailed(name.clone(), cause)),

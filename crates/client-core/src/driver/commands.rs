@@ -216,15 +216,7 @@ impl<S: Shell> Driver<S> {
         match (impact, relay) {
             (Impact::None, _) => return,
             (Impact::Login, _) if is_between_tabs => return,
-            (Impact::Login, Some(relay)) => {
-                let is_news = match error.code {
-                    ErrorCode::UnsupportedVersion => self.on_version_refused(relay, error),
-                    _ => self.on_login_refused(relay, error),
-                };
-                if !is_news {
-                    return;
-                }
-            }
+            (Impact::Login, Some(relay)) if !self.on_connection_refused(relay, error) => return,
             (Impact::ReplicaId, _) if self.options.shares_replica_id => self.replace_lease(None),
             _ => {}
         }
@@ -247,7 +239,7 @@ impl<S: Shell> Driver<S> {
             document.emit(Event::Status);
             self.wake_workspaces();
         } else if name.is_none() {
-            self.emit_all(&Event::Error(self.explain(error)));
+            self.emit_all(&Event::Error(error.into()));
         }
     }
 

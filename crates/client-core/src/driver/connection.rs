@@ -6,7 +6,7 @@ use std::time::Duration;
 use driftwood_sync::{Denial, ErrorCode, Input, LinkId, LinkKind, Liveness, ProtocolError, Time};
 
 use super::io::{Event, HostEvent, Shell};
-use super::{Driver, Error};
+use super::Driver;
 
 /// How long after a refused login the token function gets to supply a valid token, before the relay counts as unreachable.
 const LOGIN_RETRY_TIME: Duration = Duration::from_secs(5);
@@ -41,6 +41,8 @@ pub(super) struct Connection<E> {
     links: RefCell<Vec<LinkId>>,
     /// Whether the app has switched the connections off.
     is_switched_off: Cell<bool>,
+    /// Whether the links are being replaced. The moment between them is not reported, because `Offline` would end the app's waits.
+    is_reconnecting: Cell<bool>,
     /// Whether to ignore the next refused login, which may concern the token that was just replaced. A relay also ends the
     /// connection if the new token is for another user.
     pub(super) tolerates_refusal: Cell<bool>,
@@ -66,6 +68,7 @@ impl<E> Connection<E> {
             relays: RefCell::new((0..relays).map(relay).collect()),
             links: RefCell::default(),
             is_switched_off: Cell::new(false),
+            is_reconnecting: Cell::new(false),
             tolerates_refusal: Cell::new(false),
             has_token_failed: Cell::new(false),
             refused_since: Cell::new(None),
@@ -78,6 +81,9 @@ impl<E> Connection<E> {
 impl<S: Shell> Driver<S> {
     /// Reports a new link to the relay with this index, or else to a sibling tab.
     pub fn connected(&self, link: LinkId, relay: Option<usize>) {
+        if let Some(relay) = relay.filter(|_| self.probes_relays()) {
+            return self.start_probe(link, relay);
+        }
         self.connection.links.borrow_mut().push(link);
         let mut kind = LinkKind::Tab;
         if let Some(index) = relay {
@@ -210,14 +216,47 @@ impl<S: Shell> Driver<S> {
 
     pub(super) fn disconnect_relays(&self) {
         self.clear_refusals();
-        self.shell().hang_up();
+        self.hang_up();
         self.publish_connectivity();
         self.activity.wake();
     }
 
+    /// Replaces the links to the relays, because they must go to [probes](super::probe) or need to no longer.
+    pub(super) fn reconnect(&self) {
+        self.clear_refusals();
+        self.connection.is_reconnecting.set(true);
+        self.hang_up();
+        self.dial_relays();
+        self.connection.is_reconnecting.set(false);
+        self.publish_connectivity();
+        self.activity.wake();
+    }
+
+    /// Stops dialling, because further attempts would get the same refusal.
+    pub(super) fn give_up(&self, relay: usize, refusal: S::Error) {
+        let mut relays = self.connection.relays.borrow_mut();
+        (relays[relay].refusal, relays[relay].refused_version) = (Some(refusal), None);
+        drop(relays);
+        self.hang_up();
+        self.advance();
+    }
+
+    pub(super) fn hang_up(&self) {
+        self.probes.cancel();
+        self.shell().hang_up();
+    }
+
+    /// Handles a relay's refusal of the token or the protocol version. Returns whether the app must hear of it.
+    pub(super) fn on_connection_refused(&self, relay: usize, error: ProtocolError) -> bool {
+        match error.code {
+            ErrorCode::UnsupportedVersion => self.on_version_refused(relay, error),
+            _ => self.on_login_refused(relay, error),
+        }
+    }
+
     /// Handles a relay of another protocol version. Returns whether the app must hear of it, which is once until the relay changes.
     /// The client keeps redialling, because the relay may be replaced at any time.
-    pub(super) fn on_version_refused(&self, relay: usize, error: ProtocolError) -> bool {
+    fn on_version_refused(&self, relay: usize, error: ProtocolError) -> bool {
         let mut relays = self.connection.relays.borrow_mut();
         let was_refused = relays[relay].refusal.replace(error.into()).is_some();
         let is_news = relays[relay].refused_version.replace(error.value) != Some(error.value);
@@ -229,11 +268,16 @@ impl<S: Shell> Driver<S> {
     }
 
     /// Handles a relay's refusal of the token. Returns whether the app must hear of it.
-    pub(super) fn on_login_refused(&self, relay: usize, error: ProtocolError) -> bool {
+    fn on_login_refused(&self, relay: usize, error: ProtocolError) -> bool {
         let shell = self.shell();
         // The relay checks the token only after it has accepted the protocol version.
         self.connection.relays.borrow_mut()[relay].refused_version = None;
         self.note_answers();
+        if self.lacks_token() {
+            // The app has heard of the function's failure. It must not take an outage of its token route for a sign-out.
+            self.connection.relays.borrow_mut()[relay].refusal = None;
+            return false;
+        }
         let since = &self.connection.refused_since;
         since.set(since.get().or(Some(shell.now())));
         if self.options.confirms_refusals {
@@ -246,23 +290,17 @@ impl<S: Shell> Driver<S> {
                 shell.hang_up();
             }
         }
-        self.connection.relays.borrow_mut()[relay].refusal = Some(self.explain(error));
+        self.connection.relays.borrow_mut()[relay].refusal = Some(error.into());
         self.emit_all(&Event::Status);
         true
     }
 
-    /// Converts a relay's error for the app. A refused login names the token function as its cause if that function has failed.
-    pub(super) fn explain(&self, error: ProtocolError) -> S::Error {
-        let lacks_token =
-            self.connection.has_token_failed.get() || self.setup.borrow().login.is_none();
-        let is_unfetched = error.code == ErrorCode::Unauthenticated
-            && lacks_token
-            && self.shell().has_token_source();
-        if is_unfetched {
-            Error::NoToken(error.into()).into()
-        } else {
-            error.into()
-        }
+    /// Returns whether the app has a token function that has not supplied a current token.
+    fn lacks_token(&self) -> bool {
+        let setup = self.setup.borrow();
+        let has_none = setup.login.is_none() && self.unverified.borrow().is_none();
+        self.connection.has_token_failed.get()
+            || has_none && (setup.expects_login || self.shell().has_token_source())
     }
 
     pub(super) fn on_login_accepted(&self, link: LinkId) {
@@ -348,6 +386,9 @@ impl<S: Shell> Driver<S> {
 
     /// Tells the app if the connection state has changed.
     pub(super) fn publish_connectivity(&self) {
+        if self.connection.is_reconnecting.get() {
+            return;
+        }
         self.note_answers();
         let connectivity = self.connectivity();
         let before = self.connection.reported.replace(Some(connectivity));

@@ -11,8 +11,8 @@ pub enum Error<E> {
     AccountChanged,
     /// The token function has returned another user's token, although the namespace belongs to one user.
     OtherUsersToken,
-    /// The relay has refused the login, and the token function has failed to provide a new token.
-    NoToken(E),
+    /// The copies belong to the relays with these addresses, and the client's relay shares no history with them.
+    UnrelatedRelay(String),
     /// The document's copy was removed from this device.
     Destroyed,
     /// All copies were removed from this device.

@@ -185,6 +185,8 @@ pub struct OutboxRow {
 pub enum Record<'a> {
     /// The state of the comparison with the current user's relays.
     Comparison(ComparisonState),
+    /// This client's relays may have the copies that belong to the relays with these addresses. It holds for all owners.
+    Related(&'a str),
     /// An outbox entry with its key.
     Outbox(&'a DocumentName, &'a Rc<str>, &'a Destination),
     /// One outbox entry for many documents, or with `None` its deletion. Released versions do not see it, so it should last only as long
@@ -199,8 +201,29 @@ pub struct Found<R> {
     pub own: StoredCopy<R>,
     /// Whether that owner is a user, and there is a guest copy too.
     pub has_guest_copy: bool,
-    /// The user who signed in last.
-    pub last_user: Owner,
+}
+
+/// The relays that a user's copies may belong to. A string of addresses has the form of [`Destination::relays`].
+#[derive(Default)]
+pub struct KnownRelays {
+    /// The addresses that have answered, with the [epochs](ComparisonState::epochs) that they stated.
+    pub met: Vec<(String, Vec<u64>)>,
+    /// The prefix and the addresses of each stored listing.
+    pub listings: Vec<(String, String)>,
+    /// The addresses whose copies this client's relays may have; see [`Record::Related`].
+    pub related: Vec<String>,
+}
+
+/// What a stored copy shows of the relays that it belongs to.
+pub struct CopyOrigin {
+    /// The document.
+    pub name: DocumentName,
+    /// See [`StoredCopy::origin`].
+    pub origin: Option<Destination>,
+    /// Where its unsent changes go.
+    pub outbox: Vec<Destination>,
+    /// The version that a relay has acknowledged.
+    pub acknowledged: VersionVector,
 }
 
 /// The result of [`Storage::decode`].
@@ -342,7 +365,7 @@ pub trait Storage: Host {
         async { Ok(()) }
     }
 
-    /// Starts to store the signed-in user for [`Found::last_user`]. The future returns whether that succeeded.
+    /// Starts to store the signed-in user for the calls of a sign-out. The future returns whether that succeeded.
     fn remember_user(&self, user: &str) -> impl Future<Output = bool> + 'static {
         async { true }
     }
@@ -370,9 +393,19 @@ pub trait Storage: Host {
         is_first: bool,
     ) -> Result<Vec<DocumentName>, Self::Error>;
 
-    /// Returns the user who signed in last, after applying the removals by other clients.
-    async fn read_last_user(&self) -> Result<Owner, Self::Error> {
-        Ok(None)
+    /// Reads which relays the copies of the current user and of the guest may belong to.
+    async fn read_known_relays(&self) -> Result<KnownRelays, Self::Error> {
+        Ok(KnownRelays::default())
+    }
+
+    /// Lists the copies of the current user and of the guest whose names start with a prefix.
+    async fn list_origins(&self, prefix: &str) -> Result<Vec<CopyOrigin>, Self::Error> {
+        Ok(Vec::new())
+    }
+
+    /// Applies the removals by other clients.
+    async fn apply_removals(&self) -> Result<(), Self::Error> {
+        Ok(())
     }
 
     /// Reads the stored listing of a workspace.
@@ -469,7 +502,7 @@ pub enum Event<E> {
 /// A point in the life of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// It is about to sync, so other tabs must learn whose copy it is.
+    /// It is about to sync, so other tabs must learn whether it is encrypted.
     Syncing,
     /// It has been opened, or has been connected to its stored copy.
     Opened,

@@ -1,8 +1,7 @@
 //! Tokens, and which user's copy of a document a client works on.
 //!
 //! Without a namespace, a client with a token uses the copies of the token's user, and adopts a guest copy when it opens
-//! one. A client without a token uses the last user's copy if there is one, and the guest copy otherwise. No change ever
-//! moves from one user's copy to another's.
+//! one. A client without a token uses the guest copies. No change ever moves from one user's copy to another's.
 //!
 //! With a namespace, the copies do not depend on the token. A client therefore starts before the token function has answered,
 //! and connects afterwards.
@@ -83,6 +82,10 @@ impl<S: Shell> Driver<S> {
 
     /// Uses a token that the app has chosen from now on, for all documents of this client.
     pub fn set_login(&self, login: Login) {
+        self.connection.has_token_failed.set(false);
+        if self.holds_login(&login) {
+            return self.emit_all(&Event::Status);
+        }
         self.connection.tolerates_refusal.set(true);
         let is_new = (self.setup.borrow().login.as_ref()).is_none_or(|it| it.token != login.token);
         self.use_login(login, true);
@@ -93,7 +96,7 @@ impl<S: Shell> Driver<S> {
         }
     }
 
-    fn use_login(&self, login: Login, ends_refusals: bool) {
+    pub(super) fn use_login(&self, login: Login, ends_refusals: bool) {
         let (shell, before) = (self.shell(), self.setup.borrow().clone());
         if before
             .login
@@ -129,6 +132,7 @@ impl<S: Shell> Driver<S> {
             (self.process).set_switch(&self.setup.borrow(), self.is_switched_off());
             shell.rejoin_tabs();
             self.store_user();
+            self.provenance.change_user();
             self.change_workspaces_user(&owner);
             for document in self.documents() {
                 document.reconcile(owner.clone());
@@ -182,10 +186,18 @@ impl<S: Shell> Driver<S> {
         drop(setup);
         self.connection.has_token_failed.set(answer.is_err());
         match answer {
+            Ok(login) if self.holds_login(&login) => {}
             Ok(login) => self.use_login(login, !self.options.confirms_refusals),
             Err(error) => self.emit_all(&Event::Error(error)),
         }
         self.schedule_renewal();
+    }
+
+    /// Reports that the token function failed before this client was selected, so that the client has no token to show.
+    pub fn note_token_failure(&self) {
+        if self.setup.borrow().login.is_none() {
+            self.connection.has_token_failed.set(true);
+        }
     }
 
     /// Plans the next call of the token function. Call it when the app has set that function.
@@ -202,7 +214,7 @@ impl<S: Shell> Driver<S> {
         }
     }
 
-    /// Stores who is signed in, so that a later client without a token finds this user's copies.
+    /// Stores who is signed in, so that the calls of a sign-out find this user's copies without a token.
     pub(super) fn store_user(&self) {
         let (client, user) = (self.shell(), self.setup.borrow().owner());
         // Another user may have signed in since the app closed its documents.
@@ -223,33 +235,27 @@ impl<S: Shell> Driver<S> {
     pub async fn read_own_copy(&self, name: &DocumentName) -> Result<ReadCopy<S>, S::Error> {
         let (shell, signed_in) = (self.shell(), self.setup.borrow().owner());
         let Found {
-            own,
+            own: mut copy,
             has_guest_copy,
-            last_user,
         } = shell.find(name, signed_in.clone()).await?;
-        let (user, mut copy, has_guest_copy) = match (signed_in, last_user) {
-            (Some(user), _) => (user, own, has_guest_copy),
-            (None, Some(user)) => match shell.read(name, Some(user.clone())).await? {
-                copy if copy.exists => (user, copy, own.exists),
-                _ => return Ok((shell.read(name, None).await?, None)),
-            },
-            (None, None) => return Ok((own, None)),
-        };
-        if !has_guest_copy {
-            return Ok((copy, None));
+        let mut failure = None;
+        if let Some(user) = signed_in.filter(|_| has_guest_copy) {
+            failure = shell.adopt(name, user).await.err();
+            if failure.is_some() {
+                S::combine(&mut copy.records, shell.read(name, None).await?.records);
+            } else {
+                copy = shell.read(name, copy.owner).await?;
+            }
         }
-        if let Err(failure) = shell.adopt(name, user).await {
-            S::combine(&mut copy.records, shell.read(name, None).await?.records);
-            return Ok((copy, Some(failure)));
-        }
-        Ok((shell.read(name, copy.owner).await?, None))
+        self.prepare_check(&copy).await?;
+        Ok((copy, failure))
     }
 }
 
 impl<S: Shell> Document<S> {
     /// Makes sure that the document may exchange changes with a copy of `owner`: a guest copy is adopted, and another user's copy
     /// is closed.
-    pub fn reconcile(&self, owner: Owner) {
+    pub(super) fn reconcile(&self, owner: Owner) {
         let handover = Handover::of(self.owner.borrow().as_deref(), owner.as_deref());
         if handover == Handover::Keep {
             return;

@@ -94,6 +94,8 @@ impl<S: Shell> Driver<S> {
         let replica = lease.map_or_else(|| self.random_id(), |it| salted(it, salt));
         let decoded = shell.decode(replica, std::mem::take(&mut copy.records))?;
 
+        let is_foreign = persistent && self.check_copy(&name, &copy, handle.is_none())?;
+
         let setup = self.setup.borrow();
         let previous = self.process.take_ids(&setup, copy.owner.as_deref(), &name);
         // A copy without metadata gets a new salt, so its salted replica ID cannot have been used before.
@@ -132,7 +134,7 @@ impl<S: Shell> Driver<S> {
         let draft = Draft {
             has_receipt: (copy.metadata.as_ref()).is_some_and(|it| it.0 != acks),
             is_received: copy.is_received() || is_unchanged_download,
-            is_plain: decoded.is_plain,
+            is_plain: decoded.is_plain && !is_foreign,
             deltas: Vec::new(),
             copy: LocalCopy {
                 version: decoded.version,
@@ -365,6 +367,7 @@ impl<S: Shell> Document<S> {
                 core.release(&self.name);
             }
         });
+        client.end_doubt_of_document(&self.name);
         client.on_document_closed(&self.name);
     }
 }

@@ -253,6 +253,16 @@ impl<S: Shell> Document<S> {
         if !(has_origin && self.is_stored() && self.has_metadata.get()) {
             return;
         }
+        if let Some(relays) = client.provenance.home_of(name) {
+            // The outbox entries of further edits name this client's relays, and must not make those the copy's home.
+            if self.origin.borrow().is_none() {
+                self.set_origin(Destination {
+                    relays,
+                    ..client.origin()
+                });
+            }
+            return;
+        }
         let node = client.node();
         let origin = match self.progress().fault {
             Some(Fault::Protocol(error)) if error.code == ErrorCode::Purged => {

@@ -105,10 +105,7 @@ impl<S: Shell> Document<S> {
         if !is_due() || user != client.setup.borrow().owner() {
             return Ok(());
         }
-        self.reconcile(copy.owner.clone());
-        if !self.is_open() {
-            return Ok(());
-        }
+        client.check_copy(&self.name, &copy, false)?;
         let replica = self.ids.borrow().current();
         let decoded = client.decode(replica, std::mem::take(&mut copy.records))?;
         content.merge_decoded(decoded.content)?;

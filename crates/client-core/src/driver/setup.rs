@@ -55,6 +55,11 @@ pub struct Setup {
     pub expects_login: bool,
     /// Whether the first call of that function is still running. The client does not connect meanwhile.
     pub awaits_login: bool,
+    /// Whether a guest's client passes to a user only once a relay has accepted that user's token. A server sets it, and
+    /// [verifies](super::Driver::verify) the token of a new client itself.
+    pub verifies_logins: bool,
+    /// Whether copies may be uploaded to a relay that shares no history with the relays that they have synced with.
+    pub new_relay: bool,
     /// Whether documents are kept only in memory, and never stored.
     pub memory: bool,
     /// Only clients with the same scope share the documents that are kept in memory.

@@ -21,7 +21,7 @@ use std::rc::Rc;
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::VersionVector;
 use driftwood_sync::encryption::is_reserved;
-use driftwood_sync::{DocumentName, Keep, WorkspaceEntry};
+use driftwood_sync::{DocumentName, Keep, Scope, WorkspaceEntry};
 
 pub use self::actions::Task;
 pub use self::bulk::{Editor, LoadDraft};
@@ -152,12 +152,17 @@ impl<S: Shell> Workspace<S> {
         if !client.is_connected() {
             return client.open_failure().map_or(Ok(false), Err);
         }
-        // The first read applies all earlier removals, which must not close the workspace.
-        let last_user = client.read_last_user().await?;
+        // Earlier removals must not close the workspace.
+        client.apply_removals().await?;
         self.persistent.set(true);
-        let user = client.setup.borrow().owner().or(last_user);
+        let user = client.setup.borrow().owner();
         self.user.replace(user.clone());
         let stored = client.read_listing(&self.prefix, user).await?;
+        // A listing is stored for the addresses that it came from.
+        if stored.is_none() && client.options.has_outbox() {
+            client.check_copies(&self.prefix).await?;
+            self.end_doubts();
+        }
         if !self.has_read_listing.replace(true) && self.staged.borrow().is_none() {
             // The workspace has started while the storage was failing. A relay does not list what it has purged.
             self.configure(stored.unwrap_or_default());
@@ -344,6 +349,15 @@ impl<S: Shell> Workspace<S> {
         result
     }
 
+    /// Ends the [doubts](super::provenance) about this prefix, unless a workspace still has it open.
+    fn end_doubts(&self) {
+        let client = &self.client;
+        let is_open = (client.workspaces.borrow().iter()).any(|it| it.prefix == self.prefix);
+        if !is_open && client.options.has_outbox() {
+            client.end_doubts_of(&Scope::Prefix(self.prefix.as_str().into()));
+        }
+    }
+
     /// Unsubscribes, and releases the client. Call it once.
     pub fn close(&self) {
         let open = &self.client.workspaces;
@@ -352,6 +366,7 @@ impl<S: Shell> Workspace<S> {
         self.has_ended.set(true);
         self.resign();
         self.configure(Vec::new());
+        self.end_doubts();
         self.wake();
         self.client.activity.wake();
         self.client.release();

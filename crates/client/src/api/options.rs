@@ -53,6 +53,13 @@ impl Options {
         self
     }
 
+    /// Sets whether the stored documents may be uploaded to a relay that shares no history with the folder's last relay.
+    /// By default the repo refuses such a relay with `UNRELATED_RELAY`.
+    pub fn new_relay(mut self, allowed: bool) -> Self {
+        self.0.new_relay = allowed;
+        self
+    }
+
     /// Adds a vault, in place of an earlier one with the same scope. If several vaults cover a name, the longest scope applies.
     pub fn vault(mut self, vault: &Vault) -> Self {
         self.0.vaults.push(vault.clone());

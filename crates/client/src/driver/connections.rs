@@ -79,8 +79,14 @@ impl Connections {
         };
         let name = url.to_owned();
         let task = tokio::spawn(async move {
-            // The receiver is gone once the client is dropped.
-            let report = |state| drop(report.send((name.clone(), state)));
+            let is_stopped = stopped.clone();
+            let report = |state| {
+                // The end of this connection must not be taken for a failure of the next one to the same address.
+                if is_stopped.borrow().is_none() {
+                    // The receiver is gone once the client is dropped.
+                    drop(report.send((name.clone(), state)));
+                }
+            };
             keep_connected(address, options, links, stopped, report).await;
         });
         self.dials.insert(url.to_owned(), Dial { stop, task });

@@ -7,7 +7,7 @@ use driftwood_sync::Input;
 use tokio::time::Instant;
 
 use super::shell::{login, Shell};
-use super::Engine;
+use super::{ready, Engine};
 use crate::driver::connections::{at, Incoming};
 use crate::driver::LinkState;
 use crate::error::Result;
@@ -19,6 +19,10 @@ impl Engine {
         self.shell.connections.borrow_mut().dial(url)?;
         if self.shell.uplink.borrow().url.as_deref() != Some(url) {
             self.disconnect();
+            if let Err(error) = ready(self.shell.set_relay(url)) {
+                self.shell.connections.borrow_mut().hang_up(url);
+                return Err(error);
+            }
         }
         let mut uplink = self.shell.uplink.borrow_mut();
         uplink.url = Some(url.to_owned());
@@ -80,6 +84,11 @@ fn catch_up(shell: &Shell, incoming: &mut Incoming) {
 }
 
 fn on_state(shell: &Shell, url: String, state: LinkState) {
+    // A probe's connection syncs nothing, and does not make its relay the folder's.
+    let state = match state {
+        LinkState::Online { .. } if shell.probes_relays() => LinkState::Connecting,
+        state => state,
+    };
     if shell.uplink.borrow_mut().on_link(&url, state) {
         shell.cache.borrow_mut().reached = Some(url);
     }

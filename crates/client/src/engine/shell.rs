@@ -71,9 +71,10 @@ impl Shell {
         connections.tokens = settings.token_source.map(TokenSource::without_renewal);
         connections.trust = settings.trust;
         let setup = Setup {
-            // The uplink has the address, which can change.
+            // `connect` sets the address.
             relays: vec![String::new()],
             login: settings.token.map(login),
+            new_relay: settings.new_relay,
             ..Setup::default()
         };
         let options = Options {

@@ -42,6 +42,10 @@ enum Command {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "they are independent options"
+)]
 struct Login {
     folder: PathBuf,
     user: String,
@@ -53,6 +57,8 @@ struct Login {
     without_workspace: bool,
     #[serde(default)]
     waits_for_list: bool,
+    #[serde(default)]
+    new_relay: bool,
     vault: Option<VaultSource>,
 }
 
@@ -296,6 +302,7 @@ impl Session {
         let options = Options::default().token_callback(move || {
             std::future::ready(Ok::<_, Infallible>(latest.borrow().clone()))
         });
+        let options = options.new_relay(login.new_relay);
         let vault = login.vault.map(VaultSource::open).transpose()?;
         let options = vault.iter().fold(options, Options::vault);
         let repo = Repo::open_with(login.folder.join(login.user), options)?;

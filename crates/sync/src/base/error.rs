@@ -127,6 +127,8 @@ codes! {
     DECRYPTION_FAILED = 24;
     /// The relay takes the document for a plain (value 1) or an encrypted one (2).
     ENCRYPTION_UNSUPPORTED = 25;
+    /// The client's documents belong to another relay, with which this one shares no history.
+    UNRELATED_RELAY = 26;
     /// A write would exceed the document size limit; the value is the limit in bytes.
     LIMIT_DOCUMENT_SIZE = 43;
     /// A write would exceed a quota on stored bytes; the value is the quota.
@@ -283,6 +285,7 @@ impl ProtocolError {
             ErrorCode::LIMIT_DOCUMENT_SIZE => "the change exceeds the document size limit of # bytes, stored or decoded; delete content, and if that does not help, raise the relay's --max-document-bytes or --memory",
             ErrorCode::QUOTA_BYTES => "the change exceeds the storage quota of # bytes; delete content, or raise the relay's --quota",
             ErrorCode::QUOTA_DOCUMENTS => "a quota or the relay's memory allows no more than # documents; discard this one, purge a document, or raise the relay's --quota or --memory",
+            ErrorCode::UNRELATED_RELAY => "the stored documents belong to another relay, so nothing was sent; check the address, or confirm the new relay",
             ErrorCode::NOT_REPLICATED => "the relay has no peer, or its database has no synchronous standby; add one, or wait for the level `relay`",
             ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
             ErrorCode::LIMIT_MEMORY => "the user's share of the relay's memory, or the total for all users, is full (# bytes); close connections or documents, or raise the relay's --user-memory or --memory",

@@ -140,12 +140,8 @@ pub(super) struct Client {
 impl Client {
     /// Creates the app's client.
     pub(super) fn new(host: &mut Host) -> Rc<Self> {
-        let address = match host.address {
-            0 => "relay".to_owned(),
-            number => format!("relay{number}"),
-        };
         let setup = Setup {
-            relays: Vec::from_iter(host.has_relay.then_some(address)),
+            relays: Vec::from_iter(host.has_relay.then(|| host.relay_address())),
             login: (!host.is_guest).then(|| login(host)),
             ..Setup::default()
         };

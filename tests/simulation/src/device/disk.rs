@@ -192,6 +192,10 @@ pub(crate) struct Shared {
     pub(super) leader: Lock,
     pub(crate) listings: BTreeMap<User, Vec<WorkspaceEntry>>,
     pub(super) comparisons: BTreeMap<User, ComparisonState>,
+    /// The earlier addresses of the relay, with the epochs that each user has met there.
+    pub(super) earlier_relays: Vec<(User, String, Vec<u64>)>,
+    /// Pairs of an address and an earlier one whose copies it may have.
+    pub(super) related: Vec<(String, String)>,
     batches: BTreeMap<(User, Rc<str>), Batch>,
     pub(super) key_history: Vec<KeyUse>,
     /// The attachments. Each write to them is a transaction of its own.
@@ -222,6 +226,7 @@ impl Shared {
 #[derive(Default)]
 pub(super) struct Records {
     pub(super) comparisons: BTreeMap<User, ComparisonState>,
+    pub(super) related: Vec<(String, String)>,
     pub(super) batches: BTreeMap<(User, Rc<str>), Option<Batch>>,
     /// The replica ID that returns to a browser's pool. A failure drops it.
     pub(super) returned_id: Option<(ReplicaId, Lock)>,
@@ -391,6 +396,8 @@ impl Disk {
         if let Removal::Wipe = removal {
             self.listings.clear();
             self.comparisons.clear();
+            self.earlier_relays.clear();
+            self.related.clear();
             self.batches.clear();
             self.key_history.clear();
             self.pool.clear();
@@ -448,6 +455,7 @@ impl Disk {
     pub(crate) fn is_idle(&self) -> bool {
         self.queue.is_empty()
             && self.records.comparisons.is_empty()
+            && self.records.related.is_empty()
             && self.records.batches.is_empty()
             && self.records.returned_id.is_none()
     }
@@ -468,6 +476,7 @@ impl Disk {
             shared.pool.push((None, replica, lock));
         }
         shared.comparisons.append(&mut self.records.comparisons);
+        shared.related.append(&mut self.records.related);
         for (key, batch) in std::mem::take(&mut self.records.batches) {
             shared.batches.remove(&key);
             shared.batches.extend(batch.map(|it| (key, it)));

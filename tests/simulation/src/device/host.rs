@@ -134,6 +134,13 @@ pub(crate) struct Host {
 }
 
 impl Host {
+    pub(super) fn relay_address(&self) -> String {
+        match self.address {
+            0 => "relay".to_owned(),
+            number => format!("relay{number}"),
+        }
+    }
+
     pub(super) fn new(world: &Setup, setup: DeviceSetup, rng: Rng) -> Self {
         Self::with(world.notebooks(), world.token_lifetime_ms, setup, rng)
     }

@@ -436,3 +436,29 @@ fn destroying_a_document_drops_its_copy_in_memory() {
         4. device 0 opens note 0; wait 2000 ms",
     );
 }
+
+/// The core closes the background document while the relay is probed. That must not end the probe, or the client reconnects forever.
+#[test]
+fn closed_document_is_uploaded_after_the_probe_of_a_new_address() {
+    check(
+        "seed 233: a shared workspace, tokens for 3600 s, quota Documents(1)
+        device 0: Browser, ann, relay 0
+        device 1: Native, bob, relay 0, workspace
+        35. device 1 is offline for 322 ms; wait 100 ms
+        18. device 0 writes in note 0; wait 11 ms
+        19. device 0 loads an app with a new relay address; wait 1184 ms",
+    );
+}
+
+#[test]
+fn offline_edit_is_uploaded_after_the_probe_of_a_new_address() {
+    check(
+        "seed 233: a shared workspace, tokens for 3600 s, quota Documents(1)
+        device 0: Browser, ann, relay 0
+        device 1: Native, bob, relay 0, workspace
+        34. device 1 writes in note 0; wait 188 ms
+        17. device 0 is offline for 5000 ms; wait 57 ms
+        18. device 0 writes in note 0; wait 11 ms
+        19. device 0 loads an app with a new relay address; wait 1184 ms",
+    );
+}

@@ -2,8 +2,9 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
-use driftwood_client_core::driver::{Driver, Options, Process};
+use driftwood_client_core::driver::{Driver, Options, Process, Verdict};
 use driftwood_client_core::Core;
 use driftwood_sync::{Config, DocumentName, NodeId, Role};
 use js_sys::WeakSet;
@@ -19,7 +20,7 @@ use crate::runtime::client::links::Links;
 use crate::runtime::client::{
     connections, page_lifecycle, restarts, siblings, stashing, tokens, Client,
 };
-use crate::setup::{has_adapter, Selection, Setup};
+use crate::setup::{has_adapter, Login, Selection, Setup};
 use crate::storage::layout;
 
 thread_local! {
@@ -139,6 +140,9 @@ pub(crate) async fn find_or_start(
             .known_providers
             .add(selection.provider.unchecked_ref());
     }
+    if selection.setup.new_relay {
+        client.allow_new_relay();
+    }
     tokens::adopt_login(&client, selection);
     let starting = client.retain();
     configure(&client);
@@ -149,6 +153,16 @@ pub(crate) async fn find_or_start(
         Ok(_) => Ok(client),
         Err(error) => Err(Failure::from_js(&error)),
     }
+}
+
+/// Shows a token to the relays of `setup`, over a connection of its own.
+pub(crate) async fn verify(mut setup: Setup, login: Login, patience: Duration) -> Verdict<Failure> {
+    setup.isolated = true;
+    let client = create(&setup);
+    client.retain();
+    let verdict = client.verify(login, patience).await;
+    client.release();
+    verdict
 }
 
 async fn start(client: Rc<Client>) -> Result<JsValue, Failure> {
@@ -188,7 +202,10 @@ pub(crate) fn remove(client: &Client, next: Option<Setup>) {
     }
     let setup = client.setup.borrow();
     let unsent = process().unsent_for(&setup);
-    if let Some((name, _)) = unsent.first().filter(|_| setup.restart.is_none()) {
+    if let Some((name, _)) = unsent
+        .first()
+        .filter(|_| setup.restart.is_none() && !setup.isolated)
+    {
         // All documents are closed, so this warning cannot be an event and goes to the console.
         host::warn(&format!(
             "driftwood-sync: \"{name}\" was closed with unsent changes that exist only in memory; open it again and wait until it is saved"

@@ -1,7 +1,5 @@
 //! Joins and leaves the channel between the tabs that share a database, and handles its events.
 
-use std::rc::Rc;
-
 use driftwood_client_core::driver::Removal as _;
 use driftwood_sync::{DocumentName, KeyUse};
 use js_sys::Uint8Array;
@@ -91,7 +89,7 @@ fn tab_event(client: &Client, event: tabs::Event) {
             encryption::announce_rotations(client);
             key_history::publish(client, &[]);
             for document in client.documents() {
-                document.declare_owner();
+                encryption::declare(&document);
             }
             connections::connected(client, Endpoint::Tab(tab));
         }
@@ -128,7 +126,6 @@ pub(super) fn on_removal(client: &Client, removal: &Removal) {
 
 fn on_notice(client: &Client, notice: Notice) {
     let open = |name: &str| client.document(&DocumentName::new(name).ok()?);
-    let tokenless_copy = |name: &str| open(name).filter(|_| client.setup.borrow().user().is_none());
     let is_encrypted = matches!(notice, Notice::EncryptedReplacement(..));
     match notice {
         Notice::Encrypted(name) => encryption::on_declared(client, &name),
@@ -150,15 +147,5 @@ fn on_notice(client: &Client, notice: Notice) {
             }
         }
         Notice::Removed(removal) => on_removal(client, &removal),
-        Notice::Owner(name, owner) => {
-            if let Some(document) = tokenless_copy(&name) {
-                document.reconcile(owner.map(Rc::from));
-            }
-        }
-        Notice::AskOwner(name) => {
-            if let Some(it) = tokenless_copy(&name).filter(|it| it.owner.borrow().is_some()) {
-                it.declare_owner();
-            }
-        }
     }
 }

@@ -16,6 +16,8 @@ pub(super) fn adopt_login(client: &Client, selection: Selection) {
         host::spawn(async move { client.on_first_login(answer(&selection.late_login).await) });
     } else if let Some(login) = selection.setup.login {
         client.offer_login(login);
+    } else if selection.has_token_failed {
+        client.note_token_failure();
     }
 }
 

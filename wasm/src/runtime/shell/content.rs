@@ -9,7 +9,6 @@ use driftwood_client_core::driver::io::{Content, Event as DriverEvent, MakeChang
 use driftwood_client_core::MergeRefusal;
 use driftwood_crdt::{Doc, Dot, Journal, ReplicaId, VersionVector};
 
-use crate::net::tabs::Notice;
 use crate::platform::error::Failure;
 use crate::runtime::client::{encryption, stashing, Client};
 use crate::runtime::document::sink::Event;
@@ -233,7 +232,7 @@ impl Content<Client> for Document {
 
     fn on(&self, stage: Stage) {
         match stage {
-            Stage::Syncing => self.declare_owner(),
+            Stage::Syncing => encryption::declare(self),
             Stage::Opened => self.on_opened(),
             Stage::Stored => self.schedule_compaction(),
             Stage::Synced => self.content().repair(),
@@ -246,25 +245,6 @@ impl Content<Client> for Document {
 }
 
 impl Document {
-    /// Tabs without a token are all linked, but may hold copies of different users, which must not merge. If the copy was not read
-    /// from storage, this asks the other tabs for its owner instead.
-    pub(crate) fn declare_owner(&self) {
-        encryption::declare(self);
-        let setup = self.client.setup.borrow();
-        let tabs = self.client.tabs().filter(|it| it.has_links());
-        let Some(tabs) = tabs.filter(|_| setup.namespace.is_none() && setup.user().is_none())
-        else {
-            return;
-        };
-        let name = self.name.as_str().to_owned();
-        let owner = self.owner.borrow().as_deref().map(str::to_owned);
-        tabs.notify(&if owner.is_some() || self.persistent.get() {
-            Notice::Owner(name, owner)
-        } else {
-            Notice::AskOwner(name)
-        });
-    }
-
     fn on_opened(&self) {
         self.collector.start();
         stashing::restore(self);

@@ -25,7 +25,9 @@ use crate::storage::layout::{self, Key, StoredCopy, RECEIPT};
 use crate::storage::loading::{self, Metadata};
 use crate::storage::replica_pool::{self, Lease};
 use crate::storage::store::{Store, StoreEvent};
-use crate::storage::{comparison, copy_reads, indexeddb, listing, outbox_entry, stash};
+use crate::storage::{
+    comparison, copy_reads, indexeddb, listing, namespace_move, outbox_entry, provenance, stash,
+};
 
 type Copy = io::StoredCopy<Records>;
 
@@ -118,6 +120,9 @@ impl Storage for Client {
         }
         let database =
             Database::open_with_extra_time(&self.database(), extra.as_millis() as f64).await?;
+        let setup = self.setup.borrow().clone();
+        // The copies stay where they are, and the next start tries again.
+        let _ = namespace_move::run(&database, &setup).await;
         let weak = self.weak();
         let store = Store::new(database, move |event| {
             if let Some(client) = weak.upgrade() {
@@ -175,7 +180,6 @@ impl Storage for Client {
         }
         Ok(Found {
             has_guest_copy: owner.is_some() && StoredCopy::from_rows(None, &rows).exists(),
-            last_user: layout::last_user(&rows, &self.setup.borrow().relays),
             own: for_driver(
                 name,
                 StoredCopy::from_rows(owner, &rows).with_batches(name, &layout::batches(&rows)),
@@ -274,7 +278,7 @@ impl Storage for Client {
     }
 
     fn remember_user(&self, user: &str) -> impl Future<Output = bool> + 'static {
-        let writes = layout::set_last_user(user, &self.setup.borrow().relays);
+        let writes = layout::set_last_user(user);
         let queued = writes.and_then(|it| self.connected_database()?.write(&it, &[]));
         async {
             match queued {
@@ -307,6 +311,9 @@ impl Storage for Client {
             Record::Comparison(state) => {
                 comparison::put(&store, owner, &self.setup.borrow().destination(), &state);
             }
+            Record::Related(home) => {
+                provenance::put_related(&store, &self.setup.borrow().destination().relays, home);
+            }
             Record::Outbox(name, key, entry) => {
                 let bytes = outbox_entry::encode(entry);
                 store.queue_for(owner, Key::Outbox(name.clone(), key.clone()), Some(bytes));
@@ -336,12 +343,19 @@ impl Storage for Client {
         .await
     }
 
-    async fn read_last_user(&self) -> Result<Owner, Failure> {
-        let rows = self
-            .connected_store()?
-            .read_rows(vec![layout::users_range()?])
-            .await?;
-        Ok(layout::last_user(&rows, &self.setup.borrow().relays))
+    async fn read_known_relays(&self) -> Result<io::KnownRelays, Failure> {
+        let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
+        let relays = setup.destination().relays;
+        provenance::known_relays(&database, setup.owner().as_deref(), &relays).await
+    }
+
+    async fn list_origins(&self, prefix: &str) -> Result<Vec<io::CopyOrigin>, Failure> {
+        let (user, database) = (self.setup.borrow().owner(), self.connected_database()?);
+        provenance::origins(&database, user.as_deref(), prefix).await
+    }
+
+    async fn apply_removals(&self) -> Result<(), Failure> {
+        (self.connected_store()?.read_rows(Vec::new()).await).map(drop)
     }
 
     async fn read_listing(

@@ -244,7 +244,9 @@ impl<S: Shell> Workspace<S> {
             let owner = self.client.setup.borrow().owner();
             let read = self.client.read_all(&self.runs(&wanted), owner).await;
             for (name, copy) in read.into_iter().flatten() {
-                copies.insert(name, Box::new(copy));
+                if self.client.prepare_check(&copy).await.is_ok() {
+                    copies.insert(name, Box::new(copy));
+                }
             }
         }
         copies

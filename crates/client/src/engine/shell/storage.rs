@@ -2,7 +2,9 @@
 
 use std::mem::take;
 
-use driftwood_client_core::driver::io::{self, Decoded, Found, Record, StoredCopy};
+use driftwood_client_core::driver::io::{
+    self, CopyOrigin, Decoded, Found, KnownRelays, Record, StoredCopy,
+};
 use driftwood_client_core::driver::{self, Owner, StorageEvent};
 use driftwood_client_core::{Acks, ComparisonState};
 use driftwood_crdt::{ReplicaId, VersionVector};
@@ -12,7 +14,7 @@ use driftwood_sync::{DocumentName, WorkspaceEntry};
 use super::Shell;
 use crate::engine::cache::{External, Report};
 use crate::error::{Error, Result};
-use crate::storage::{Lease, Storage, Transaction};
+use crate::storage::{Lease, Storage, SyncState, Transaction};
 
 /// The replica ID under which all documents are edited. No relay has to confirm that it is unused, because the folder's pool of IDs
 /// detects a copied folder.
@@ -130,7 +132,47 @@ impl io::Storage for Shell {
         Ok(self.cache.borrow_mut().disk.open()?.sync_state.comparison())
     }
 
-    /// A data folder has no outbox.
+    /// All documents of a folder belong to the relay that it has reached last.
+    async fn read_known_relays(&self) -> Result<KnownRelays> {
+        let mut cache = self.cache.borrow_mut();
+        let unstored = cache.reached.clone();
+        let facts = |it: &SyncState| (it.relay.clone(), it.comparison());
+        let (stored, comparison) = match cache.disk.open() {
+            Ok(store) => facts(&store.sync_state),
+            // A repo whose folder fails still connects to its usual relay.
+            Err(_) => facts(&cache.disk.storage.read_sync_state()),
+        };
+        let Some(relay) = unstored.or(stored) else {
+            return Ok(KnownRelays::default());
+        };
+        Ok(KnownRelays {
+            met: vec![(relay.clone(), comparison.unwrap_or_default().epochs)],
+            listings: vec![(String::new(), relay)],
+            related: Vec::new(),
+        })
+    }
+
+    /// A selective repo drops acknowledgements; see [`Self::list_copies`]. If none is left, the stored versions stand in for them.
+    async fn list_origins(&self, prefix: &str) -> Result<Vec<CopyOrigin>> {
+        let mut cache = self.cache.borrow_mut();
+        let store = cache.disk.open()?;
+        let mut stored = store.documents()?;
+        stored.retain(|it| it.name.as_str().starts_with(prefix));
+        let has_acks = (stored.iter()).any(|it| !store.acknowledged(&it.name).is_empty());
+        let copies = stored.into_iter().map(|it| CopyOrigin {
+            acknowledged: if has_acks {
+                store.acknowledged(&it.name)
+            } else {
+                it.version
+            },
+            name: it.name,
+            origin: None,
+            outbox: Vec::new(),
+        });
+        Ok(copies.collect())
+    }
+
+    /// A data folder has no outbox, and a related relay becomes its last relay.
     fn store_record(&self, _: Owner, record: Record<'_>) {
         if let Record::Comparison(state) = record {
             self.cache.borrow_mut().comparison = Some(state);

@@ -183,7 +183,6 @@ impl io::Storage for Client {
         Ok(Found {
             own: self.stored_copy(name, owner),
             has_guest_copy,
-            last_user: None,
         })
     }
 
@@ -253,6 +252,10 @@ impl io::Storage for Client {
         let disk = &mut self.host().disk;
         match record {
             Record::Comparison(state) => drop(disk.records.comparisons.insert(user, state)),
+            Record::Related(home) => {
+                let own = self.setup.borrow().destination().relays;
+                disk.records.related.push((own, home.to_owned()));
+            }
             Record::Outbox(name, key, entry) => {
                 disk.put(
                     user,
@@ -281,9 +284,38 @@ impl io::Storage for Client {
         })
     }
 
-    /// No app runs without a token once a user has signed in.
-    async fn read_last_user(&self) -> Result<Owner, Failure> {
-        self.wait_for_read().await.map(|()| None)
+    async fn read_known_relays(&self) -> Result<io::KnownRelays, Failure> {
+        let (user, own) = (self.user(), self.setup.borrow().destination().relays);
+        self.wait_for_read().await?;
+        let disk = &self.host().disk;
+        let earlier = (disk.earlier_relays.iter()).filter(|it| [user, User::Guest].contains(&it.0));
+        let related = disk.related.iter().filter(|it| it.0 == own);
+        Ok(io::KnownRelays {
+            met: earlier.map(|it| (it.1.clone(), it.2.clone())).collect(),
+            listings: Vec::new(),
+            related: related.map(|it| it.1.clone()).collect(),
+        })
+    }
+
+    async fn list_origins(&self, prefix: &str) -> Result<Vec<io::CopyOrigin>, Failure> {
+        let user = self.user();
+        self.wait_for_read().await?;
+        let (disk, mut origins) = (&self.host().disk, Vec::new());
+        for ((owner, name), copy) in &disk.copies {
+            if [user, User::Guest].contains(owner) && name.as_str().starts_with(prefix) {
+                origins.push(io::CopyOrigin {
+                    name: name.clone(),
+                    origin: copy.origin.clone(),
+                    outbox: copy.outbox.values().cloned().collect(),
+                    acknowledged: copy.acks.relay.clone(),
+                });
+            }
+        }
+        Ok(origins)
+    }
+
+    async fn apply_removals(&self) -> Result<(), Failure> {
+        self.wait_for_read().await
     }
 
     async fn read_listing(

@@ -1,0 +1,358 @@
+//! Keeps stored copies from a relay that they do not belong to.
+//!
+//! A copy's *home* is the addresses of the relays that it has synced with. Opening a copy, or a workspace over it, without any of those
+//! addresses raises a *doubt*. The client then syncs nothing until a [probe](super::probe) shows that the relay is related to that home:
+//! it states one of the home's epochs, or it has the changes that the home has acknowledged. The result is stored.
+//!
+//! An unrelated relay stays refused until the app closes what has raised the doubt, or sets [`Setup::new_relay`](super::Setup).
+
+use std::cell::RefCell;
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, Scope};
+
+use super::io::{CopyOrigin, Event, KnownRelays, Record, Shell, StoredCopy};
+use super::outbox::marks_empty_copy;
+use super::probe::Probe;
+use super::{Driver, Error};
+use crate::account::Destination;
+use crate::status::Goal;
+
+/// The most documents that a probe compares. The relay learns their names.
+const WITNESSES_MAX: usize = 32;
+
+#[derive(Default)]
+pub(super) struct Provenance {
+    /// Read when a copy first needs it.
+    known: RefCell<Option<KnownRelays>>,
+    /// The open documents and workspaces that have another home, each with that home.
+    doubts: RefCell<Vec<(Scope, String)>>,
+    /// The homes that this client has found related or unrelated to its relays.
+    verdicts: RefCell<Vec<(String, bool)>>,
+}
+
+impl Provenance {
+    pub(super) fn has_doubts(&self) -> bool {
+        !self.doubts.borrow().is_empty()
+    }
+
+    /// Returns the home of an open document, if it is in doubt.
+    pub(super) fn home_of(&self, name: &DocumentName) -> Option<String> {
+        let (doubts, scope) = (self.doubts.borrow(), Scope::Name(name.as_str().into()));
+        let doubt = doubts.iter().find(|it| it.0 == scope);
+        doubt.map(|it| it.1.clone())
+    }
+
+    /// Forgets what was read for the previous user.
+    pub(super) fn change_user(&self) {
+        self.known.take();
+    }
+
+    fn verdict(&self, home: &str) -> Option<bool> {
+        let verdicts = self.verdicts.borrow();
+        verdicts.iter().rfind(|it| it.0 == home).map(|it| it.1)
+    }
+}
+
+impl CopyOrigin {
+    fn of<R>(name: &DocumentName, copy: &StoredCopy<R>) -> Self {
+        Self {
+            name: name.clone(),
+            origin: copy.origin.clone(),
+            outbox: copy.outbox.iter().map(|it| it.1.clone()).collect(),
+            acknowledged: copy.metadata.clone().unwrap_or_default().0.relay,
+        }
+    }
+
+    fn recorded(&self) -> Option<&Destination> {
+        (self.origin.as_ref()).filter(|it| !it.is_local() && !marks_empty_copy(it))
+    }
+
+    /// Returns the copy's home, unless that has an address of `own`. An address that never answered is no home, because it may be mistyped.
+    fn home<'a>(&'a self, own: &Destination, known: &'a KnownRelays) -> Option<&'a str> {
+        let is_foreign = |relays: &str| !relays.is_empty() && !own.has_any_of(relays);
+        let was_met = |relays: &str| known.met.iter().any(|it| it.0 == relays);
+        if let Some(Destination { relays, .. }) = self.recorded() {
+            let has_synced = !self.acknowledged.is_empty() || was_met(relays);
+            return Some(relays.as_str()).filter(|it| has_synced && is_foreign(it));
+        }
+        if !self.outbox.is_empty() {
+            let mut addresses = self.outbox.iter().map(|it| it.relays.as_str());
+            return addresses.find(|it| is_foreign(it) && was_met(it));
+        }
+        // A workspace's bulk download records no origin.
+        let covering = (known.listings.iter()).filter(|it| self.name.as_str().starts_with(&it.0));
+        let mut addresses = covering.map(|it| it.1.as_str());
+        let is_own = addresses.clone().any(|it| own.has_any_of(it));
+        addresses.find(|it| !is_own && is_foreign(it))
+    }
+}
+
+/// Returns whether a relay has synced with the home that has acknowledged some versions. Each pair is such a version and the relay's.
+///
+/// A common replica ID proves nothing by itself, because a seed has the same ID and length everywhere.
+fn shares_history(pairs: &[(&VersionVector, VersionVector)]) -> bool {
+    let has_common_writer = pairs.iter().any(|(ours, theirs)| {
+        let mut entries = ours.iter();
+        entries.any(|(replica, seq)| ![0, seq].contains(&theirs.get(replica)))
+    });
+    let complete = pairs.iter().filter(|(ours, theirs)| theirs.includes(ours));
+    has_common_writer || 2 * complete.count() > pairs.len()
+}
+
+impl<S: Shell> Driver<S> {
+    /// Reads what [`Self::check_copy`] needs for a copy. One that has synced with this client's relays needs nothing.
+    pub(super) async fn prepare_check(
+        &self,
+        copy: &StoredCopy<S::Records>,
+    ) -> Result<(), S::Error> {
+        let own = self.setup.borrow().destination();
+        let is_own = (copy.origin.as_ref()).is_some_and(|it| it.shares_relay_with(&own));
+        if copy.exists && !is_own && !own.is_local() && self.provenance.known.borrow().is_none() {
+            let known = self.shell().read_known_relays().await?;
+            self.provenance.known.replace(Some(known));
+        }
+        Ok(())
+    }
+
+    /// Raises a doubt if a copy that is about to sync has another home. Returns whether it did.
+    ///
+    /// Background work on such a copy fails once the relay is known to be unrelated, so that it does not stop the app's documents.
+    pub(super) fn check_copy(
+        &self,
+        name: &DocumentName,
+        copy: &StoredCopy<S::Records>,
+        is_background: bool,
+    ) -> Result<bool, S::Error> {
+        // Without an outbox the storage has one home, which `check_copies` covers.
+        if !copy.exists || !self.options.has_outbox() {
+            return Ok(false);
+        }
+        let Some(home) = self.doubtful_home(&CopyOrigin::of(name, copy)) else {
+            return Ok(false);
+        };
+        let is_unrelated = self.provenance.verdict(&home) == Some(false);
+        if is_background && is_unrelated && !self.provenance.has_doubts() {
+            return Err(Error::UnrelatedRelay(home).into());
+        }
+        Ok(self.doubt(Scope::Name(name.as_str().into()), home))
+    }
+
+    /// Raises a doubt if any stored copy under a prefix has another home.
+    pub(super) async fn check_copies(&self, prefix: &str) -> Result<(), S::Error> {
+        for (_, home) in self.foreign_copies(prefix).await? {
+            self.doubt(Scope::Prefix(prefix.into()), home);
+        }
+        Ok(())
+    }
+
+    /// Lists the stored copies under a prefix that this client's relays are not known to be related to, each with its home.
+    pub async fn foreign_copies(
+        &self,
+        prefix: &str,
+    ) -> Result<Vec<(DocumentName, String)>, S::Error> {
+        let (shell, own) = (self.shell(), self.setup.borrow().destination());
+        if own.is_local() || !shell.is_connected() {
+            return Ok(Vec::new());
+        }
+        let known = shell.read_known_relays().await?;
+        let met = known.met.iter().map(|it| &it.0);
+        let mut addresses = met.chain(known.listings.iter().map(|it| &it.1));
+        let has_other_homes =
+            addresses.any(|it| !own.has_any_of(it) && !known.related.contains(it));
+        self.provenance.known.replace(Some(known));
+        if !has_other_homes {
+            return Ok(Vec::new());
+        }
+        let copies = shell.list_origins(prefix).await?.into_iter();
+        let with_home = |copy: CopyOrigin| self.doubtful_home(&copy).map(|it| (copy.name, it));
+        Ok(copies.filter_map(with_home).collect())
+    }
+
+    /// Gives a client whose storage has a single home another address for its relay. Call it before the shell connects there.
+    pub async fn set_relay(&self, address: &str) -> Result<(), S::Error> {
+        self.setup.borrow_mut().relays = vec![address.to_owned()];
+        self.provenance.doubts.take();
+        self.provenance.verdicts.take();
+        self.probes.cancel();
+        self.check_copies("").await
+    }
+
+    /// Sets [`Setup::new_relay`](super::Setup) on a running client.
+    pub fn allow_new_relay(&self) {
+        self.setup.borrow_mut().new_relay = true;
+        let doubts = self.provenance.doubts.borrow().clone();
+        for (_, home) in doubts {
+            self.relate(&home);
+        }
+    }
+
+    fn doubtful_home(&self, copy: &CopyOrigin) -> Option<String> {
+        let (own, known) = (self.origin(), self.provenance.known.borrow());
+        let unknown = KnownRelays::default();
+        let known = known.as_ref().unwrap_or(&unknown);
+        let home = copy.home(&own, known).filter(|_| !own.is_local())?;
+        let is_related = known.related.iter().any(|it| it == home)
+            || self.provenance.verdict(home) == Some(true);
+        (!is_related).then(|| home.to_owned())
+    }
+
+    /// Returns whether the doubt stands.
+    fn doubt(&self, scope: Scope, home: String) -> bool {
+        if self.setup.borrow().new_relay {
+            self.relate(&home);
+            return false;
+        }
+        let (doubt, mut doubts) = ((scope, home), self.provenance.doubts.borrow_mut());
+        let is_first = doubts.is_empty();
+        if !doubts.contains(&doubt) {
+            doubts.push(doubt);
+        }
+        drop(doubts);
+        if is_first {
+            self.reconnect();
+        }
+        true
+    }
+
+    /// Ends the doubt of a document that has closed, once it is decided. A document that waits for its upload is closed while a
+    /// probe has the link, and would raise the doubt again on each connection.
+    pub(super) fn end_doubt_of_document(&self, name: &DocumentName) {
+        let home = self.provenance.home_of(name);
+        if home.is_some_and(|it| self.provenance.verdict(&it).is_some()) {
+            self.end_doubts_of(&Scope::Name(name.as_str().into()));
+        }
+    }
+
+    /// Ends the doubts that a document or a workspace has raised, because it is closed.
+    pub(super) fn end_doubts_of(&self, scope: &Scope) {
+        self.end_doubts(&|it| it.0 == *scope);
+    }
+
+    fn end_doubts(&self, has_ended: &dyn Fn(&(Scope, String)) -> bool) {
+        let mut doubts = self.provenance.doubts.borrow_mut();
+        let before = doubts.len();
+        doubts.retain(|it| !has_ended(it));
+        let has_changed = doubts.len() < before && doubts.is_empty();
+        drop(doubts);
+        if has_changed {
+            self.reconnect();
+        }
+    }
+
+    fn relate(&self, home: &str) {
+        if self.provenance.verdict(home) != Some(true) {
+            self.shell().store_record(None, Record::Related(home));
+            (self.provenance.verdicts.borrow_mut()).push((home.to_owned(), true));
+        }
+        self.end_doubts(&|it| it.1 == home);
+    }
+
+    /// Decides the doubts. If the link or the storage fails, the next connection tries again.
+    pub(super) async fn check_provenance(&self, probe: &mut Probe<S>, epoch: u64) {
+        loop {
+            let Some((scope, home)) = self.provenance.doubts.borrow().first().cloned() else {
+                return;
+            };
+            match self.is_related(probe, epoch, &scope, &home).await {
+                Some(true) => self.relate(&home),
+                Some(false) if self.refuse(probe.relay, &home) => return,
+                Some(false) => {}
+                None => return,
+            }
+        }
+    }
+
+    async fn is_related(
+        &self,
+        probe: &mut Probe<S>,
+        epoch: u64,
+        scope: &Scope,
+        home: &str,
+    ) -> Option<bool> {
+        let (shell, own) = (self.shell(), self.origin());
+        let known = shell.read_known_relays().await.ok()?;
+        let is_same_store = |it: &(String, Vec<u64>)| it.0 == home && it.1.contains(&epoch);
+        if known.met.iter().any(is_same_store) {
+            return probe.wait(&|_| true).await.map(|()| true);
+        }
+        // The token is most likely to cover the documents that the app has asked for.
+        let (mut witnesses, mut others) = (Vec::new(), Vec::new());
+        for copy in shell.list_origins("").await.ok()? {
+            if !copy.acknowledged.is_empty() && copy.home(&own, &known) == Some(home) {
+                let is_asked = scope.includes(&copy.name);
+                let list = if is_asked {
+                    &mut witnesses
+                } else {
+                    &mut others
+                };
+                list.push((copy.name, copy.acknowledged));
+            }
+        }
+        witnesses.append(&mut others);
+        witnesses.truncate(WITNESSES_MAX);
+        Some(shares_history(&probe.versions(&witnesses).await?))
+    }
+
+    /// Acts on a relay that is unrelated to a home. Returns whether the app has a document or a workspace of that home open.
+    fn refuse(&self, relay: usize, home: &str) -> bool {
+        let error = S::Error::from(Error::UnrelatedRelay(home.to_owned()));
+        (self.provenance.verdicts.borrow_mut()).push((home.to_owned(), false));
+        for document in self.documents() {
+            let is_foreign = self.provenance.home_of(&document.name).as_deref() == Some(home);
+            if is_foreign && document.is_background() {
+                document.close_background();
+                self.fail(&document.name, Goal::Upload, error.clone());
+            }
+        }
+        let open = self.documents();
+        self.end_doubts(&|(scope, of)| {
+            let is_open = open.iter().any(|it| scope.includes(&it.name));
+            of == home && matches!(scope, Scope::Name(_)) && !is_open
+        });
+        let stands = self
+            .provenance
+            .doubts
+            .borrow()
+            .iter()
+            .any(|it| it.1 == home);
+        if stands {
+            self.give_up(relay, error.clone());
+            self.emit_all(&Event::Error(error));
+        }
+        stands
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use driftwood_crdt::ReplicaId;
+
+    use super::*;
+
+    fn version(entries: &[(u64, u64)]) -> VersionVector {
+        let entries = entries.iter();
+        entries
+            .map(|&(id, seq)| (ReplicaId::new(id), seq))
+            .collect()
+    }
+
+    #[test]
+    fn a_relay_that_is_ahead_or_behind_shares_history() {
+        let ours = version(&[(1, 5), (2, 3)]);
+        for theirs in [&[(1, 5), (2, 3), (3, 1)][..], &[(1, 2)], &[(2, 9)]] {
+            assert!(shares_history(&[(&ours, version(theirs))]), "{theirs:?}");
+        }
+    }
+
+    #[test]
+    fn common_seeds_are_no_shared_history() {
+        let (seed, edited) = (version(&[(7, 4)]), version(&[(1, 5), (7, 4)]));
+        assert!(!shares_history(&[(&edited, version(&[(2, 5), (7, 4)]))]));
+        assert!(!shares_history(&[
+            (&seed, seed.clone()),
+            (&edited, seed.clone())
+        ]));
+        assert!(!shares_history(&[]));
+    }
+}

@@ -1,0 +1,97 @@
+//! `verifyLogin`: decides whether a caller's token may select a user's copies on a server.
+
+use std::time::Duration;
+
+use driftwood_client_core::driver::Verdict;
+use driftwood_sync::Time;
+use js_sys::{Array, Promise, Uint8Array};
+use wasm_bindgen::prelude::*;
+
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::runtime::client::registry;
+use crate::setup::{has_adapter, Login, Selection, Setup};
+use crate::storage::database::{between, only, Database, Operation};
+
+/// The section of the tokens that a relay has accepted. A key has the token's expiry and its digest.
+const ACCEPTED: &str = "login";
+/// How long the relays may take to answer.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The same, for a token that passes without an answer.
+const SHORT_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Resolves to whether a relay has just accepted the token, or rejects if the token must not be used.
+///
+/// `digest` is a cryptographic hash of the token and the relays. `was_accepted` is whether this process has seen them accept it.
+#[wasm_bindgen(js_name = verifyLogin)]
+pub fn verify_login(setup: JsValue, digest: String, was_accepted: bool) -> Promise {
+    host::promise(async move {
+        let mut setup = Selection::read(&setup)?.setup;
+        let login = setup.login.take();
+        match login.filter(|it| setup.namespace.is_none() || would_join(&setup, it)) {
+            Some(login) => Ok(verify(setup, login, &digest, was_accepted).await?.into()),
+            None => Ok(JsValue::FALSE),
+        }
+    })
+}
+
+/// The app has chosen a namespace's copies itself, so a token matters there only if it could replace another.
+fn would_join(setup: &Setup, login: &Login) -> bool {
+    registry::clients_of(&setup.database).iter().any(|client| {
+        let other = client.setup.borrow();
+        let is_rival = |it: &Login| it.identity == login.identity && it.token != login.token;
+        other.relays == setup.relays && other.login.as_ref().is_some_and(is_rival)
+    })
+}
+
+async fn verify(
+    setup: Setup,
+    login: Login,
+    digest: &str,
+    mut was_accepted: bool,
+) -> Result<bool, Failure> {
+    let selects_copies = setup.namespace.is_none() && login.user.is_some();
+    let (now, expires) = (host::now_ms(), login.expires.map(Time::as_millis));
+    let own = key(expires.unwrap_or(u64::MAX), digest);
+    let (mut database, mut is_stored) = (None, false);
+    if selects_copies && has_adapter(&setup) {
+        let opened = database.insert(Database::open(&setup.database).await?);
+        is_stored = (opened.read(&[only(&own)]).await).is_ok_and(|it| !it.is_empty());
+        was_accepted |= is_stored;
+    }
+    let passes_offline = !selects_copies || was_accepted && expires.is_none_or(|it| it > now);
+    let patience = if passes_offline {
+        SHORT_PATIENCE
+    } else {
+        PATIENCE
+    };
+    let (result, change) = match registry::verify(setup, login, patience).await {
+        Verdict::Accepted => {
+            let row = Uint8Array::new_with_length(0).into();
+            (Ok(true), (!is_stored).then_some(Some(row)))
+        }
+        Verdict::Refused(refusal) if refusal.code == "UNAUTHENTICATED" => {
+            (Err(refusal), is_stored.then_some(None))
+        }
+        _ if passes_offline => return Ok(false),
+        Verdict::Refused(refusal) => return Err(refusal),
+        Verdict::Unreachable => {
+            let message = "no relay can be reached to verify the token; try again later, or pass a namespace to work offline";
+            return Err(Failure::new("OFFLINE", message));
+        }
+    };
+    if let Some((database, value)) = database.zip(change) {
+        let outdated = between(&key(0, ""), &key(now, ""))?;
+        let writes: [Operation; 2] = [(outdated.into(), None), (own, value)];
+        // The relay's answer stands even if the disk is full.
+        if let Ok(queued) = database.write(&writes, &[]) {
+            let _ = queued.complete().await;
+        }
+    }
+    result
+}
+
+fn key(expires_ms: u64, digest: &str) -> JsValue {
+    let expires = (expires_ms as f64).into();
+    Array::of3(&ACCEPTED.into(), &expires, &digest.into()).into()
+}

@@ -1,0 +1,179 @@
+/** Whose copies a call gets, and which relay may have them. */
+import { createRequire } from "node:module";
+import { expect, onTestFinished, test } from "vitest";
+
+import { list, open, unsent, workspace } from "driftwood-sync";
+import { fileStorage } from "driftwood-sync/node";
+
+import { dump, temporaryFolder } from "./folders.js";
+import { historyRelay, tokenOf } from "./history-relay.js";
+import { proxyTo } from "./proxy.js";
+
+const { signingKey, startRelay } = createRequire(import.meta.filename)("../../relay/e2e/support.mjs");
+
+const relay = await historyRelay();
+const newStorage = () => fileStorage(temporaryFolder());
+const keylessRelay = (...args: string[]) => startRelay({ after: onTestFinished }, args);
+/** Has Ada's claims, and the signature of another key. */
+const forged = (claims = {}) => signingKey().token({ docs: [{ prefix: "", right: "write" }], ...claims });
+const inSeconds = (seconds: number) => Math.floor(Date.now() / 1000) + seconds;
+const failing = () => Promise.reject(new Error("status 503"));
+const body = (doc) => doc.text("body").toString();
+const write = (text) => (doc) => doc.text("body").insert(0, text);
+const upload = (text) => (doc) => write(text)(doc).saved("relay");
+const onRelay = async (server, name) => JSON.parse((await server.request(`/api/documents/${name}`)).text).body;
+
+async function visit(name, options, use) {
+  const doc = await open(name, options);
+  doc.on("error", () => undefined);
+  try {
+    return await use(doc);
+  } finally {
+    await doc.close();
+  }
+}
+
+async function keep(name, options) {
+  const doc = await open(name, options);
+  doc.on("error", () => undefined);
+  onTestFinished(() => doc.close());
+  return doc;
+}
+
+test.each([
+  ["no token", undefined],
+  ["a failing token function", failing],
+])("a visitor with %s gets the guest's copies", async (kind, token) => {
+  const [name, device] = [`visitor/${kind}`, { relay: relay.url, storage: newStorage() }];
+  await visit(name, { ...device, token: tokenOf("ada") }, upload("private"));
+  expect([await visit(name, { ...device, token }, body), await list(device)]).toEqual(["", []]);
+  const notes = await workspace("visitor/", { ...device, token });
+  notes.on("error", () => undefined);
+  onTestFinished(() => notes.close());
+  expect(notes.names()).toEqual([]);
+});
+
+test.each(["ada", undefined])("a failing token function leaves the namespace %s offline", async (namespace) => {
+  let [calls, isDown] = [0, true];
+  const token = () => (calls++, isDown ? failing() : tokenOf("ada"));
+  const doc = await keep("outage", { relay: relay.url, token, namespace, storage: newStorage() });
+  const codes = new Set();
+  doc.on("error", ({ code }) => codes.add(code));
+  doc.on("status", ({ refusal }) => refusal && codes.add(`refusal ${refusal.code}`));
+  const synced = doc.synced();
+  await expect.poll(() => calls).toBeGreaterThan(2);
+  expect([[...codes], doc.status.state]).toEqual([["TOKEN_FAILED"], "offline"]);
+  isDown = false;
+  await synced;
+});
+
+test("a namespace with the user's name takes over that user's copies, edits and files", async () => {
+  const [proxy, storage] = [await proxyTo(relay), newStorage()];
+  const [ada, bob] = ["ada", "bob"].map((user) => ({ relay: proxy.url, storage, token: tokenOf(user) }));
+  await visit("moved/synced", ada, upload("synced"));
+  await visit("moved/other", bob, upload("Bob's"));
+  await visit("moved/unsent", ada, async (doc) => {
+    proxy.goDown();
+    write("unsent")(doc);
+    doc.map("files").set("photo", await doc.attach(new Blob(["pixels"])));
+  });
+
+  const offline = { ...ada, namespace: "ada", token: failing };
+  expect(await visit("moved/synced", offline, body)).toBe("synced");
+  expect([await list(offline), await unsent(offline)]).toEqual([["moved/synced", "moved/unsent"], ["moved/unsent"]]);
+  expect([await list(ada), await list(bob)]).toEqual([[], ["moved/other"]]);
+
+  proxy.isDown = false;
+  await keep("moved/synced", { ...ada, namespace: "ada" });
+  await expect.poll(() => unsent(offline)).toEqual([]);
+  const copy = await relay.join("moved/unsent", "ada");
+  await copy.synced();
+  const photo = await copy.attachment(copy.map("files").get("photo"), { wait: false });
+  expect([body(copy), await photo.text()]).toEqual(["unsent", "pixels"]);
+});
+
+test.each([
+  ["memory", () => ({})],
+  ["a folder", () => ({ storage: newStorage() })],
+  ["a namespace", () => ({ namespace: "server" })],
+])("a refused token neither joins nor replaces a login in %s", async (kind, where) => {
+  const [name, server] = [`server/${kind}`, { relay: relay.url, ...where() }];
+  const valid = await keep(name, { ...server, token: tokenOf("ada") });
+  await upload("private")(valid);
+  for (const token of [forged(), forged({ exp: inSeconds(7200) }), tokenOf("ada", "write", { exp: inSeconds(-600) })]) {
+    await expect(open(name, { ...server, token })).rejects.toMatchObject({ code: "UNAUTHENTICATED" });
+    await expect(workspace("server/", { ...server, token: () => token })).rejects.toMatchObject({
+      code: "UNAUTHENTICATED",
+    });
+  }
+  await upload("still ")(valid);
+  expect(await keep(name, { ...server, token: tokenOf("ada", "write", { exp: inSeconds(7200) }) })).toBe(valid);
+});
+
+test("only an accepted token opens stored copies, also while the relay is down", async () => {
+  const [proxy, folder, token] = [await proxyTo(relay), temporaryFolder(), tokenOf("ada")];
+  const server = { relay: proxy.url, storage: fileStorage(folder) };
+  await visit("stored", { ...server, token }, upload("private"));
+  await expect(open("stored", { ...server, token: forged() })).rejects.toMatchObject({ code: "UNAUTHENTICATED" });
+  await expect(list({ ...server, token: forged() })).rejects.toMatchObject({ code: "UNAUTHENTICATED" });
+  proxy.goDown();
+  await expect(open("stored", { ...server, token: forged() })).rejects.toMatchObject({ code: "OFFLINE" });
+  // Under another name, this process knows of the token only what the folder has stored.
+  const restarted = { name: `again ${server.storage.name}`, open: (namespace) => server.storage.open(namespace) };
+  expect(await visit("stored", { ...server, storage: restarted, token }, body)).toBe("private");
+  expect(dump(folder)).not.toContain(token.split(".")[2]);
+});
+
+test("setToken passes a guest's document to a user only once the relay accepts the token", async () => {
+  const server = { relay: relay.url, storage: newStorage() };
+  await visit("adopted", { ...server, token: tokenOf("ada") }, upload("private"));
+  const doc = await keep("adopted", server);
+  doc.setToken(forged());
+  await expect(doc.synced()).rejects.toMatchObject({ code: "UNAUTHENTICATED" });
+  expect(body(doc)).toBe("");
+  doc.setToken(tokenOf("ada"));
+  await doc.synced();
+  expect(body(doc)).toBe("private");
+});
+
+test("an unrelated relay gets no document or file, although it has the same seed", async () => {
+  const [home, other, storage] = [await keylessRelay(), await keylessRelay(), newStorage()];
+  const seeded = (text) => (doc) => (doc.seed("start", write(".")), upload(text)(doc));
+  await visit("note", { relay: home.url, storage }, seeded("private"));
+  await visit("note", { relay: other.url, namespace: "colleague" }, seeded("public"));
+  await visit("note", { relay: other.url, storage }, async (doc) => {
+    write("very ")(doc);
+    doc.map("files").set("photo", await doc.attach(new Blob(["pixels"])));
+    await expect(doc.synced()).rejects.toMatchObject({ code: "UNRELATED_RELAY", message: /newRelay/ });
+    expect(body(doc)).toBe("very private.");
+  });
+
+  // The edit waits in the outbox, and does not stop the other relay's own documents.
+  const own = await keep("own", { relay: other.url, storage });
+  await upload("own")(own);
+  const files = JSON.parse((await other.request("/api/attachments?document=note")).text).attachments ?? [];
+  expect([await onRelay(other, "note"), files]).toEqual(["public.", []]);
+  await visit("note", { relay: home.url, storage }, (doc) => doc.saved("relay"));
+  expect(await onRelay(home, "note")).toBe("very private.");
+});
+
+test("a downloaded copy that was never opened stays away from an unrelated relay", async () => {
+  const [home, other, storage] = [await keylessRelay(), await keylessRelay(), newStorage()];
+  await visit("bulk/a", { relay: home.url, namespace: "author" }, upload("private"));
+  const notes = await workspace("bulk/", { relay: home.url, storage });
+  await notes.synced();
+  await notes.close();
+  const doc = await keep("bulk/a", { relay: other.url, storage });
+  await expect(doc.synced()).rejects.toMatchObject({ code: "UNRELATED_RELAY" });
+  expect(await keep("bulk/a", { relay: other.url, storage, newRelay: true })).toBe(doc);
+  await expect.poll(() => onRelay(other, "bulk/a")).toBe("private");
+});
+
+test("a linked relay gets the edits", async () => {
+  const [home, storage] = [await keylessRelay(), newStorage()];
+  const peer = await keylessRelay("--peer", home.url);
+  await visit("note", { relay: home.url, storage }, upload("text"));
+  await expect.poll(() => onRelay(peer, "note")).toBe("text");
+  await visit("note", { relay: peer.url, storage }, upload("more "));
+  await expect.poll(() => onRelay(home, "note")).toBe("more text");
+});

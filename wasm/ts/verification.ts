@@ -1,0 +1,50 @@
+/** On a server, tokens come from callers. A relay verifies each one before it selects a user's copies or connection. */
+import { createHash } from "node:crypto";
+
+import { type Setup, verifyLogin } from "./core.js";
+import { asDriftwoodError } from "./error.js";
+import { guardedAsync } from "./load.js";
+import { verification } from "./login.js";
+
+/** A relay's acceptance spares further checks for this long. It bounds how long a revoked token can open stored copies. */
+const ACCEPTANCE_MS = 10_000;
+/** The most tokens that the process remembers. */
+const ACCEPTED_MAX = 10_000;
+
+/** When a relay last accepted each token, by its digest. The oldest comes first. */
+const accepted = new Map<string, number>();
+/** Checks in progress, so that documents that open together share one. */
+const pending = new Map<string, Promise<void>>();
+
+export function installVerification(): void {
+  verification.verify = verify;
+}
+
+function verify(setup: Setup, load: () => Promise<unknown>): Promise<void> | undefined {
+  const { login, relays = [], namespace, adapter } = setup;
+  if (login === undefined || relays.length === 0) return undefined;
+  const digest = createHash("sha256")
+    .update(JSON.stringify([relays, login.token]))
+    .digest("base64url");
+  // Each storage records the accepted tokens itself.
+  const key = JSON.stringify([digest, adapter, namespace]);
+  const acceptedAt = accepted.get(key);
+  const isFresh = Date.now() < Math.min((acceptedAt ?? 0) + ACCEPTANCE_MS, login.expiresMs ?? Infinity);
+  if (isFresh) return undefined;
+
+  const check = async (): Promise<void> => {
+    await load();
+    try {
+      if (!(await guardedAsync(() => verifyLogin(setup, digest, acceptedAt !== undefined)))) return;
+    } catch (error) {
+      if (asDriftwoodError(error).code === "UNAUTHENTICATED") accepted.delete(key);
+      throw error;
+    }
+    accepted.delete(key);
+    accepted.set(key, Date.now());
+    if (accepted.size > ACCEPTED_MAX) accepted.delete(accepted.keys().next().value!);
+  };
+  const running = pending.get(key) ?? check().finally(() => pending.delete(key));
+  pending.set(key, running);
+  return running;
+}
