@@ -13,7 +13,7 @@ const ROUNDS = FULL_SCALE ? 100 : 12;
 const key = signingKey();
 
 const [HELLO, OPEN, DELTA, ACK, ERROR] = [1, 2, 4, 5, 7];
-const PROTOCOL_VERSION = 8;
+const PROTOCOL_VERSION = 9;
 const FORGED_REPLICA = 9;
 
 /** A string as the protocol encodes it, for lengths below 16,384. @param {string} text */

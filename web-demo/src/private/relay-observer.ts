@@ -13,7 +13,7 @@ export interface RelayCopy {
   readonly hasFailed?: boolean;
 }
 
-const PROTOCOL_VERSION = 8;
+const PROTOCOL_VERSION = 9;
 const TAG = {
   hello: 0x01,
   error: 0x07,

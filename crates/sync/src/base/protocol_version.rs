@@ -7,7 +7,7 @@ use crate::base::config::{Role, RELAY};
 /// The protocol version that a [`Node`](crate::Node) speaks. A program that announces it must decode [`Control`](crate::Control)
 /// and [`WorkspaceMessage`](crate::WorkspaceMessage) as well as [`Message`](crate::Message). Packed version vectors and loans of
 /// replica IDs have no public type. They occur only in documents with over 256 replica IDs, and on links to a client without storage.
-pub const PROTOCOL_VERSION_MAX: u64 = 8;
+pub const PROTOCOL_VERSION_MAX: u64 = 9;
 
 /// The oldest and the newest protocol version that a node announces in its [`Hello`](crate::Hello). They are equal.
 pub const PROTOCOL_VERSIONS: (u64, u64) = (PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MAX);

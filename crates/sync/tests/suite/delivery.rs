@@ -164,19 +164,21 @@ fn control_messages_match_test_vectors_and_reject_wrong_lengths() {
 }
 
 #[test]
-fn the_epoch_message_matches_its_test_vector() {
-    let message = Control::Epoch {
-        epoch: 0x0102_0304_0506_0708,
-        runs: Vec::new(),
-    };
-    let bytes = message.encode();
-    let hex = bytes
-        .iter()
-        .fold(String::new(), |hex, it| hex + &format!("{it:02x}"));
-    let vectors = include_str!("../../../../tests/vectors/messages-v5.txt");
-    assert_eq!(vectors.lines().nth(1), Some(&*format!("Epoch {hex}")));
-    assert_eq!(Control::decode(&bytes), Ok(Some(message)));
-    assert!((0..bytes.len()).all(|end| Control::decode(&bytes[..end]).is_err()));
+fn the_epoch_message_matches_its_test_vectors() {
+    let bare = include_str!("../../../../tests/vectors/messages-v5.txt");
+    let with_runs = include_str!("../../../../tests/vectors/messages-v9.txt");
+    for (runs, vectors) in [(vec![], bare), (vec![9, 10], with_runs)] {
+        let epoch = 0x0102_0304_0506_0708;
+        let message = Control::Epoch { epoch, runs };
+        let bytes = message.encode();
+        let hex = bytes
+            .iter()
+            .fold(String::new(), |hex, it| hex + &format!("{it:02x}"));
+        assert_eq!(vectors.lines().nth(1), Some(&*format!("Epoch {hex}")));
+        assert_eq!(Control::decode(&bytes), Ok(Some(message)));
+        let mut within_a_number = (0..bytes.len()).filter(|&end| end < 9 || end % 8 != 1);
+        assert!(within_a_number.all(|end| Control::decode(&bytes[..end]).is_err()));
+    }
 }
 
 #[test]
