@@ -127,7 +127,7 @@ fn assert_refused<S: std::io::Read + std::io::Write>(
     while let Ok(frame) = socket.read() {
         match frame {
             tungstenite::Message::Binary(bytes) => {
-                messages.push(Message::decode(&bytes).expect("a valid message"))
+                messages.push(Message::decode(&bytes).expect("a valid message"));
             }
             tungstenite::Message::Close(frame) => close = frame.map(|it| u16::from(it.code)),
             _ => {}
