@@ -64,7 +64,8 @@ pub(super) struct Probe<S: Shell> {
     link: LinkId,
     node: Node,
     deadline: Time,
-    epoch: Option<u64>,
+    /// The relay's earlier epochs and its current one. Empty until it has stated them.
+    pub(super) epochs: Vec<u64>,
     /// The relay's version of each document, or `None` if it has refused the document.
     answers: Vec<(DocumentName, Option<VersionVector>)>,
 }
@@ -91,18 +92,18 @@ impl<S: Shell> Driver<S> {
             relay,
             link,
             node,
-            epoch: None,
+            epochs: Vec::new(),
             answers: Vec::new(),
         };
         let kind = LinkKind::Up;
         probe.handle(Input::Connected { link, kind });
         self.spawn(async move {
             // A relay states its epoch only to a client whose login it has accepted.
-            probe.wait(&|it| it.epoch.is_some()).await;
-            match (probe.epoch, unverified) {
-                (Some(_), Some(token)) => client.on_token_accepted(&token),
-                (Some(epoch), None) => client.check_provenance(&mut probe, epoch).await,
-                (None, _) => {}
+            probe.wait(&|it| !it.epochs.is_empty()).await;
+            match unverified {
+                _ if probe.epochs.is_empty() => {}
+                Some(token) => client.on_token_accepted(&token),
+                None => client.check_provenance(&mut probe).await,
             }
             probe.end(ErrorCode::Timeout);
         });
@@ -161,7 +162,10 @@ impl<S: Shell> Probe<S> {
         let outputs: Vec<_> = self.node.handle(client.now(), input).collect();
         for event in self.node.events() {
             match event {
-                NodeEvent::RelayEpoch { epoch, .. } => self.epoch = Some(epoch),
+                NodeEvent::RelayEpoch { epoch, earlier, .. } => {
+                    self.epochs = earlier;
+                    self.epochs.push(epoch);
+                }
                 NodeEvent::RelayVersion { document, version } => {
                     self.answers.push((document, Some(version)));
                 }

@@ -249,12 +249,12 @@ impl<S: Shell> Driver<S> {
     }
 
     /// Decides the doubts. If the link or the storage fails, the next connection tries again.
-    pub(super) async fn check_provenance(&self, probe: &mut Probe<S>, epoch: u64) {
+    pub(super) async fn check_provenance(&self, probe: &mut Probe<S>) {
         loop {
             let Some((scope, home)) = self.provenance.doubts.borrow().first().cloned() else {
                 return;
             };
-            match self.is_related(probe, epoch, &scope, &home).await {
+            match self.is_related(probe, &scope, &home).await {
                 Some(true) => self.relate(&home),
                 Some(false) if self.refuse(probe.relay, &home) => return,
                 Some(false) => {}
@@ -263,16 +263,12 @@ impl<S: Shell> Driver<S> {
         }
     }
 
-    async fn is_related(
-        &self,
-        probe: &mut Probe<S>,
-        epoch: u64,
-        scope: &Scope,
-        home: &str,
-    ) -> Option<bool> {
+    async fn is_related(&self, probe: &mut Probe<S>, scope: &Scope, home: &str) -> Option<bool> {
         let (shell, own) = (self.shell(), self.origin());
         let known = shell.read_known_relays().await.ok()?;
-        let is_same_store = |it: &(String, Vec<u64>)| it.0 == home && it.1.contains(&epoch);
+        let is_same_store = |it: &(String, Vec<u64>)| {
+            it.0 == home && it.1.iter().any(|epoch| probe.epochs.contains(epoch))
+        };
         if known.met.iter().any(is_same_store) {
             return probe.wait(&|_| true).await.map(|()| true);
         }
