@@ -115,7 +115,7 @@ test("an outer workspace does not fill an empty relay with the downloads of an i
   await notes.close();
   await released(folder);
   await expect(
-    (await openWorkspace(team.scope, { ...options, relay: proxy.url, vault: team })).synced(),
+    (await openWorkspace(team.scope, { ...options, relay: proxy.url, newRelay: true, vault: team })).synced(),
   ).rejects.toMatchObject({ code: "KEY_MISSING" });
   expect(uploads(proxy)).toEqual([]);
 });

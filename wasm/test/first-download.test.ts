@@ -54,9 +54,9 @@ test("a random name is fresh only for its first use", async () => {
 test("a blocked thread does not count as a silent relay", async () => {
   await publish("blocked/a", "Here");
   const proxy = await proxyTo(relay);
-  proxy.hold();
   const device = newDevice(proxy.url);
-  await closing(open("blocked/home", { ...device, waitForDownload: false }));
+  await closing(open("blocked/home", device));
+  proxy.hold();
   const early = await closing(open("blocked/a", { ...device, waitForDownload: false }));
   const opening = closing(open("blocked/a", device));
   await new Promise((resolve) => setImmediate(resolve));

@@ -420,11 +420,20 @@ async fn a_stalled_reader_does_not_block_others_and_catches_up() {
         ann.write("trip", &noise(piece, 50 << 10));
     }
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
+    // The slow client has the first piece. A new reader would get one merged state instead of many deltas.
+    let mut copy = Doc::new(ReplicaId::new(9));
+    let first = Delta::decode(&ann.log("trip")[0]).expect("a delta");
+    copy.merge(&first).expect("the first piece");
+    let returning = Message::Open {
+        channel: 1,
+        document: name("trip"),
+        version: copy.version().clone(),
+        own: None,
+    };
     let mut slow = Stranger::greeted(&authority.ca(), relay.address).await;
     let mut lanes = [slow.lane().await, slow.lane().await];
-    for (lane, (channel, document)) in lanes.iter_mut().zip([(1, "trip"), (2, "small")]) {
-        let asked = framed(&open(channel, document, None), 1);
-        lane.write_all(&asked).await.expect("written");
+    for (lane, message) in lanes.iter_mut().zip([returning, open(2, "small", None)]) {
+        lane.write_all(&framed(&message, 1)).await.expect("written");
     }
     // The slow client reads nothing, while other clients keep syncing.
     let mut bob = guest(&authority, 2, relay.address);
@@ -441,7 +450,6 @@ async fn a_stalled_reader_does_not_block_others_and_catches_up() {
 
     let mut messages = slow.read();
     let mut channels = BTreeMap::new();
-    let mut copy = Doc::new(ReplicaId::new(9));
     let (mut bytes, mut before_small) = (0, None);
     soon("the slow client catches up", async {
         while copy.version() != ann.version("trip") || before_small.is_none() {

@@ -255,7 +255,7 @@ impl<S: Shell> Driver<S> {
 impl<S: Shell> Document<S> {
     /// Makes sure that the document may exchange changes with a copy of `owner`: a guest copy is adopted, and another user's copy
     /// is closed.
-    pub(super) fn reconcile(&self, owner: Owner) {
+    pub fn reconcile(&self, owner: Owner) {
         let handover = Handover::of(self.owner.borrow().as_deref(), owner.as_deref());
         if handover == Handover::Keep {
             return;

@@ -3,9 +3,11 @@
 use super::{Dialect, Heard, Saved};
 use anyhow::{bail, Context, Result};
 use bytes::{Buf as _, Bytes};
-use driftwood_crdt::codec::{Reader, OpHeader};
+use driftwood_crdt::codec::{OpHeader, Reader};
 use driftwood_crdt::{ReplicaId, VersionVector};
-use driftwood_sync::{Control, DocumentName, Hello, Level, Message, NodeId, Role, PROTOCOL_VERSIONS};
+use driftwood_sync::{
+    Control, DocumentName, Hello, Level, Message, NodeId, Role, PROTOCOL_VERSIONS,
+};
 use std::cell::Cell;
 
 /// The channel number of the client's only document.
