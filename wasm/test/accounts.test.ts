@@ -40,23 +40,28 @@ async function keep(name, options) {
   return doc;
 }
 
-test.each([
-  ["no token", undefined],
-  ["a failing token function", failing],
-])("a visitor with %s gets the guest's copies", async (kind, token) => {
-  const [name, device] = [`visitor/${kind}`, { relay: relay.url, storage: newStorage() }];
+test("a visitor without a token gets the guest's copies", async () => {
+  const [name, device] = ["visitor/diary", { relay: relay.url, storage: newStorage() }];
   await visit(name, { ...device, token: tokenOf("ada") }, upload("private"));
-  expect([await visit(name, { ...device, token }, body), await list(device)]).toEqual(["", []]);
-  const notes = await workspace("visitor/", { ...device, token });
+  expect([await visit(name, device, body), await list(device)]).toEqual(["", []]);
+  const notes = await workspace("visitor/", device);
   notes.on("error", () => undefined);
   onTestFinished(() => notes.close());
   expect(notes.names()).toEqual([]);
 });
 
-test.each(["ada", undefined])("a failing token function leaves the namespace %s offline", async (namespace) => {
+test("without a namespace, a failing token function selects no copy", async () => {
+  const device = { relay: relay.url, storage: newStorage() };
+  await expect(open("unknown/a", { ...device, token: failing })).rejects.toMatchObject({ code: "TOKEN_FAILED" });
+  await expect(workspace("unknown/", { ...device, token: failing })).rejects.toMatchObject({ code: "TOKEN_FAILED" });
+  await visit("unknown/a", { ...device, token: () => tokenOf("ada") }, upload("private"));
+  expect(await list(device)).toEqual([]);
+});
+
+test("a failing token function leaves a namespace offline", async () => {
   let [calls, isDown] = [0, true];
   const token = () => (calls++, isDown ? failing() : tokenOf("ada"));
-  const doc = await keep("outage", { relay: relay.url, token, namespace, storage: newStorage() });
+  const doc = await keep("outage", { relay: relay.url, token, namespace: "ada", storage: newStorage() });
   const codes = new Set();
   doc.on("error", ({ code }) => codes.add(code));
   doc.on("status", ({ refusal }) => refusal && codes.add(`refusal ${refusal.code}`));

@@ -72,7 +72,7 @@ export const fixedLogin = (token: string | undefined): FirstLogin => ({
 
 /**
  * Calls the token function while the module loads. Without a namespace, the token's user selects the stored copies, so this
- * waits for the token function. With a namespace it waits only briefly, and the client receives the token later.
+ * waits for the token function and rejects if it fails. With a namespace it waits only briefly, and the client receives the token later.
  */
 export async function firstLogin(
   token: TokenProvider,
@@ -87,7 +87,7 @@ export async function firstLogin(
       hasAnswered = true;
       return (login = result);
     });
-  await Promise.all([loading, namespace === undefined ? answer : Promise.race([answer, patienceFor(request)])]);
+  await Promise.all([loading, Promise.race(namespace === undefined ? [request] : [answer, patienceFor(request)])]);
   const failure = request.then(() => undefined, asDriftwoodError);
   return {
     login,

@@ -74,10 +74,15 @@ test("a token function is called for each document and each connection, and its 
 });
 
 test("a failing token function is reported, and the stored copy opens and syncs later", async ({ tab, team }) => {
-  await tab.edit("note", team.first, "stored");
+  await tab.edit("note", { ...team.first, namespace: "user-1" }, "stored");
   await tab.reload();
   await tab.run(
-    (relay) => openDoc("note", { relay, token: () => window.token ?? Promise.reject(new Error("offline")) }),
+    (relay) =>
+      openDoc("note", {
+        relay,
+        namespace: "user-1",
+        token: () => window.token ?? Promise.reject(new Error("offline")),
+      }),
     team.relay.url,
   );
   expect(await tab.text()).toBe("stored");
