@@ -2,7 +2,7 @@
 import { createRequire } from "node:module";
 import { expect, onTestFinished, test } from "vitest";
 
-import { list, open, unsent, workspace } from "driftwood-sync";
+import { list, open, unsent, wipe, workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 
 import { dump, temporaryFolder } from "./folders.js";
@@ -172,6 +172,42 @@ test("a downloaded copy that was never opened stays away from an unrelated relay
   await expect(doc.synced()).rejects.toMatchObject({ code: "UNRELATED_RELAY" });
   expect(await keep("bulk/a", { relay: other.url, storage, newRelay: true })).toBe(doc);
   await expect.poll(() => onRelay(other, "bulk/a")).toBe("private");
+});
+
+/** A storage with a document that it has uploaded and one that it has only downloaded, and an empty relay. */
+async function beforeMove() {
+  const [home, other, storage] = [await keylessRelay(), await keylessRelay(), newStorage()];
+  await visit("move/own", { relay: home.url, storage }, upload("own"));
+  await visit("move/bulk", { relay: home.url, namespace: "mover" }, upload("bulk"));
+  const notes = await workspace("move/", { relay: home.url, storage });
+  await notes.synced();
+  await notes.close();
+  return { other, storage };
+}
+
+test("a moved document is saved once the new relay has it", async () => {
+  const { other, storage } = await beforeMove();
+  for (const text of ["own", "bulk"]) {
+    await visit(`move/${text}`, { relay: other.url, storage, newRelay: true }, (doc) => doc.saved("relay"));
+    expect(await onRelay(other, `move/${text}`)).toBe(text);
+  }
+  expect(await unsent({ storage })).toEqual([]);
+});
+
+test("a moved workspace is unsent until the new relay has it, also in a later session", async () => {
+  const { other, storage } = await beforeMove();
+  const proxy = await proxyTo(other);
+  proxy.goDown();
+  await (await workspace("move/", { relay: proxy.url, storage, newRelay: true })).close();
+  expect(await unsent({ storage })).toEqual(["move/bulk", "move/own"]);
+  await expect(wipe({ storage })).rejects.toMatchObject({ names: ["move/bulk", "move/own"] });
+
+  proxy.isDown = false;
+  const notes = await workspace("move/", { relay: proxy.url, storage });
+  await notes.synced();
+  await notes.close();
+  expect([await onRelay(other, "move/own"), await onRelay(other, "move/bulk")]).toEqual(["own", "bulk"]);
+  expect(await unsent({ storage })).toEqual([]);
 });
 
 test("a linked relay gets the edits", async () => {

@@ -22,6 +22,7 @@ pub(super) const DRAFT_BYTES_MAX: usize = 32 << 10;
 const UPLOAD_BYTES_MAX: usize = 4 << 10;
 const UPLOAD_REPLICAS_MAX: usize = 128;
 
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Draft {
     /// The durable state.
     pub(super) copy: LocalCopy,
@@ -31,6 +32,8 @@ pub(super) struct Draft {
     pub(super) is_received: bool,
     /// See [`Decoded::is_plain`](super::io::Decoded::is_plain).
     pub(super) is_plain: bool,
+    /// See [`Driver::has_old_acks`](super::Driver::has_old_acks).
+    pub(super) has_old_acks: bool,
     /// Whether some acknowledgements follow from a [`Write::Receipt`].
     pub(super) has_receipt: bool,
 }

@@ -95,6 +95,7 @@ impl<S: Shell> Driver<S> {
         let decoded = shell.decode(replica, std::mem::take(&mut copy.records))?;
 
         let is_foreign = persistent && self.check_copy(&name, &copy, handle.is_none())?;
+        let has_old_acks = persistent && self.has_old_acks(&name, &copy);
 
         let setup = self.setup.borrow();
         let previous = self.process.take_ids(&setup, copy.owner.as_deref(), &name);
@@ -134,7 +135,8 @@ impl<S: Shell> Driver<S> {
         let draft = Draft {
             has_receipt: (copy.metadata.as_ref()).is_some_and(|it| it.0 != acks),
             is_received: copy.is_received() || is_unchanged_download,
-            is_plain: decoded.is_plain && !is_foreign,
+            is_plain: decoded.is_plain && !is_foreign && !has_old_acks,
+            has_old_acks,
             deltas: Vec::new(),
             copy: LocalCopy {
                 version: decoded.version,
@@ -221,6 +223,9 @@ impl<S: Shell> Document<S> {
         }
         if self.persistent.get() && !draft.is_received {
             self.mark_stored_unsent(&draft.copy.version);
+        }
+        if draft.has_old_acks {
+            client.core_mut().withdraw_acks(&self.name);
         }
         if draft.has_receipt {
             // The next write replaces the receipt.

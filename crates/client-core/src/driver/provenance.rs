@@ -5,6 +5,7 @@
 //! it states one of the home's epochs, or it has the changes that the home has acknowledged. The result is stored.
 //!
 //! An unrelated relay stays refused until the app closes what has raised the doubt, or sets [`Setup::new_relay`](super::Setup).
+//! That setting *moves* the copies: their acknowledgements are withdrawn, so they are unsent until the new relay has them.
 
 use std::cell::RefCell;
 
@@ -20,6 +21,9 @@ use crate::status::Goal;
 
 /// The most documents that a probe compares. The relay learns their names.
 const WITNESSES_MAX: usize = 32;
+
+/// Takes the place of a home in [`Record::Related`], and says that the app has moved copies to this client's relays.
+const MOVED: &str = "moved";
 
 #[derive(Default)]
 pub(super) struct Provenance {
@@ -143,7 +147,54 @@ impl<S: Shell> Driver<S> {
         for (_, home) in self.foreign_copies(prefix).await? {
             self.doubt(Scope::Prefix(prefix.into()), home);
         }
+        self.move_copies(prefix).await
+    }
+
+    /// Gives an outbox entry to each stored copy under a prefix that moves to this client's relays.
+    async fn move_copies(&self, prefix: &str) -> Result<(), S::Error> {
+        let (shell, setup) = (self.shell(), self.setup.borrow().clone());
+        if !(self.options.has_outbox() && self.accepts_moves()) {
+            return Ok(());
+        }
+        let own = setup.destination();
+        for copy in shell.list_origins(prefix).await? {
+            // A purged copy has a local origin.
+            let is_local = copy.origin.as_ref().is_some_and(Destination::is_local);
+            let has_entry = copy.outbox.iter().any(|it| it.is_for(&own));
+            if !is_local && !has_entry && self.is_moving(&copy) {
+                let key = shell.random().to_string().into();
+                shell.store_record(setup.owner(), Record::Outbox(&copy.name, &key, &own));
+            }
+        }
+        shell.commit();
+        self.read_outbox();
         Ok(())
+    }
+
+    /// Returns whether the app has set [`Setup::new_relay`](super::Setup) for these relays, in this session or an earlier one.
+    fn accepts_moves(&self) -> bool {
+        let known = self.provenance.known.borrow();
+        let has_moved = |it: &KnownRelays| it.related.iter().any(|home| home == MOVED);
+        self.setup.borrow().new_relay || known.as_ref().is_some_and(has_moved)
+    }
+
+    /// Returns whether a stored copy's acknowledgements are those of a relay that the app has moved away from.
+    pub(super) fn has_old_acks(&self, name: &DocumentName, copy: &StoredCopy<S::Records>) -> bool {
+        copy.exists
+            && self.options.has_outbox()
+            && self.accepts_moves()
+            && self.provenance.home_of(name).is_none()
+            && self.is_moving(&CopyOrigin::of(name, copy))
+    }
+
+    fn is_moving(&self, copy: &CopyOrigin) -> bool {
+        let (own, known) = (self.origin(), self.provenance.known.borrow());
+        let Some(known) = known.as_ref().filter(|_| !own.is_local()) else {
+            return false;
+        };
+        // A bulk download has no origin, and the entry from `move_copies` hides its home.
+        let is_queued = copy.recorded().is_none() && !copy.outbox.is_empty();
+        is_queued || copy.home(&own, known).is_some()
     }
 
     /// Lists the stored copies under a prefix that this client's relays are not known to be related to, each with its home.
@@ -182,9 +233,29 @@ impl<S: Shell> Driver<S> {
     pub fn allow_new_relay(&self) {
         self.setup.borrow_mut().new_relay = true;
         let doubts = self.provenance.doubts.borrow().clone();
-        for (_, home) in doubts {
-            self.relate(&home);
+        for (scope, home) in doubts {
+            for document in self.documents() {
+                if self.provenance.home_of(&document.name).as_ref() == Some(&home) {
+                    self.update(|core| core.withdraw_acks(&document.name));
+                }
+            }
+            self.move_from(&home);
+            if let Scope::Prefix(prefix) = scope {
+                let client = self.retain();
+                self.spawn(async move {
+                    // After a failure, each copy still moves when it opens.
+                    let _ = client.move_copies(&prefix).await;
+                    client.release();
+                });
+            }
         }
+    }
+
+    fn move_from(&self, home: &str) {
+        if self.options.has_outbox() && self.provenance.verdict(home) != Some(true) {
+            self.shell().store_record(None, Record::Related(MOVED));
+        }
+        self.relate(home);
     }
 
     fn doubtful_home(&self, copy: &CopyOrigin) -> Option<String> {
@@ -200,7 +271,7 @@ impl<S: Shell> Driver<S> {
     /// Returns whether the doubt stands.
     fn doubt(&self, scope: Scope, home: String) -> bool {
         if self.setup.borrow().new_relay {
-            self.relate(&home);
+            self.move_from(&home);
             return false;
         }
         let (doubt, mut doubts) = ((scope, home), self.provenance.doubts.borrow_mut());
