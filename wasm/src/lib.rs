@@ -26,7 +26,7 @@ pub use bindings::client::{
 };
 pub use bindings::device::{destroy_stored, list_stored, list_unsent, upload_unsent, wipe_stored};
 pub use bindings::document::{on_panic, open_with, RawDocument};
-pub use bindings::verification::verify_login;
+pub use bindings::verification::{check_stored_login, verify_login};
 pub use bindings::workspace::{open_workspace, RawCall, RawWorkspace};
 pub use platform::error::Failure;
 pub use platform::shared_buffer::{shared_buffer_address, take_overflow};

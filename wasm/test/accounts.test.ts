@@ -2,7 +2,7 @@
 import { createRequire } from "node:module";
 import { expect, onTestFinished, test } from "vitest";
 
-import { list, open, unsent, wipe, workspace } from "driftwood-sync";
+import { destroy, list, open, unsent, wipe, workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 
 import { dump, temporaryFolder } from "./folders.js";
@@ -127,6 +127,27 @@ test("only an accepted token opens stored copies, also while the relay is down",
   const restarted = { name: `again ${server.storage.name}`, open: (namespace) => server.storage.open(namespace) };
   expect(await visit("stored", { ...server, storage: restarted, token }, body)).toBe("private");
   expect(dump(folder)).not.toContain(token.split(".")[2]);
+});
+
+test("without a relay, only a token that was accepted selects a user's synced copies", async () => {
+  const [storage, token] = [newStorage(), tokenOf("ada")];
+  await visit("relayless", { relay: relay.url, storage, token }, upload("private"));
+  const caller = { storage, token: forged() };
+  for (const call of [
+    () => open("relayless", caller),
+    () => workspace("", caller),
+    () => list(caller),
+    () => unsent(caller),
+    () => destroy("relayless", { ...caller, discardUnsent: true }),
+  ])
+    await expect(call()).rejects.toMatchObject({ code: "UNAUTHENTICATED" });
+  expect(await visit("relayless", { storage, token }, body)).toBe("private");
+});
+
+test("a user who has never had a relay needs no accepted token", async () => {
+  const device = { storage: newStorage(), token: tokenOf("ada") };
+  await visit("local", device, write("text"));
+  expect(await visit("local", device, body)).toBe("text");
 });
 
 test("setToken passes a guest's document to a user only once the relay accepts the token", async () => {

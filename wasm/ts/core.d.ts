@@ -209,6 +209,8 @@ export type RawStatus = Omit<Status, "evictable">;
 
 export function openWith(name: string, setup: Setup, sink: Sink): Promise<RawDocument>;
 export function verifyLogin(setup: Setup, digest: string, wasAccepted: boolean): Promise<boolean>;
+/** Without a relay: rejects unless the storage records the token as accepted, or its user has never had a relay there. */
+export function checkStoredLogin(setup: Setup, tokenHash: string): Promise<void>;
 export function listStored(setup: Setup): Promise<string[]>;
 export function listUnsent(setup: Setup, ofAllUsers: boolean): Promise<string[]>;
 export function uploadUnsent(setup: Setup, name: string): boolean;

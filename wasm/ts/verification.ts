@@ -1,7 +1,7 @@
 /** On a server, tokens come from callers. A relay verifies each one before it selects a user's copies or connection. */
 import { createHash } from "node:crypto";
 
-import { type Setup, verifyLogin } from "./core.js";
+import { checkStoredLogin, type Setup, verifyLogin } from "./core.js";
 import { asDriftwoodError } from "./error.js";
 import { guardedAsync } from "./load.js";
 import { verification } from "./login.js";
@@ -16,16 +16,20 @@ const accepted = new Map<string, number>();
 /** Checks in progress, so that documents that open together share one. */
 const pending = new Map<string, Promise<void>>();
 
+const hash = (text: string): string => createHash("sha256").update(text).digest("base64url");
+
 export function installVerification(): void {
   verification.verify = verify;
 }
 
 function verify(setup: Setup, load: () => Promise<unknown>): Promise<void> | undefined {
   const { login, relays = [], namespace, adapter } = setup;
-  if (login === undefined || relays.length === 0) return undefined;
-  const digest = createHash("sha256")
-    .update(JSON.stringify([relays, login.token]))
-    .digest("base64url");
+  if (login === undefined) return undefined;
+  if (relays.length === 0) {
+    if (namespace !== undefined || adapter === undefined || login.user === undefined) return undefined;
+    return load().then(() => guardedAsync(() => checkStoredLogin(setup, hash(login.token))));
+  }
+  const digest = `${hash(login.token)} ${hash(JSON.stringify(relays))}`;
   // Each storage records the accepted tokens itself.
   const key = JSON.stringify([digest, adapter, namespace]);
   const acceptedAt = accepted.get(key);

@@ -12,6 +12,7 @@ use crate::platform::host;
 use crate::runtime::client::registry;
 use crate::setup::{has_adapter, Login, Selection, Setup};
 use crate::storage::database::{between, only, Database, Operation};
+use crate::storage::provenance;
 
 /// The section of the tokens that a relay has accepted. A key has the token's expiry and its digest.
 const ACCEPTED: &str = "login";
@@ -22,7 +23,7 @@ const SHORT_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Resolves to whether a relay has just accepted the token, or rejects if the token must not be used.
 ///
-/// `digest` is a cryptographic hash of the token and the relays. `was_accepted` is whether this process has seen them accept it.
+/// `digest` is a cryptographic hash of the token, a space and a hash of the relays. `was_accepted` is whether this process has seen them accept it.
 #[wasm_bindgen(js_name = verifyLogin)]
 pub fn verify_login(setup: JsValue, digest: String, was_accepted: bool) -> Promise {
     host::promise(async move {
@@ -32,6 +33,25 @@ pub fn verify_login(setup: JsValue, digest: String, was_accepted: bool) -> Promi
             Some(login) => Ok(verify(setup, login, &digest, was_accepted).await?.into()),
             None => Ok(JsValue::FALSE),
         }
+    })
+}
+
+/// Without a relay: rejects unless the storage records the token as accepted, or its user has never had a relay there.
+#[wasm_bindgen(js_name = checkStoredLogin)]
+pub fn check_stored_login(setup: JsValue, token_hash: String) -> Promise {
+    host::promise(async move {
+        let setup = Selection::read(&setup)?.setup;
+        let expires = setup.login.as_ref().and_then(|it| it.expires);
+        let expires = expires.map_or(u64::MAX, Time::as_millis);
+        let database = Database::open(&setup.database).await?;
+        let end = key(expires, &format!("{token_hash}!"));
+        let rows = between(&key(expires, &token_hash), &end)?;
+        let is_accepted = expires > host::now_ms() && !database.keys(&rows).await?.is_empty();
+        if is_accepted || !provenance::has_had_relay(&database, setup.owner().as_deref()).await? {
+            return Ok(JsValue::UNDEFINED);
+        }
+        let message = "the token has expired or no relay has accepted it, so it cannot select a user's stored documents; pass relay to verify it, or a namespace to work offline";
+        Err(Failure::new("UNAUTHENTICATED", message))
     })
 }
 

@@ -46,6 +46,24 @@ pub(crate) async fn known_relays(
     Ok(known)
 }
 
+/// Whether any of an owner's copies has synced with a relay, or waits for one.
+pub(crate) async fn has_had_relay(
+    database: &Database,
+    owner: Option<&str>,
+) -> Result<bool, Failure> {
+    let listings = database
+        .keys(&prefix(&[&section(LISTINGS, owner)])?)
+        .await?;
+    let origins = read_section(database, ORIGINS, owner).await?;
+    let mut origins = origins.iter().filter_map(|it| outbox_entry::decode(&it.1));
+    let outbox = layout::outbox(database, owner).await?;
+    let mut outbox = outbox.iter().map(|it| &it.destination);
+    Ok(listings.iter().any(|key| !part(key, 2).is_empty())
+        || origins.any(|it| !it.is_local())
+        || outbox.any(|it| !it.is_local() && !it.user.is_empty())
+        || !comparison::states(database, owner).await?.is_empty())
+}
+
 /// The copies of `user` and of the guest whose names start with `start`.
 pub(crate) async fn origins(
     database: &Database,
