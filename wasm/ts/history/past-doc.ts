@@ -40,7 +40,8 @@ async function decode(state: Uint8Array): Promise<RawDocument> {
   try {
     guarded((bytes) => raw.importChanges(bytes), state);
   } finally {
-    await guardedAsync(() => raw.close());
+    // A document without relays has no upload to wait for.
+    void (await guardedAsync(() => raw.close()));
   }
   return raw;
 }
