@@ -7,6 +7,7 @@ export async function proxyTo({ port }: { port: number }) {
   const [waiting, sockets]: [(() => unknown)[], Socket[]] = [[], []];
   let isHeld: (number: number) => boolean = () => false;
   const server = createServer((socket) => {
+    proxy.attempts += 1;
     if (proxy.isDown) return socket.destroy();
     const [number, upstream] = [sockets.push(socket), connect(port, "127.0.0.1")];
     socket.on("data", (bytes) => (isHeld(number) ? waiting.push(() => upstream.write(bytes)) : upstream.write(bytes)));
@@ -20,6 +21,7 @@ export async function proxyTo({ port }: { port: number }) {
   const proxy = {
     url: `ws://127.0.0.1:${(server.address() as AddressInfo).port}`,
     isDown: false,
+    attempts: 0,
     hold: (selects: typeof isHeld = () => true) => {
       isHeld = selects;
     },

@@ -136,7 +136,11 @@ pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
 pub fn upload_unsent(setup: &JsValue, name: &str) -> Result<bool, Failure> {
     let (setup, name) = (Selection::read(setup)?.setup, document_name(name)?);
     let mut clients = registry::clients_of(&setup.database);
-    clients.retain(|it| it.may_reach_relay() && !it.core().is_refused(&name));
+    clients.retain(|it| !it.core().is_refused(&name));
+    for client in &clients {
+        client.end_backoff();
+    }
+    clients.retain(|it| it.may_reach_relay());
     for client in &clients {
         client.update(Core::upload);
     }

@@ -33,6 +33,9 @@ thread_local! {
 const DIAL_MS: f64 = 10_000.0;
 /// A connection that lasts this long resets the backoff. Receiving a message is not enough, since it may be a refusal.
 const HELD_MS: u64 = 5_000;
+/// How long a failure rules out an [early attempt](Socket::dial_early), and how long the failure of such an attempt does.
+const FAILURE_PAUSE_MS: f64 = 250.0;
+const EARLY_FAILURE_PAUSE_MS: f64 = 1_000.0;
 /// The polling interval for the send buffer. WebSocket has no drain event.
 const DRAIN_MS: f64 = 50.0;
 /// The send buffer size above which the link counts as congested.
@@ -80,8 +83,13 @@ pub(crate) struct Socket {
     retried: Cell<bool>,
     /// Whether the socket was started, and should therefore keep trying to connect.
     wanted: Cell<bool>,
-    /// Whether a connection attempt has failed, or a connection was lost, since the socket was started.
+    /// Whether a connection attempt has failed, or a connection was lost, since the socket was started or dialled early.
     failed: Cell<bool>,
+    /// Whether the current attempt has skipped the backoff delay for a call of the app.
+    is_early: Cell<bool>,
+    /// When the backoff delay ends, and from when it may be skipped. Both use the clock of [`host::monotonic_ms`].
+    due_ms: Cell<f64>,
+    early_from_ms: Cell<f64>,
     is_probing: Cell<bool>,
     /// The earliest time for the next connection attempt, as the relay has requested. It uses the clock of
     /// [`host::monotonic_ms`].
@@ -109,7 +117,9 @@ impl Socket {
                 retried: Cell::new(false),
                 wanted: Cell::new(false),
                 failed: Cell::new(false),
-
+                is_early: Cell::new(false),
+                due_ms: Cell::new(0.0),
+                early_from_ms: Cell::new(0.0),
                 is_probing: Cell::new(false),
                 not_before_ms: Cell::new(0.0),
                 dial: Timer::new(move || {
@@ -151,7 +161,7 @@ impl Socket {
     /// Disconnects without reconnecting.
     pub(crate) fn stop(&self) {
         self.wanted.set(false);
-
+        self.is_early.set(false);
         self.dial.cancel();
         self.close_connection(None);
     }
@@ -169,6 +179,18 @@ impl Socket {
     pub(crate) fn retry(self: &Rc<Self>) {
         if self.connection.borrow().is_none() && !self.retried.replace(true) {
             self.reconnect_now();
+        }
+    }
+
+    /// Skips the backoff delay for a call of the app, unless an attempt has only just failed or the relay has asked for a pause.
+    pub(crate) fn dial_early(self: &Rc<Self>) {
+        if self.connection.borrow().is_some() {
+            return self.failed.set(false);
+        }
+        let from_ms = self.early_from_ms.get().max(self.not_before_ms.get());
+        if self.wanted.get() && host::monotonic_ms() >= from_ms && self.failed.take() {
+            self.is_early.set(true);
+            self.dial_now();
         }
     }
 
@@ -239,9 +261,21 @@ impl Socket {
 
     fn dial_later(&self) {
         self.failed.set(true);
+        let (now_ms, was_early) = (host::monotonic_ms(), self.is_early.take());
+        let pause_ms = if was_early {
+            EARLY_FAILURE_PAUSE_MS
+        } else {
+            FAILURE_PAUSE_MS
+        };
+        self.early_from_ms.set(now_ms + pause_ms);
         if self.wanted.get() {
-            let delay = self.backoff.borrow_mut().next_delay();
-            self.dial.set(delay.as_millis() as f64);
+            // An early attempt does not postpone the regular one.
+            let mut delay_ms = self.due_ms.get() - now_ms;
+            if !was_early || delay_ms <= 0.0 {
+                delay_ms = self.backoff.borrow_mut().next_delay().as_millis() as f64;
+            }
+            self.due_ms.set(now_ms + delay_ms);
+            self.dial.set(delay_ms);
         }
     }
 
@@ -337,6 +371,7 @@ impl Socket {
 
     fn opened(self: &Rc<Self>) {
         self.dial.cancel();
+        self.due_ms.set(0.0);
         if let Some(connection) = self.connection.borrow_mut().as_mut() {
             connection.open = true;
             connection.since = host::now_ms();

@@ -16,7 +16,7 @@ const LOGIN_RETRY_TIME: Duration = Duration::from_secs(5);
 pub enum State {
     /// No relay is configured.
     Local,
-    /// The first attempt is in progress, or the connection is being checked after a sleep.
+    /// The first attempt or one that a call waits for is in progress, or the connection is being checked after a sleep.
     Connecting,
     /// A relay is connected.
     Online,
@@ -211,6 +211,14 @@ impl<S: Shell> Driver<S> {
     pub fn dial_relays(&self) {
         if !self.is_switched_off() && !self.is_suspended() {
             self.shell().dial();
+        }
+    }
+
+    /// Tries the relays at once for a call that needs one. An outage may have ended during the backoff delay.
+    pub fn end_backoff(&self) {
+        let may_dial = !(self.is_switched_off() || self.is_suspended());
+        if may_dial && self.connectivity().0 == State::Offline && self.shell().dial_early() {
+            self.publish_connectivity();
         }
     }
 

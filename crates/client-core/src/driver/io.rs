@@ -122,10 +122,16 @@ pub trait Network: Host {
     /// Makes the next attempt early, because there is a new token.
     fn redial(&self) {}
 
+    /// Skips the backoff delay, unless an attempt has only just failed. That attempt, or one in progress, counts as a
+    /// [first](Self::is_first_attempt) one. Returns whether there is one.
+    fn dial_early(&self) -> bool {
+        false
+    }
+
     /// Closes the connections to the relays, and stops dialling.
     fn hang_up(&self);
 
-    /// Returns whether a relay is being dialled, and no attempt or connection has failed yet.
+    /// Returns whether a relay is being dialled, and no attempt or connection has failed since [`Self::dial`] or [`Self::dial_early`].
     fn is_first_attempt(&self) -> bool;
 
     /// Ends the links to other tabs, and makes new ones once this tab knows of all removals.

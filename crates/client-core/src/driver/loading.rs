@@ -55,6 +55,9 @@ impl<S: Shell> Driver<S> {
         let (mut seen, mut due) = (None, shell.now() + TICK);
         let (mut silent_ticks, mut idle_ticks) = (0, 0);
         while let Step::Pending(progress) = step() {
+            if seen.is_none() {
+                self.end_backoff();
+            }
             // The token function may replace an expired token at once.
             let may_retry =
                 self.login_retry_deadline().is_some() && !self.connection.has_token_failed.get();

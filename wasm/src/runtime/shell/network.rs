@@ -51,6 +51,11 @@ impl Network for Client {
         self.links.sockets.iter().for_each(Socket::retry);
     }
 
+    fn dial_early(&self) -> bool {
+        self.links.sockets.iter().for_each(Socket::dial_early);
+        self.is_first_attempt()
+    }
+
     fn hang_up(&self) {
         self.links.sockets.iter().for_each(|socket| socket.stop());
         connections::drop_links(self, &|endpoint| endpoint.relay().is_some());

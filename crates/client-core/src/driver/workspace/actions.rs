@@ -51,6 +51,11 @@ impl<S: Shell> Workspace<S> {
         task: Task,
         is_cancelled: IsCancelled<'_>,
     ) -> Result<bool, S::Error> {
+        let needs_content = matches!(task, Task::Prepare(_) | Task::Mark(..) | Task::Recover);
+        if needs_content && (self.is_unknown_name(name) || self.client.is_listed_without_copy(name))
+        {
+            self.client.end_backoff();
+        }
         let (purpose, is_new) = match task {
             Task::Prepare(purpose) => (purpose, false),
             Task::Create => (Purpose::Edit, self.is_unknown_name(name)),
@@ -121,7 +126,7 @@ impl<S: Shell> Workspace<S> {
         self.client.core().is_read_only(&self.prefix, name)
     }
 
-    fn is_unknown_name(&self, name: &DocumentName) -> bool {
+    pub(super) fn is_unknown_name(&self, name: &DocumentName) -> bool {
         self.client.core().knowledge(&self.prefix, name) == Knowledge::Unknown
     }
 

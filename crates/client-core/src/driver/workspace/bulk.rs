@@ -119,6 +119,9 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
 
     async fn edit_all(self: &Rc<Self>, names: Vec<DocumentName>) {
         let (workspace, mut batch) = (&self.call.workspace, Vec::new());
+        if (names.iter()).any(|it| workspace.is_unknown_name(it) && !self.editor.is_fresh(it)) {
+            workspace.client.end_backoff();
+        }
         let may_exist = |it: &DocumentName| {
             workspace.is_unlisted(it)
                 && workspace.draft_digest(it).is_some()
