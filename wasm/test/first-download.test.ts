@@ -97,3 +97,27 @@ test("a workspace collection on a new device is ready with its rows", async () =
   await rows.preload();
   expect([...rows.keys()].toSorted()).toEqual(["a", "b"]);
 });
+
+test("a slow token function does not count as a silent relay", async () => {
+  await publish("slow/a", "Here");
+  const token = () => new Promise((resolve) => setTimeout(resolve, 3_000, tokenOf("ada")));
+  const device = () => ({ ...newDevice(), namespace: "ada", token });
+  const returning = device();
+  await (await workspace("slow/", { ...returning, token: tokenOf("ada") })).close();
+  await publish("slow/b", "Later");
+  const update = async () => {
+    const [notes, seen] = [await closing(workspace("slow/", returning)), []];
+    await notes.update(["slow/b"], (doc) => seen.push(doc.toJSON()));
+    return seen;
+  };
+  const [doc, notes, seen] = await Promise.all([
+    closing(open("slow/a", device())),
+    closing(workspace("slow/", device())).then((opened) => opened.names()),
+    update(),
+  ]);
+  expect([doc.toJSON(), notes, seen]).toEqual([
+    { meta: { title: "Here" } },
+    ["slow/a", "slow/b"],
+    [{ meta: { title: "Later" } }],
+  ]);
+});

@@ -150,6 +150,11 @@ impl Socket {
         self.wanted.get() && !self.failed.get()
     }
 
+    /// Whether a first attempt waits for [`Self::connect`].
+    pub(crate) fn is_attempt_due(&self) -> bool {
+        self.is_first_attempt() && self.connection.borrow().is_none()
+    }
+
     /// Connects, and reconnects after every failure until [`Self::stop`] is called.
     pub(crate) fn start(self: &Rc<Self>) {
         if !self.wanted.replace(true) {

@@ -42,7 +42,11 @@ test("with a namespace, documents and workspaces work before the token function 
   expect(await titles(tab)).toEqual({ "notes/a": "stored" });
   expect(await status(tab)).toMatchObject({ state: "connecting", synced: false, unsent: 1 });
   await append(tab, "notes/b", "new");
-  const isSame = () => tab.run(async () => (await ws.open("notes/c")) === (await dw.open("notes/c", options)));
+  const isSame = () =>
+    tab.run(async () => {
+      const now = { waitForDownload: false };
+      return (await ws.open("notes/c", now)) === (await dw.open("notes/c", { ...options, ...now }));
+    });
   expect([await isSame(), sockets]).toEqual([true, 0]);
 
   await answer(tab, "user", token);
@@ -67,7 +71,9 @@ test("slow token functions with different grants each keep their rights", async 
   await defineSlowTokens(tab);
   await tab.run(async (relay) => {
     window.docs = await Promise.all(
-      ["a", "b"].map((name) => dw.open(name, { relay, namespace: "user-1", token: slow(name) })),
+      ["a", "b"].map((name) =>
+        dw.open(name, { relay, namespace: "user-1", token: slow(name), waitForDownload: false }),
+      ),
     );
     window.saved = Promise.all(docs.map((doc) => doc.counter("n").add().saved("relay")));
   }, team.relay.url);
@@ -80,7 +86,7 @@ test("a document is opened once, also with a new token function for each call", 
   const isSame = (key) =>
     tab.run(
       async ([relay, key]) => {
-        const opened = await dw.open("note", { relay, namespace: "user-1", token: slow(key) });
+        const opened = await dw.open("note", { relay, namespace: "user-1", token: slow(key), waitForDownload: false });
         return opened === (window.doc ??= opened);
       },
       [team.relay.url, key],
@@ -99,7 +105,9 @@ test("only eight unanswered token functions get their own connection, and furthe
   await tab.run((relay) => {
     window.docs = [];
     const open = async (_, index) =>
-      docs.push(await dw.open(`note-${index}`, { relay, namespace: "user-1", token: slow("user") }));
+      docs.push(
+        await dw.open(`note-${index}`, { relay, namespace: "user-1", token: slow("user"), waitForDownload: false }),
+      );
     window.opened = Promise.all(Array.from({ length: 12 }, open));
   }, team.relay.url);
   await expect.poll(() => tab.run(() => docs.length)).toBe(8);
@@ -145,7 +153,7 @@ test("without a namespace, a slow token function does not open the previous user
   await tab.run(async (relay) => {
     window.opened = openDoc("inbox", { relay, token: slow("user") });
     // This call returns once a token function counts as slow.
-    await dw.open("other", { relay, namespace: "other", token: slow("never") });
+    await dw.open("other", { relay, namespace: "other", token: slow("never"), waitForDownload: false });
   }, team.relay.url);
   await answer(tab, "user", team.second.token);
   await tab.run(() => opened);

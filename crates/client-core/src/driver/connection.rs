@@ -50,7 +50,7 @@ pub(super) struct Connection<E> {
     pub(super) has_token_failed: Cell<bool>,
     /// When a login was first refused, since a relay last accepted one.
     refused_since: Cell<Option<Time>>,
-    /// When the state last became [`State::Connecting`].
+    /// When the state last became [`State::Connecting`], or that attempt received its token.
     pub(super) connecting_since: Cell<Time>,
     /// The state and the number of peers that the app was last told.
     reported: Cell<Option<(State, usize)>>,
@@ -211,6 +211,21 @@ impl<S: Shell> Driver<S> {
     pub fn dial_relays(&self) {
         if !self.is_switched_off() && !self.is_suspended() {
             self.shell().dial();
+        }
+    }
+
+    /// Returns whether the relays have not been asked yet, because the token function is running. A function that has failed before
+    /// does not count, so that the app's calls wait only once for its timeout.
+    pub(super) fn awaits_token(&self) -> bool {
+        self.shell().is_attempt_due()
+            && !(self.connection.has_token_failed.get() || self.has_relay_link())
+    }
+
+    /// Reports that a first attempt has its token and begins. The relay's silence counts from here.
+    pub fn on_first_attempt(&self) {
+        if self.awaits_token() {
+            self.connection.connecting_since.set(self.shell().now());
+            self.activity.wake();
         }
     }
 

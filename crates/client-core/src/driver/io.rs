@@ -119,6 +119,11 @@ pub trait Network: Host {
     /// Makes the attempt that [`Driver::dialling`] has announced.
     fn connect(&self, relay: usize) {}
 
+    /// Returns whether a [first attempt](Self::is_first_attempt) is announced, and waits for [`Self::connect`].
+    fn is_attempt_due(&self) -> bool {
+        false
+    }
+
     /// Makes the next attempt early, because there is a new token.
     fn redial(&self) {}
 

@@ -78,6 +78,9 @@ impl<S: Shell> Driver<S> {
                     idle_ticks = 0;
                 }
             }
+            if self.awaits_token() {
+                silent_ticks = 0;
+            }
             let limit = match progress {
                 0 => SILENT_TICKS,
                 _ => SILENT_DOWNLOAD_TICKS,

@@ -44,7 +44,15 @@ impl Network for Client {
     }
 
     fn connect(&self, relay: usize) {
-        self.links.sockets[relay].connect();
+        let socket = &self.links.sockets[relay];
+        if socket.is_attempt_due() {
+            self.on_first_attempt();
+        }
+        socket.connect();
+    }
+
+    fn is_attempt_due(&self) -> bool {
+        self.links.sockets.iter().any(|it| it.is_attempt_due())
     }
 
     fn redial(&self) {

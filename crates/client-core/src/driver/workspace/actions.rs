@@ -137,7 +137,7 @@ impl<S: Shell> Workspace<S> {
         let is_probably_new = || self.has_listing() || has_random_id(name.as_str());
         let is_due = self.is_unknown_name(name) && is_probably_new();
         match client.connectivity().0 {
-            State::Connecting if is_due => {
+            State::Connecting if is_due && !client.awaits_token() => {
                 Some(client.connection.connecting_since.get() + NEW_NAME_TIME)
             }
             State::Offline
