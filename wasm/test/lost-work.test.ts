@@ -101,6 +101,26 @@ test.each(["wipe", "destroy"])("%s uploads first, and otherwise closes and delet
   expect([await list(options), await onRelay(name)]).toEqual([[], "WorkWork"]);
 });
 
+test("wipe lets earlier workspace calls finish, and counts an unfinished one as unsent", async () => {
+  const options = { ...online("calls"), storage: fileStorage(temporaryFolder()) };
+  const notes = await workspace("calls/", options);
+  notes.on("error", () => undefined);
+  await notes.update(["calls/edited", "calls/deleted"], write);
+  let resume = (): void => undefined;
+  const paused = new Promise<void>((resolve) => (resume = resolve));
+  const slow = notes.update(["calls/slow"], (doc) => paused.then(() => void write(doc)));
+  await notes.synced();
+  await expect(wipe(options)).rejects.toMatchObject({ ...UNSENT, names: ["calls/slow"] });
+  resume();
+  await slow;
+  await notes.synced();
+
+  await Promise.all([notes.update(["calls/edited"], write), notes.delete("calls/deleted"), wipe(options)]);
+  const other = await workspace("calls/", online("other calls"));
+  onTestFinished(() => other.close());
+  expect([other.names(), await onRelay("calls/edited")]).toEqual([["calls/edited", "calls/slow"], "WorkWork"]);
+});
+
 test("a closed document's status does not follow the connection", async () => {
   const options = online("closed");
   const [closed, other] = [await open("closed/a", options), await relay.join("closed/b", "ada", "write", options)];

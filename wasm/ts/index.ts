@@ -58,8 +58,8 @@ export const unsent = (options?: StorageOptions): Promise<string[]> => unsentAt(
  * Deletes all documents of a namespace from this device. Call it at sign-out. Every tab closes its copies. Without `namespace`,
  * it deletes the default namespace for all users.
  *
- * It waits up to five seconds for running uploads. If anything is then {@link unsent}, it deletes nothing and rejects with an
- * `UnsentError`, unless `discardUnsent` is set.
+ * It waits up to five seconds for uploads and for the changes of workspace calls. If anything is then unfinished or {@link unsent},
+ * it deletes nothing and rejects with an `UnsentError`, unless `discardUnsent` is set.
  */
 export const wipe = (options?: RemovalOptions): Promise<void> => wipeAt(locate, options);
 

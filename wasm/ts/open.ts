@@ -37,6 +37,8 @@ interface Removal {
   readonly database: string;
   readonly name: string | undefined;
   readonly done: Promise<void>;
+  /** Whether it is a `wipe` that still waits for uploads and for the calls of workspaces, which must be able to open documents. */
+  awaitsCalls: boolean;
 }
 
 /** The workspace through which a document is opened. */
@@ -102,7 +104,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
     const routed = holdings.get(name)?.filter((other) => other.route === route);
     return routed?.find((other) => other.identity === identity) ?? routed?.find((other) => mayMatch(other.identity, identity));
   };
-  const removal = () => [...removals].find((other) => other.database === database && (other.name ?? name) === name);
+  const removal = () => [...removals].find((other) => other.database === database && (other.name ?? name) === name && !(workspace && other.awaitsCalls));
   // It is being closed or deleted: what is stored last must be there before it is read again.
   for (let busy; (busy = held()?.ending ?? removal()?.done) !== undefined;) await busy.catch(() => undefined);
   workspace?.checkAccount();
@@ -279,8 +281,12 @@ export async function whileRemoving(setup: Setup, name: string | undefined, chec
     for (const { document } of open) document.then((it) => { DocumentFace.sessionOf(it).isDestroyed = true; }, () => undefined);
     return Promise.allSettled(open.map(closeForAll)).then(remove);
   };
-  const done: Promise<void> = (check?.then(closeAndRemove) ?? closeAndRemove()).finally(() => removals.delete(removal));
-  const removal: Removal = { database, name, done };
+  const afterCheck = (): Promise<void> => {
+    removal.awaitsCalls = false;
+    return closeAndRemove();
+  };
+  const done: Promise<void> = (check?.then(afterCheck) ?? closeAndRemove()).finally(() => removals.delete(removal));
+  const removal: Removal = { database, name, done, awaitsCalls: name === undefined && check !== undefined };
   removals.add(removal);
   await done;
 }

@@ -81,13 +81,18 @@ pub fn wipe_stored(setup: JsValue) -> Promise {
 }
 
 /// The names of the documents with unsent changes, possibly repeated. With `of_all_users`, they are those that [`wipe_stored`] would
-/// delete. Rejects as that function does.
+/// delete, and those of the workspace calls that it would end. Rejects as that function does.
 #[wasm_bindgen(js_name = listUnsent)]
 pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
     host::promise(async move {
         let setup = Selection::read(&setup)?.setup;
         let clients = || registry::clients_of(&setup.database);
+        // A call that ends during the read may store its changes too late for it.
+        let mut pending = Vec::new();
         for client in clients() {
+            if of_all_users {
+                pending.append(&mut client.pending_writes());
+            }
             client.documents().iter().for_each(|it| it.commit());
             client.store_acks();
             if let Some(store) = client.store() {
@@ -107,6 +112,7 @@ pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
                 }
             }
         }
+        unsent.extend(pending.iter().map(|name| name.as_str().to_owned()));
         let is_visible = |owner: Option<&str>| {
             of_all_users || owner.zip(user.as_deref()).is_none_or(|(a, b)| a == b)
         };
@@ -128,7 +134,8 @@ pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
     })
 }
 
-/// Starts an upload round in each of this page's clients that may be able to upload a document. Returns whether there is one.
+/// Starts an upload round in each of this page's clients that may be able to upload a document. Returns whether there is one, or a
+/// call on the document has yet to end.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`.
@@ -136,6 +143,7 @@ pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
 pub fn upload_unsent(setup: &JsValue, name: &str) -> Result<bool, Failure> {
     let (setup, name) = (Selection::read(setup)?.setup, document_name(name)?);
     let mut clients = registry::clients_of(&setup.database);
+    let is_pending = (clients.iter()).any(|it| it.pending_writes().contains(&name));
     clients.retain(|it| !it.core().is_refused(&name));
     for client in &clients {
         client.end_backoff();
@@ -144,7 +152,7 @@ pub fn upload_unsent(setup: &JsValue, name: &str) -> Result<bool, Failure> {
     for client in &clients {
         client.update(Core::upload);
     }
-    Ok(!clients.is_empty())
+    Ok(is_pending || !clients.is_empty())
 }
 
 /// The names of a user's and the guest's stored documents with unsent changes or files, possibly repeated.

@@ -47,6 +47,13 @@ impl<S: Shell> Driver<S> {
         self.calls.last.get()
     }
 
+    /// Returns the documents that a call has yet to change or store.
+    pub fn pending_writes(&self) -> Vec<DocumentName> {
+        let turns = self.calls.turns.borrow();
+        let written = (turns.iter()).filter(|(_, turns)| turns.iter().any(|it| it.is_write));
+        written.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Reports that a function of the app, which began after the call `before`, is waiting. Call the result when it has ended.
     pub fn await_function(&self, before: u64) -> impl FnOnce() + 'static {
         let (client, own) = (self.shell(), self.last_call());
