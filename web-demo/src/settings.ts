@@ -27,7 +27,7 @@ export function readSettings(search: string): Settings {
 }
 
 /** The options with which documents are opened and previewed. */
-export function connectionOptions({ relays, newRelay }: Settings): { relay?: readonly string[]; newRelay?: boolean; token?: string; namespace?: string } {
+export function connectionOptions({ relays, newRelay = false }: Settings): { relay?: readonly string[]; newRelay?: boolean; token?: string; namespace?: string } {
   return relays.length > 0 ? { relay: relays, newRelay, ...login(), ...namespaceOption() } : namespaceOption();
 }
 

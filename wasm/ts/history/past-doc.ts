@@ -40,8 +40,8 @@ async function decode(state: Uint8Array): Promise<RawDocument> {
   try {
     guarded((bytes) => raw.importChanges(bytes), state);
   } finally {
-    // A document without relays has no upload to wait for.
-    void (await guardedAsync(() => raw.close()));
+    const upload = await guardedAsync(() => raw.close());
+    await upload?.[0];
   }
   return raw;
 }
