@@ -21,7 +21,9 @@ async function inBackoff(prefix: string) {
   const options = { relay: proxy.url, token: tokenOf("ada"), namespace: "ada", storage };
   const notes = await workspace(prefix, options);
   const home = await open(`home-of-${prefix}`, options);
-  onTestFinished(async () => void (await Promise.all([notes.close(), home.close()])));
+  onTestFinished(async () => {
+    await Promise.all([notes.close(), home.close()]);
+  });
   proxy.goDown();
   await vi.waitUntil(() => home.status.state === "offline");
   const writer = await relay.join(`${prefix}a`, "ada");
