@@ -28,7 +28,7 @@ export async function openOn(t, relay, options, name = NAME) {
   t.after(() => {
     // Otherwise a document in memory would wait for its upload.
     doc.offline(true);
-    return doc.close();
+    return closeLosingEdits(doc);
   });
   await within(`${name} is synced`, doc.synced());
   return doc;

@@ -118,7 +118,7 @@ const WAYS = {
       coversDevice: true,
       endsWorkspace: true,
       interrupts: ["CLOSED", "ACCOUNT_CHANGED"],
-      run: (scenario) => scenario.setToken(tokenFor({ "notes/bob/": "write" }, { sub: "bob" })),
+      run: (scenario) => scenario.setToken(scenario.nextUsersToken),
     },
   },
   // A note in a running operation is open at some moments and closed at others, so its cells are not defined.
@@ -172,6 +172,8 @@ class Scenario {
     /** The Rust client counts a whole purged note as unsent once it has opened the note, and is synced without such notes. */
     this.isRustPurge = client === "rust" && removal === "purge";
     this.options = { token: tokenFor(), summaries: true, withoutNamespace: removal === "change of account" };
+    this.firstToken = this.options.token;
+    this.nextUsersToken = tokenFor({ "notes/bob/": "write" }, { sub: "bob" });
   }
 
   /** @param {string} name */
@@ -226,6 +228,13 @@ class Scenario {
   async prepare() {
     const { site, names } = this;
     [this.app, this.other] = await Promise.all([site.device(this.options), site.device({ client: "rust" })]);
+    if (this.client === "node" && this.removal === "change of account") {
+      // Offline, Node only takes a token that the relay has accepted before.
+      for (const token of [this.nextUsersToken, this.firstToken]) {
+        await this.app.call("stop");
+        await this.app.start({ ...this.options, token });
+      }
+    }
     // The device gets a copy for recovery if it edits a note that expires meanwhile.
     await this.app.call("writeNames", { names });
     await this.app.synced();
@@ -454,7 +463,7 @@ class Scenario {
     await this.checkOpened("after a restart");
 
     if (this.removal === "change of account") {
-      this.options.token = tokenFor();
+      this.options.token = this.firstToken;
       await this.reopen(false);
     }
     await this.connect();

@@ -280,7 +280,10 @@ export function createApp(driftwood, storageIn, send) {
       ),
     /** @returns {Promise<Stores>} */
     async stores({ names }) {
-      const preview = await driftwood.previewWorkspace?.("notes/", account);
+      const preview = await driftwood.previewWorkspace?.("notes/", {
+        ...account,
+        token: tokens.get(account.namespace),
+      });
       return {
         copies: Object.fromEntries(
           await Promise.all(names.map(async (name) => [name, (await readCopy(name))?.body ?? ""])),
