@@ -118,7 +118,7 @@ await test(
       () => ({ keys: [key.jwk] }),
       createServer({ cert: readFileSync(tls.cert), key: readFileSync(tls.key) }),
     );
-    const peer = await startRelay(t, ["--tls-cert", tls.cert, "--tls-key", "env:TLS_KEY"], {
+    const peer = await startRelay(t, ["--tls-cert", tls.cert, "--tls-key", "env:TLS_KEY", "--insecure-allow-anyone"], {
       TLS_KEY: readFileSync(tls.key, "utf8"),
     });
     // Only this proxy knows the name service.test.
