@@ -25,7 +25,6 @@ import {
   storeFlags,
   suite,
 } from "./support.mjs";
-import { closeLosingEdits } from "../teardown.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 
@@ -176,7 +175,7 @@ await suite("operations", 4, (test) => {
     const database = await server.createDatabase();
     const frozen = createServer((socket) => socket.on("error", () => {}).resume());
     await once(frozen.listen(0, "127.0.0.1"), "listening");
-    t.after(() => closeLosingEdits(frozen));
+    t.after(() => frozen.close());
     const relay = await readyRelay(
       t,
       storeFlags(`${databaseUrl([frozen.address().port, server.port], database.name)}?connect_timeout=2`),
