@@ -101,7 +101,8 @@ for (const storage of ["indexeddb", "memory"]) {
     await tab.run((ref) => void doc.map("files").set("file", ref), ref);
     await tab.run((token) => doc.setToken(token), team.first.token);
     expect(await read(tab, ref)).toBe("private");
-    await tab.close();
+    if (storage === "memory") await expect(tab.close()).rejects.toThrow("exist only in memory");
+    else await tab.close();
 
     await open(tab, "note", { ...team.second, storage });
     expect(await saved(tab)).toBe("saved");

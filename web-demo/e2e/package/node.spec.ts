@@ -45,13 +45,14 @@ for (const [when, waitForDownload, ids] of [
   });
 }
 
-test("a script that closes an unsent document offline is warned", async ({ relay }) => {
+test("a script that closes an unsent document offline gets an error", async ({ relay }) => {
   await relay.kill();
   const { stdout, stderr } = await run(
     relay,
     `const doc = await open("note", { relay });
-    doc.text("body").insert(0, "x"); await doc.close(); console.log((await unsent()).join());`,
+    doc.text("body").insert(0, "x"); await doc.close().catch(({ code }) => console.log(code));
+    console.log((await unsent()).join());`,
   );
-  expect(stdout).toBe("note\n");
+  expect(stdout).toBe("UNSENT_CHANGES\nnote\n");
   expect(stderr).toContain('"note" was closed with unsent changes');
 });

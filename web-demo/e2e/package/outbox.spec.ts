@@ -80,7 +80,10 @@ for (const storage of ["indexeddb", "memory"]) {
           if (i % 5 === 0) doc.offline(i % 10 === 0);
           const note = await dw.open("note", options);
           note.text("body").insert(0, "x");
-          await note.close();
+          await note.close().catch((error) => {
+            const isOfflineInMemory = options.storage === "memory" && i % 10 < 5;
+            if (!isOfflineInMemory || error.code !== "UNSENT_CHANGES") throw error;
+          });
           await new Promise((resolve) => {
             setTimeout(resolve, i % 7);
           });
