@@ -52,6 +52,7 @@ test("a file attached offline uploads after a reload with its document closed, a
     upload: { sent: 0, total: 7 },
   });
   expect(await read(tab, ref)).toBe("content");
+  await tab.run((ref) => doc.map("files").set("file", ref).saved("local"), ref);
 
   const reader = await open(await newTab(), name, team.second);
   expect(await read(reader, ref, { wait: false })).toBe("ATTACHMENT_MISSING");
