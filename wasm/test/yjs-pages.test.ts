@@ -283,7 +283,7 @@ test("what a schema lacks is reported by its path, and a later import with the f
     await replica(),
     { page: new Schema({ nodes: spec.nodes.remove("blockquote"), marks: spec.marks.remove("bold") }) },
   ];
-  expect((await importYjs(doc, ydoc)).problems).toMatchObject([{ path: ["page"], code: "NO_SCHEMA" }]);
+  expect((await importYjs(doc, ydoc, { pages: {} })).problems).toMatchObject([{ path: ["page"], code: "NO_SCHEMA" }]);
   expect((await importYjs(doc, ydoc, { pages: small })).problems).toMatchObject(
     [0, 1].map((index) => ({ path: ["page", index], code: "NOT_IN_SCHEMA" })),
   );
@@ -293,8 +293,23 @@ test("what a schema lacks is reported by its path, and a later import with the f
   for (const options of [{}, { pages: small }])
     await expect(exportYjs(doc, options)).rejects.toMatchObject({ code: "EXPORT_INCOMPLETE" });
   ydoc.getXmlFragment("page").delete(0);
-  await expect(importYjs(doc, ydoc)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  await expect(importYjs(doc, ydoc, { pages: {} })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
 });
+
+test.each(["root", "nested"])(
+  "without the option pages, %s XML rejects the import, which writes nothing",
+  async (place) => {
+    const [doc, ydoc] = [await replica(), new Y.Doc()];
+    ydoc.getText("title").insert(0, "Tides");
+    const fragment = place === "root" ? ydoc.getXmlFragment("page") : ydoc.getMap("m").set("page", new Y.XmlFragment());
+    fragment.push([new Y.XmlElement("paragraph")]);
+    await expect(importYjs(doc, ydoc)).rejects.toMatchObject({
+      code: "INVALID_ARGUMENT",
+      message: expect.stringContaining('"page"] is XML'),
+    });
+    expect(doc.toJSON()).toEqual({});
+  },
+);
 
 test("a block that a smaller schema had to fill leaves nothing behind, also beside an empty root", async () => {
   const old = await blockNote({ bound: false });

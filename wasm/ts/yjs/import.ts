@@ -72,6 +72,12 @@ export async function importDocument(
       attachesEverywhere: options?.attachAbove !== undefined,
     });
     const { run, merger, changed } = edit.result;
+    const xml = options?.pages === undefined ? run.problems.find(({ code }) => code === "NO_SCHEMA") : undefined;
+    if (xml)
+      throw new DriftwoodError(
+        "INVALID_ARGUMENT",
+        `${JSON.stringify(xml.path)} is XML, which needs a ProseMirror schema; pass it in the option pages, or pass pages: {} to leave the XML out`,
+      );
     if (changed && !mayWrite(session))
       throw new DriftwoodError(
         "FORBIDDEN",

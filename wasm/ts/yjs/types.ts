@@ -26,6 +26,7 @@ export interface YjsProblem {
 }
 
 export interface ImportYjsOptions {
+  /** A Yjs document with XML needs this option. XML that it gives no schema is left out, as a `NO_SCHEMA` problem. */
   readonly pages?: YjsPages;
   /**
    * A `data:` URL of a picture becomes an attachment if it has more characters than this, wherever it is. By default, that happens above
