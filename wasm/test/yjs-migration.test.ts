@@ -174,6 +174,17 @@ test("a dry run counts the problems by code, and never contacts the relay", asyn
   expect([result, connections]).toMatchObject([{ status: 1, imported: 1, codes: { UNSUPPORTED: 1, ATTACHED: 1 } }, 0]);
 });
 
+test("the script counts a refused upload, and goes on", async () => {
+  const [folder, relay, ydoc] = [scratch(), await historyRelay("--quota", "full/:documents=1"), client(1)];
+  await (await relay.join("full/a", "writer")).map("m").set("k", 1).saved("relay");
+  ydoc.getText("t").insert(0, "old");
+  const store = prepareMigration(folder, "export const pagesOf = () => ({});");
+  for (const name of ["full/b", "notes/a"]) store(name, Y.encodeStateAsUpdate(ydoc));
+  const result = await migrate(folder, relay.url).done;
+  expect(result, result.log).toMatchObject({ status: 1, imported: 1, failed: 1 });
+  expect(result.log).toContain("full/b: uploading failed");
+});
+
 const SEEDS = seeds(5, 1000);
 
 test(
