@@ -45,3 +45,13 @@ test("the floating panel shows nested conflicts as text, and can be removed", as
   expect(document.querySelector(".driftwood-inspector")).toBeNull();
   await Promise.all([doc.close(), other.close()]);
 });
+
+test("closing a document removes its panel, and no other", async () => {
+  const [doc, other] = await Promise.all([open("inspector-closed"), open("inspector-kept")]);
+  const [parent, otherParent] = [document.createElement("div"), document.createElement("div")];
+  inspect(doc, { parent });
+  inspect(other, { parent: otherParent });
+  await doc.close();
+  expect([parent.childElementCount, otherParent.childElementCount]).toEqual([0, 1]);
+  await other.close();
+});

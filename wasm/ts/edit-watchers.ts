@@ -1,4 +1,4 @@
-/** Tells workspaces about this tab's edits at once. The WebAssembly module reports an edit only when it is stored. */
+/** Tells workspaces and inspectors at once when this tab edits or closes a document. The WebAssembly module reports an edit only when it is stored. */
 import type { Session } from "./session.js";
 import type { Doc } from "./types.js";
 

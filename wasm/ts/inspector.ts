@@ -1,4 +1,5 @@
 /** `driftwood-sync/inspector`: a read-only panel that shows a document's sync state. It needs no framework. */
+import { type EditWatcher, editWatchers } from "./edit-watchers.js";
 import { Panel } from "./inspector/panel.js";
 import type { Doc } from "./types.js";
 
@@ -14,7 +15,7 @@ export interface InspectorOptions {
 
 /**
  * Shows a document's version vector, unsent changes, recent changes and where they are saved, conflicts, storage size
- * and traffic. Returns a function that removes the panel. Call that function before you close the document.
+ * and traffic. Returns a function that removes the panel. Closing the document removes it too.
  *
  * ```js
  * const remove = inspect(doc, { parent: document.querySelector("aside") });
@@ -22,5 +23,16 @@ export interface InspectorOptions {
  */
 export function inspect<S, P>(doc: Doc<S, P>, options: InspectorOptions = {}): () => void {
   const panel = new Panel(doc as unknown as Doc, options.parent, options.replicaName);
-  return () => panel.destroy();
+  const remove = (): void => {
+    editWatchers.delete(watcher);
+    panel.destroy();
+  };
+  const watcher: EditWatcher = {
+    edited: () => undefined,
+    closing(closed) {
+      if (closed === doc) remove();
+    },
+  };
+  editWatchers.add(watcher);
+  return remove;
 }
