@@ -24,7 +24,7 @@ for (const types of ["core.d.ts", "core.wasm.d.ts"]) await copyFile(at(`ts/${typ
 
 // Editors and frameworks are those of the app.
 const entries = [
-  "index.js", "index.node.js", "attachments.js", "conformance.js", "file-storage.js", "codemirror.js", "inspector.js", "prosemirror.js", "react.js", "schema.js", "tanstack.js", "textarea.js",
+  "index.js", "index.node.js", "attachments.js", "conformance.js", "file-storage.js", "codemirror.js", "inspector.js", "prosemirror.js", "react.js", "schema.js", "suggestions.js", "tanstack.js", "textarea.js",
   "history.js", "history-codemirror.js", "history-prosemirror.js", "history-react.js", "preview-codemirror.js", "yjs.js", "encryption.js",
 ];
 // The encryption entry gets its own copy of the libraries. A shared one would add its helpers to the download of attachments.
@@ -49,7 +49,7 @@ const { output } = await build({
         { name: "early-edits", test: /codemirror[\\/](early-edits|line-ends)/, priority: 4 },
         { name: "editors", test: /\/editors\//, priority: 3 },
         // The Node entry shares the code for attachments and schemas with their own entries. Browsers load it only through those.
-        { name: "driftwood", test: (id) => !/dist[\\/](attachments|history|inspector|prosemirror|schema|yjs)[\\/]|dist[\\/]relay-http|@noble/.test(id), minShareCount: 2, priority: 2 },
+        { name: "driftwood", test: (id) => !/dist[\\/](attachments|history|inspector|prosemirror|schema|suggestions|yjs)[\\/]|dist[\\/]relay-http|@noble/.test(id), minShareCount: 2, priority: 2 },
         // The Yjs entry uses these modules without loading ProseMirror or the inspector.
         { name: "page-values", test: /dist[\\/]prosemirror[\\/](values|picture-source)/, priority: 1 },
         { name: "version-vector", test: /dist[\\/]inspector[\\/]version/, priority: 1 },

@@ -6,7 +6,7 @@ import type { Changes, Handle, Login, RawDocument, Sink } from "./core.js";
 import { editWatchers } from "./edit-watchers.js";
 import { type Audience, Listeners } from "./emitter.js";
 import { DriftwoodError, linkError } from "./error.js";
-import { IMPORTS } from "./hidden-roots.js";
+import { isHiddenRoot } from "./hidden-roots.js";
 import { JournalFace } from "./journal.js";
 import { guardedAsync } from "./load.js";
 import { parseToken, requestLogin } from "./login.js";
@@ -220,7 +220,7 @@ export class DocumentFace implements Doc {
     const snapshot: Record<string, Value> = {};
     const roots = this.#session.ask((raw) => raw.roots());
     for (let i = 0; i + 1 < roots.length; i += 2) {
-      if (roots[i] !== IMPORTS) put(snapshot, roots[i] as string, this.#session.node(roots[i + 1] as Handle).toJSON() as Value);
+      if (!isHiddenRoot(roots[i])) put(snapshot, roots[i] as string, this.#session.node(roots[i + 1] as Handle).toJSON() as Value);
     }
     const names = Object.keys(snapshot);
     const isSame = names.length === Object.keys(previous ?? {}).length && names.every((name) => Object.is(snapshot[name], previous?.[name]));
@@ -419,7 +419,7 @@ export class DocumentFace implements Doc {
     const containers: Differences["containers"][number][] = [];
     for (let i = 0; i + 1 < rest.length; i += 2) {
       const node = this.#session.node(rest[i] as Handle);
-      if (node.outer === undefined && node.key === IMPORTS) continue;
+      if (node.outer === undefined && isHiddenRoot(node.key)) continue;
       const differences = rest[i + 1] as readonly Difference[];
       containers.push(Object.freeze({ kind: node.kind, path: Object.freeze(node.path()), differences }));
     }
@@ -475,6 +475,8 @@ export class DocumentFace implements Doc {
     this.#unwatch();
     try {
       const files = this.#session.attachments?.close();
+      const companions = Promise.all([...this.#session.companions].map((companion) => companion.close()));
+      companions.catch(() => undefined);
       const closing = guardedAsync(() => {
         if (this.#session.isDestroyed) this.#session.raw.abandon();
         return this.#session.raw.close();
@@ -483,8 +485,10 @@ export class DocumentFace implements Doc {
       closing.then((upload) => upload?.[0]).catch(() => undefined);
       const [, upload] = await Promise.all([files, closing]);
       this.#finishUploads = async () => {
+        await companions.catch(() => undefined);
         if (upload !== undefined) await guardedAsync(() => upload[0]);
         await this.#session.attachments?.finishUploads();
+        await companions;
       };
     } finally {
       this.#session.saving.look();

@@ -5,7 +5,7 @@
 import { checkedFunction } from "./check.js";
 import type { Handle, RawDocument } from "./core.js";
 import { Listeners } from "./emitter.js";
-import { IMPORTS } from "./hidden-roots.js";
+import { isHiddenRoot } from "./hidden-roots.js";
 import type { Session } from "./session.js";
 import { readValues } from "./snapshot.js";
 import type { ObservedChange, Observer, ObserverEvent, Origin, Unsubscribe } from "./types.js";
@@ -123,7 +123,7 @@ export class Observers {
       const changes: ObservedChange[] = [];
       for (let type: Type = reader.value(); type !== Type.End; type = reader.value()) {
         const change = readChange(type, reader);
-        if (target !== DOCUMENT || change.path[0] !== IMPORTS) changes.push(Object.freeze(change));
+        if (target !== DOCUMENT || !isHiddenRoot(change.path[0])) changes.push(Object.freeze(change));
       }
       const listeners = this.#listeners.get(target);
       if (listeners && changes.length > 0)

@@ -129,6 +129,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
       if (holding.holders === 1 && asDriftwoodError(error).code === "DESTROYED") DocumentFace.sessionOf(document).isDestroyed = true;
       throw error;
     }
+    DocumentFace.sessionOf(document).opening ??= [locate, options, { provider, scope }];
     if (storesFirst) DocumentFace.sessionOf(document).ask((raw) => raw.client().storeFirst());
     if (newRelay && shared !== undefined) DocumentFace.sessionOf(document).ask((raw) => raw.client().allowNewRelay());
     if (shared !== undefined && options.vault !== undefined) {

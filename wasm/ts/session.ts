@@ -1,12 +1,12 @@
 import type { DocumentAttachments } from "./attachments/document.js";
-import type { Changes, Handle, Mark, RawDocument, RawKind } from "./core.js";
+import type { Changes, Handle, Mark, RawDocument, RawKind, Setup } from "./core.js";
 import { checkedCharacters } from "./check.js";
 import { CounterNode } from "./counter.js";
 import { type Audience, Listeners } from "./emitter.js";
 import { DriftwoodError } from "./error.js";
 import { putBytes, takeBytes } from "./hatch.js";
 import { ListNode } from "./list.js";
-import { guarded } from "./load.js";
+import { guarded, type Locate } from "./load.js";
 import { MapNode } from "./map.js";
 import { microtask } from "./microtask.js";
 import { type AnyNode, type Detail, kindNumber, type Part } from "./node.js";
@@ -19,7 +19,7 @@ import { StatusTracker } from "./status.js";
 import { replaceIn, TextNode } from "./text.js";
 import { callBack, checkSound, fromModule } from "./trap.js";
 import { TreeContainer } from "./tree.js";
-import type { Container, Kind, Origin, Write } from "./types.js";
+import type { Container, Kind, OpenOptions, Origin, Write } from "./types.js";
 
 const NODES = [MapNode, ListNode, TextNode, SetNode, CounterNode, TreeContainer] as const;
 
@@ -59,6 +59,10 @@ export class Session {
   /** Whether the app has asked to wait for a save or a sync. A draft must then be opened. */
   isAwaited = false;
   attachments: DocumentAttachments | undefined;
+  /** How the document was opened. Its companion opens in the same way. */
+  opening: readonly [Locate, OpenOptions, Pick<Setup, "provider" | "scope">] | undefined;
+  /** What closes with the document. Each returns the same promise when it is closed again. */
+  readonly companions = new Set<{ close(): Promise<void> }>();
   /** Enforces the document's schema, if it has one. */
   guard: Guard | undefined;
   readonly nodes: NodeTable = new NodeTable(this);

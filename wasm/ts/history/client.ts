@@ -2,7 +2,7 @@
 import { checkedCharacters, checkOptions } from "../check.js";
 import { DocumentFace } from "../document.js";
 import { DriftwoodError } from "../error.js";
-import { IMPORTS } from "../hidden-roots.js";
+import { isHiddenRoot } from "../hidden-roots.js";
 import { ContainerNode } from "../node.js";
 import { opaque } from "../opaque.js";
 import { type Call, readBody } from "../relay-http.js";
@@ -86,7 +86,7 @@ export class HistoryClient implements History {
       signal: signalOf("diff", options),
     });
     return untag(
-      (changes as VersionChange[]).filter((change) => (change.path[0] ?? ("key" in change && change.key)) !== IMPORTS),
+      (changes as VersionChange[]).filter((change) => !isHiddenRoot(change.path[0] ?? ("key" in change && change.key))),
     ) as readonly VersionChange[];
   }
 

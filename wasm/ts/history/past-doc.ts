@@ -1,7 +1,7 @@
 /** A version as a read-only document. */
 import { type Handle, openWith, type RawDocument, type Sink } from "../core.js";
 import { DriftwoodError } from "../error.js";
-import { IMPORTS } from "../hidden-roots.js";
+import { isHiddenRoot } from "../hidden-roots.js";
 import { guarded, guardedAsync } from "../load.js";
 import { KINDS } from "../node.js";
 import { Session } from "../session.js";
@@ -75,6 +75,7 @@ function snapshotOf(session: Session): DocSnapshot {
   const snapshot: Record<string, Value> = {};
   const roots = session.ask((raw) => raw.roots());
   for (let i = 0; i < roots.length; i += 2)
-    if (roots[i] !== IMPORTS) put(snapshot, roots[i] as string, session.node(roots[i + 1] as Handle).toJSON() as Value);
+    if (!isHiddenRoot(roots[i]))
+      put(snapshot, roots[i] as string, session.node(roots[i + 1] as Handle).toJSON() as Value);
   return Object.freeze(snapshot);
 }

@@ -27,7 +27,8 @@ const rebased = new WeakMap<Node, readonly [page: Node, pairs: Pairing]>();
 /** For each transform that was applied: the text, and how many steps it had. */
 const applied = new WeakMap<Transform, readonly [text: DocText, steps: number]>();
 
-function pageOf(schema: Schema, text: DocText): Page {
+/** The page of a text, brought up to date. */
+export function pageOf(schema: Schema, text: DocText): Page {
   const known = pages.get(text);
   if (known?.page.schema === schema) {
     known.page.refresh();
@@ -55,11 +56,19 @@ function commit(doc: Doc, page: Page, edited: Node, maps: readonly StepMap[]): N
 }
 
 /** An editor repairs an edit and reports what it left out. Here the same loss refuses the whole edit, and the message must say so. */
-function refuse({ code, message }: DriftwoodError): never {
+export function refuse({ code, message }: DriftwoodError): never {
   const problem = message.endsWith("U+FFFD")
     ? "its text contains half a surrogate pair; repair the text with toWellFormed()"
     : message.replace(" was not stored", " cannot be stored");
   throw new DriftwoodError(code, `the edit was refused and nothing was written, because ${problem}`);
+}
+
+/** The transform as one of the current page. If it had to be rebased, the second result pairs its tokens with those of the first. */
+export function rebaseOn(page: Page, transform: Transform): [edit: Transform, pairs?: Pairing] {
+  if (page.doc.eq(transform.before)) page.adopt(transform.before);
+  return page.doc === transform.before
+    ? [transform]
+    : relocate(transform, page.doc, pairWithPage(transform.before, page));
 }
 
 /** Implements `applyToPage`. */
@@ -86,9 +95,7 @@ export function applyTransform(doc: Doc, text: DocText, transform: Transform): N
     );
   }
   const page = pageOf(transform.doc.type.schema, text);
-  if (page.doc.eq(transform.before)) page.adopt(transform.before);
-  const [edit, pairs] =
-    page.doc === transform.before ? [transform] : relocate(transform, page.doc, pairWithPage(transform.before, page));
+  const [edit, pairs] = rebaseOn(page, transform);
   const stored = commit(doc, page, edit.doc, edit.mapping.maps);
   if (transform.docChanged) applied.set(transform, [text, transform.steps.length]);
   // Storing may complete the result, for example with the missing cells of a table.

@@ -1,6 +1,6 @@
 /** Reads the content of a Driftwood document together with its dots. It takes no snapshots of maps or lists, so it also works in a draft. */
 import type { Handle } from "../core.js";
-import { IMPORTS } from "../hidden-roots.js";
+import { isHiddenRoot } from "../hidden-roots.js";
 import type { AnyNode } from "../node.js";
 import type { Session } from "../session.js";
 import type { Attributes, Container, DeltaInsert, DocList, DocMap, DocText, Value } from "../types.js";
@@ -35,7 +35,7 @@ const nodeOf = (container: Container): AnyNode => container as unknown as AnyNod
 export function rootsOf(session: Session): Map<string, Container> {
   const [flat, roots] = [session.ask((raw) => raw.roots()), new Map<string, Container>()];
   for (let i = 0; i < flat.length; i += 2)
-    if (flat[i] !== IMPORTS) roots.set(flat[i] as string, session.container(flat[i + 1] as Handle));
+    if (!isHiddenRoot(flat[i])) roots.set(flat[i] as string, session.container(flat[i + 1] as Handle));
   return roots;
 }
 
