@@ -273,3 +273,73 @@ test("a step that the app holds open outlasts a click in the editor", async () =
   steps.stopGrouping();
   expect([steps.undo(), text.toString()]).toEqual([true, ""]);
 });
+
+const replaceAll = (view: EditorView, insert: string) => view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert } });
+
+test.each<[string, string, (view: EditorView, content: string) => void]>([
+  ["replaces the content", "Buy milk", replaceAll],
+  ["fills an empty editor", "", replaceAll],
+  ["loads an outdated copy", "Buy milk", (view) => replaceAll(view, "Call the")],
+  ["clears the editor and fills it", "Call Ben", (view, content) => { replaceAll(view, ""); replaceAll(view, content); }],
+  ["changes only the difference", "Call Ben", (view) => view.dispatch({ changes: { from: 5, to: 8, insert: "the plumber" } })],
+  ["sets the content later", "Buy milk", (view, content) => queueMicrotask(() => replaceAll(view, content))],
+])("binding another text stores nothing when the app %s", async (_, first, load) => {
+  const doc = await open(`text-${count++}`);
+  const [text, calls, slot] = [doc.text("first"), doc.text("calls"), new Compartment()];
+  text.insert(0, first);
+  calls.insert(0, "Call the plumber");
+  const { view } = closeAfter({ doc, text, view: new EditorView({ doc: first, extensions: slot.of(driftwood(doc, text)) }) });
+  const version = doc.version();
+  view.dispatch({ effects: slot.reconfigure(driftwood(doc, calls)) });
+  load(view, calls.toString());
+  await new Promise((resolve) => setTimeout(resolve));
+  expect([view.state.doc.toString(), doc.version()]).toEqual(["Call the plumber", version]);
+  view.dispatch({ changes: { from: 16, insert: "!" } });
+  expect([text.toString(), calls.toString()]).toEqual([first, "Call the plumber!"]);
+});
+
+test("a second binding in one editor replaces the first", async () => {
+  const slot = new Compartment();
+  const one = await editor("ebb", {}, slot.of([]));
+  one.view.dispatch({ effects: slot.reconfigure(driftwood(one.doc, one.text)) });
+  type(one, 3, "!");
+  expect([shown(one), one.text.toString()]).toEqual(["ebb!", "ebb!"]);
+});
+
+test("two apps that set the whole content at once store only their differences", async () => {
+  const [one, two] = [await editor("ebb and flow"), await editor("ebb and flow")];
+  replaceAll(one.view, "the ebb and flow");
+  replaceAll(two.view, "ebb and flow!");
+  meet(one, two);
+  expect([shown(one), shown(two)]).toEqual(["the ebb and flow!", "the ebb and flow!"]);
+});
+
+test("an app that copies each change of the text into the editor stores nothing", async () => {
+  const [doc, two] = [await open(`text-${count++}`), await editor("ebb")];
+  const text = doc.text("body");
+  meet({ doc }, two);
+  text.subscribe((now) => replaceAll(one.view, now));
+  const one: Editor = closeAfter({ doc, text, view: show(doc, text) });
+  type(two, 3, " and flow");
+  meet(one, two);
+  await Promise.resolve();
+  expect([shown(one), text.toString(), doc.version()]).toEqual(["ebb and flow", "ebb and flow", two.doc.version()]);
+});
+
+const lastLine = ({ doc }: EditorState) => (doc.toString().endsWith("\n") ? [] : [{ changes: { from: doc.length, insert: "\n" }, sequential: true }]);
+
+test.each<[string, Extension]>([
+  ["a listener", EditorView.updateListener.of(({ view }) => lastLine(view.state).forEach((spec) => view.dispatch(spec)))],
+  ["a filter", EditorState.transactionFilter.of((transaction) => [transaction, ...lastLine(transaction.state)])],
+])("what %s adds is stored only with the user's next edit", async (_, extension) => {
+  const [one, two] = [await editor("ebb", {}, extension), await editor("ebb")];
+  one.view.dispatch({ selection: { anchor: 1 }, userEvent: "select.pointer" });
+  expect([shown(one), one.text.toString()]).toEqual(["ebb\n", "ebb"]);
+  type(two, 3, " and");
+  meet(one, two);
+  one.view.dispatch({});
+  expect([shown(one), one.doc.version()]).toEqual(["ebb and\n", two.doc.version()]);
+  type(one, 8, "flow\n");
+  meet(one, two);
+  expect([shown(one), shown(two)]).toEqual(["ebb and\nflow\n", "ebb and\nflow\n"]);
+});

@@ -81,6 +81,32 @@ describe.skipIf(lacksChromium)("in Chromium (install it, or set CHROMIUM_PATH)",
       await shows(expected);
     });
 
+    test("a pending word holds a remote change back only until the user has been idle for long", async () => {
+      await page.evaluate((it) => app.startPlain(it, "one \ntwo"), kind);
+      await page.evaluate(() => app.plain.select(4));
+      await compose("にほ");
+      await shows("one にほ\ntwo");
+      await page.evaluate(() => void app.plain.other.insert(0, "> "));
+      await sync();
+      expect(await page.evaluate(() => (app.skipWaits(10_000), app.plain.shown()))).toBe("one にほ\ntwo");
+      expect(await page.evaluate(() => (app.skipWaits(30_000), app.plain.shown()))).toBe("> one にほ\ntwo");
+      await commit("日本");
+      // The input method either goes on with the word, or starts another.
+      expect(await sync()).toMatch(/^> one (にほ)?日本\ntwo$/);
+    });
+
+    test("on Android, a caret that rests on a typed word holds a remote change back only briefly", async () => {
+      await input.send("Emulation.setUserAgentOverride", { userAgent: "Mozilla/5.0 (Linux; Android 14)" });
+      await page.evaluate((it) => app.startPlain(it, "Buy "), kind);
+      await page.evaluate(() => app.plain.select(4));
+      await compose("milk");
+      await shows("Buy milk");
+      await page.evaluate(() => void app.plain.other.insert(0, "> "));
+      await sync();
+      expect(await page.evaluate(() => (app.skipWaits(5_000), app.plain.shown()))).toBe("> Buy milk");
+      expect(await sync()).toBe("> Buy milk");
+    });
+
     test("the selection stays on its words", async () => {
       await page.evaluate((it) => app.startPlain(it, "one two"), kind);
       await page.evaluate(() => {

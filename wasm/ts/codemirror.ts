@@ -19,7 +19,7 @@ export type { EditorOptions };
  * const view = new EditorView({ parent, doc: text.toString(), extensions: [driftwood(doc, text), keymap.of(defaultKeymap)] });
  * ```
  *
- * Destroy the editor before you close the document.
+ * Once the document is closed, edits are refused with `CLOSED`.
  */
 export function driftwood(doc: Doc<any, any>, text: DocText, options: EditorOptions = {}): Extension {
   const { undo = true, cursors = true, onRefused } = options;

@@ -3,14 +3,19 @@
  *
  * @module
  */
+import { mapSelection, patchesOf, replaceSeen } from "./editors/patches.js";
+import { WaitLimit } from "./editors/wait.js";
 import { DriftwoodError } from "./error.js";
 import { diffText } from "./text-diff.js";
 import type { DocText, TextPatch, Unsubscribe } from "./types.js";
 
+const bindings = new WeakMap<object, Unsubscribe>();
+
 /**
  * Shows a text in a `<textarea>` or a text `<input>`, and stores what the user types. Returns a function that ends the binding.
  *
- * Remote changes keep the selection in place, and wait while the user composes with an input method. The text keeps its line ends.
+ * Remote changes keep the selection in place, and wait for a limited time while the user composes with an input method. The text keeps
+ * its line ends. Binding a field again ends its earlier binding.
  *
  * ```js
  * const unbind = bindTextarea(document.querySelector("textarea"), doc.text("body"));
@@ -22,14 +27,21 @@ export function bindTextarea(field: HTMLTextAreaElement | HTMLInputElement, text
       "INVALID_ARGUMENT",
       'expected a <textarea>, or an <input> whose type has a caret, such as "text"',
     );
+  bindings.get(field)?.();
   const display = (stored: string): string => stored.replace(/\r\n?|\n/g, field.type === "textarea" ? "\n" : " ");
   /** The text that the field displays. It lags behind the shared one during a composition or a drag. */
   let shown = text.toString();
-  let [isComposing, isDragging, isWriting, isLagging] = [false, false, false, false];
+  let [isComposing, isWriting, isLagging] = [false, false, false];
+  /** The `dragstart` event of the current drag. */
+  let drag: Event | undefined;
   /** The selection before the current input. */
   let selected: [number, number] = [0, 0];
   /** A drag deletes the selection as it is at the drop, but inserts it as it was at the start. */
-  const isWaiting = (): boolean => isComposing || isDragging;
+  const isWaiting = (): boolean => isComposing || drag?.defaultPrevented === false;
+  const limit = new WaitLimit(() => {
+    drag = undefined;
+    show();
+  });
   field.value = display(shown);
 
   /** After a change by this app, such as an undo, the caret follows the new text. */
@@ -39,12 +51,11 @@ export function bindTextarea(field: HTMLTextAreaElement | HTMLInputElement, text
     const [start, end] = [storedOffset(shown, field.selectionStart!), storedOffset(shown, field.selectionEnd!)];
     const { selectionDirection, scrollTop, scrollLeft } = field;
     [shown, isLagging] = [now, false];
+    limit.stop();
     if (field.value === display(now)) return;
     // This ends a composition, not always with an event.
     [field.value, isComposing] = [display(now), false];
-    // A range does not grow over what others type beside it.
-    const to = mapOffset(end, changes, isLocal && start === end);
-    const from = Math.min(to, mapOffset(start, changes, isLocal || start < end));
+    const [from, to] = mapSelection(start, end, changes, isLocal);
     field.setSelectionRange(
       display(now.slice(0, from)).length,
       display(now.slice(0, to)).length,
@@ -62,9 +73,7 @@ export function bindTextarea(field: HTMLTextAreaElement | HTMLInputElement, text
     shown = shown.slice(0, from) + inserted + shown.slice(to);
     isWriting = true;
     try {
-      const [first, ...others] = remainderOf(from, to, unseen);
-      for (const [start, end] of others.reverse()) text.delete(start, end - start);
-      text.replace(first![0], first![1] - first![0], inserted);
+      replaceSeen(text, { at: from, deleted: to - from, inserted }, unseen);
     } catch (error) {
       if (!isWaiting()) {
         shown = seen;
@@ -76,40 +85,92 @@ export function bindTextarea(field: HTMLTextAreaElement | HTMLInputElement, text
       // A subscriber may have answered the edit.
       [isWriting, isLagging] = [false, true];
       if (!isWaiting()) show();
+      else if (shown !== text.toString()) limit.start();
     }
   }
 
-  const listening = new AbortController();
-  const on = (type: string, listener: () => void): void => field.addEventListener(type, listener, listening);
-  const showSoon = (): void => void setTimeout(() => isWaiting() || listening.signal.aborted || show());
+  let isBound = true;
+  const stops: Unsubscribe[] = [];
+  const on = <Type extends keyof HTMLElementEventMap>(
+    type: Type,
+    listener: (event: HTMLElementEventMap[Type]) => void,
+    target: EventTarget = field,
+  ): void => {
+    const isCapturing = target !== field;
+    target.addEventListener(type, listener as EventListener, isCapturing);
+    stops.push(() => target.removeEventListener(type, listener as EventListener, isCapturing));
+  };
+  const showSoon = (): void => void setTimeout(() => isWaiting() || !isBound || show());
   const endComposition = (): void => {
     isComposing = false;
     // Some browsers send the last input only now, and Korean starts its next syllable in the same task.
     if (isLagging) showSoon();
   };
+  const endDrag = (): void => {
+    if (drag) showSoon();
+    drag = undefined;
+  };
+  /** Whether a `beforeinput` event has announced the next input, and whether the user has touched the field at all. */
+  let [isAnnounced, isTouched] = [false, false];
+  let composition = { word: "", isTyped: false };
+  const compose = (change: Partial<typeof composition>): void => {
+    composition = { ...composition, ...change };
+    if (isComposing) limit.composed(composition.word, composition.isTyped);
+  };
+  /**
+   * A browser that restores a tab puts an old value back, and sends an input without a type. So do autofill, and an input's list of
+   * suggestions and its clear button, but those are the user's choice.
+   */
+  const isRestored = ({ isTrusted, inputType }: InputEvent): boolean =>
+    isTrusted &&
+    !(inputType || isAnnounced || isComposing || (isTouched && field.type !== "textarea")) &&
+    !field.matches(":autofill");
+
   on("beforeinput", () => {
     // A form's reset, or a script, sets the value without an event. This input would store that value.
     if (field.value !== display(shown)) show();
-    selected = [field.selectionStart!, field.selectionEnd!];
+    [selected, isAnnounced] = [[field.selectionStart!, field.selectionEnd!], true];
   });
-  on("dragstart", () => (isDragging = true));
-  on("dragend", () => {
-    isDragging = false;
-    showSoon();
+  on("input", (event) => {
+    const store = isRestored(event as InputEvent) ? show : write;
+    isAnnounced = false;
+    compose({ isTyped: true });
+    store();
   });
-  field.ownerDocument.addEventListener("reset", showSoon, listening);
-  on("input", write);
-  on("compositionstart", () => (isComposing = true));
+  for (const type of ["pointerdown", "keydown", "keyup"] as const)
+    on(type, () => {
+      isTouched = true;
+      compose({});
+    });
+  on("reset", showSoon, field.ownerDocument);
+  on("dragstart", (event) => {
+    drag = event;
+    limit.dragged();
+  });
+  on("drag", () => limit.dragged());
+  // A field that is moved during its drag gets no `dragend`. No pointer event fires while a drag lasts.
+  for (const type of ["dragend", "pointerdown", "pointerup"] as const) on(type, endDrag, field.ownerDocument);
+  on("compositionstart", ({ data }) => {
+    isComposing = true;
+    compose({ word: data ?? "", isTyped: false });
+  });
+  on("compositionupdate", ({ data }) => compose({ word: data ?? "" }));
   on("compositionend", endComposition);
   on("blur", endComposition);
   const stop = text.subscribe((_, { origin, patches }) => {
-    if (isWriting || (origin === "remote" && (isWaiting() || isLagging))) isLagging = true;
-    else show(patches, origin === "local");
+    if (isWriting) return;
+    if (origin !== "remote" || !(isWaiting() || isLagging)) return show(patches, origin === "local");
+    isLagging = true;
+    limit.start();
   });
-  return () => {
-    listening.abort();
+  const unbind = (): void => {
+    isBound = false;
+    for (const stopListening of stops) stopListening();
+    limit.stop();
     stop();
   };
+  bindings.set(field, unbind);
+  return unbind;
 }
 
 /** Converts an offset of the field, in which CRLF is one character. */
@@ -133,31 +194,5 @@ function editBetween(old: string, now: string, caret: number): TextPatch {
 }
 
 function patchesBetween(old: string, now: string): TextPatch[] {
-  return diffText(old, now, true).map(({ fromA, toA, fromB, toB }) => ({
-    at: fromB,
-    deleted: toA - fromA,
-    inserted: now.slice(fromB, toB),
-  }));
-}
-
-/** With `isAfter`, the offset moves past text that is inserted at it. */
-function mapOffset(offset: number, patches: readonly TextPatch[], isAfter: boolean): number {
-  for (const { at, deleted, inserted } of patches) {
-    if (offset > at + deleted || (offset === at + deleted && deleted > 0)) offset += inserted.length - deleted;
-    else if (offset >= at) offset = isAfter ? at + inserted.length : at;
-  }
-  return offset;
-}
-
-/** What the ordered `patches` leave of a range, as at least one range. It has none of the text that they insert. */
-function remainderOf(from: number, to: number, patches: readonly TextPatch[]): [from: number, to: number][] {
-  const end = mapOffset(to, patches, false);
-  let start = Math.min(end, mapOffset(from, patches, from < to));
-  const ranges: [number, number][] = [];
-  for (const { at, inserted } of patches) {
-    if (at < start || at >= end || inserted === "") continue;
-    ranges.push([start, at]);
-    start = Math.min(end, at + inserted.length);
-  }
-  return [...ranges, [start, end]];
+  return patchesOf(diffText(old, now, true), now);
 }

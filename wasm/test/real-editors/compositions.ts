@@ -12,6 +12,7 @@ import { bindTextarea } from "driftwood-sync/textarea";
 import { dice } from "../dice.js";
 import { HISTORY, TIPTAP, act, gaps, tiptapPage, words } from "./actions.js";
 import { Ledger } from "./ledger.js";
+import { skipWaits } from "./timers.js";
 import { select, type TiptapUser } from "./user.js";
 
 let count = 0;
@@ -155,6 +156,7 @@ async function plainText(kind: Kind, content: string) {
 }
 
 const harness = {
+  skipWaits,
   history: undefined as unknown as Awaited<ReturnType<typeof pageHistory>>,
   plain: undefined as unknown as Awaited<ReturnType<typeof plainText>>,
   startHistory: async (seed: number): Promise<void> => void (harness.history = await pageHistory(seed)),

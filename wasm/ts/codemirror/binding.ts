@@ -5,19 +5,23 @@
  * every transaction the editor's document equals the shared text. What the editor does is written to the text within
  * the same update; what others do arrives as one transaction that is marked, and so is never written back. It waits only
  * where it would change a line in which a character is being composed, or a word on a phone: that would be doubled.
+ * What extensions add when the editor opens, gets a click or shows a change is not the user's edit. It stays in the editor, and is
+ * written only together with the user's next edit.
  */
-import { Annotation, ChangeSet, MapMode, Transaction } from "@codemirror/state";
+import { Annotation, ChangeSet, MapMode, Prec, Transaction } from "@codemirror/state";
 import type { Extension, Text } from "@codemirror/state";
-import { ViewPlugin } from "@codemirror/view";
-import type { EditorView, ViewUpdate } from "@codemirror/view";
+import { EditorView, ViewPlugin } from "@codemirror/view";
+import type { ViewUpdate } from "@codemirror/view";
 
 import { report } from "../editors/report.js";
+import { WaitLimit } from "../editors/wait.js";
 import { asDriftwoodError } from "../error.js";
 import { diffText } from "../text-diff.js";
 import type { Doc, DocText, TextChange, TextPatch } from "../types.js";
 import { takeEarlyEdits } from "./early-edits.js";
 import { keepInView } from "./in-view.js";
 import { lineEnds } from "./line-ends.js";
+import { isByUser, isLook, isUnasked, replacesAll } from "./origins.js";
 
 /** Marks a transaction that came from the shared text. */
 const fromText = Annotation.define<boolean>();
@@ -32,8 +36,10 @@ const bindings = new WeakMap<EditorView, Binding>();
  * back to the shared text by then.
  */
 export function binding(doc: Doc<any, any>, text: DocText, refused?: (error: unknown) => void): Extension {
-  return [lineEnds, ViewPlugin.define((view) => new Binding(view, doc, text, refused))];
+  return [lineEnds, ViewPlugin.define((view) => new Binding(view, doc, text, refused)), afterListeners];
 }
+
+const afterListeners = Prec.lowest(EditorView.updateListener.of((update) => bindings.get(update.view)?.listenersRan(update)));
 
 /** Whether an undo takes a transaction back, as `history` has it: neither what others wrote nor what extensions add by themselves. */
 export function isUndone(transaction: Transaction): boolean {
@@ -42,17 +48,24 @@ export function isUndone(transaction: Transaction): boolean {
 
 /** The offset in the text of one in an editor. */
 export function offsetIn(view: EditorView, position: number): number {
-  return bindings.get(view)?.waiting?.mapPos(position) ?? position;
+  return bindings.get(view)?.toText()?.mapPos(position) ?? position;
 }
 
 /** The other way round. */
 export function positionIn(view: EditorView, offset: number): number {
-  return bindings.get(view)?.waiting?.invertedDesc.mapPos(offset) ?? offset;
+  return bindings.get(view)?.toText()?.invertedDesc.mapPos(offset) ?? offset;
 }
 
 class Binding {
-  /** What others wrote that is not shown yet. */
-  waiting: ChangeSet | undefined;
+  /** What others wrote that is not shown yet. It applies to the editor's document without the `unasked` changes. */
+  private waiting: ChangeSet | undefined;
+  /** What extensions have changed by themselves, and the document before that. */
+  private unasked: { readonly base: Text; readonly changes: ChangeSet } | undefined;
+  /** The update without an edit whose listeners are running. */
+  private passive: ViewUpdate | undefined;
+  /** Until the text is first shown, the editor has `"other"` content, which the app may have `"replaced"`. */
+  private content: "other" | "replaced" | undefined;
+  private readonly limit = new WaitLimit(() => this.dispatch(this.waiting!));
   private timer: ReturnType<typeof setInterval> | undefined;
   private readonly stop: () => void;
   private isOpen = true;
@@ -66,6 +79,8 @@ class Binding {
     private readonly text: DocText,
     private readonly refused: ((error: unknown) => void) | undefined,
   ) {
+    // Two bindings would each write every edit.
+    bindings.get(view)?.destroy();
     bindings.set(view, this);
     this.stop = text.subscribe((now, change) => this.receive(now, change));
     const early = takeEarlyEdits(view.state);
@@ -75,7 +90,7 @@ class Binding {
     }
     if (view.state.doc.toString() === text.toString()) return;
     // An edit made before the text is shown is mapped through the difference.
-    this.waiting = this.difference();
+    [this.waiting, this.content] = [this.difference(), "other"];
     this.restoreSoon();
   }
 
@@ -92,14 +107,53 @@ class Binding {
   }
 
   update(update: ViewUpdate): void {
-    for (const transaction of update.transactions) {
-      if (transaction.docChanged && !transaction.annotation(fromText)) this.write(transaction.changes, transaction.newDoc, isUndone(transaction));
+    if (!this.isOpen) return;
+    const edits = update.transactions.filter((transaction) => transaction.docChanged && !transaction.annotation(fromText));
+    for (const transaction of edits) this.take(transaction);
+    const isShown = update.transactions.some((one) => one.annotation(fromText));
+    if (this.passive || edits.length > 0 || !(isShown || isLook(update))) return;
+    this.passive = update;
+    queueMicrotask(() => this.listenersRan(update));
+  }
+
+  listenersRan(update: ViewUpdate): void {
+    if (this.passive === update) this.passive = undefined;
+  }
+
+  /** The changes from the editor's document to the shared text, if there are any. */
+  toText(waiting = this.waiting): ChangeSet | undefined {
+    const removal = this.unasked?.changes.invert(this.unasked.base);
+    return removal && waiting ? removal.compose(waiting) : (removal ?? waiting);
+  }
+
+  /** Writes a transaction, if it is an edit of the shared text. */
+  private take(transaction: Transaction): void {
+    const { startState, newDoc } = transaction;
+    let { changes } = transaction;
+    if (transaction.isUserEvent("input.type.compose")) changes.iterChanges((_a, _b, _c, _d, word) => this.limit.composed(word.toString(), true));
+    if (!isByUser(transaction)) {
+      if (this.content === "other" && replacesAll(transaction)) this.content = "replaced";
+      // The app loads the text into the editor, or what it takes for the text. Patches that are still to come would not fit.
+      if (this.content === "replaced" || (newDoc.length === this.text.length && newDoc.toString() === this.text.toString())) {
+        [this.unasked, this.waiting] = [undefined, changesBetween(newDoc.toString(), this.text.toString())];
+        return this.restoreSoon();
+      }
+      if (this.passive || isUnasked(transaction)) {
+        this.unasked = { base: this.unasked?.base ?? startState.doc, changes: this.unasked?.changes.compose(changes) ?? changes };
+        return;
+      }
+      // Rewriting the unchanged parts would double them when two users do it at once.
+      if (replacesAll(transaction)) changes = changesBetween(startState.doc.toString(), newDoc.toString());
     }
+    if (this.unasked) changes = this.unasked.changes.compose(changes);
+    this.unasked = undefined;
+    this.write(changes, newDoc, isUndone(transaction));
   }
 
   destroy(): void {
     this.isOpen = false;
     clearInterval(this.timer);
+    this.limit.stop();
     this.stop();
   }
 
@@ -141,7 +195,7 @@ class Binding {
     } else if (wasAhead || this.isAhead) {
       this.restore();
     } else if (patches.length > 0) {
-      const before = this.waiting ?? ChangeSet.empty(this.view.state.doc.length);
+      const before = this.waiting ?? ChangeSet.empty(this.base().length);
       const changes = before.compose(toChangeSet(patches, before.newLength));
       if (origin === "remote" && this.isComposedIn(changes)) this.wait(changes);
       else this.dispatch(changes);
@@ -152,11 +206,12 @@ class Binding {
   private isComposedIn(changes: ChangeSet): boolean {
     const { doc, selection } = this.view.state;
     const { from, to } = doc.lineAt(selection.main.head);
-    return this.view.composing && changes.touchesRange(from, to) !== false;
+    return this.view.composing && this.toText(changes)!.touchesRange(from, to) !== false;
   }
 
   private wait(changes: ChangeSet): void {
     this.waiting = changes;
+    this.limit.start();
     this.timer ??= setInterval(() => {
       if (!this.view.composing) this.dispatch(this.waiting!);
     }, LOOK_MS);
@@ -177,16 +232,21 @@ class Binding {
     else if (!changes.empty || this.waiting) this.dispatch(changes);
   }
 
-  /** The changes that turn the editor's document into the shared text. */
-  private difference(): ChangeSet {
-    const [shown, text] = [this.view.state.doc.toString(), this.text.toString()];
-    const changes = diffText(shown, text).map(({ fromA, toA, fromB, toB }) => ({ from: fromA, to: toA, insert: text.slice(fromB, toB) }));
-    return ChangeSet.of(changes, shown.length, "\n");
+  /** The editor's document without what extensions have changed by themselves. */
+  private base(): Text {
+    return this.unasked?.base ?? this.view.state.doc;
   }
 
-  private dispatch(changes: ChangeSet): void {
+  /** The changes that turn that document into the shared text. */
+  private difference(): ChangeSet {
+    return changesBetween(this.base().toString(), this.text.toString());
+  }
+
+  private dispatch(missing: ChangeSet): void {
+    const changes = this.toText(missing)!;
     clearInterval(this.timer);
-    [this.waiting, this.timer] = [undefined, undefined];
+    this.limit.stop();
+    [this.waiting, this.unasked, this.content, this.timer] = [undefined, undefined, undefined, undefined];
     keepInView(this.view, changes, () =>
       this.view.dispatch({
         changes,
@@ -196,6 +256,11 @@ class Binding {
       }),
     );
   }
+}
+
+function changesBetween(old: string, now: string): ChangeSet {
+  const changes = diffText(old, now).map(({ fromA, toA, fromB, toB }) => ({ from: fromA, to: toA, insert: now.slice(fromB, toB) }));
+  return ChangeSet.of(changes, old.length, "\n");
 }
 
 /**

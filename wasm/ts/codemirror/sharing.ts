@@ -52,6 +52,6 @@ class Sharing {
       return { ...person, anchor: positionIn(this.view, anchor), head: positionIn(this.view, head) };
     });
     settle(this.view);
-    this.view.dispatch({ effects: showCursors(cursors) });
+    this.view.dispatch({ effects: showCursors(cursors), filter: false });
   }
 }

@@ -4,9 +4,10 @@ import type { Extension } from "@codemirror/state";
 import { EditorView, ViewPlugin, keymap } from "@codemirror/view";
 import type { Command, ViewUpdate } from "@codemirror/view";
 
-import { attachSelection, endStep, extendStep, managerOf, poppedSelection, step } from "../editors/undo.js";
+import { attachSelection, endStep, extendStep, managerOf, saveRanges, stepRanges } from "../editors/undo.js";
+import type { SelectedRange } from "../editors/undo.js";
 import type { Doc, DocText, UndoManager } from "../types.js";
-import { isUndone, offsetIn } from "./binding.js";
+import { isUndone, offsetIn, positionIn } from "./binding.js";
 
 const history = Facet.define<{ readonly text: DocText; readonly steps: UndoManager }>();
 
@@ -27,7 +28,7 @@ export function sharedUndo(doc: Doc<any, any>, text: DocText, steps: UndoManager
     ViewPlugin.define(() => ({
       update(update) {
         const isOwnEdit = update.transactions.some((one) => one.docChanged && isUndone(one));
-        attachSelection(steps, isOwnEdit ? save(update.view, text, update.startState.selection) : undefined);
+        attachSelection(steps, isOwnEdit ? saveRanges(text, rangesOf(update.view, update.startState.selection)) : undefined);
         divide(update, steps);
       },
     })),
@@ -52,28 +53,17 @@ export function sharedUndo(doc: Doc<any, any>, text: DocText, steps: UndoManager
   ];
 }
 
-/** The cursors of each range's anchor and head. */
-type SavedSelection = (readonly [anchor: string, head: string])[];
-
-/** Returns `undefined` for carets, because an undo puts the caret at its change. */
-function save(view: EditorView, text: DocText, { ranges }: EditorSelection): SavedSelection | undefined {
-  if (ranges.every(({ empty }) => empty)) return undefined;
-  return ranges.map(({ anchor, head, to }) => {
-    const cursor = (position: number): string => text.cursor(Math.min(offsetIn(view, position), text.length), position < to ? "right" : "left");
-    return [cursor(anchor), cursor(head)];
-  });
+function rangesOf(view: EditorView, { ranges }: EditorSelection): SelectedRange[] {
+  return ranges.map(({ anchor, head }) => ({ anchor: offsetIn(view, anchor), head: offsetIn(view, head) }));
 }
 
 /** Takes one step, and selects what was selected before it. Without such a selection, the caret goes to the change. */
 function go(view: EditorView, direction: "undo" | "redo"): boolean {
   const [own] = view.state.facet(history);
   if (view.state.readOnly || !own?.steps[direction === "undo" ? "canUndo" : "canRedo"]) return false;
-  const { text, steps } = own;
-  attachSelection(steps, save(view, text, view.state.selection));
-  const caret = step(text, () => steps[direction]());
-  if (caret === undefined) return true;
-  const ranges = (poppedSelection(steps) as SavedSelection | undefined)?.map(([anchor, head]) => EditorSelection.range(text.resolve(anchor), text.resolve(head)));
-  const selection = ranges?.some(({ empty }) => !empty) ? EditorSelection.create(ranges) : { anchor: caret };
+  const ranges = stepRanges(own.text, own.steps, direction, rangesOf(view, view.state.selection));
+  if (ranges.length === 0) return true;
+  const selection = EditorSelection.create(ranges.map(({ anchor, head }) => EditorSelection.range(positionIn(view, anchor), positionIn(view, head))));
   view.dispatch({ selection, scrollIntoView: true });
   return true;
 }

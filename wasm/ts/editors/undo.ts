@@ -33,6 +33,36 @@ export function poppedSelection(manager: UndoManager): unknown {
   return json ? JSON.parse(json) : undefined;
 }
 
+/** The ends of a selected range, as offsets of the text. */
+export interface SelectedRange {
+  readonly anchor: number;
+  readonly head: number;
+}
+
+/** The cursors of each range's anchor and head. */
+export type SavedRanges = (readonly [anchor: string, head: string])[];
+
+/** Returns `undefined` for carets, because an undo puts the caret at its change. */
+export function saveRanges(text: DocText, ranges: readonly SelectedRange[]): SavedRanges | undefined {
+  if (ranges.every(({ anchor, head }) => anchor === head)) return undefined;
+  return ranges.map(({ anchor, head }) => {
+    const cursor = (at: number): string => text.cursor(Math.min(at, text.length), at < Math.max(anchor, head) ? "right" : "left");
+    return [cursor(anchor), cursor(head)];
+  });
+}
+
+/**
+ * Takes one step in a plain text, and returns what was selected before that step. Without such a selection, it returns a caret at the
+ * change, or nothing if no character has changed.
+ */
+export function stepRanges(text: DocText, manager: UndoManager, direction: "undo" | "redo", selected: readonly SelectedRange[]): SelectedRange[] {
+  attachSelection(manager, saveRanges(text, selected));
+  const caret = step(text, () => manager[direction]());
+  if (caret === undefined) return [];
+  const ranges = (poppedSelection(manager) as SavedRanges | undefined)?.map(([anchor, head]) => ({ anchor: text.resolve(anchor), head: text.resolve(head) }));
+  return ranges?.some(({ anchor, head }) => anchor !== head) ? ranges : [{ anchor: caret, head: caret }];
+}
+
 /** Takes one step; gives the offset where it last changed something, if it did. */
 export function step(text: DocText, take: () => boolean): number | undefined {
   let caret: number | undefined;
