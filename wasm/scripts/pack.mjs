@@ -24,7 +24,7 @@ for (const types of ["core.d.ts", "core.wasm.d.ts"]) await copyFile(at(`ts/${typ
 
 // Editors and frameworks are those of the app.
 const entries = [
-  "index.js", "index.node.js", "attachments.js", "conformance.js", "file-storage.js", "codemirror.js", "inspector.js", "prosemirror.js", "react.js", "schema.js", "suggestions.js", "tanstack.js", "textarea.js",
+  "index.js", "index.node.js", "attachments.js", "conformance.js", "file-storage.js", "codemirror.js", "inspector.js", "monaco.js", "prosemirror.js", "react.js", "schema.js", "suggestions.js", "tanstack.js", "textarea.js",
   "history.js", "history-codemirror.js", "history-prosemirror.js", "history-react.js", "preview-codemirror.js", "yjs.js", "encryption.js",
 ];
 // The encryption entry gets its own copy of the libraries. A shared one would add its helpers to the download of attachments.

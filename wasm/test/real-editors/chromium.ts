@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { delimiter, join } from "node:path";
 import { chromium, type Browser, type Page } from "playwright-core";
-import { build } from "rolldown";
+import { build, type Plugin } from "rolldown";
 import { afterAll, afterEach, beforeAll, beforeEach, expect } from "vitest";
 
 const onPath = (name: string): string[] =>
@@ -15,8 +15,23 @@ const executablePath =
 
 export const lacksChromium = !executablePath && !process.env["CI"];
 
-/** `entry` is a module in this folder. Returns the errors that the page reports. A test fails if it leaves one there. */
-export function withPage(entry: string, use: (page: Page) => unknown): Error[] {
+/** Turns an imported style sheet into a module that adds it to the page. */
+const styleSheets: Plugin = {
+  name: "style-sheets",
+  load: {
+    filter: { id: /\.css$/ },
+    handler: (id) => ({
+      code: `document.head.appendChild(document.createElement("style")).textContent = ${JSON.stringify(readFileSync(id, "utf8"))};`,
+      moduleType: "js",
+    }),
+  },
+};
+
+/**
+ * `entry` is a module in this folder. Returns the errors that the page reports. A test fails if it leaves one there.
+ * With `isShared`, a page that is slow to load serves all tests.
+ */
+export function withPage(entry: string, use: (page: Page) => unknown, { isShared = false } = {}): Error[] {
   const files = new Map<string | undefined, [type: string, body: string | Uint8Array]>();
   const server = createServer(({ url }, response) => {
     const [type, body] = files.get(url) ?? [
@@ -34,6 +49,7 @@ export function withPage(entry: string, use: (page: Page) => unknown): Error[] {
     const { output } = await build({
       input: { app: join(import.meta.dirname, entry) },
       platform: "browser",
+      plugins: [styleSheets],
       write: false,
     });
     for (const chunk of output)
@@ -47,6 +63,7 @@ export function withPage(entry: string, use: (page: Page) => unknown): Error[] {
     server.close();
   });
   beforeEach(async () => {
+    if (isShared && page) return;
     page = await browser.newPage();
     page.setDefaultTimeout(120_000);
     page.on("pageerror", (error) => errors.push(error));
@@ -55,7 +72,7 @@ export function withPage(entry: string, use: (page: Page) => unknown): Error[] {
     use(page);
   });
   afterEach(async () => {
-    await page.close();
+    if (!isShared) await page.close();
     expect(errors.splice(0)).toEqual([]);
   });
   return errors;

@@ -38,11 +38,12 @@ const LOAD_TESTS: [&str; 5] = [
 ];
 
 /// The package's longest test files. Together they take more than half of its tests' time.
-const LONG_PACKAGE_TESTS: [&str; 11] = [
+const LONG_PACKAGE_TESTS: [&str; 12] = [
     "compositions",
     "editor-commands",
     "editor-histories",
     "intent",
+    "monaco",
     "page-formats",
     "page-model",
     "page-moves-histories",
