@@ -168,6 +168,17 @@ for (const isRestored of [false, true]) {
   });
 }
 
+contract("move: a restored relay at a new address is related by notes that were never opened", async (site) => {
+  const app = await authorOf(site, [A, B]);
+  await app.call("stop");
+  const restore = await site.backup();
+  await restore();
+  await app.restart({ relay: await site.newAddress() });
+  await app.write(A, "moved ");
+  await app.synced();
+  assert.deepEqual([await site.texts(A), app.errors()], [[`moved ${A}`], []]);
+});
+
 // Whether a workspace is synced.
 
 contract("status: an offline workspace is not synced, and synced() waits for the upload", async (site) => {

@@ -228,8 +228,8 @@ impl<S: Shell> Document<S> {
             client.core_mut().withdraw_acks(&self.name);
         }
         if draft.has_receipt {
-            // The next write replaces the receipt.
-            self.on_acks_changed();
+            // The next write replaces the receipt, so these acknowledgements cannot wait.
+            self.store_metadata();
         }
         client.follow_if_selected(&self.name, &draft.copy);
         content.on(Stage::Syncing);

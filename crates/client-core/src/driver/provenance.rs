@@ -9,10 +9,10 @@
 
 use std::cell::RefCell;
 
-use driftwood_crdt::VersionVector;
+use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Scope};
 
-use super::io::{CopyOrigin, Event, KnownRelays, Record, Shell, StoredCopy};
+use super::io::{CopyOrigin, Decoded, Event, KnownRelays, Record, Shell, StoredCopy};
 use super::outbox::marks_empty_copy;
 use super::probe::Probe;
 use super::{Driver, Error};
@@ -343,22 +343,55 @@ impl<S: Shell> Driver<S> {
         if known.met.iter().any(is_same_store) {
             return probe.wait(&|_| true).await.map(|()| true);
         }
-        // The token is most likely to cover the documents that the app has asked for.
-        let (mut witnesses, mut others) = (Vec::new(), Vec::new());
-        for copy in shell.list_origins("").await.ok()? {
-            if !copy.acknowledged.is_empty() && copy.home(&own, &known) == Some(home) {
-                let is_asked = scope.includes(&copy.name);
-                let list = if is_asked {
-                    &mut witnesses
-                } else {
-                    &mut others
-                };
-                list.push((copy.name, copy.acknowledged));
+        let mut copies = shell.list_origins("").await.ok()?;
+        copies.retain(|it| it.home(&own, &known) == Some(home));
+        let witnesses = self.witnesses(&copies, scope).await?;
+        Some(shares_history(&probe.versions(&witnesses).await?))
+    }
+
+    /// Returns the versions that a related relay is most likely to have, and to show to this token.
+    ///
+    /// Those are the acknowledged ones, first in the scope that the app has asked for. A crash can lose acknowledgements, so if
+    /// no copy has any, the stored versions stand in.
+    async fn witnesses(
+        &self,
+        copies: &[CopyOrigin],
+        scope: &Scope,
+    ) -> Option<Vec<(DocumentName, VersionVector)>> {
+        let (shell, owner) = (self.shell(), self.setup.borrow().owner());
+        let rank = |it: &CopyOrigin| {
+            let may_be_unsent = it.acknowledged.is_empty() && !it.outbox.is_empty();
+            (may_be_unsent, !scope.includes(&it.name))
+        };
+        let ranks = [(false, false), (false, true), (true, false), (true, true)].into_iter();
+        let ranked = ranks.flat_map(|next| copies.iter().filter(move |it| rank(it) == next));
+        let (mut acknowledged, mut stored) = (Vec::new(), Vec::new());
+        for CopyOrigin {
+            name,
+            acknowledged: listed,
+            ..
+        } in ranked.take(WITNESSES_MAX)
+        {
+            if !listed.is_empty() {
+                acknowledged.push((name.clone(), listed.clone()));
+                continue;
+            }
+            // A receipt acknowledges a version that only the content shows.
+            let mut copy = shell.read(name, owner.clone()).await.ok()?;
+            let records = std::mem::take(&mut copy.records);
+            if let Ok(Decoded { version, .. }) = shell.decode(ReplicaId::new(0), records) {
+                match copy.acks(&version).relay {
+                    _ if version.is_empty() => {}
+                    acks if acks.is_empty() => stored.push((name.clone(), version)),
+                    acks => acknowledged.push((name.clone(), acks)),
+                }
             }
         }
-        witnesses.append(&mut others);
-        witnesses.truncate(WITNESSES_MAX);
-        Some(shares_history(&probe.versions(&witnesses).await?))
+        Some(if acknowledged.is_empty() {
+            stored
+        } else {
+            acknowledged
+        })
     }
 
     /// Acts on a relay that is unrelated to a home. Returns whether the app has a document or a workspace of that home open.
@@ -393,8 +426,6 @@ impl<S: Shell> Driver<S> {
 
 #[cfg(test)]
 mod tests {
-    use driftwood_crdt::ReplicaId;
-
     use super::*;
 
     fn version(entries: &[(u64, u64)]) -> VersionVector {
