@@ -51,6 +51,13 @@ test("a random name is fresh only for its first use", async () => {
   expect((await closing(open(name, newDevice()))).toJSON()).toEqual({ meta: { title: "First" } });
 });
 
+test("a random name is not fresh once a backend may have created its document", async () => {
+  const name = `backend/${randomId()}`;
+  const changes = [{ op: "set", at: ["meta"], key: "title", value: "Posted" }];
+  await relay.request(`/api/documents/${name}`, tokenOf("backend"), { changes });
+  expect((await closing(open(name, newDevice()))).toJSON()).toEqual({ meta: { title: "Posted" } });
+});
+
 test("a blocked thread does not count as a silent relay", async () => {
   await publish("blocked/a", "Here");
   const proxy = await proxyTo(relay);
