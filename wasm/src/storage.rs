@@ -6,6 +6,7 @@ pub(crate) mod copy_reads;
 pub(crate) mod database;
 pub(crate) mod fence;
 pub(crate) mod first_release;
+pub(crate) mod grants;
 pub(crate) mod indexeddb;
 pub(crate) mod layout;
 pub(crate) mod listing;

@@ -162,6 +162,61 @@ test("setToken passes a guest's document to a user only once the relay accepts t
   expect(body(doc)).toBe("private");
 });
 
+test.each([
+  ["memory", () => ({})],
+  ["a folder", () => ({ storage: newStorage() })],
+])("a stranger's refused edit in %s does not upload as the next user's", async (kind, where) => {
+  const [name, server] = [`stranger ${kind}/note`, { relay: relay.url, ...where() }];
+  await visit(name, server, write("stranger")).catch(() => undefined);
+  const ada = { ...server, token: tokenOf("ada") };
+  const notes = await workspace(`stranger ${kind}/`, ada);
+  onTestFinished(() => notes.close());
+  await notes.synced();
+  expect(notes.names()).toEqual([]);
+  await visit(name, ada, upload("Ada"));
+  await notes.synced();
+  expect(await visit(name, { relay: relay.url, storage: "memory", token: tokenOf("ben") }, body)).toBe("Ada");
+});
+
+test("setToken passes a guest's closed documents to the user", async () => {
+  const notes = await workspace("passed/", { relay: relay.url, storage: newStorage() });
+  onTestFinished(() => notes.close());
+  notes.on("error", () => undefined);
+  await notes.update(["passed/note"], write("guest"));
+  notes.setToken(tokenOf("ada"));
+  await notes.synced();
+  expect(await visit("passed/note", { relay: relay.url, token: tokenOf("ben") }, body)).toBe("guest");
+});
+
+test("a token with fewer rights does not get what the same user's other token has stored", async () => {
+  const server = { relay: relay.url, storage: newStorage() };
+  const wide = await workspace("narrow/", { ...server, token: tokenOf("ada") });
+  await wide.update(["narrow/open", "narrow/secret"], (doc, name) => write(name)(doc));
+  await wide.synced();
+  await wide.close();
+  const only = (prefix) => ({ ...server, token: tokenOf("ada", "read", { docs: [{ prefix, right: "read" }] }) });
+
+  for (const options of [{}, { waitForDownload: false }]) {
+    await expect(open("narrow/secret", { ...only("narrow/open"), ...options })).rejects.toMatchObject({
+      code: "FORBIDDEN",
+    });
+    const none = await workspace("narrow/", { ...only("other/"), ...options });
+    onTestFinished(() => none.close());
+    expect(none.names()).toEqual([]);
+  }
+  const notes = await workspace("narrow/", { ...only("narrow/open"), summarize: body });
+  onTestFinished(() => notes.close());
+  notes.on("error", () => undefined);
+  expect([notes.names(), [...notes.summaries().keys()].filter((it) => it !== "narrow/open")]).toEqual([
+    ["narrow/open"],
+    [],
+  ]);
+  await expect(notes.read("narrow/secret")).rejects.toMatchObject({ code: "FORBIDDEN" });
+  await expect(notes.open("narrow/secret")).rejects.toMatchObject({ code: "FORBIDDEN" });
+  expect(await notes.read("narrow/open")).toEqual({ body: "narrow/open" });
+  expect(await visit("narrow/secret", { ...server, token: tokenOf("ada") }, body)).toBe("narrow/secret");
+});
+
 test("an unrelated relay gets no document or file, although it has the same seed", async () => {
   const [home, other, storage] = [await keylessRelay(), await keylessRelay(), newStorage()];
   const seeded = (text) => (doc) => (doc.seed("start", write(".")), upload(text)(doc));

@@ -120,6 +120,8 @@ export interface ClientInfo {
   readonly relays: readonly string[];
   readonly token: string | undefined;
   readonly user: string | undefined;
+  /** Whether the guest's copies are this client's too. */
+  readonly guests: boolean;
   readonly state: Status["state"];
   /** Whether the client is meant to store documents, even if storage is failing now. */
   readonly stored: boolean;
@@ -301,6 +303,8 @@ export class RawWorkspace {
   run(name: string, action: WorkspaceAction): Promise<boolean>;
   expiredNames(): Promise<string[]>;
   downloadListing(): Promise<void> | undefined;
+  checkAccess(): Promise<void> | undefined;
+  withholds(name: string): boolean;
   downloadDocuments(): Promise<void>;
   start(): void;
   emitEntries(all: boolean): void;
@@ -527,6 +531,7 @@ export class RawDocument {
   /** 0 local, 1 relay, 2 replicated. */
   isSaved(level: number, mark: Mark): boolean;
   download(): Promise<void> | undefined;
+  checkAccess(): Promise<void> | undefined;
   isDiscarded(mark: Mark): boolean;
   isVersionSaved(level: number, version: Uint8Array): boolean;
   requestAck(): void;

@@ -130,6 +130,8 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
       throw error;
     }
     DocumentFace.sessionOf(document).opening ??= [locate, options, { provider, scope }];
+    const access = holding.ending ? undefined : DocumentFace.sessionOf(document).askState((raw) => raw.checkAccess());
+    if (access !== undefined) await guardedAsync(() => access);
     if (storesFirst) DocumentFace.sessionOf(document).ask((raw) => raw.client().storeFirst());
     if (newRelay && shared !== undefined) DocumentFace.sessionOf(document).ask((raw) => raw.client().allowNewRelay());
     if (shared !== undefined && options.vault !== undefined) {

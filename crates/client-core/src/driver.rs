@@ -19,6 +19,7 @@
 mod background;
 mod batches;
 mod bursts;
+mod callers;
 mod calls;
 mod commands;
 mod comparison;

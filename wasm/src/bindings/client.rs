@@ -77,6 +77,7 @@ struct ClientInfo<'a> {
     relays: &'a [String],
     token: Option<&'a str>,
     user: Option<&'a str>,
+    guests: bool,
     state: &'static str,
     stored: bool,
     adapter: bool,
@@ -159,6 +160,7 @@ impl RawClient {
             relays: &setup.relays,
             token: setup.login.as_ref().map(|login| &*login.token),
             user: setup.user(),
+            guests: setup.takes_guest_copies(),
             // An HTTP request would be refused without the token, and must not take files to a relay that is being probed.
             state: status::name_of(match client.connectivity().0 {
                 State::Connecting if setup.awaits_login || client.probes_relays() => State::Offline,

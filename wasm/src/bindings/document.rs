@@ -494,6 +494,16 @@ impl RawDocument {
         }))
     }
 
+    /// Rejects if a server's caller may not read the stored copy. Returns `undefined` if there is nothing to check.
+    #[wasm_bindgen(js_name = checkAccess)]
+    pub fn check_access(&self) -> Option<Promise> {
+        let document = self.0.needs_access_check().then(|| self.0.clone())?;
+        Some(host::promise(async move {
+            document.check_access().await?;
+            Ok(JsValue::UNDEFINED)
+        }))
+    }
+
     /// Stops syncing a removed document that has nothing to store, so that it neither uploads nor downloads while it closes.
     pub fn abandon(&self) {
         if !self.0.is_stored() || self.0.doc.borrow().version().is_empty() {

@@ -12,7 +12,7 @@ use crate::platform::host;
 use crate::runtime::client::registry;
 use crate::setup::{has_adapter, Login, Selection, Setup};
 use crate::storage::database::{between, only, Database, Operation};
-use crate::storage::provenance;
+use crate::storage::{grants, provenance};
 
 /// The section of the tokens that a relay has accepted. A key has the token's expiry and its digest.
 const ACCEPTED: &str = "login";
@@ -85,8 +85,16 @@ async fn verify(
     } else {
         PATIENCE
     };
+    let caller = Setup {
+        login: Some(login.clone()),
+        ..setup.clone()
+    };
     let (result, change) = match registry::verify(setup, login, patience).await {
         Verdict::Accepted => {
+            if let Some(database) = &database {
+                // On a full disk the token stores no copy either.
+                let _ = grants::record(database, &caller).await;
+            }
             let row = Uint8Array::new_with_length(0).into();
             (Ok(true), (!is_stored).then_some(Some(row)))
         }

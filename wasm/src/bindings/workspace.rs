@@ -259,6 +259,21 @@ impl RawWorkspace {
         }))
     }
 
+    /// Resolves when the list shows only what a server's caller may read. Returns `undefined` if there is nothing to check.
+    #[wasm_bindgen(js_name = checkAccess)]
+    pub fn check_access(&self) -> Option<Promise> {
+        let workspace = self.0.needs_access_check().then(|| self.0.clone())?;
+        Some(host::promise(async move {
+            workspace.check_access().await;
+            Ok(JsValue::UNDEFINED)
+        }))
+    }
+
+    /// Whether a server's caller may not read a stored copy.
+    pub fn withholds(&self, name: &str) -> bool {
+        document_name(name).is_ok_and(|it| self.0.withholds(&it))
+    }
+
     /// Resolves when the listed documents are downloaded, or no relay answers.
     #[wasm_bindgen(js_name = downloadDocuments)]
     pub fn download_documents(&self) -> Promise {

@@ -23,6 +23,7 @@
 //! ["keys", entry]          an entry of the key history, for all owners          (optional)
 //! ["kin", relays, home]    these relays may have the copies of `home`           (optional)
 //! ["login", expiry, hash]  a token that a relay has accepted, on a server       (optional)
+//! ["grants", user, hash]   the grants of a user's tokens, on a server           (optional)
 //! ["moved"]                the namespace has its user's earlier copies          (optional)
 //! ["user", ""]             the user who signed in last                          (layout 2)
 //! ["removed", index]       the removal log                                      (layout 2)
@@ -49,7 +50,7 @@ use crate::storage::database::{between, only, prefix, starting_with, Database, O
 use crate::storage::loading::{Metadata, Records};
 use crate::storage::outbox_entry;
 
-pub(super) const DOCUMENTS: &str = "doc";
+pub(crate) const DOCUMENTS: &str = "doc";
 pub(super) const REVISIONS: &str = "rev";
 const INDEX: &str = "idx";
 pub(super) const LISTINGS: &str = "ws";
@@ -520,8 +521,17 @@ async fn names_in(
     database: &Database,
     user: Option<&str>,
 ) -> Result<Vec<String>, Failure> {
+    names_of(kind, database, visible_to(user).collect()).await
+}
+
+/// The names in the rows of one kind that belong to some owners.
+pub(crate) async fn names_of(
+    kind: &str,
+    database: &Database,
+    owners: Vec<Option<&str>>,
+) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
-    for owner in visible_to(user) {
+    for owner in owners {
         let range = prefix(&[&section(kind, owner)])?;
         names.extend(database.keys(&range).await?.iter().map(|key| part(key, 1)));
     }

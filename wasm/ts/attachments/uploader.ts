@@ -217,7 +217,7 @@ export class Uploader {
     const info = this.client.info();
     if (!info?.relays.length) return;
     // A guest's copy can move to the user meanwhile, so the user's files are read last.
-    for (const owner of new Set([undefined, ownerOfClient(info)])) {
+    for (const owner of new Set([...(info.guests ? [undefined] : []), ownerOfClient(info)])) {
       const files = (await readFiles(this.table, owner, isUnsent)).filter(({ document }) => covers(document));
       if (files.length === 0) continue;
       const entries = (await readOutbox(this.table, [owner])).filter(({ relays }) => sharesRelay(relays, info));
@@ -442,6 +442,7 @@ export class Uploader {
     const own = entries.filter(
       ({ document, owner, user, relays }) =>
         [owner, user].every((who) => who === undefined || who === info?.user) &&
+        (owner !== undefined || info?.guests) &&
         sharesRelay(relays, info) &&
         !foreign.has(document),
     );

@@ -113,9 +113,11 @@ export class Publisher implements WorkspaceSink {
 
   /** Follows {@link start}. The errors so far are emitted once the app has had the chance to listen. */
   async finishOpening(waitsForListing: boolean): Promise<void> {
+    const access = this.#isRunning ? this.raw.checkAccess() : undefined;
+    if (access !== undefined) await untilPoisoned(access);
     const listing = waitsForListing && this.#isRunning ? this.raw.downloadListing() : undefined;
-    if (listing !== undefined) {
-      await untilPoisoned(listing);
+    if (listing !== undefined) await untilPoisoned(listing);
+    if ((access ?? listing) !== undefined) {
       this.checkOpen();
       this.publish();
     }

@@ -308,6 +308,7 @@ function facade<S, T>(
             if (isListed || isSilent) throw error;
           });
         }
+        if (raw.withholds(name)) throw new DriftwoodError("FORBIDDEN", `the token may not read "${name}"`);
         const { unreadable } = raw.status();
         const copy = await guardedAsync(() => raw.inspect(name, true));
         publisher.checkAccount();

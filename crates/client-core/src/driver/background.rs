@@ -122,7 +122,7 @@ impl<S: Shell> Driver<S> {
         for (document, entry) in entries {
             // A workspace syncs all of its documents, whichever relay their changes were made for.
             let is_covered = || {
-                (entry.user.is_empty() || entry.user == connection.user)
+                setup.owns(&entry)
                     && !connection.is_local()
                     && self.workspace_for(&document).is_some()
             };

@@ -409,6 +409,16 @@ pub trait Storage: Host {
         Ok(KnownRelays::default())
     }
 
+    /// Records the grants of the current token, for [`Self::has_other_grants`].
+    async fn record_grants(&self) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
+    /// Returns whether the current user's copies may have been stored under other grants than the current token's.
+    async fn has_other_grants(&self) -> Result<bool, Self::Error> {
+        Ok(true)
+    }
+
     /// Lists the copies of the current user and of the guest whose names start with a prefix.
     async fn list_origins(&self, prefix: &str) -> Result<Vec<CopyOrigin>, Self::Error> {
         Ok(Vec::new())

@@ -42,7 +42,7 @@ impl Answers {
 }
 
 /// The state of the thing that a wait is for.
-enum Step {
+pub(super) enum Step {
     Done,
     /// It is pending. The number is zero until its download begins, and changes while that progresses.
     Pending(u64),
@@ -50,7 +50,7 @@ enum Step {
 
 impl<S: Shell> Driver<S> {
     /// Waits until `step` is done, or no relay can be expected to answer.
-    async fn while_relay_answers(&self, step: impl Fn() -> Step) {
+    pub(super) async fn while_relay_answers(&self, step: impl Fn() -> Step) {
         let (shell, answers) = (self.shell(), &self.answers);
         let (mut seen, mut due) = (None, shell.now() + TICK);
         let (mut silent_ticks, mut idle_ticks) = (0, 0);

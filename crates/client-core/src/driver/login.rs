@@ -1,7 +1,8 @@
 //! Tokens, and which user's copy of a document a client works on.
 //!
 //! Without a namespace, a client with a token uses the copies of the token's user, and adopts a guest copy when it opens
-//! one. A client without a token uses the guest copies. No change ever moves from one user's copy to another's.
+//! one, except [on a server](super::callers). A client without a token uses the guest copies. No change ever moves from one user's
+//! copy to another's.
 //!
 //! With a namespace, the copies do not depend on the token. A client therefore starts before the token function has answered,
 //! and connects afterwards.
@@ -118,6 +119,7 @@ impl<S: Shell> Driver<S> {
         );
         let mut setup = self.setup.borrow_mut();
         (setup.login, setup.awaits_login) = (Some(login), false);
+        setup.was_guest |= before.user().is_none();
         let owner = setup.owner();
         drop(setup);
         if before.lacks_login() {
@@ -126,6 +128,7 @@ impl<S: Shell> Driver<S> {
         }
         if identity != before.identity() {
             self.emit_all(&Event::Identity(identity));
+            self.store_grants();
         }
         if owner != before.owner() {
             self.process.set_switch(&before, false);
@@ -239,7 +242,8 @@ impl<S: Shell> Driver<S> {
             has_guest_copy,
         } = shell.find(name, signed_in.clone()).await?;
         let mut failure = None;
-        if let Some(user) = signed_in.filter(|_| has_guest_copy) {
+        let adopts = has_guest_copy && self.setup.borrow().takes_guest_copies();
+        if let Some(user) = signed_in.filter(|_| adopts) {
             failure = shell.adopt(name, user).await.err();
             if failure.is_some() {
                 S::combine(&mut copy.records, shell.read(name, None).await?.records);

@@ -58,6 +58,8 @@ pub struct Setup {
     /// Whether a guest's client passes to a user only once a relay has accepted that user's token. A server sets it, and
     /// [verifies](super::Driver::verify) the token of a new client itself.
     pub verifies_logins: bool,
+    /// Whether the client began without a user, and has received one since.
+    pub was_guest: bool,
     /// Whether copies may be uploaded to a relay that shares no history with the relays that they have synced with.
     pub new_relay: bool,
     /// Whether documents are kept only in memory, and never stored.
@@ -106,7 +108,17 @@ impl Setup {
     /// before the first token names that account.
     pub(super) fn uploads(&self, changes: &Destination) -> bool {
         let connection = self.destination();
-        changes.is_for(&connection) || self.lacks_login() && changes.shares_relay_with(&connection)
+        let is_own = self.owns(changes) || self.lacks_login();
+        is_own && changes.shares_relay_with(&connection)
+    }
+
+    /// Returns whether changes are those of this client's user, or of a guest whose copies it takes.
+    pub(super) fn owns(&self, changes: &Destination) -> bool {
+        if changes.user.is_empty() {
+            self.takes_guest_copies()
+        } else {
+            self.user() == Some(&changes.user)
+        }
     }
 
     /// Returns whether changes were made under other grants. Version 0.1.1 recorded only the first line of the identity.

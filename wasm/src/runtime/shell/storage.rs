@@ -26,7 +26,8 @@ use crate::storage::loading::{self, Metadata};
 use crate::storage::replica_pool::{self, Lease};
 use crate::storage::store::{Store, StoreEvent};
 use crate::storage::{
-    comparison, copy_reads, indexeddb, listing, namespace_move, outbox_entry, provenance, stash,
+    comparison, copy_reads, grants, indexeddb, listing, namespace_move, outbox_entry, provenance,
+    stash,
 };
 
 type Copy = io::StoredCopy<Records>;
@@ -347,6 +348,16 @@ impl Storage for Client {
         let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
         let relays = setup.destination().relays;
         provenance::known_relays(&database, setup.owner().as_deref(), &relays).await
+    }
+
+    async fn record_grants(&self) -> Result<(), Failure> {
+        let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
+        grants::record(&database, &setup).await
+    }
+
+    async fn has_other_grants(&self) -> Result<bool, Failure> {
+        let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
+        grants::has_others(&database, &setup).await
     }
 
     async fn list_origins(&self, prefix: &str) -> Result<Vec<io::CopyOrigin>, Failure> {

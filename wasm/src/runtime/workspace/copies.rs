@@ -78,7 +78,11 @@ impl Workspace {
         let user = self.user.borrow().clone();
         let names = Array::new();
         if let Some(store) = self.store() {
-            for name in layout::list(&store.database(), user.as_deref()).await? {
+            let database = store.database();
+            let takes_guest_copies = self.client.setup.borrow().takes_guest_copies();
+            let owners = layout::visible_to(user.as_deref());
+            let owners = owners.filter(|it| it.is_some() || takes_guest_copies);
+            for name in layout::names_of(layout::DOCUMENTS, &database, owners.collect()).await? {
                 names.push(&name.into());
             }
         }

@@ -1,0 +1,102 @@
+//! Keeps the callers of a server apart; see [`Setup::verifies_logins`].
+//!
+//! On a device, the guest is the person who signs in next, and a user's tokens are all that person's. On a server, any stranger is
+//! the guest, and a user may hand a token with few rights to another program. So a guest's copies pass only to a token that the app
+//! gives to the guest's client, and a user's stored copy opens only if the relay does not refuse it to the caller's token.
+
+use driftwood_sync::{DocumentName, ErrorCode, ProtocolError, Reporter};
+
+use super::io::{Content as _, Shell};
+use super::loading::Step;
+use super::{Document, Driver, Setup, Workspace};
+use crate::progress::{Access, Fault};
+use crate::workspace::Knowledge;
+
+const FORBIDDEN: ProtocolError = ProtocolError {
+    code: ErrorCode::Forbidden,
+    value: 0,
+    reporter: Reporter::Here,
+};
+
+impl Setup {
+    /// Returns whether a token that may come from a caller selects the copies.
+    pub(super) fn serves_caller(&self) -> bool {
+        self.verifies_logins && !self.relays.is_empty() && self.owner().is_some()
+    }
+
+    /// Returns whether the client lists, adopts and uploads the guest's copies.
+    pub fn takes_guest_copies(&self) -> bool {
+        self.was_guest || !self.serves_caller()
+    }
+}
+
+impl<S: Shell> Driver<S> {
+    /// Records the grants of a token that has replaced another. Those of a first token are recorded when it is verified.
+    pub(super) fn store_grants(&self) {
+        if self.setup.borrow().serves_caller() {
+            let client = self.shell();
+            self.spawn(async move {
+                // Failing storage takes no copy either.
+                let _ = client.record_grants().await;
+            });
+        }
+    }
+
+    async fn may_have_foreign_grants(&self) -> bool {
+        self.shell().has_other_grants().await.unwrap_or(true)
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Returns whether opening the document must [check the access](Self::check_access), because another token may have stored it.
+    pub fn needs_access_check(&self) -> bool {
+        self.client.setup.borrow().serves_caller() && !self.content().version().is_empty()
+    }
+
+    /// Waits for the relay's statement of the access, for as long as a relay answers.
+    ///
+    /// # Errors
+    /// The relay's refusal, if the token may not read the document.
+    pub async fn check_access(&self) -> Result<(), S::Error> {
+        if !self.client.may_have_foreign_grants().await {
+            return Ok(());
+        }
+        let step = || {
+            let progress = self.progress();
+            if progress.access == Access::Unknown && progress.fault.is_none() && self.is_open() {
+                Step::Pending(0)
+            } else {
+                Step::Done
+            }
+        };
+        self.client.while_relay_answers(step).await;
+        let progress = self.progress();
+        let is_forbidden =
+            matches!(progress.fault, Some(Fault::Protocol(it)) if it.code == ErrorCode::Forbidden);
+        match progress.access {
+            Access::None => Err(FORBIDDEN.into()),
+            Access::Unknown if is_forbidden => Err(FORBIDDEN.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl<S: Shell> Workspace<S> {
+    /// Returns whether opening the workspace must [check the access](Self::check_access), because another token may have filled it.
+    pub fn needs_access_check(&self) -> bool {
+        self.client.setup.borrow().serves_caller()
+    }
+
+    /// Waits for the listing of what the token may read, for as long as a relay answers.
+    pub async fn check_access(&self) {
+        if self.client.may_have_foreign_grants().await {
+            self.download_listing(&|| false).await;
+        }
+    }
+
+    /// Returns whether the app must not read a stored copy, because the relay refuses the document to the caller's token.
+    pub fn withholds(&self, name: &DocumentName) -> bool {
+        self.client.setup.borrow().serves_caller()
+            && self.client.core().knowledge(&self.prefix, name) == Knowledge::Revoked
+    }
+}
