@@ -169,7 +169,11 @@ for (const isRestored of [false, true]) {
 }
 
 contract("move: a restored relay at a new address is related by notes that were never opened", async (site) => {
-  const app = await authorOf(site, [A, B]);
+  const app = await site.device();
+  // A connected client uploads a bulk edit without opening its notes.
+  await app.synced();
+  await app.call("writeNames", { names: [A, B] });
+  await app.synced();
   await app.call("stop");
   const restore = await site.backup();
   await restore();
