@@ -178,6 +178,7 @@ contract("move: a restored relay at a new address is related by notes that were 
   const restore = await site.backup();
   await restore();
   await app.restart({ relay: await site.newAddress() });
+  await app.synced();
   await app.write(A, "moved ");
   await app.synced();
   assert.deepEqual([await site.texts(A), app.errors()], [[`moved ${A}`], []]);
