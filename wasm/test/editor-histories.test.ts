@@ -16,7 +16,17 @@ import {
   type Actions,
 } from "./real-editors/actions.js";
 import { Ledger, type Anomaly } from "./real-editors/ledger.js";
-import { blockNote, blockNotes, closeAll, sync, tiptap, tiptaps, uniqueIds, type User } from "./real-editors/node.js";
+import {
+  blockNote,
+  blockNotes,
+  closeAll,
+  displays,
+  sync,
+  tiptap,
+  tiptaps,
+  uniqueIds,
+  type User,
+} from "./real-editors/node.js";
 import { seedRandomness } from "./seeded.js";
 
 const RUNS = Number(process.env["EDITOR_RUNS"] ?? (process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 500 : 15));
@@ -94,6 +104,15 @@ afterEach(() => void vi.unstubAllGlobals());
 const withoutIds = (doc: Node): string =>
   JSON.stringify(doc, (name, value: unknown) => (name === "id" ? undefined : value));
 
+/** Leaves out an empty last paragraph, which may be the editor's own. */
+function idsIn(doc: Node): unknown[] {
+  const ids: unknown[] = [];
+  doc.descendants(({ attrs }, pos) => {
+    if (attrs["id"] && pos < doc.content.size - 2) ids.push(attrs["id"]);
+  });
+  return ids;
+}
+
 /** Runs one history. Returns what is wrong at its end, the documented anomalies that it shows, and its steps. */
 async function runHistory(
   { actions, bound }: Kind,
@@ -126,16 +145,16 @@ async function runHistory(
   for (const user of users) await user.reopen();
   await sync(...users);
   const { doc } = users[0]!.view.state;
-  const ids: unknown[] = [];
-  doc.descendants(({ attrs }) => {
-    if (attrs["id"]) ids.push(attrs["id"]);
-  });
+  const ids = idsIn(doc);
   const deviations = ledger.deviations(doc);
   const problems = [
     ...users.flatMap(({ errors }) => errors),
     ...users.flatMap(({ view: { state } }, i) =>
-      nodeOf(state.schema, users[0]!.text).eq(state.doc) ? [] : `editor ${i} differs from the stored page`,
+      displays(state.doc, nodeOf(state.schema, users[0]!.text)) ? [] : `editor ${i} differs from the stored page`,
     ),
+    ...(users.every(({ view }) => `${idsIn(view.state.doc)}` === `${ids}`)
+      ? []
+      : ["the editors display different IDs"]),
     ...(new Set(ids).size < ids.length ? ["an ID is repeated"] : []),
     ...deviations.flatMap(({ problem, anomaly }) => (anomaly ? [] : problem)),
   ];
@@ -163,7 +182,7 @@ async function runCommands({ actions, bound, unbound }: Kind, seed: number): Pro
       ...(withoutIds(doc) === withoutIds(plain.view.state.doc)
         ? []
         : [`the page is ${doc.toString()}, not ${plain.view.state.doc.toString()}`]),
-      ...(nodeOf(schema, user.text).eq(doc) ? [] : ["the editor differs from the stored page"]),
+      ...(displays(doc, nodeOf(schema, user.text)) ? [] : ["the editor differs from the stored page"]),
     ];
     if (problems.length > 0) return `step ${step}, ${expected}: ${problems.join(", ")}`;
   }

@@ -390,7 +390,7 @@ test("undo leaves alone what plugins add to what others write", async () => {
   expect(shown(one)).toBe(page(h1("seen Tides"), p()).toString());
 });
 
-test("the last paragraph that Tiptap adds comes from who writes, and not from all who look on", async () => {
+test("the last paragraph that Tiptap adds is not stored with an edit elsewhere", async () => {
   const last = () => new Plugin({
     appendTransaction: (all, _, { doc, tr }) =>
       doc.lastChild!.type.name === "paragraph" || all.some((it) => it.getMeta("skipTrailingNode")) ? null : tr.insert(doc.content.size, p()),
@@ -404,7 +404,7 @@ test("the last paragraph that Tiptap adds comes from who writes, and not from al
   expect(shown(one)).toBe(page(h1("Tides")).toString());
   type(one, "The ");
   meet(one, two, three);
-  expect(shown(two)).toBe(page(h1("The Tides"), p()).toString());
+  expect([shown(one), shown(two)]).toEqual([page(h1("The Tides"), p()).toString(), page(h1("The Tides")).toString()]);
 });
 
 test("undo is a command for Tiptap too, which has one transaction for a command and all that it does", async () => {

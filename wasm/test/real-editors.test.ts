@@ -126,13 +126,13 @@ describe.skipIf(lacksChromium)("in Chromium (install it, or set CHROMIUM_PATH)",
     expect(await texts("h1")).toEqual(["note"]);
   });
 
-  test("BlockNote: two users who start on an empty page keep their blocks", async () => {
+  test("BlockNote: two users who start on an empty page share its block", async () => {
     for (const [editor, word] of ["ebb", "flow"].entries()) {
       await page.evaluate(() => app.addBlockNote());
       await typeAfter(editor, "", word);
     }
     await sync();
-    expect((await texts("[data-node-type=blockContainer]")).sort()).toEqual(["ebb", "flow"]);
+    expect(await texts("[data-node-type=blockContainer]")).toEqual([expect.stringMatching(/^(ebbflow|flowebb)$/)]);
   });
 
   const pictureWidth = (editor: number): Promise<number> =>

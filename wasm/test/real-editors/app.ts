@@ -21,6 +21,7 @@ import {
   trackPosition,
   undo,
 } from "driftwood-sync/prosemirror";
+import { displays } from "./user.js";
 
 const docs: Doc[] = [];
 const views: EditorView[] = [];
@@ -142,7 +143,7 @@ const harness = {
     }
     for (const { state } of views) {
       const stored = nodeOf(state.schema, docs[0]!.text("page"));
-      if (!stored.eq(state.doc))
+      if (!displays(state.doc, stored))
         throw new Error(`displayed ${JSON.stringify(state.doc)}, stored ${JSON.stringify(stored)}`);
     }
     return docs[0]!.text("page").toString();

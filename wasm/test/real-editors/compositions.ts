@@ -13,7 +13,7 @@ import { dice } from "../dice.js";
 import { HISTORY, TIPTAP, act, gaps, tiptapPage, words } from "./actions.js";
 import { Ledger } from "./ledger.js";
 import { skipWaits } from "./timers.js";
-import { select, type TiptapUser } from "./user.js";
+import { displays, select, type TiptapUser } from "./user.js";
 
 let count = 0;
 const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve));
@@ -105,7 +105,8 @@ async function pageHistory(seed: number) {
     isComposing: (): boolean => ada.view.composing,
     end: (): void => void log.push(ledger.record(ada, () => `Ada commits: ${ada.view.state.doc.textContent}`)),
     exchange,
-    isShown: (): boolean => [ada, ben].every(({ view: { state }, text }) => nodeOf(state.schema, text).eq(state.doc)),
+    isShown: (): boolean =>
+      [ada, ben].every(({ view: { state }, text }) => displays(state.doc, nodeOf(state.schema, text))),
     async finish() {
       const { doc } = ada.view.state;
       const deviations = ledger.deviations(doc);

@@ -1,6 +1,7 @@
 /** A user with an editor, in Node or in a browser. */
 import type { BlockNoteEditor } from "@blocknote/core";
 import type { Editor } from "@tiptap/core";
+import type { Node } from "prosemirror-model";
 import { TextSelection } from "prosemirror-state";
 import type { EditorView } from "prosemirror-view";
 
@@ -32,4 +33,19 @@ export function press({ view }: User, name: string): boolean {
     altKey: parts.includes("Alt"),
   });
   return view.someProp("handleKeyDown", (handle) => handle(view, event)) ?? false;
+}
+
+/** Whether an editor's document is the stored page, apart from a trailing paragraph and the IDs that the page lacks or repeats. */
+export function displays(shown: Node, stored: Node): boolean {
+  const seen = new Set<unknown>();
+  const isSame = (a: Node, b: Node): boolean => {
+    if (b.inlineContent ? !a.content.eq(b.content) : a.childCount !== b.childCount) return false;
+    const id: unknown = b.attrs["id"];
+    const isDerived = id === null || (id !== undefined && seen.size === seen.add(id).size);
+    if (!a.hasMarkup(b.type, isDerived ? { ...b.attrs, id: a.attrs["id"] } : b.attrs, b.marks)) return false;
+    return b.inlineContent || b.children.every((child, i) => isSame(a.child(i), child));
+  };
+  const last = shown.lastChild!;
+  const hasTrailing = shown.childCount > stored.childCount && last.type.name === "paragraph" && last.childCount === 0;
+  return isSame(hasTrailing ? shown.cut(0, shown.content.size - last.nodeSize) : shown, stored);
 }

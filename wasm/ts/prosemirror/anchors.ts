@@ -1,4 +1,6 @@
 /** Positions in a page that keep their meaning while the page changes. */
+import type { Node } from "prosemirror-model";
+
 import type { Side } from "../types.js";
 import { tokenOf } from "./blocks.js";
 import type { Page } from "./page.js";
@@ -18,10 +20,23 @@ export function anchorAt(page: Page, position: number, side: Side): Anchor | und
   const line = page.lineAt(position);
   if (!line?.extent || !line.node.inlineContent || position <= line.pos) return undefined;
   const { id, node } = line;
-  const offset = position - line.pos - 1;
+  const offset = outsidePair(node, position - line.pos - 1);
   if (node.resolve(offset).depth > 0) return undefined;
   const own = offset === node.content.size ? "left" : side;
-  return { cursor: page.text.cursor(page.offsetAt(position, own), own), side: own, id, token: tokenOf(line), offset };
+  return {
+    cursor: page.text.cursor(page.offsetAt(line.pos + 1 + offset, own), own),
+    side: own,
+    id,
+    token: tokenOf(line),
+    offset,
+  };
+}
+
+/** Moves a position that lies between the halves of a surrogate pair to the pair's start. */
+export function outsidePair(parent: Node, position: number): number {
+  const $position = parent.resolve(position);
+  const unit = $position.parent.maybeChild($position.index())?.text?.charCodeAt($position.textOffset) ?? 0;
+  return position - Number($position.textOffset > 0 && (unit & 0xfc00) === 0xdc00);
 }
 
 /** Whether an anchor's block was moved. Its cursor then depends on a link, and should be renewed. */

@@ -1,8 +1,9 @@
 /**
  * Binds a text to a ProseMirror editor.
  *
- * A local transaction is written within the same view update. Any other change to the text is displayed by one marked transaction,
- * which is never written back. The editor lags behind the page only just after it is created and during an IME composition;
+ * The user's edit is written within the same view update. Any other change to the text is displayed by one marked transaction,
+ * which is never written back. What plugins add without an edit is not written either: the overlay holds it, or it is taken back.
+ * The editor lags behind the page only just after it is created and during an IME composition;
  * edits made then are rebased.
  */
 import type { Node, ResolvedPos } from "prosemirror-model";
@@ -16,16 +17,18 @@ import { DriftwoodError, asDriftwoodError } from "../error.js";
 import type { TextNode } from "../text.js";
 import type { Doc, DocText, Side, Unsubscribe } from "../types.js";
 import { changedRange, mapBetween } from "./align.js";
-import { anchorAt, positionOf, wasMoved } from "./anchors.js";
+import { anchorAt, outsidePair, positionOf, wasMoved } from "./anchors.js";
 import type { Anchor } from "./anchors.js";
 import { watchUndos } from "./headless.js";
 import { Footholds } from "./lagging.js";
+import { Overlay } from "./overlay.js";
 import { Page } from "./page.js";
 import { revertInEditor } from "./reverting.js";
 import { rebase, showIn } from "./show.js";
 import { store } from "./store.js";
 import { settlingDelay } from "./tidy.js";
-import { renewRepeatedIds } from "./unique-ids.js";
+import { UniqueIds } from "./unique-ids.js";
+import { changedKeys } from "./values.js";
 import { settle } from "./write.js";
 
 /** The local transactions that changed the document since the last view update. */
@@ -34,10 +37,13 @@ type Own = readonly Transaction[];
 /** How often to check whether a composition has ended. Phones send no reliable event. */
 const POLL_MS = 50;
 
+/** How many such checks a remote change waits for an idle composition: one that has typed something, and one that only marks the word at the caret. */
+const [POLLS_TYPED, POLLS_RESTING] = [100, 10];
+
 /** How often an editor that may not store the displayed page checks that again. */
 const RETRY_MS = 1_000;
 
-/** How often in one task plugins may edit in response to a displayed change. A plugin that always does would loop forever. */
+/** How often in one task plugins may answer a displayed change with an edit that is taken back. A plugin that always does would loop forever. */
 const RESPONSES_MAX = 8;
 
 /** The meta by which BlockNote and Tiptap recognise a change that the user did not make. It has the name that y-prosemirror gives it. */
@@ -49,17 +55,19 @@ const bindings = new WeakMap<EditorView, Binding>();
 
 /** The plugin that keeps an editor equal to the shared text. */
 export function binding(doc: Doc, text: DocText, onRefused?: (error: unknown) => void): Plugin {
+  let latest: Binding | undefined;
   return new Plugin<Own>({
     key,
+    filterTransaction: (transaction, state) => latest?.allows(transaction, state) ?? true,
     state: {
       init: () => [],
       apply: (transaction, own) => (!transaction.docChanged || isFromText(transaction) ? own : [...own.filter((one) => !written.has(one)), transaction]),
     },
-    view: (view) => new Binding(view, doc, text, (error) => report(doc, asDriftwoodError(error), onRefused)),
+    view: (view) => (latest = new Binding(view, doc, text, (error) => report(doc, asDriftwoodError(error), onRefused), latest)),
   });
 }
 
-/** Keeps a transaction out of the history, and stops Tiptap from adding a trailing paragraph, which every open editor would do. */
+/** Keeps a transaction out of the history, and stops Tiptap from answering it with a trailing paragraph. */
 export function unasked(transaction: Transaction): Transaction {
   return transaction.setMeta("addToHistory", false).setMeta("skipTrailingNode", true);
 }
@@ -74,24 +82,25 @@ export function unwritten(view: EditorView): Own {
   return key.getState(view.state)?.filter((transaction) => !written.has(transaction)) ?? [];
 }
 
-/** The editor's page, if it equals a document. */
+/** The editor's page, if a document displays it. */
 export function pageShowing(view: EditorView, doc: Node): Page | undefined {
-  const page = bindings.get(view)?.current();
-  return page?.doc.eq(doc) ? page : undefined;
+  const current = bindings.get(view);
+  return current?.target().eq(doc) ? current.current() : undefined;
 }
 
 /** The text offset of an editor position. */
 export function offsetIn(view: EditorView, position: number): number {
-  const page = bindings.get(view)?.current();
-  return page?.offsetAt(page.doc === view.state.doc ? position : mapBetween(view.state.doc, page.doc).map(position, -1)) ?? 0;
+  const current = bindings.get(view);
+  return current?.current().offsetAt(mapPosition(view.state.doc, current.target(), position)) ?? 0;
 }
 
 /** The editor position of a text offset. */
 export function positionIn(view: EditorView, offset: number): number {
-  const page = bindings.get(view)?.current();
-  if (!page) return 0;
-  return page.doc === view.state.doc ? page.positionAt(offset) : mapBetween(page.doc, view.state.doc).map(page.positionAt(offset), -1);
+  const current = bindings.get(view);
+  return current ? mapPosition(current.target(), view.state.doc, current.current().positionAt(offset)) : 0;
 }
+
+const mapPosition = (from: Node, to: Node, position: number): number => (from === to ? position : mapBetween(from, to).map(position, -1));
 
 /**
  * Returns a function that gives the current place of `position`, whatever is edited meanwhile. The position stays beside the character on
@@ -113,16 +122,24 @@ export function revertIn(view: EditorView | undefined, revert: () => boolean): b
 
 class Binding implements PluginView {
   private readonly page: Page;
+  private readonly overlay: Overlay;
+  private readonly ids: UniqueIds;
   private readonly footholds: Footholds;
   private readonly stops: readonly Unsubscribe[];
   private isWriting = false;
   private isShowing = false;
   /** Whether the editor still has the document that it was created with, rather than the page. */
   private isNew = true;
+  /** Whether the user has edited the page in this editor. */
+  private hasEdited: boolean;
+  /** Whether the current composition has changed the document. */
+  private hasComposed = false;
+  /** How often a remote change has been put off since the last edit. */
+  private polls = 0;
   private isDue = false;
   private isReverting = false;
   /** Whether the page has remote changes that the editor does not display yet. */
-  private hasRemote = true;
+  private hasRemote: boolean;
   /** The page's revision when its IDs were last checked. */
   private checked = 0;
   /** The document that a transaction in progress is about to display. */
@@ -138,9 +155,14 @@ class Binding implements PluginView {
     private readonly doc: Doc,
     private readonly text: DocText,
     private readonly report: (error: unknown) => void,
+    /** ProseMirror creates the binding anew whenever the editor's plugins change. */
+    previous: Binding | undefined,
   ) {
     bindings.set(view, this);
     this.page = Page.forEditor(view.state.doc, text);
+    this.overlay = new Overlay(this.page, previous?.overlay);
+    this.ids = new UniqueIds(this.page);
+    this.hasEdited = previous?.hasEdited ?? false;
     this.footholds = new Footholds(this.page);
     this.stops = [
       (text as TextNode).watchPatches((patches) => this.page.invalidate(patches)),
@@ -149,16 +171,17 @@ class Binding implements PluginView {
         if (!this.isWriting) this.show(origin === "remote");
       }),
     ];
+    this.hasRemote = !this.matches(view.state.doc) || unwritten(view).length > 0;
     // A view cannot dispatch while it is being constructed.
-    if (!this.matches(view.state.doc) || unwritten(view).length > 0) this.showSoon();
-    else this.hasRemote = false;
+    this.showSoon();
     this.trackSelection();
-    this.settleSoon();
   }
 
   update(view: EditorView, before?: EditorState): void {
-    this.write();
+    this.hasComposed &&= view.composing;
+    this.write(before);
     if (this.isShowing) return;
+    if (this.overlay.hasRenewals) this.renewIds();
     if (!this.matches(view.state.doc)) this.showSoon();
     if (view.state.doc !== before?.doc || !this.tracked?.selection.eq(view.state.selection)) this.trackSelection();
   }
@@ -175,18 +198,28 @@ class Binding implements PluginView {
     return this.page;
   }
 
+  /** The page with its overlay. */
+  target(): Node {
+    this.page.refresh();
+    return this.overlay.doc;
+  }
+
   displayed(): Node {
     return this.incoming ?? this.view.state.doc;
   }
 
   anchor(position: number, side: Side): Anchor | undefined {
-    const [page, doc] = [this.current(), this.displayed()];
-    return anchorAt(page, page.doc === doc ? position : mapBetween(doc, page.doc).map(position, -1), side);
+    return anchorAt(this.current(), mapPosition(this.displayed(), this.target(), position), side);
   }
 
   resolve(anchor: Anchor): number {
-    const [page, doc] = [this.current(), this.displayed()];
-    return page.doc === doc ? positionOf(page, anchor) : mapBetween(page.doc, doc).map(positionOf(page, anchor), -1);
+    return mapPosition(this.target(), this.displayed(), positionOf(this.page, anchor));
+  }
+
+  /** Refuses what a plugin appends to a displayed change, unless the overlay can hold it. Taking it back would only make the plugin append it again. */
+  allows(transaction: Transaction, state: EditorState): boolean {
+    if (!this.incoming || !transaction.docChanged || state === this.view.state || isFromText(transaction)) return true;
+    return this.overlay.canHold(transaction.doc, this.view.editable !== false);
   }
 
   revert(revert: () => boolean): boolean {
@@ -198,31 +231,60 @@ class Binding implements PluginView {
     }
   }
 
-  /** Whether the binding may write what the user did not ask for. */
+  /** Whether the binding may complete the user's edits after a merge. */
   private get mayRepair(): boolean {
     return this.view.editable !== false && this.doc.status.access !== "read";
   }
 
-  /** Whether a document equals the page. If so, the page shares its nodes from now on. */
+  /** Whether a document displays the page. If so, the page shares its nodes from now on. */
   private matches(doc: Node): boolean {
-    const page = this.current();
-    if (page.doc !== doc && page.doc.eq(doc)) page.adopt(doc);
-    this.isNew &&= page.doc !== doc;
-    return page.doc === doc;
+    const target = this.target();
+    if (target !== doc && !target.eq(doc)) return false;
+    if (target !== doc) this.overlay.adopt(doc);
+    this.isNew = false;
+    return true;
   }
 
-  private write(): void {
+  private renewIds(): void {
+    if (this.checked === this.current().revision) return;
+    this.checked = this.page.revision;
+    this.overlay.renew(this.ids.derive(this.view.state));
+  }
+
+  private write(before?: EditorState): void {
     const own = unwritten(this.view);
     if (own.length === 0) return;
     for (const transaction of own) written.add(transaction);
-    if (this.isShowing && (this.responses += 1) === 1) setTimeout(() => (this.responses = 0));
-    const allowed = own.filter((transaction) => !isUnasked(transaction) || this.mayRepair);
+    const asked = own.map((transaction) => this.isAsked(transaction, before));
+    for (let start = 0, end = 1; start < own.length; end += 1) {
+      if (asked[end] === asked[start]) continue;
+      if (asked[start]) this.writeEdits(own.slice(start, end));
+      else if (this.matches(own[start]!.before)) this.overlay.hold(own[end - 1]!.doc, this.view.editable !== false);
+      start = end;
+    }
+    const isResponse = this.isShowing || isFromText(rootOf(own[0]!));
+    if (isResponse && !this.matches(this.view.state.doc) && (this.responses += 1) === 1) setTimeout(() => (this.responses = 0));
+  }
+
+  /** Whether a transaction is an edit by the user or the app, or a plugin's correction of one. `before` is the state that the view has left. */
+  private isAsked(transaction: Transaction, before: EditorState | undefined): boolean {
+    const first = rootOf(transaction);
+    if (isFromText(first)) return false;
+    if (!first.docChanged) return isCommand(first, before);
+    if (isUndoable(first) && !this.isShowing) return true;
+    if (this.text.length === 0 || this.isNew) return !changesOnlyAttributes(first, () => true);
+    // Extensions assign missing IDs when the editor opens. Later, an attribute such as `fileId` is the result of an upload.
+    return !changesOnlyAttributes(first, (name, old) => this.isShowing || (old === null && (name === "id" || (!this.hasEdited && /id$/i.test(name)))));
+  }
+
+  private writeEdits(edits: Own): void {
     // The relay would refuse the edit, and with it everything that this device writes later.
-    if (allowed.length > 0 && this.view.editable === false && this.doc.status.access === "read") {
+    if (this.view.editable === false && this.doc.status.access === "read") {
       return this.report(new DriftwoodError("FORBIDDEN", "an edit was not stored because the editor is read-only and the user may only read this document"));
     }
+    [this.hasEdited, this.hasComposed, this.polls] = [true, this.view.composing, 0];
     this.writing(() => {
-      for (const batch of this.batches(allowed)) this.doc.transact(() => this.writeBatch(batch), { undo: isUndoable(batch[0]!) });
+      for (const batch of this.batches(edits)) this.doc.transact(() => this.writeBatch(batch), { undo: isUndoable(batch[0]!) });
     });
   }
 
@@ -255,30 +317,32 @@ class Binding implements PluginView {
 
   private writeBatch(batch: Own): void {
     const transaction = batch[0]!;
-    const { page } = this;
+    const { page, overlay } = this;
     const isCurrent = this.matches(transaction.before);
-    if ((!isCurrent || this.text.length === 0) && !isUndoable(transaction) && onlyLabelsPlaceholder(transaction)) {
-      if (isCurrent) page.adopt(transaction.doc);
-      return;
-    }
     // What plugins add to the placeholder, such as IDs and a trailing paragraph, is not meant for the page.
     if (this.isNew && transaction.getMeta("appendedTransaction")) return;
     const failed = (): void => this.report(new DriftwoodError("EDIT_CONFLICT", "part of an edit was not stored because the content it applied to has changed; repeat the edit"));
     if (!isCurrent && batch.length > 1) return batch.forEach((one) => this.writeBatch([one]));
-    const edits: readonly Transform[] = isCurrent ? batch : [this.footholds.relocate(transaction) ?? rebase(transaction, page.doc, failed)];
+    const relocated = isCurrent ? undefined : this.footholds.relocate(transaction);
+    const edits: readonly Transform[] = isCurrent ? batch : [relocated ?? rebase(transaction, overlay.doc, failed)];
     if (!edits[0]!.docChanged) return this.footholds.map(transaction.mapping, this.view.composing);
+    const hadTail = overlay.tailSize > 0;
+    const { doc, maps } = relocated ? { doc: relocated.doc, maps: relocated.mapping.maps } : overlay.strip(edits.map((edit, i) => [edit, rootOf(batch[i]!) !== batch[i]]));
     watchUndos(this.doc, page);
-    store(page, edits.at(-1)!.doc, edits.flatMap(({ mapping }) => mapping.maps), (error) => {
-      if (!this.isShowing) this.showSoon();
-      this.report(error);
-    });
-    if (batch.length === 1) this.footholds.afterWrite(transaction, edits[0]!, this.view.composing);
+    if (!(hadTail || maps.length === 0) || !doc.eq(page.doc)) {
+      store(page, doc, maps, (error) => {
+        if (!this.isShowing) this.showSoon();
+        this.report(error);
+      });
+    }
+    if (isCurrent) overlay.afterWrite(edits.at(-1)!.doc);
+    if (batch.length === 1) this.footholds.afterWrite(transaction, edits[0]!, relocated ? 0 : overlay.tailSize, this.view.composing);
     else for (const { mapping } of batch) this.footholds.map(mapping, this.view.composing);
   }
 
-  /** Stores the page as it is displayed, so that readers without this binding agree with the editors. */
+  /** Stores the page as it is displayed, so that readers without this binding agree with the editors. An editor whose user only reads leaves that to others. */
   private settleSoon(): void {
-    if (!this.page.arrangement) {
+    if (!this.page.arrangement || !this.hasEdited) {
       clearTimeout(this.settling?.timer);
       return (this.settling = undefined);
     }
@@ -313,21 +377,21 @@ class Binding implements PluginView {
 
   /** Displays the page. With `canWait`, a change to the line of an IME composition waits, because it would double the composed text. */
   private show(canWait: boolean): void {
-    clearTimeout(this.timer);
-    const { view, page } = this;
+    const { view, page, overlay } = this;
     if (this.responses > RESPONSES_MAX) return;
     const { state } = view;
-    const transaction = showIn(state.tr, this.current().doc);
-    page.adopt(transaction.doc);
+    this.renewIds();
+    const isInTail = !this.isNew && overlay.isInTail(state.doc, state.selection.from);
+    if (!isInTail) overlay.dropOutdatedTail();
+    const transaction = showIn(state.tr, overlay.doc);
+    overlay.adopt(transaction.doc);
     this.settleSoon();
     const { hasRemote } = this;
-    if (transaction.docChanged && canWait && view.composing && !keepsElement(state.selection.$head, transaction)) {
-      this.timer = setTimeout(() => this.show(true), POLL_MS);
-      return;
-    }
-    this.hasRemote = false;
+    if (transaction.docChanged && canWait && view.composing && !keepsElement(state.selection.$head, transaction) && this.waitForComposition()) return;
+    clearTimeout(this.timer);
+    [this.timer, this.polls, this.hasRemote] = [undefined, 0, false];
     if (!transaction.docChanged) return;
-    const ends = this.keepSelection(transaction);
+    const ends = this.keepSelection(transaction, isInTail && overlay.tailSize > 0);
     this.footholds.map(transaction.mapping, view.composing);
     unasked(transaction.setStoredMarks(state.storedMarks).setMeta(key, true));
     if (hasRemote || this.isReverting) transaction.setMeta(REMOTE_META, { isChangeOrigin: true, isUndoRedoOperation: this.isReverting });
@@ -336,12 +400,6 @@ class Binding implements PluginView {
     [this.isShowing, this.isNew, this.incoming] = [true, false, transaction.doc];
     try {
       view.dispatch(transaction);
-      this.incoming = undefined;
-      if (this.checked !== page.revision && this.mayRepair) {
-        this.checked = page.revision;
-        const renewal = renewRepeatedIds(view.state, () => unasked(view.state.tr));
-        if (renewal) view.dispatch(renewal);
-      }
     } finally {
       [this.isShowing, this.incoming] = [false, undefined];
       delete unfiltered.filterTransaction;
@@ -350,6 +408,23 @@ class Binding implements PluginView {
     const { selection } = transaction;
     if (ends?.every((end) => end && !wasMoved(page, end)) && selection.eq(view.state.selection)) this.track(selection, ends);
     else this.trackSelection();
+  }
+
+  /** Plans another attempt to display the page. Returns `false` once the composition has been idle for too long, because it may never end. */
+  private waitForComposition(): boolean {
+    const { view } = this;
+    const limit = this.hasComposed ? POLLS_TYPED : POLLS_RESTING;
+    if (this.polls > limit) return false;
+    this.timer ??= setTimeout(() => {
+      this.timer = undefined;
+      // Losing the focus makes the input method commit its text, which it would otherwise insert again.
+      if ((this.polls += 1) === POLLS_TYPED && view.composing && view.hasFocus()) {
+        view.dom.blur();
+        view.focus();
+      }
+      this.show(true);
+    }, POLL_MS);
+    return true;
   }
 
   /** Anchors a text selection. Each end of a range holds on to the selected text, so the range never grows over what others type beside it. */
@@ -374,7 +449,7 @@ class Binding implements PluginView {
   }
 
   /** Sets the selection of a transaction that displays the page. Returns the anchors that it used. */
-  private keepSelection(transaction: Transaction): readonly (Anchor | undefined)[] | undefined {
+  private keepSelection(transaction: Transaction, isInTail: boolean): readonly (Anchor | undefined)[] | undefined {
     const { page, tracked } = this;
     const { selection } = this.view.state;
     if (selection instanceof NodeSelection && tracked?.selection.eq(selection)) keepNodeSelection(transaction, page, selection.node, tracked.id, tracked.ends[0]);
@@ -382,13 +457,14 @@ class Binding implements PluginView {
     const ends = tracked?.selection.eq(selection) ? tracked.ends : undefined;
     const place = ({ pos, parent, doc }: ResolvedPos, end: Anchor | undefined): number => {
       if (end) return positionOf(page, end);
+      if (isInTail) return pos + transaction.doc.content.size - doc.content.size;
       // The caret of a new editor stays at the top when the page arrives.
       if (parent.content.size === 0 && pos === TextSelection.atStart(doc).from) return page.positionAt(0);
       return transaction.mapping.map(pos, pos < selection.to ? 1 : -1);
     };
     const [from, to] = [place(selection.$from, ends?.[0]), place(selection.$to, ends?.[1])];
     // The ends of a range cross if its text was replaced.
-    const range = [from, Math.max(from, to)].map((pos) => transaction.doc.resolve(pos));
+    const range = [from, Math.max(from, to)].map((pos) => transaction.doc.resolve(outsidePair(transaction.doc, pos)));
     const [$anchor, $head] = selection.anchor > selection.head ? range.reverse() : range;
     transaction.setSelection(TextSelection.between($anchor!, $head!));
     return ends;
@@ -416,12 +492,13 @@ function keepsElement($old: ResolvedPos, { before, doc }: Transform): boolean {
   return $old.depth > 0 && (toA < $old.before(1) || fromA > $old.after(1));
 }
 
-/** Whether a plugin made an edit by itself: in response to a click or a remote change, or to assign IDs. */
-function isUnasked(transaction: Transaction): boolean {
-  const first = transaction.getMeta("appendedTransaction") as Transaction | undefined;
-  if (first) return !first.docChanged || isFromText(first) || isUnasked(first);
-  const { before, doc } = transaction;
-  return !isUndoable(transaction) && before.content.size === doc.content.size && before.textContent === doc.textContent;
+/** The transaction that a plugin has answered with this one, or else this one. */
+const rootOf = (transaction: Transaction): Transaction => (transaction.getMeta("appendedTransaction") as Transaction | undefined) ?? transaction;
+
+/** Whether a transaction without steps asks a plugin for an edit, by its meta. A plugin that also answers an empty transaction edits by itself. */
+function isCommand(transaction: Transaction, before: EditorState | undefined): boolean {
+  if (transaction.isGeneric || transaction.selectionSet || !isUndoable(transaction)) return false;
+  return before?.doc !== transaction.before || before.apply(before.tr).doc === before.doc;
 }
 
 /** As in prosemirror-history, a transaction that a plugin appends follows the one that it answers. */
@@ -430,8 +507,12 @@ function isUndoable(transaction: Transaction): boolean {
   return [transaction, first].every((one) => one?.getMeta("addToHistory") !== false);
 }
 
-/** Whether an edit only sets attributes on the empty blocks of a new editor, as extensions for IDs do. Storing it would add a line for each device. */
-function onlyLabelsPlaceholder({ before, doc }: Transform): boolean {
-  const isBlank = (a: Node, b: Node): boolean => a.type === b.type && !a.isLeaf && a.childCount === b.childCount && a.children.every((child, i) => isBlank(child, b.child(i)));
-  return before.sameMarkup(doc) && isBlank(before, doc);
+/** Whether an edit changes nothing but those attributes of blocks that pass a test. */
+function changesOnlyAttributes({ before, doc }: Transform, test: (name: string, old: unknown) => boolean): boolean {
+  const passes = (a: Node, b: Node): boolean => {
+    if (a === b) return true;
+    if (!a.hasMarkup(b.type, a.attrs, b.marks) || !changedKeys(a.attrs, b.attrs).every((name) => test(name, a.attrs[name]))) return false;
+    return a.inlineContent ? a.content.eq(b.content) : a.childCount === b.childCount && a.children.every((child, i) => passes(child, b.child(i)));
+  };
+  return before.sameMarkup(doc) && passes(before, doc);
 }

@@ -120,3 +120,8 @@ export function bisect<T>(items: readonly T[], passes: (item: T) => boolean): nu
   }
   return low;
 }
+
+/** Names a block after its first line. Unlike `id`, this also works for a block that only the schema requires. */
+export function keyByLine({ children: [first], id, pos }: Block): string {
+  return first ? `${keyByLine(first)}^` : id || `@${pos}`;
+}

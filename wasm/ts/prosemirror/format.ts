@@ -27,6 +27,8 @@ export const MOVE = "move";
 
 /** The ID of the page's top node. */
 export const ROOT = "";
+/** The ID of the line that typing creates in an empty page. Its ancestors have this ID followed by their depth. */
+export const FIRST_LINE = "first";
 /** Deeper ancestors are ignored, because rendering recurses. */
 export const DEPTH_MAX = 64;
 

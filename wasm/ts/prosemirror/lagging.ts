@@ -46,13 +46,14 @@ export class Footholds {
       : [];
   }
 
-  /** Follows an edit that was stored in the form of `stored`. */
-  afterWrite(edit: Transform, stored: Transform, isComposing: boolean): void {
+  /** Follows an edit that was stored in the form of `stored`, whose document has `tailSize` more positions than the page. */
+  afterWrite(edit: Transform, stored: Transform, tailSize: number, isComposing: boolean): void {
     this.map(edit.mapping, isComposing);
     if (edit === stored && !isComposing) return;
     const { page } = this;
     const [[start, end], [, storedEnd]] = [lastChange(edit), lastChange(stored)];
-    const isInline = edit.doc.resolve(end).parent.inlineContent && page.doc.content.size === stored.doc.content.size;
+    const isInline =
+      edit.doc.resolve(end).parent.inlineContent && page.doc.content.size + tailSize === stored.doc.content.size;
     this.setCaret(edit.doc, end, isInline ? anchorAt(page, storedEnd, "left") : undefined);
     const typed = edit.doc.textBetween(start, end);
     if (!isInline || !isComposing || typed.length !== end - start) return;

@@ -10,7 +10,7 @@ import type { Schema } from "prosemirror-model";
 
 import type { DeltaInsert } from "../types.js";
 import { divideCopy, leftoverOf, rankCopies } from "./copies.js";
-import { BLOCK, ROOT, deletionsIn, idOf, isId, moveOf } from "./format.js";
+import { BLOCK, FIRST_LINE, ROOT, deletionsIn, idOf, isId, moveOf } from "./format.js";
 import type { Deletion, Descriptor } from "./format.js";
 import { inContainerOf, withIds } from "./legacy.js";
 import { sliceSegment, startOf } from "./lines.js";
@@ -88,6 +88,21 @@ export function resolveLeaves(
     const isEmpty = segments.every(({ length }) => length === 0);
     const copies = first && rankCopies(first, leaf);
     if (copies) return addCopy(leaf, copies);
+    if (
+      own.id === FIRST_LINE &&
+      first?.end &&
+      first === leaves.at(-1) &&
+      leaf.end &&
+      [first, leaf].every(startsFirstLine)
+    ) {
+      // Two replicas typed into the empty page.
+      hidden.push({ segments: [], end: first.end });
+      used.set(
+        own.id,
+        (leaves[leaves.length - 1] = { ...first, segments: [...first.segments, ...segments], end: leaf.end }),
+      );
+      return;
+    }
     // Two replicas wrote the same terminator, for example by splitting at the same place. Or one ended a line whose text another carried away.
     if (isEmpty && (first || deleted.get(own.id)?.isCarried)) return void hidden.push(leaf);
     const shown = first
@@ -180,6 +195,8 @@ export function resolveLeaves(
   }
   return { leaves, hidden, losers, winners, deleted };
 }
+
+const startsFirstLine = ({ segments: [first] }: Leaf): boolean => first?.id === FIRST_LINE && first.length > 0;
 
 /** The IDs of the blocks that are stored more than once because of a move. */
 function copiedIds(lines: readonly StoredLine[]): Set<string> {

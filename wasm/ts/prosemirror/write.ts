@@ -8,11 +8,11 @@ import type { Attributes, Value } from "../types.js";
 import { changedRange, narrow } from "./align.js";
 import { endOffset, pathOf, startOffset } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
-import { encodeBlock } from "./codec.js";
+import { encodeBlock, isLine } from "./codec.js";
 import { diffForRepair, findCopiedText } from "./copied-text.js";
 import { isLinked, storedText } from "./copies.js";
 import { Edits } from "./edits.js";
-import { DELETED_IDS_MAX, MOVE, ROOT, decodeDescriptor, encodeDescriptor, idOf, moveOf, parseRegisterName, registerName } from "./format.js";
+import { DELETED_IDS_MAX, FIRST_LINE, MOVE, ROOT, decodeDescriptor, encodeDescriptor, idOf, moveOf, parseRegisterName, registerName } from "./format.js";
 import type { Deletion, NodeRecord, Register } from "./format.js";
 import type { Extent } from "./leaves.js";
 import { startOf } from "./lines.js";
@@ -35,6 +35,15 @@ type NewId = (block?: Block) => string;
 
 const randomId: NewId = () => Math.random().toString(36).slice(2, 11).padEnd(9, "0");
 
+/** Replicas that type into an empty page at once give its line the same IDs, so readers display one line. */
+const firstIds: NewId = (block) => (block ? FIRST_LINE + (isLine(block.node) ? "" : pathOf(block).length) : randomId());
+
+/** Whether `doc` is the empty page with nothing but inline content added. */
+function fillsFirstLine({ text, doc: empty, blocks: { lines } }: Page, doc: Node): boolean {
+  const line = text.length === 0 && lines.length === 1 && lines[0]!.parent ? doc.nodeAt(lines[0]!.pos) : undefined;
+  return line?.type === lines[0]?.node.type && line?.inlineContent === true && doc.content.size === empty.content.size + line.content.size;
+}
+
 /** Stores `doc`, which differs from the page in the ranges `hunks`, and in marks and attributes anywhere. The page must observe its text. */
 export function write(page: Page, doc: Node, hunks: readonly Hunk[], newId = randomId): void {
   const shown = page.doc;
@@ -47,7 +56,7 @@ export function write(page: Page, doc: Node, hunks: readonly Hunk[], newId = ran
     else hunks = narrow(page.doc, doc, [changedRange(page.doc, doc)]);
   }
   // What is hidden of a losing copy depends on the text of the winner, so any edit deletes it.
-  if (page.hasCopies || !writeInline(page, doc, hunks)) writeBlocks(page, doc, hunks, newId);
+  if (page.hasCopies || !writeInline(page, doc, hunks)) writeBlocks(page, doc, hunks, fillsFirstLine(page, doc) ? firstIds : newId);
   page.refresh();
   if (!repair(page, doc, newId) && page.doc.textContent !== doc.textContent) {
     throw new DriftwoodError("EDIT_CONFLICT", "an edit could not be stored as it was made; check the page and repeat the edit");
