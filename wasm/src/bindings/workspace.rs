@@ -407,7 +407,8 @@ impl RawWorkspace {
         host::promise(async move { Ok(answer.await.into()) })
     }
 
-    /// Waits for the running calls, unsubscribes and releases the client. Call it once. The promise rejects with `UNSENT_CHANGES`.
+    /// Waits for the running calls, unsubscribes and releases the client. Call it once. The promise rejects with `UNSENT_CHANGES`
+    /// or the storage's failure.
     pub fn finish(&self) -> Promise {
         let workspace = self.0.clone();
         host::promise(async move {

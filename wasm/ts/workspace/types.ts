@@ -148,6 +148,6 @@ export interface Workspace<S = DocSnapshot, T = never> {
   offline(off: boolean): void;
   /** As {@link Doc.setToken}. */
   setToken(token: string): void;
-  /** Stops listing and downloading, and waits for the calls that have been made. Open documents stay open. Without storage, it rejects as {@link Doc.close} does. */
+  /** Stops listing and downloading, and waits for the calls that have been made. Open documents stay open. It rejects as {@link Doc.close} does if a closed document's edit is neither stored nor on a relay. */
   close(): Promise<void>;
 }

@@ -43,6 +43,8 @@ pub(super) struct StorageState<S: Shell> {
     pub(super) hides_unsent: Cell<bool>,
     /// The documents that were closed without having read their copy, until a workspace reports that copy.
     pub(super) unread: RefCell<BTreeSet<DocumentName>>,
+    /// The documents that were closed while their writes were failing, until those succeed.
+    pub(super) unwritten: RefCell<BTreeSet<DocumentName>>,
     /// The documents that were stored while no other tab was linked, since the first suspension.
     pub(super) unannounced: RefCell<BTreeSet<DocumentName>>,
     /// The number of writes that have ever failed.
@@ -64,6 +66,7 @@ impl<S: Shell> Default for StorageState<S> {
             recovery: Cell::default(),
             hides_unsent: Cell::default(),
             unread: RefCell::default(),
+            unwritten: RefCell::default(),
             unannounced: RefCell::default(),
             failures: Cell::default(),
             removals: Cell::default(),
@@ -108,6 +111,8 @@ impl<S: Shell> Driver<S> {
             StorageEvent::Failed(error) => self.on_write_failure(&error),
             StorageEvent::Recovered => {
                 self.storage.retry_delay.take();
+                let written = self.storage.unwritten.take();
+                self.process.on_written(&self.setup.borrow(), &written);
                 self.update(Core::storage_recovered);
                 // The documents that were closed meanwhile have their outbox entries now.
                 self.update(Core::upload);

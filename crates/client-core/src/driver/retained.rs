@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use driftwood_crdt::ordered::BTreeMap;
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::Dot;
 use driftwood_sync::{DocumentName, Level};
 
@@ -142,6 +142,13 @@ impl Process {
         self.retained.borrow_mut().retain(|it| !is_dropped(it));
     }
 
+    /// Drops the documents that were kept only until their failed writes succeeded. With a relay, they stay until their upload.
+    pub(super) fn on_written(&self, setup: &Setup, names: &BTreeSet<DocumentName>) {
+        if setup.relays.is_empty() {
+            self.drop_where(&|it| it.is_for(setup) && names.contains(&it.name));
+        }
+    }
+
     /// Drops the documents of a client that has a scope of its own, because no later client can open them.
     pub(super) fn end_scope(&self, setup: &Setup) {
         if setup.scope.is_some() && !setup.isolated {
@@ -165,17 +172,20 @@ impl<S: Shell> Document<S> {
     pub(super) fn keep_in_memory(&self) {
         let (content, setup) = (self.content(), self.client.setup.borrow().clone());
         content.on(Stage::ClosingUnstored);
+        let is_unsaved = self.unsaved(Level::Local) > 0;
+        let is_unwritten =
+            is_unsaved && self.persistent.get() && self.client.write_failure().is_some();
         let (is_unsent, is_cached) = if setup.relays.is_empty() {
-            // The storage has not answered yet. The next `open` stores these changes.
-            (
-                self.awaits_storage() && self.unsaved(Level::Local) > 0,
-                false,
-            )
+            // The storage fails or has not answered yet. The next `open` stores these changes.
+            (is_unwritten || is_unsaved && self.awaits_storage(), false)
         } else {
             (self.has_unsent(), self.ids.borrow().writes_before_sync)
         };
         if !(is_unsent || is_cached) || !self.client.options.outlives_storage {
             return;
+        }
+        if is_unwritten {
+            (self.client.storage.unwritten.borrow_mut()).insert(self.name.clone());
         }
         let all = &mut *self.client.process.retained.borrow_mut();
         all.push(Retained {

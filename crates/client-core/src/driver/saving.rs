@@ -47,6 +47,11 @@ impl<S: Shell> Driver<S> {
         if !self.setup.borrow().memory && self.shell().may_connect() {
             return Vec::new();
         }
+        self.kept_unsent(covers)
+    }
+
+    /// Returns the closed documents that are kept in memory for their unsent changes, and that no open workspace looks after.
+    fn kept_unsent(&self, covers: &dyn Fn(&DocumentName) -> bool) -> Vec<DocumentName> {
         let kept = self.process.unsent_for(&self.setup.borrow());
         let mut names: Vec<_> = kept.into_iter().map(|(name, _)| name).collect();
         names.retain(|name| {
@@ -54,6 +59,21 @@ impl<S: Shell> Driver<S> {
                 && self.document(name).is_none_or(|it| it.has_unsent())
                 && !self.has_open_workspace_for(name)
         });
+        names
+    }
+
+    /// Returns the documents that the app has closed, and whose changes are neither written nor acknowledged.
+    fn unwritten_unsent(&self, covers: &dyn Fn(&DocumentName) -> bool) -> Vec<DocumentName> {
+        let mut names =
+            self.kept_unsent(&|it| covers(it) && self.storage.unwritten.borrow().contains(it));
+        for document in self.documents() {
+            let name = &document.name;
+            let is_left = document.is_background() && !self.has_open_workspace_for(name);
+            let is_unsent = document.has_unsent() || !self.options.settings.has_relay;
+            if covers(name) && is_left && is_unsent && document.unsaved(Level::Local) > 0 {
+                names.push(name.clone());
+            }
+        }
         names
     }
 
@@ -66,18 +86,38 @@ impl<S: Shell> Driver<S> {
     ) -> Result<(), S::Error> {
         let running = &self.lifetime.volatile_uploads;
         running.set(running.get() + 1);
-        let result = self.wait_for_volatile(covers).await;
+        let result = self.upload_kept(&|| self.volatile_unsent(covers)).await;
         running.set(running.get() - 1);
         result
     }
 
-    async fn wait_for_volatile(
+    /// Repeats the failed writes of the covered documents that are closed, and uploads those documents if that fails too.
+    ///
+    /// Returns the storage's failure if a change is neither stored nor acknowledged. It stays in memory, and the client keeps trying.
+    pub(super) async fn save_unwritten(
         &self,
         covers: &dyn Fn(&DocumentName) -> bool,
     ) -> Result<(), S::Error> {
+        let unsaved = || self.unwritten_unsent(covers);
+        let failure = || (self.shell().write_failure()).filter(|_| !unsaved().is_empty());
+        if failure().is_none() {
+            return Ok(());
+        }
+        let failures = self.begin_storage_wait();
+        while failure().is_some() && self.storage.failures.get() == failures {
+            self.next_event().await;
+        }
+        self.end_backoff();
+        if self.may_reach_relay() {
+            let _storage_is_the_cause = self.upload_kept(&unsaved).await;
+        }
+        failure().map_or(Ok(()), Err)
+    }
+
+    async fn upload_kept(&self, unsent: &dyn Fn() -> Vec<DocumentName>) -> Result<(), S::Error> {
         let (mut last, mut deadline) = (None, self.shell().now() + CLOSE_UPLOAD_TIME);
         loop {
-            let names = self.volatile_unsent(covers);
+            let names = unsent();
             let Some(first) = names.first() else {
                 return Ok(());
             };

@@ -331,8 +331,8 @@ impl<S: Shell> Workspace<S> {
         }
     }
 
-    /// Waits for the calls that have been made, stores the caches, and [closes](Self::close) the workspace. Without storage, it then
-    /// [uploads](Driver::upload_volatile) the closed documents, and fails if that is impossible.
+    /// Waits for the calls that have been made, stores the caches, and [closes](Self::close) the workspace. It fails if
+    /// the changes of a closed document can be neither stored nor [uploaded](Driver::upload_volatile).
     pub async fn finish(&self) -> Result<(), S::Error> {
         self.resign();
         while self.calls.get() > 0 {
@@ -344,7 +344,8 @@ impl<S: Shell> Workspace<S> {
         let (client, is_evicted) = (self.client.retain(), self.has_ended());
         self.close();
         let covers = |name: &DocumentName| !is_evicted && self.covers(name);
-        let result = client.upload_volatile(&covers).await;
+        let written = client.save_unwritten(&covers).await;
+        let result = written.and(client.upload_volatile(&covers).await);
         client.release();
         result
     }
