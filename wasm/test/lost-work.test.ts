@@ -1,7 +1,7 @@
 /** No call reports success after it has dropped work. The contract suite covers what the Rust client shares. */
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { destroy, type Doc, list, open, unsent, UnsentError, UpdateError, wipe, workspace } from "driftwood-sync";
+import { destroy, type Doc, list, open, type StorageAdapter, unsent, UnsentError, UpdateError, wipe, workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 
 import { temporaryFolder } from "./folders.js";
@@ -146,4 +146,58 @@ test("update rejects with its result, or emits that error if nothing awaits it",
   void notes.update(["failing/a", "ignored"], write);
   await vi.waitUntil(() => errors.length > 0);
   expect(errors).toMatchObject([{ ...failure, failed: [{ name: "ignored" }] }]);
+});
+
+test.each(["wipe", "destroy"])("%s covers the copies that its namespace has yet to take over", async (kind) => {
+  const [proxy, storage, name] = [await proxyTo(relay), fileStorage(temporaryFolder()), `earlier/${kind}`];
+  const as = (user: string) => ({ relay: proxy.url, storage, token: tokenOf(user) });
+  for (const user of ["ada", "bob"]) {
+    const doc = await open(name, as(user));
+    await doc.synced();
+    doc.offline(true);
+    write(doc);
+    await doc.close();
+  }
+  const ada = { namespace: "ada", storage };
+  const remove = (discardUnsent: boolean) =>
+    kind === "wipe" ? wipe({ ...ada, discardUnsent }) : destroy(name, { ...ada, discardUnsent });
+  expect([await list(ada), await unsent(ada)]).toEqual([[name], [name]]);
+  await expect(remove(false)).rejects.toMatchObject({ ...UNSENT, names: [name] });
+  await remove(true);
+  expect([await list(ada), await list(as("ada")), await list(as("bob"))]).toEqual([[], [], [name]]);
+});
+
+test.each(["wipe", "destroy"])("%s keeps an edit that another tab stores after the check", async (kind) => {
+  const [files, name] = [fileStorage(temporaryFolder()), `late/${kind}`];
+  let beforeTransaction: (() => Promise<void>) | undefined;
+  const storage: StorageAdapter = {
+    name: `interrupted ${kind}`,
+    async open(database) {
+      const connection = await files.open(database);
+      return {
+        tryLock: (lock) => connection.tryLock(lock),
+        close: () => connection.close(),
+        async transact(run) {
+          await beforeTransaction?.();
+          return connection.transact(run);
+        },
+      };
+    },
+  };
+  // A client on another adapter object shares only the stored data with this one, as a tab does.
+  const other = await open(name, { ...online("late"), storage: files });
+  onTestFinished(() => other.close());
+  other.offline(true);
+  const options = { ...online("late"), storage };
+  const doc = await open(name, options);
+  doc.offline(true);
+  // The removal closes the document once its check has passed, which ends this wait.
+  doc.synced().catch(() => {
+    const saved = write(other).saved("local");
+    beforeTransaction = () => saved;
+  });
+  doc.on("error", () => undefined);
+  const removal = kind === "wipe" ? wipe(options) : destroy(name, options);
+  await expect(removal).rejects.toMatchObject({ ...UNSENT, names: [name] });
+  expect(await unsent(options)).toEqual([name]);
 });

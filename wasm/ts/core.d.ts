@@ -216,8 +216,9 @@ export function checkStoredLogin(setup: Setup, tokenHash: string): Promise<void>
 export function listStored(setup: Setup): Promise<string[]>;
 export function listUnsent(setup: Setup, ofAllUsers: boolean): Promise<string[]>;
 export function uploadUnsent(setup: Setup, name: string): boolean;
-export function destroyStored(name: string, setup: Setup): Promise<void>;
-export function wipeStored(setup: Setup): Promise<void>;
+/** With `keepsUnsent`, these two delete nothing while an outbox lists a document, and resolve to the names of those. */
+export function destroyStored(name: string, setup: Setup, keepsUnsent: boolean): Promise<string[]>;
+export function wipeStored(setup: Setup, keepsUnsent: boolean): Promise<string[]>;
 
 /** Receives a workspace's events. The module calls it synchronously, so it must not throw or call the workspace. */
 export interface WorkspaceSink {

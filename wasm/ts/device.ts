@@ -63,6 +63,14 @@ export async function unsentAt(locate: Locate, options?: StorageOptions): Promis
   return unsentOf(await prepare(locate, checked("unsent", options)), false);
 }
 
+function unsentError(names: string[]): UnsentError {
+  const what = names.length > 1 ? `"${names[0]}" and ${names.length - 1} more have` : `"${names[0]}" has`;
+  return new UnsentError(
+    `${what} changes that no relay has acknowledged, so nothing was deleted; sync first, or pass { discardUnsent: true }`,
+    names,
+  );
+}
+
 /** Waits briefly for the upload of one document, or of all users' documents, and rejects if anything remains unsent. */
 async function checkSent(setup: Setup, name: string | undefined): Promise<void> {
   const deadlineMs = performance.now() + UPLOAD_WAIT_MS;
@@ -74,16 +82,20 @@ async function checkSent(setup: Setup, name: string | undefined): Promise<void> 
       performance.now() >= deadlineMs ||
       !names.some((other) => guarded(() => uploadUnsent(setup, other), undefined))
     ) {
-      const what = names.length > 1 ? `"${names[0]}" and ${names.length - 1} more have` : `"${names[0]}" has`;
-      throw new UnsentError(
-        `${what} changes that no relay has acknowledged, so nothing was deleted; sync first, or pass { discardUnsent: true }`,
-        names,
-      );
+      throw unsentError(names);
     }
     await new Promise((resolve) => {
       setTimeout(resolve, pauseMs);
     });
   }
+}
+
+/** Runs a deletion, which refuses if another tab has stored an edit since {@link checkSent}. That edit gets one chance to upload. */
+async function removeStored(setup: Setup, name: string | undefined, remove: () => Promise<string[]>): Promise<void> {
+  if ((await guardedAsync(remove)).length === 0) return;
+  await checkSent(setup, name);
+  const names = await guardedAsync(remove);
+  if (names.length > 0) throw unsentError(sorted(names));
 }
 
 const discardsUnsent = (options: RemovalOptions): boolean =>
@@ -102,7 +114,7 @@ export async function destroyAt(locate: Locate, name: string, given?: RemovalOpt
       const setup = await (prepared ?? prepare(locate, options));
       await attachmentHooks.finishCopies?.();
       await attachmentHooks.remove?.(setup, name);
-      await guardedAsync(() => destroyStored(name, setup));
+      await removeStored(setup, name, () => destroyStored(name, setup, prepared !== undefined));
     },
   );
 }
@@ -116,6 +128,6 @@ export async function wipeAt(locate: Locate, given?: RemovalOptions): Promise<vo
   await whileRemoving(setup, undefined, check, async () => {
     await load(locate, options.wasm);
     await attachmentHooks.remove?.(setup);
-    await guardedAsync(() => wipeStored(setup));
+    await removeStored(setup, undefined, () => wipeStored(setup, check !== undefined));
   });
 }

@@ -14,7 +14,8 @@ use crate::runtime::client::registry;
 use crate::runtime::client::removal::announce;
 use crate::setup::{Owner, Selection, Setup};
 use crate::storage::database::{has_backend, Database};
-use crate::storage::removal::Removal;
+use crate::storage::namespace_move::Source;
+use crate::storage::removal::{self, Removal};
 use crate::storage::{comparison, first_release, layout, stash};
 
 /// Opens the database that `setup` selects. Also returns the token's user or, without a token, the user who signed in last, because
@@ -30,14 +31,34 @@ async fn connect(setup: &Setup) -> Result<(Database, Owner), Failure> {
     Ok((database, user))
 }
 
-pub(crate) async fn destroy(name: &DocumentName, setup: &Setup) -> Result<(), Failure> {
-    let (database, user) = connect(setup).await?;
-    let removal = Removal::of(name, user.as_deref(), false);
-    removal
-        .execute(&database, Some((name, user.as_deref())))
-        .await?;
-    announce(&setup.database, &removal);
-    Ok(())
+/// Deletes a document, or all of a namespace. With `keeps_unsent`, it stops if an outbox lists a copy, and returns those names.
+pub(crate) async fn remove(
+    name: Option<&DocumentName>,
+    setup: &Setup,
+    keeps_unsent: bool,
+) -> Result<Vec<String>, Failure> {
+    let (database, user) = if name.is_none() && !keeps_unsent {
+        (Database::open(&setup.database).await?, None)
+    } else {
+        connect(setup).await?
+    };
+    // A wipe deletes the record of the move, so the copies that have yet to move go first.
+    if let Some(source) = Source::find(&database, setup).await? {
+        if let Some((removal, ranges)) = source.removal(name)? {
+            let unsent = (removal.delete(&source.database, ranges, keeps_unsent)).await?;
+            if !unsent.is_empty() {
+                return Ok(unsent);
+            }
+            announce(&source.name, &removal);
+        }
+    }
+    let copy = name.map(|it| (it, user.as_deref()));
+    let removal = copy.map_or_else(Removal::everything, |it| Removal::of(it.0, it.1, false));
+    let unsent = (removal.delete(&database, removal::ranges(copy)?, keeps_unsent)).await?;
+    if unsent.is_empty() {
+        announce(&setup.database, &removal);
+    }
+    Ok(unsent)
 }
 
 /// The names of the stored documents, possibly repeated. Rejects with `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`.
@@ -46,37 +67,45 @@ pub fn list_stored(setup: JsValue) -> Promise {
     host::promise(async move {
         let setup = Selection::read(&setup)?.setup;
         let ((database, _), user) = (connect(&setup).await?, setup.owner());
-        Ok(serialize(&layout::list(&database, user.as_deref()).await?))
+        let mut names = layout::list(&database, user.as_deref()).await?;
+        if let Some(mut source) = Source::find(&database, &setup).await? {
+            names.append(&mut source.documents);
+        }
+        Ok(serialize(&names))
     })
 }
 
-/// Deletes a document from this device. Rejects with `STORAGE_UNAVAILABLE`, `STORAGE_FAILED` or `LIMIT_NAME`.
+/// Deletes a document from this device, and resolves to the result of [`remove`]. Rejects with `STORAGE_UNAVAILABLE`,
+/// `STORAGE_FAILED` or `LIMIT_NAME`.
 #[wasm_bindgen(js_name = destroyStored)]
-pub fn destroy_stored(name: String, setup: JsValue) -> Promise {
+pub fn destroy_stored(name: String, setup: JsValue, keeps_unsent: bool) -> Promise {
     host::promise(async move {
         let (name, setup) = (document_name(&name)?, Selection::read(&setup)?.setup);
         // Copies outside the database are dropped first, so that this works even if IndexedDB is unavailable.
         let in_memory = Removal::of(&name, setup.owner().as_deref(), false);
         registry::process().remove(&setup.database, &in_memory);
-        stash::remove(&setup.database, &in_memory);
-        destroy(&name, &setup).await?;
-        Ok(JsValue::UNDEFINED)
+        if !keeps_unsent {
+            stash::remove(&setup.database, &in_memory);
+        }
+        Ok(serialize(&remove(Some(&name), &setup, keeps_unsent).await?))
     })
 }
 
-/// Deletes all documents of a namespace. Rejects with `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`.
+/// Deletes all documents of a namespace, and resolves to the result of [`remove`]. Rejects with `STORAGE_UNAVAILABLE` or
+/// `STORAGE_FAILED`.
 #[wasm_bindgen(js_name = wipeStored)]
-pub fn wipe_stored(setup: JsValue) -> Promise {
+pub fn wipe_stored(setup: JsValue, keeps_unsent: bool) -> Promise {
     host::promise(async move {
-        let setup = Selection::read(&setup)?.setup;
-        let name = setup.database.clone();
-        let removal = Removal::everything();
-        stash::remove(&name, &removal);
-        if has_backend(&setup) {
-            removal.execute(&Database::open(&name).await?, None).await?;
+        let (setup, mut unsent) = (Selection::read(&setup)?.setup, Vec::new());
+        if !keeps_unsent {
+            stash::remove(&setup.database, &Removal::everything());
         }
-        announce(&name, &removal);
-        Ok(JsValue::UNDEFINED)
+        if has_backend(&setup) {
+            unsent = remove(None, &setup, keeps_unsent).await?;
+        } else {
+            announce(&setup.database, &Removal::everything());
+        }
+        Ok(serialize(&unsent))
     })
 }
 
@@ -110,6 +139,11 @@ pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
                         unsent.append(&mut stored_unsent(&setup, &database, Some(&other)).await?);
                     }
                 }
+            }
+            let source = Source::find(&database, &setup).await?;
+            if let Some(source) = source.filter(|it| !it.documents.is_empty()) {
+                let names = stored_unsent(&setup, &source.database, Some(source.user)).await?;
+                unsent.extend(names.into_iter().filter(|it| source.documents.contains(it)));
             }
         }
         unsent.extend(pending.iter().map(|name| name.as_str().to_owned()));

@@ -560,6 +560,35 @@ pub(crate) async fn outbox(
     Ok(entries)
 }
 
+/// The key ranges to read for [`outbox_copies`].
+pub(super) fn outbox_ranges_of_all() -> Result<Vec<IdbKeyRange>, Failure> {
+    let mut ranges = Vec::new();
+    for kind in [OUTBOX, BATCHES, ATTACHMENT_OUTBOX] {
+        // "A" is the character after "@".
+        let bound = |end: char| Array::of1(&format!("{kind}{end}").into());
+        ranges.extend([prefix(&[kind])?, between(&bound('@'), &bound('A'))?]);
+    }
+    Ok(ranges)
+}
+
+/// The copies whose changes or files the outbox rows among some rows list. They may repeat.
+pub(super) fn outbox_copies(rows: &[(JsValue, JsValue)]) -> Vec<(DocumentName, Owner)> {
+    let mut copies = Vec::new();
+    for row in batches(rows) {
+        copies.push((row.name, row.batch.and_then(|it| it.0)));
+    }
+    for (key, value) in rows {
+        let section = part(key, 0);
+        let (kind, owner) = (section.split_once('@')).map_or((&*section, None), |(kind, owner)| {
+            (kind, Some(Rc::from(owner)))
+        });
+        if kind == ATTACHMENT_OUTBOX || kind == OUTBOX && outbox_entry::decode(value).is_some() {
+            copies.extend(DocumentName::new(&part(key, 1)).ok().map(|it| (it, owner)));
+        }
+    }
+    copies
+}
+
 /// The key ranges to read for [`batches`].
 pub(crate) fn batch_ranges(user: Option<&str>) -> Result<Vec<IdbKeyRange>, Failure> {
     let range = |owner| prefix(&[&section(BATCHES, owner)]);

@@ -4,7 +4,10 @@
 //! the key of the next entry that its tab has not seen ([`crate::storage::fence`]). If that entry exists, the write aborts, and the
 //! tab applies the log before it retries. This holds for frozen tabs too, which miss broadcasts.
 
-use driftwood_client_core::driver::{self, RemovalKind};
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use driftwood_client_core::driver::{self, Removal as _, RemovalKind};
 use driftwood_sync::DocumentName;
 use js_sys::Array;
 use serde::Serialize;
@@ -73,6 +76,14 @@ impl Removal {
         }
     }
 
+    /// The removal of one owner's copies.
+    pub(crate) fn of_owner(names: &[DocumentName], owner: &str) -> Self {
+        Self {
+            copies: names.iter().map(|it| copy_hash(it, Some(owner))).collect(),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn is_wipe(&self) -> bool {
         self.all
     }
@@ -92,36 +103,82 @@ impl Removal {
         database: &Database,
         copy: Option<(&DocumentName, Option<&str>)>,
     ) -> Result<(), Failure> {
-        let mut ranges = Vec::new();
-        if let Some((name, user)) = copy {
-            ranges.push(prefix(&[layout::PACKS])?);
-            for owner in layout::visible_to(user) {
-                ranges.extend(layout::all_ranges(owner, name)?);
-            }
-        } else {
-            ranges.push(between(&Array::new(), &Array::of1(&SECTION.into()))?);
-            ranges.push(between(&end(), &Array::of1(&Array::new()))?);
-        }
+        self.delete(database, ranges(copy)?, false).await.map(drop)
+    }
+
+    /// Deletes some ranges, and appends this entry to the log.
+    ///
+    /// With `keeps_unsent`, the same transaction first reads the outboxes. If they list any covered copies, it writes nothing, and
+    /// the result is their names.
+    pub(crate) async fn delete(
+        &self,
+        database: &Database,
+        ranges: Vec<IdbKeyRange>,
+        keeps_unsent: bool,
+    ) -> Result<Vec<String>, Failure> {
         let deletes: Vec<Operation> = ranges.into_iter().map(|it| (it.into(), None)).collect();
-        match self.append(database, deletes.clone()).await {
+        let write = |is_logged| self.write(database, deletes.clone(), keeps_unsent, is_logged);
+        match write(true).await {
             Err(failure) if failure.code == "STORAGE_FULL" => {
                 // The disk is full. Deleting the records needs no quota, so do that first to make room for the log entry.
-                database.write(&deletes, &[])?.complete().await?;
-                self.append(database, deletes).await
+                write(false).await?;
+                write(true).await
             }
             result => result,
         }
     }
 
-    async fn append(&self, database: &Database, with: Vec<Operation>) -> Result<(), Failure> {
-        let entry = convert::serialize(self);
-        let queued = database.update(&[range_from(0)?], move |log| {
-            let mut operations = with.clone();
-            operations.push((key(log.len()), Some(entry.clone())));
+    async fn write(
+        &self,
+        database: &Database,
+        deletes: Vec<Operation>,
+        keeps_unsent: bool,
+        is_logged: bool,
+    ) -> Result<Vec<String>, Failure> {
+        let mut ranges = vec![range_from(0)?];
+        if keeps_unsent {
+            ranges.append(&mut layout::outbox_ranges_of_all()?);
+        }
+        let (removal, unsent) = (self.clone(), Rc::new(RefCell::new(Vec::new())));
+        let result = unsent.clone();
+        let queued = database.update(&ranges, move |rows| {
+            let mut unsent = unsent.borrow_mut();
+            unsent.clear();
+            for (name, owner) in layout::outbox_copies(&rows) {
+                if removal.covers(&name, owner.as_deref()) {
+                    unsent.push(name.as_str().to_owned());
+                }
+            }
+            if !unsent.is_empty() {
+                return Vec::new();
+            }
+            let mut operations = deletes.clone();
+            if is_logged {
+                let index = rows.iter().filter_map(Self::from_row).count();
+                operations.push((key(index), Some(convert::serialize(&removal))));
+            }
             operations
         });
-        queued.complete().await.map(drop)
+        queued.complete().await?;
+        Ok(result.take())
     }
+}
+
+/// The keys of a user's copy and the guest copy of a document, or without one all keys but the log's.
+pub(crate) fn ranges(
+    copy: Option<(&DocumentName, Option<&str>)>,
+) -> Result<Vec<IdbKeyRange>, Failure> {
+    let mut ranges = Vec::new();
+    if let Some((name, user)) = copy {
+        ranges.push(prefix(&[layout::PACKS])?);
+        for owner in layout::visible_to(user) {
+            ranges.extend(layout::all_ranges(owner, name)?);
+        }
+    } else {
+        ranges.push(between(&Array::new(), &Array::of1(&SECTION.into()))?);
+        ranges.push(between(&end(), &Array::of1(&Array::new()))?);
+    }
+    Ok(ranges)
 }
 
 pub(crate) fn key(index: usize) -> JsValue {

@@ -321,7 +321,7 @@ async fn a_destroyed_document_reopens_empty() {
     stored(&document).await;
     close(&document).await;
     let id = DocumentName::new(&name).expect("the name is valid");
-    crate::bindings::device::destroy(&id, &setup(&[]))
+    crate::bindings::device::remove(Some(&id), &setup(&[]), false)
         .await
         .expect("the document can be deleted");
     let again = open_plain(&name).await;
@@ -355,7 +355,7 @@ async fn an_export_can_be_imported_after_the_document_is_destroyed_and_recreated
     let backup = document.doc.borrow().encode_whole();
     close(&document).await;
     let id = DocumentName::new(&name).expect("the name is valid");
-    crate::bindings::device::destroy(&id, &setup(&[]))
+    crate::bindings::device::remove(Some(&id), &setup(&[]), false)
         .await
         .expect("the document can be deleted");
     // Simulate a later page load, which does not know the replica IDs that this page used.
