@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use driftwood_client::storage::Storage;
-use driftwood_client::{Connection, Error, Event, Level, Repo, Subscription};
+use driftwood_client::{Connection, Error, ErrorCode, Event, Level, Repo, Subscription};
 use serde_json::json;
 
 use self::progress::{work_done, Progress};
-use self::summary::Summary;
+use self::summary::{State, Summary};
 use super::Outcome;
 use crate::access::Access;
 use crate::names::{Names, NoteName};
@@ -21,7 +21,9 @@ use crate::output::{complain, progress_bar, stdout};
 use crate::problem::{explain, warning};
 
 const POLL_PERIOD: Duration = Duration::from_millis(10);
+const REFUSAL_POLL_PERIOD: Duration = Duration::from_millis(100);
 
+#[derive(Clone, Copy)]
 pub(super) struct Options<'a> {
     /// The notes to sync. An empty slice means all documents.
     pub(super) names: &'a [NoteName],
@@ -43,6 +45,8 @@ pub(super) struct Report {
     /// Whether the sync has stopped waiting, because the relay is unreachable or refused the connection.
     gave_up: bool,
     refused: bool,
+    /// Whether the relay has stated that it cannot replicate.
+    cannot_replicate: bool,
 }
 
 pub(super) async fn run(
@@ -50,6 +54,40 @@ pub(super) async fn run(
     access: &Access,
     options: Options<'_>,
 ) -> Result<Report> {
+    let first = exchange(storage, access, options).await?;
+    if !first.cannot_replicate {
+        return Ok(first);
+    }
+    // The one relay still gets all changes.
+    let wait = Level::Relay;
+    let mut report = exchange(storage, access, Options { wait, ..options }).await?;
+    if report.progress.pending() == 0 {
+        (report.cannot_replicate, report.problem) = (true, first.problem);
+    }
+    for (name, summary) in &mut report.progress.documents {
+        let earlier = first.progress.documents.get(name);
+        summary.received += earlier.map_or(0, |it| it.received);
+        summary.sent = summary.sent.max(earlier.map_or(0, |it| it.sent));
+        if summary.state == State::Done && earlier.is_none_or(|it| it.state != State::Done) {
+            summary.state = State::Pending;
+        }
+    }
+    Ok(report)
+}
+
+/// Resolves when the relay states that it cannot replicate the changes that wait for that.
+async fn replication_refusal(repo: &Repo) -> String {
+    loop {
+        match repo.synced().await {
+            Err(Error::Protocol(error)) if error.code == ErrorCode::NOT_REPLICATED => {
+                return explain(error);
+            }
+            _ => tokio::time::sleep(REFUSAL_POLL_PERIOD).await,
+        }
+    }
+}
+
+async fn exchange(storage: &Storage, access: &Access, options: Options<'_>) -> Result<Report> {
     let repo = Repo::with_storage(storage.clone(), access.options()?)?;
     let mut events = repo.events();
     let mut report = Report {
@@ -61,6 +99,7 @@ pub(super) async fn run(
         problem: None,
         gave_up: false,
         refused: false,
+        cannot_replicate: false,
     };
     repo.connect(options.relay)
         .await
@@ -70,6 +109,7 @@ pub(super) async fn run(
     // Only a sync state that has not been seen before counts as progress. Otherwise repeated reconnects would keep resetting
     // the timeout.
     let (mut milestones, mut advanced) = (BTreeSet::new(), Instant::now());
+    let (mut refusal, mut cause) = (std::pin::pin!(replication_refusal(&repo)), None);
     loop {
         let status = repo.status().await?;
         report.read_events(&mut events)?;
@@ -87,11 +127,20 @@ pub(super) async fn run(
             break;
         }
         // `Repo::status` costs O(documents), so poll less often when there are many documents.
-        tokio::time::sleep(POLL_PERIOD * (1 + total as u32 / 200)).await;
+        tokio::select! {
+            () = tokio::time::sleep(POLL_PERIOD * (1 + total as u32 / 200)) => {}
+            reason = &mut refusal, if options.wait == Level::Replicated => {
+                cause = Some(reason);
+                break;
+            }
+        }
     }
     drop(bar);
     repo.close().await?;
     report.read_events(&mut events)?;
+    if cause.is_some() {
+        (report.cannot_replicate, report.problem) = (true, cause);
+    }
     report.progress.finish();
     report.names = Names::read(&storage.transaction()?);
     Ok(report)
@@ -202,13 +251,14 @@ impl Report {
         );
         let problem = match self.wait {
             _ if self.refused => format!("cannot sync with {relay}: {reason}"),
+            _ if self.cannot_replicate => format!("{relay} cannot confirm replication: {reason}"),
             _ if !self.reached => format!("cannot reach the relay {relay}: {reason}"),
             Level::Replicated => {
                 format!("{relay} has not confirmed replication to two relays ({reason})")
             }
             _ => format!("{relay} has not confirmed all changes ({reason})"),
         };
-        let advice = if self.refused {
+        let advice = if self.refused || self.cannot_replicate {
             ""
         } else {
             ", sync again later"

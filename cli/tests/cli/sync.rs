@@ -124,7 +124,10 @@ fn waiting_for_replication_fails_with_a_single_relay() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let sync = ["sync", "--relay", &relay.url(), "--wait", "replicated"];
-    device.times_out(&sync, "two relays");
+    let errors = device.fails(3, &[&sync[..], &["--timeout", "3600"]].concat());
+    assert!(errors.contains("the relay has no peer"), "{errors}");
+    let other = Device::new();
+    other.run(&["sync", "--relay", &relay.url(), "trip"]);
     device.run(&["sync"]);
 }
 
@@ -132,7 +135,12 @@ fn waiting_for_replication_fails_with_a_single_relay() {
 fn sync_times_out_when_relay_stops() {
     // On a busy machine, a short timeout can pass before the relay is reached.
     for seconds in ["2", "8", "32"] {
-        let mut relay = Relay::start();
+        // A peer that never answers keeps the sync waiting.
+        let peer = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let mut relay = Relay::start_with(|_| driftwood_relay::config::Config {
+            peers: vec![format!("ws://{}", peer.local_addr().expect("it is bound"))],
+            ..Default::default()
+        });
         let device = Device::new();
         device.run(&["new", "trip"]);
         let url = relay.url();
