@@ -128,3 +128,17 @@ test("a slow token function does not count as a silent relay", async () => {
     [{ meta: { title: "Later" } }],
   ]);
 });
+
+test("a relay that has opened the connection gets more than two seconds for the rest of the handshake", async () => {
+  await publish("distant/a", "Real");
+  const proxy = await proxyTo(relay);
+  const opening = closing(open("distant/a", { ...newDevice(proxy.url), namespace: "ada" }));
+  // The upgrade passes at once.
+  let requests = 0;
+  proxy.hold(() => {
+    proxy.delayMs = requests++ === 0 ? 0 : 2_600;
+    return false;
+  });
+  const doc = await opening;
+  expect([doc.status.loaded, doc.toJSON()]).toEqual([true, { meta: { title: "Real" } }]);
+});

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { onTestFinished } from "vitest";
 
-/** A proxy that refuses connections while `isDown`, and holds back the requests of those that `hold` selects by number. */
+/** A proxy that refuses connections while `isDown`, and holds back the requests of those that `hold` selects by number. It delays each request by `delayMs`. */
 export async function proxyTo({ port }: { port: number }) {
   const [waiting, sockets]: [(() => unknown)[], Socket[]] = [[], []];
   let isHeld: (number: number) => boolean = () => false;
@@ -10,7 +10,12 @@ export async function proxyTo({ port }: { port: number }) {
     proxy.attempts += 1;
     if (proxy.isDown) return socket.destroy();
     const [number, upstream] = [sockets.push(socket), connect(port, "127.0.0.1")];
-    socket.on("data", (bytes) => (isHeld(number) ? waiting.push(() => upstream.write(bytes)) : upstream.write(bytes)));
+    socket.on("data", (bytes) => {
+      const send = () => upstream.write(bytes);
+      if (isHeld(number)) waiting.push(send);
+      else if (proxy.delayMs > 0) setTimeout(send, proxy.delayMs);
+      else send();
+    });
     socket.on("error", () => undefined).on("close", () => upstream.destroy());
     upstream.on("error", () => socket.destroy()).pipe(socket);
   });
@@ -22,6 +27,7 @@ export async function proxyTo({ port }: { port: number }) {
     url: `ws://127.0.0.1:${(server.address() as AddressInfo).port}`,
     isDown: false,
     attempts: 0,
+    delayMs: 0,
     hold: (selects: typeof isHeld = () => true) => {
       isHeld = selects;
     },

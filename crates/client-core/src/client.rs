@@ -770,6 +770,15 @@ impl Core {
         self.comparison.withdraw(&mut self.session, name);
     }
 
+    /// Makes a document unsent, whether it is open or only tracked, because the shell has dropped its stored acknowledgements.
+    pub fn distrust_acks(&mut self, name: &DocumentName) {
+        if self.session.progress(name).is_some() {
+            self.withdraw_acks(name);
+        } else if self.scheduler.is_followed(name) {
+            self.scheduler.mark_unsent(&mut self.session, name);
+        }
+    }
+
     /// Returns the documents that a relay may have lost, and has not acknowledged again. They count as unsent.
     pub fn doubted(&self) -> impl Iterator<Item = &DocumentName> {
         self.comparison.doubted()

@@ -206,7 +206,7 @@ impl<S: Shell> Driver<S> {
 
     /// Passes an input to the protocol.
     pub fn input(&self, input: Input) {
-        if let Input::Received { link, .. } | Input::Connected { link, .. } = input {
+        if let Input::Received { link, .. } = input {
             if self.relay_of(link).is_some() || !self.probes.is_empty() {
                 self.answers.hear();
             }

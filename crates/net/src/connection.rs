@@ -168,6 +168,24 @@ impl Links {
         }
     }
 
+    /// Returns whether an attempt to reach [the relay](Self::for_relay) is in progress or has succeeded. With `skips_delay`, it
+    /// first ends the backoff delay, unless the relay has asked for it.
+    pub fn dial_early(&self, skips_delay: bool) -> bool {
+        (self.redial.as_ref()).is_some_and(|it| it.dial_early(skips_delay))
+    }
+
+    /// Returns how often an attempt to reach [the relay](Self::for_relay) has completed a step, such as the TCP or TLS handshake.
+    pub fn handshake_steps(&self) -> u32 {
+        let redial = self.redial.as_ref();
+        redial.map_or(0, |it| it.steps.load(std::sync::atomic::Ordering::Relaxed))
+    }
+
+    pub(crate) fn count_handshake_step(&self) {
+        if let Some(redial) = &self.redial {
+            (redial.steps).fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        }
+    }
+
     /// Returns a sender that does not keep the event queue open.
     pub fn downgrade(&self) -> WeakLinks {
         WeakLinks(self.events.downgrade())

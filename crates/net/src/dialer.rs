@@ -13,7 +13,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout, Instant};
 use tokio_tungstenite::tungstenite::http::Uri;
-use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::{client_async_with_config, WebSocketStream};
 
 use crate::connection::send_queue::{Close, Transport, GOING_AWAY};
@@ -122,15 +121,18 @@ impl Address {
     async fn dial(
         &self,
         trust: Option<&Trust>,
-        config: WebSocketConfig,
+        links: &Links,
     ) -> Result<Socket, Box<dyn Error + Send + Sync>> {
         let stream = tunnel::connect(self).await?;
+        links.count_handshake_step();
         prepare(&stream);
         let stream: Box<dyn Stream> = match trust {
             Some(trust) => Box::new(trust.connect(self.host(), stream).await?),
             None => Box::new(stream),
         };
-        let (socket, _response) = client_async_with_config(&self.uri, stream, Some(config)).await?;
+        links.count_handshake_step();
+        let config = Some(links.socket_config());
+        let (socket, _response) = client_async_with_config(&self.uri, stream, config).await?;
         Ok(socket)
     }
 }
@@ -215,10 +217,7 @@ impl Route {
     }
 
     /// Tries QUIC if it is due, then WebSocket.
-    async fn dial(
-        &mut self,
-        config: WebSocketConfig,
-    ) -> Result<Connection, Box<dyn Error + Send + Sync>> {
+    async fn dial(&mut self, links: &Links) -> Result<Connection, Box<dyn Error + Send + Sync>> {
         if self.quic_at.is_some_and(|at| Instant::now() >= at) {
             if let Ok(dialled) = self.dial_quic().await {
                 return Ok(Connection::Quic(dialled));
@@ -226,7 +225,7 @@ impl Route {
         }
         // Fall back to WebSocket, but keep the next QUIC attempt due immediately: the peer may just have been starting
         // up. If QUIC fails again while the WebSocket is open, `retry_quic` delays further attempts.
-        let socket = self.address.dial(self.trust.as_ref(), config).await?;
+        let socket = self.address.dial(self.trust.as_ref(), links).await?;
         Ok(Connection::Socket(Box::new(socket)))
     }
 
@@ -320,7 +319,9 @@ pub async fn keep_connected(
     let mut expires = None;
     let mut next = None;
     let mut refused = false;
+    let mut due = Instant::now();
     loop {
+        let mut is_delay_imposed = false;
         let was_refused = std::mem::take(&mut refused);
         let dialled = if let Some(line) = next.take() {
             Ok(Ok(line))
@@ -332,8 +333,9 @@ pub async fn keep_connected(
                         Ok(at) => expires = at,
                         Err(error) => return Ok(Err(error.into())),
                     }
+                    links.count_handshake_step();
                 }
-                timeout(DIAL_TIME_MAX, route.dial(links.socket_config())).await
+                timeout(DIAL_TIME_MAX, route.dial(&links)).await
             };
             tokio::select! {
                 dialled = dial => dialled,
@@ -360,6 +362,7 @@ pub async fn keep_connected(
                     never = online => never,
                     ran = route.run(line, kind, &links, stopped(&mut stop)) => ran,
                 };
+                due = Instant::now();
                 if ended.duration >= STABLE_AFTER {
                     backoff.reset();
                 }
@@ -367,6 +370,7 @@ pub async fn keep_connected(
                     (&links.redial, ended.has_code(ErrorCode::RateLimited))
                 {
                     backoff.at_least(redial.wait());
+                    is_delay_imposed = true;
                 }
                 let ourselves = ErrorCode::NodeIdClash.as_str();
                 if ended.close.is_some_and(|close| close.reason == ourselves) {
@@ -388,16 +392,30 @@ pub async fn keep_connected(
             Ok(Err(error)) => diagnosis::explain(&*error),
             Err(_elapsed) => "connection timed out".to_owned(),
         };
-        let mut delay = backoff.next_delay();
-        if refused {
-            delay = delay.max(REFUSED_PAUSE);
+        let now = Instant::now();
+        // An early attempt does not postpone the regular one.
+        if due <= now {
+            let pause_min = if refused {
+                REFUSED_PAUSE
+            } else {
+                Duration::ZERO
+            };
+            due = now + backoff.next_delay().max(pause_min);
         }
+        let skippable_from = if is_delay_imposed { due } else { now };
+        let skippable = (links.redial.as_ref()).map(|it| it.back_off(skippable_from, due));
         report(LinkState::Offline {
             reason,
-            retry_in: Some(delay),
+            retry_in: Some(due - now),
         });
+        let delay = async {
+            match skippable {
+                Some(delay) => delay.await,
+                None => sleep_until(due).await,
+            }
+        };
         tokio::select! {
-            () = tokio::time::sleep(delay) => {}
+            () = delay => {}
             _ = stopped(&mut stop) => return,
         }
     }

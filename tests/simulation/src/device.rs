@@ -277,7 +277,12 @@ impl Device {
     /// Returns when the client next dials its relay.
     pub(crate) fn next_dial(&self) -> Option<u64> {
         let process = self.process.as_ref()?;
-        process.dialler.due.filter(|_| process.shell.is_dialling())
+        let due = process
+            .dialler
+            .due
+            .filter(|_| process.shell.is_dialling())?;
+        let early = process.shell.early_dial().map(|it| it.max(self.host.now));
+        Some(early.map_or(due, |it| it.min(due)))
     }
 
     /// Does the work that is due, except dialling.

@@ -32,6 +32,9 @@ impl Dialler {
         if self.link.take().is_some() && now >= self.connected_at + STABLE_AFTER_MS {
             self.backoff.reset();
         }
-        self.due = Some(now + self.backoff.next_delay().as_millis() as u64);
+        // An early attempt does not postpone the regular one.
+        if self.due.is_none_or(|due| due <= now) {
+            self.due = Some(now + self.backoff.next_delay().as_millis() as u64);
+        }
     }
 }

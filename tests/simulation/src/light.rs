@@ -194,6 +194,10 @@ impl io::Network for Client {
 
     fn dial(&self) {}
 
+    fn dial_early(&self, _: bool) -> bool {
+        false
+    }
+
     fn hang_up(&self) {
         if let Some(link) = self.link.take() {
             self.outgoing.borrow_mut().push(None);

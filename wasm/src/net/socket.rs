@@ -33,9 +33,6 @@ thread_local! {
 const DIAL_MS: f64 = 10_000.0;
 /// A connection that lasts this long resets the backoff. Receiving a message is not enough, since it may be a refusal.
 const HELD_MS: u64 = 5_000;
-/// How long a failure rules out an [early attempt](Socket::dial_early), and how long the failure of such an attempt does.
-const FAILURE_PAUSE_MS: f64 = 250.0;
-const EARLY_FAILURE_PAUSE_MS: f64 = 1_000.0;
 /// The polling interval for the send buffer. WebSocket has no drain event.
 const DRAIN_MS: f64 = 50.0;
 /// The send buffer size above which the link counts as congested.
@@ -87,9 +84,8 @@ pub(crate) struct Socket {
     failed: Cell<bool>,
     /// Whether the current attempt has skipped the backoff delay for a call of the app.
     is_early: Cell<bool>,
-    /// When the backoff delay ends, and from when it may be skipped. Both use the clock of [`host::monotonic_ms`].
+    /// When the backoff delay ends, on the clock of [`host::monotonic_ms`].
     due_ms: Cell<f64>,
-    early_from_ms: Cell<f64>,
     is_probing: Cell<bool>,
     /// The earliest time for the next connection attempt, as the relay has requested. It uses the clock of
     /// [`host::monotonic_ms`].
@@ -119,7 +115,6 @@ impl Socket {
                 failed: Cell::new(false),
                 is_early: Cell::new(false),
                 due_ms: Cell::new(0.0),
-                early_from_ms: Cell::new(0.0),
                 is_probing: Cell::new(false),
                 not_before_ms: Cell::new(0.0),
                 dial: Timer::new(move || {
@@ -187,13 +182,13 @@ impl Socket {
         }
     }
 
-    /// Skips the backoff delay for a call of the app, unless an attempt has only just failed or the relay has asked for a pause.
-    pub(crate) fn dial_early(self: &Rc<Self>) {
+    /// See [`Network::dial_early`](driftwood_client_core::driver::io::Network::dial_early).
+    pub(crate) fn dial_early(self: &Rc<Self>, skips_delay: bool) {
         if self.connection.borrow().is_some() {
             return self.failed.set(false);
         }
-        let from_ms = self.early_from_ms.get().max(self.not_before_ms.get());
-        if self.wanted.get() && host::monotonic_ms() >= from_ms && self.failed.take() {
+        let is_allowed = skips_delay && host::monotonic_ms() >= self.not_before_ms.get();
+        if self.wanted.get() && is_allowed && self.failed.take() {
             self.is_early.set(true);
             self.dial_now();
         }
@@ -267,12 +262,6 @@ impl Socket {
     fn dial_later(&self) {
         self.failed.set(true);
         let (now_ms, was_early) = (host::monotonic_ms(), self.is_early.take());
-        let pause_ms = if was_early {
-            EARLY_FAILURE_PAUSE_MS
-        } else {
-            FAILURE_PAUSE_MS
-        };
-        self.early_from_ms.set(now_ms + pause_ms);
         if self.wanted.get() {
             // An early attempt does not postpone the regular one.
             let mut delay_ms = self.due_ms.get() - now_ms;

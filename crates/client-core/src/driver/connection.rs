@@ -11,6 +11,10 @@ use super::Driver;
 /// How long after a refused login the token function gets to supply a valid token, before the relay counts as unreachable.
 const LOGIN_RETRY_TIME: Duration = Duration::from_secs(5);
 
+/// How long going offline rules out an [early attempt](Driver::end_backoff), and how long the failure of such an attempt does.
+const FAILURE_PAUSE: Duration = Duration::from_millis(250);
+const EARLY_FAILURE_PAUSE: Duration = Duration::from_secs(1);
+
 /// The state of a client's connections to its relays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
@@ -50,8 +54,11 @@ pub(super) struct Connection<E> {
     pub(super) has_token_failed: Cell<bool>,
     /// When a login was first refused, since a relay last accepted one.
     refused_since: Cell<Option<Time>>,
-    /// When the state last became [`State::Connecting`], or that attempt received its token.
+    /// When the state last became [`State::Connecting`], or that attempt received its token or opened its link.
     pub(super) connecting_since: Cell<Time>,
+    /// Whether the current attempt is an [early](Driver::end_backoff) one, and from when the next may be.
+    is_early: Cell<bool>,
+    early_from: Cell<Time>,
     /// The state and the number of peers that the app was last told.
     reported: Cell<Option<(State, usize)>>,
 }
@@ -73,6 +80,8 @@ impl<E> Connection<E> {
             has_token_failed: Cell::new(false),
             refused_since: Cell::new(None),
             connecting_since: Cell::default(),
+            is_early: Cell::new(false),
+            early_from: Cell::default(),
             reported: Cell::new(None),
         }
     }
@@ -81,6 +90,10 @@ impl<E> Connection<E> {
 impl<S: Shell> Driver<S> {
     /// Reports a new link to the relay with this index, or else to a sibling tab.
     pub fn connected(&self, link: LinkId, relay: Option<usize>) {
+        if relay.is_some() {
+            self.connection.connecting_since.set(self.shell().now());
+            self.answers.hear();
+        }
         if let Some(relay) = relay.filter(|_| self.probes_relays()) {
             return self.start_probe(link, relay);
         }
@@ -232,7 +245,12 @@ impl<S: Shell> Driver<S> {
     /// Tries the relays at once for a call that needs one. An outage may have ended during the backoff delay.
     pub fn end_backoff(&self) {
         let may_dial = !(self.is_switched_off() || self.is_suspended());
-        if may_dial && self.connectivity().0 == State::Offline && self.shell().dial_early() {
+        let skips_delay = self.shell().now() >= self.connection.early_from.get();
+        if may_dial
+            && self.connectivity().0 == State::Offline
+            && self.shell().dial_early(skips_delay)
+        {
+            self.connection.is_early.set(true);
             self.publish_connectivity();
         }
     }
@@ -354,6 +372,12 @@ impl<S: Shell> Driver<S> {
         }
     }
 
+    /// Returns whether a relay has opened a link, and has not answered a request on it yet.
+    pub(super) fn is_in_handshake(&self) -> bool {
+        let relays = self.connection.relays.borrow();
+        !self.probes.is_empty() || (relays.iter()).any(|it| it.link.is_some() && !it.has_accepted)
+    }
+
     pub(super) fn has_tab_link(&self) -> bool {
         let links = self.connection.links.borrow();
         links.iter().any(|&link| self.relay_of(link).is_none())
@@ -422,6 +446,15 @@ impl<S: Shell> Driver<S> {
         {
             self.connection.connecting_since.set(self.shell().now());
             self.answers.hear();
+        }
+        let was_early = connectivity.0 != State::Connecting && self.connection.is_early.take();
+        if connectivity.0 == State::Offline && before.is_none_or(|it| it.0 != State::Offline) {
+            let pause = if was_early {
+                EARLY_FAILURE_PAUSE
+            } else {
+                FAILURE_PAUSE
+            };
+            self.connection.early_from.set(self.shell().now() + pause);
         }
         if connectivity.0 == State::Offline && before.is_none_or(|it| it.0 == State::Connecting) {
             self.on_first_attempt_failed();

@@ -127,10 +127,13 @@ pub trait Network: Host {
     /// Makes the next attempt early, because there is a new token.
     fn redial(&self) {}
 
-    /// Skips the backoff delay, unless an attempt has only just failed. That attempt, or one in progress, counts as a
-    /// [first](Self::is_first_attempt) one. Returns whether there is one.
-    fn dial_early(&self) -> bool {
-        false
+    /// Makes the attempt that is in progress count as a [first](Self::is_first_attempt) one, and returns whether there is one. With
+    /// `skips_delay`, it starts one unless the relay has asked for a pause. Its failure does not postpone the next regular attempt.
+    fn dial_early(&self, skips_delay: bool) -> bool;
+
+    /// Returns a number that changes with each step of an attempt before its link opens, if the host shows those steps.
+    fn handshake_steps(&self) -> u32 {
+        0
     }
 
     /// Closes the connections to the relays, and stops dialling.

@@ -16,9 +16,9 @@ use crate::workspace::Knowledge;
 /// Time is counted in ticks, so that a blocked thread, which hears nothing, does not count as a silent relay.
 const TICK: Duration = Duration::from_millis(500);
 /// The ticks without a message that end a wait.
-const SILENT_TICKS: u32 = 4;
-/// The same once a download has begun, because one message can take seconds on a slow link.
-const SILENT_DOWNLOAD_TICKS: u32 = 10;
+const SILENT_TICKS: i32 = 4;
+/// The same during a new link's handshake and once a download has begun, because one message can take seconds on a slow link.
+const SILENT_DOWNLOAD_TICKS: i32 = 10;
 /// The ticks without progress that end a wait, although the relay sends other messages.
 const IDLE_TICKS: u32 = 40;
 
@@ -66,13 +66,15 @@ impl<S: Shell> Driver<S> {
             if !(self.may_reach_relay() || may_retry) || is_stalled || self.is_suspended() {
                 return;
             }
-            let (now, heard) = (shell.now(), answers.heard.get());
+            let now = shell.now();
+            let heard = answers.heard.get().wrapping_add(shell.handshake_steps());
             if now >= due {
                 (due, silent_ticks, idle_ticks) = (now + TICK, silent_ticks + 1, idle_ticks + 1);
             }
             if let Some((heard_before, progress_before)) = seen.replace((heard, progress)) {
                 if (heard_before, progress_before) != (heard, progress) {
-                    silent_ticks = 0;
+                    // The tick that is running has not been silent.
+                    silent_ticks = -1;
                 }
                 if progress_before != progress {
                     idle_ticks = 0;
@@ -82,7 +84,7 @@ impl<S: Shell> Driver<S> {
                 silent_ticks = 0;
             }
             let limit = match progress {
-                0 => SILENT_TICKS,
+                0 if !self.is_in_handshake() => SILENT_TICKS,
                 _ => SILENT_DOWNLOAD_TICKS,
             };
             if silent_ticks >= limit || idle_ticks >= IDLE_TICKS {

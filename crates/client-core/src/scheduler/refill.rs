@@ -1,6 +1,6 @@
 //! Schedules the closed documents that must be compared with a relay's.
 
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, Level};
 
 use super::Scheduler;
 use crate::session::Session;
@@ -10,6 +10,7 @@ impl Scheduler {
     pub(crate) fn mark_unsent(&mut self, session: &mut Session, name: &DocumentName) {
         if let Some(job) = self.jobs.get_mut(name).filter(|job| job.is_followed) {
             job.status.unsent = job.status.changes;
+            job.status.saved = job.status.saved.min(Some(Level::Local));
             self.enqueue(session, name);
         } else {
             self.outbox.closed.entry(name.clone()).or_default();

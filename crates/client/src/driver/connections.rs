@@ -23,6 +23,7 @@ const DONE: Close = Close {
 };
 
 struct Dial {
+    links: Links,
     stop: watch::Sender<Option<Close>>,
     task: JoinHandle<()>,
 }
@@ -77,7 +78,7 @@ impl Connections {
             trust: self.trust.clone(),
             quic_pause: self.quic_pause,
         };
-        let name = url.to_owned();
+        let (name, handle) = (url.to_owned(), links.clone());
         let task = tokio::spawn(async move {
             let is_stopped = stopped.clone();
             let report = |state| {
@@ -89,8 +90,16 @@ impl Connections {
             };
             keep_connected(address, options, links, stopped, report).await;
         });
-        self.dials.insert(url.to_owned(), Dial { stop, task });
+        let links = handle;
+        self.dials
+            .insert(url.to_owned(), Dial { links, stop, task });
         Ok(())
+    }
+
+    /// Returns the handle of a relay that is being dialled.
+    pub(crate) fn dialled(&self, url: &str) -> Option<&Links> {
+        let dial = self.dials.get(url).filter(|it| !it.task.is_finished());
+        dial.map(|it| &it.links)
     }
 
     pub(crate) fn hang_up(&mut self, url: &str) {

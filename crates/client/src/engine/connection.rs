@@ -1,6 +1,7 @@
 //! Connects to the relay, and passes the connection's events to the driver.
 
 use driftwood_client_core::driver::io::Network as _;
+use driftwood_client_core::Acks;
 use driftwood_net::clock;
 use driftwood_net::connection::Event as LinkEvent;
 use driftwood_sync::Input;
@@ -19,7 +20,8 @@ impl Engine {
         self.shell.connections.borrow_mut().dial(url)?;
         if self.shell.uplink.borrow().url.as_deref() != Some(url) {
             self.disconnect();
-            if let Err(error) = ready(self.shell.set_relay(url)) {
+            let result = ready(self.shell.set_relay(url));
+            if let Err(error) = result.and_then(|()| self.withdraw_acks_if_moved()) {
                 self.shell.connections.borrow_mut().hang_up(url);
                 return Err(error);
             }
@@ -31,6 +33,25 @@ impl Engine {
         }
         self.shell.clear_refusals();
         uplink.update(None);
+        Ok(())
+    }
+
+    /// Makes every document unsent after a move, because its acknowledgements are those of the previous relay.
+    fn withdraw_acks_if_moved(&mut self) -> Result<()> {
+        if !self.shell.has_moved.take() {
+            return Ok(());
+        }
+        let stored = self.transaction()?.documents()?;
+        for name in stored.iter().map(|it| &it.name) {
+            let mut cache = self.shell.cache.borrow_mut();
+            // An unreadable copy fails when it syncs, and reports no level.
+            if cache.entry(name).is_ok() {
+                cache.replace_acks(name, Acks::default());
+            }
+            drop(cache);
+            self.shell.update(|core| core.distrust_acks(name));
+        }
+        self.documents.touch_all();
         Ok(())
     }
 

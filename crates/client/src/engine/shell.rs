@@ -16,7 +16,7 @@ use std::sync::Arc;
 use driftwood_client_core::driver::io::{HostEvent, WorkspaceEvent};
 use driftwood_client_core::driver::{self, io, Driver, Follow, Login, Options, Setup, Tasks};
 use driftwood_crdt::VersionVector;
-use driftwood_net::connection::{token_expiry, TokenSource};
+use driftwood_net::connection::{token_expiry, Links, TokenSource};
 use driftwood_net::{clock, random};
 use driftwood_sync::{
     Channel, Config, DocumentName, ErrorCode, Frame, LinkId, NodeId, Role, Scope, Time,
@@ -53,6 +53,8 @@ pub(super) struct Shell {
     renewal: RefCell<Option<JoinHandle<()>>>,
     /// Whether the driver has been told that a write has failed, and not yet that one has succeeded.
     is_failing: Cell<bool>,
+    /// Whether the folder has just passed to another relay without a probe, because of `Options::new_relay`.
+    pub(super) has_moved: Cell<bool>,
 }
 
 /// Wraps a token. Its user is not read, because a data folder has only one.
@@ -97,11 +99,19 @@ impl Shell {
             timer: Cell::new(None),
             renewal: RefCell::default(),
             is_failing: Cell::new(false),
+            has_moved: Cell::new(false),
         });
         for prefix in &*shell.vaults.coverage.plain_prefixes {
             shell.allow_plain(Scope::Prefix(prefix.as_str().into()));
         }
         (shell, incoming)
+    }
+
+    /// Calls `method` if the relay is being dialled.
+    fn with_relay<T: Default>(&self, method: impl FnOnce(&Links) -> T) -> T {
+        let (uplink, connections) = (self.uplink.borrow(), self.connections.borrow());
+        let links = uplink.url.as_ref().and_then(|it| connections.dialled(it));
+        links.map(method).unwrap_or_default()
     }
 
     fn report(&self, report: Report) {
@@ -228,16 +238,25 @@ impl io::Network for Shell {
     }
 
     fn hang_up(&self) {
+        self.uplink.borrow_mut().is_early = false;
         if let Some(url) = &self.uplink.borrow().url {
             self.connections.borrow_mut().hang_up(url);
         }
     }
 
+    fn dial_early(&self, skips_delay: bool) -> bool {
+        let is_dialling = self.with_relay(|it| it.dial_early(skips_delay));
+        self.uplink.borrow_mut().is_early = is_dialling;
+        is_dialling
+    }
+
+    fn handshake_steps(&self) -> u32 {
+        self.with_relay(Links::handshake_steps)
+    }
+
     fn is_first_attempt(&self) -> bool {
+        let uplink = self.uplink.borrow();
         // The connection task reports a new connection just before the driver hears of it.
-        matches!(
-            self.uplink.borrow().link,
-            Connection::Connecting | Connection::Online(_)
-        )
+        uplink.is_early || matches!(uplink.link, Connection::Connecting | Connection::Online(_))
     }
 }

@@ -10,6 +10,8 @@ pub(super) struct Uplink {
     pub(super) state: Connection,
     /// The last state that the connection task reported. While the login is refused, `state` shows the refusal instead.
     pub(super) link: Connection,
+    /// Whether a call waits for the attempt that follows an offline `link`.
+    pub(super) is_early: bool,
 }
 
 impl Uplink {
@@ -21,6 +23,7 @@ impl Uplink {
             LinkState::Online { over } => Connection::Online(over),
             LinkState::Offline { reason, retry_in } => Connection::Offline { reason, retry_in },
         };
+        self.is_early = false;
         matches!(self.link, Connection::Online(_))
     }
 

@@ -12,6 +12,7 @@ mod history;
 mod interruptions;
 mod journal;
 mod open_log;
+mod reconnects;
 mod refill;
 mod refusals;
 mod repo;

@@ -277,6 +277,7 @@ impl Shell {
     pub(crate) fn dialled(&mut self, host: &mut Host, link: Option<LinkId>) {
         self.call(host, |Self { client, .. }| {
             client.link.set(link);
+            client.early_dial.take();
             if let Some(link) = link {
                 return client.connected(link, Some(0));
             }
@@ -448,6 +449,10 @@ impl Shell {
     /// Returns whether a write has failed and waits for its retry, although a sibling tab may have written since.
     pub(crate) fn has_failed_write(&self) -> bool {
         self.client.write_failure().is_some()
+    }
+
+    pub(super) fn early_dial(&self) -> Option<u64> {
+        self.client.early_dial.get()
     }
 
     pub(super) fn is_dialling(&self) -> bool {

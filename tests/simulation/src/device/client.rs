@@ -123,6 +123,8 @@ pub(super) struct Client {
     replaced: RefCell<Option<(DocumentName, VersionVector)>>,
     pub(super) link: Cell<Option<LinkId>>,
     pub(super) is_first_attempt: Cell<bool>,
+    /// The true time at which the driver has skipped the backoff delay, until that attempt is made.
+    pub(super) early_dial: Cell<Option<u64>>,
     pub(super) errors: Rc<Errors>,
     /// The documents whose content could not be read for the protocol.
     pub(super) unreadable: RefCell<Vec<DocumentName>>,
@@ -179,6 +181,7 @@ impl Client {
             replaced: RefCell::default(),
             link: Cell::new(None),
             is_first_attempt: Cell::new(true),
+            early_dial: Cell::new(None),
             errors: Rc::default(),
             unreadable: RefCell::default(),
             opening: RefCell::default(),
@@ -486,7 +489,18 @@ impl io::Network for Client {
         }));
     }
 
+    fn dial_early(&self, skips_delay: bool) -> bool {
+        if self.is_dialling.get() && (skips_delay || self.link.get().is_some()) {
+            self.is_first_attempt.set(true);
+            if self.link.get().is_none() {
+                self.early_dial.set(Some(self.host().now));
+            }
+        }
+        io::Network::is_first_attempt(self)
+    }
+
     fn hang_up(&self) {
+        self.early_dial.take();
         self.is_dialling.set(false);
         if let Some(link) = self.link.take() {
             self.host().effects.push(Effect::Send(link, None));

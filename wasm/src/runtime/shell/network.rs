@@ -59,8 +59,10 @@ impl Network for Client {
         self.links.sockets.iter().for_each(Socket::retry);
     }
 
-    fn dial_early(&self) -> bool {
-        self.links.sockets.iter().for_each(Socket::dial_early);
+    fn dial_early(&self, skips_delay: bool) -> bool {
+        for socket in &self.links.sockets {
+            socket.dial_early(skips_delay);
+        }
         self.is_first_attempt()
     }
 

@@ -174,8 +174,10 @@ impl io::Storage for Shell {
 
     /// A data folder has no outbox, and a related relay becomes its last relay.
     fn store_record(&self, _: Owner, record: Record<'_>) {
-        if let Record::Comparison(state) = record {
-            self.cache.borrow_mut().comparison = Some(state);
+        match record {
+            Record::Comparison(state) => self.cache.borrow_mut().comparison = Some(state),
+            Record::Related(_) => self.has_moved.set(self.setup.borrow().new_relay),
+            _ => {}
         }
     }
 
