@@ -1,7 +1,18 @@
 /** No call reports success after it has dropped work. The contract suite covers what the Rust client shares. */
 import { expect, onTestFinished, test, vi } from "vitest";
 
-import { destroy, type Doc, list, open, type StorageAdapter, unsent, UnsentError, UpdateError, wipe, workspace } from "driftwood-sync";
+import {
+  destroy,
+  type Doc,
+  list,
+  open,
+  type StorageAdapter,
+  unsent,
+  UnsentError,
+  UpdateError,
+  wipe,
+  workspace,
+} from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 
 import { temporaryFolder } from "./folders.js";
