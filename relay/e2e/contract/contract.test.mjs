@@ -322,6 +322,22 @@ contract(
   { skip: missing({ "prlimit (util-linux)": installed("--version", "prlimit") }) },
 );
 
+contract(
+  "storage: closing rejects while an edit is stored nowhere",
+  async (site) => {
+    const [app, failure] = [await authorOf(site, [A]), { code: /^STORAGE_(FAILED|FULL)$/ }];
+    await app.call("open", { name: A });
+    app.goOffline();
+    await app.reaches({ state: "offline" });
+    await app.setDiskFull(true);
+    await assert.rejects(app.write(A, "unstored "), failure);
+    // Only the package reports the failure when a single note closes.
+    await app.call("close", { name: A }).catch(() => undefined);
+    await assert.rejects(app.call("stop"), failure);
+  },
+  { skip: missing({ "prlimit (util-linux)": installed("--version", "prlimit") }) },
+);
+
 /** Waits until the relay and the devices agree on a note that has all these words. @param {Site} site @param {App[]} apps @param {string[]} words */
 async function converge(site, apps, words) {
   for (const app of apps) await app.synced();
