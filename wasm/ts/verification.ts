@@ -6,7 +6,7 @@ import { asDriftwoodError } from "./error.js";
 import { guardedAsync } from "./load.js";
 import { verification } from "./login.js";
 
-/** A relay's acceptance spares further checks for this long. It bounds how long a revoked token can open stored copies. */
+/** After a relay's acceptance, a token is not checked again for this long. It bounds how long a revoked token can open stored copies. */
 const ACCEPTANCE_MS = 10_000;
 /** The most tokens that the process remembers. */
 const ACCEPTED_MAX = 10_000;

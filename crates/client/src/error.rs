@@ -144,7 +144,7 @@ pub enum Error {
         /// Its error.
         cause: Arc<Error>,
     },
-    /// [`Workspace::update`](crate::Workspace::update) has failed for at least one document. The others are edited.
+    /// [`Workspace::update`](crate::Workspace::update) has failed for at least one document. The other documents are edited.
     #[error("{}", .0.describe_failures())]
     Update(Arc<UpdateResult>),
     /// [`Transaction::remove`](crate::storage::Transaction::remove) would delete the only copy of some changes or attachments.

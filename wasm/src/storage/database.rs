@@ -44,7 +44,7 @@ pub(crate) enum Loss {
     Connection,
     /// The whole database.
     Data,
-    /// The access, for good, because a later release upgrades the database. The observer can still begin transactions, unless the
+    /// The access, permanently, because a later release upgrades the database. The observer can still begin transactions, unless the
     /// connection was lost earlier.
     Upgrade,
 }

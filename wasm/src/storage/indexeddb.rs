@@ -2,7 +2,7 @@
 //!
 //! All requests of a transaction are queued synchronously (in `update`, from one callback), and only its `complete`
 //! event is awaited. Records carry their own format version. When a later release raises the database's version, the
-//! connection closes for good, so that it does not block the upgrade.
+//! connection closes permanently, so that it does not block the upgrade.
 //!
 //! A browser may close a connection at any time. Reads and updates then reconnect and run again. Writes fail instead, because
 //! only their caller knows in which order to repeat them.

@@ -21,7 +21,7 @@ pub(crate) fn put_related(store: &Store, relays: &str, home: &str) {
     }
 }
 
-/// What the copies of `user` and of the guest may belong to, for a client of `relays`.
+/// The relays that the copies of `user` and of the guest may belong to, for a client of `relays`.
 pub(crate) async fn known_relays(
     database: &Database,
     user: Option<&str>,

@@ -228,7 +228,7 @@ pub struct KnownRelays {
     pub related: Vec<String>,
 }
 
-/// What a stored copy shows of the relays that it belongs to.
+/// The stored facts that show which relays a copy belongs to.
 pub struct CopyOrigin {
     /// The document.
     pub name: DocumentName,

@@ -352,7 +352,7 @@ impl<S: Shell> Driver<S> {
     /// Returns the versions that a related relay is most likely to have, and to show to this token.
     ///
     /// Those are the acknowledged ones, first in the scope that the app has asked for. A crash can lose acknowledgements, so if
-    /// no copy has any, the stored versions stand in.
+    /// no copy has any, the stored versions replace them.
     async fn witnesses(
         &self,
         copies: &[CopyOrigin],

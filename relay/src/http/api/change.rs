@@ -16,7 +16,7 @@ pub(super) struct Changes {
     changes: Vec<Change>,
 }
 
-/// What the offsets and lengths of a text count.
+/// The unit of a text's offsets and lengths.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Offsets {

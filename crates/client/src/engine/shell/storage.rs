@@ -152,7 +152,7 @@ impl io::Storage for Shell {
         })
     }
 
-    /// A selective repo drops acknowledgements; see [`Self::list_copies`]. If none is left, the stored versions stand in for them.
+    /// A selective repo drops acknowledgements; see [`Self::list_copies`]. If none is left, the stored versions replace them.
     async fn list_origins(&self, prefix: &str) -> Result<Vec<CopyOrigin>> {
         let mut cache = self.cache.borrow_mut();
         let store = cache.disk.open()?;
