@@ -54,6 +54,48 @@ describe("an undone move puts the block back as it is now", () => {
     expect(ben.editor.getHTML()).toBe(`<p>Water</p><p>Feed</p>${block}`);
   });
 
+  const item = (...content: string[]): string => `<li><p>${content[0]}</p>${content.slice(1).join("")}</li>`;
+  const list = (...items: string[]): string => `<ul>${items.join("")}</ul>`;
+  const FLAT = list(item("Fruit"), item("Apples"));
+  const NESTED = list(item("Fruit", list(item("Apples"))));
+  test.each<[string, string, string, string]>([
+    ["an indent", FLAT, "Tab", NESTED],
+    ["an outdent", NESTED, "Shift-Tab", FLAT],
+    ["an item that left its list", FLAT, "Shift-Tab", `${list(item("Fruit"))}<p>Apples</p>`],
+    [
+      "a join",
+      "<blockquote><p>Fruit</p><p>Apples</p></blockquote>",
+      "join",
+      "<blockquote><p>FruitApples</p></blockquote>",
+    ],
+    ["a wrap", "<p>Apples</p>", "Mod-Shift-b", "<blockquote><p>Apples</p></blockquote>"],
+  ])("after %s, also when it is redone and undone again", async (_, block, key, result) => {
+    const [ada, ben] = (await tiptaps(`${block}<p>Water</p>`)) as [TiptapUser, TiptapUser];
+    dragToEnd(ada, before(ada, "Apples"));
+    await sync(ada, ben);
+    select(ben, before(ben, "Apples"));
+    if (key === "join") ben.editor.commands.joinBackward();
+    else press(ben, key);
+    await sync(ada, ben);
+    const [back, moved] = [`${result}<p>Water</p>`, `<p>Water</p>${result}`];
+    expect(ada.editor.getHTML()).toBe(moved);
+    for (const page of [back, moved, back]) {
+      press(ada, page === back ? "Mod-z" : "Mod-Shift-z");
+      await sync(ada, ben);
+      expect([ada.editor.getHTML(), ben.editor.getHTML()]).toEqual([page, page]);
+    }
+  });
+
+  test("but not with an indent of the same undo step", async () => {
+    const [ada] = (await tiptaps(`${FLAT}<p>Water</p>`, 1)) as [TiptapUser];
+    ada.doc.transact(() => {
+      dragToEnd(ada, before(ada, "Apples"));
+      ada.editor.chain().setTextSelection(before(ada, "Apples")).sinkListItem("listItem").run();
+    });
+    press(ada, "Mod-z");
+    expect(ada.editor.getHTML()).toBe(`${FLAT}<p>Water</p>`);
+  });
+
   test("after the mover has deleted a word and undone that", async () => {
     const [ada] = (await tiptaps(PAGE, 1)) as [TiptapUser];
     dragToEnd(ada, before(ada, "Pay"));

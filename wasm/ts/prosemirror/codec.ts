@@ -17,7 +17,7 @@ const MERGES = "$merge";
 /** Longer attributes are hashed in a mark's name. */
 const NAME_MAX = 300;
 /** Stands in for an inline node that cannot be displayed. */
-const OBJECT = "\ufffc";
+export const OBJECT = "\ufffc";
 
 /** The type of a line without a descriptor. */
 export function plainType(schema: Schema): NodeType {
@@ -115,6 +115,23 @@ export function decodeInline(schema: Schema, { insert, attributes = {} }: DeltaI
 }
 
 const isLineBreak = ({ spec, name }: NodeType): boolean => spec.linebreakReplacement ?? /^hard_?break$/i.test(name);
+
+/** Whether a line has an inline node, such as a picture, that a plain paragraph can display and its own type cannot. */
+export function needsPlainType(type: NodeType, content: readonly Node[]): boolean {
+  const holds = ({ contentMatch }: NodeType, node: Node): boolean => contentMatch.matchType(node.type) !== null;
+  return content.some(
+    (node) => !node.isText && !isLineBreak(node.type) && !holds(type, node) && holds(plainType(type.schema), node),
+  );
+}
+
+/** The stored marks that a displayed node does not account for, because the schema lacks them, or the node itself. A copy keeps them. */
+export function undisplayedMarks(node: Node, stored: Attributes, isStandIn: boolean): Attributes {
+  const isUndisplayed = (name: string): boolean =>
+    isStructural(name)
+      ? isStandIn && (name.startsWith(NODE_ATTRIBUTE) || name === NODE_CONTENT)
+      : !node.type.schema.marks[name.split(":", 1)[0]!];
+  return Object.fromEntries(Object.entries(stored).filter(([name]) => isUndisplayed(name)));
+}
 
 /** Inline nodes as the content of `type`. Each stored character stays one character or node. */
 export function fitInline(type: NodeType, content: readonly Node[]): Fragment {

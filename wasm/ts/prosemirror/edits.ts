@@ -12,6 +12,9 @@ import { lengthOf } from "./lines.js";
 import { ancestryIn, joinAncestries, writeLink } from "./links.js";
 import { changedKeys, isSame } from "./values.js";
 
+/** The inline marks that the engine does not expand by default. */
+const FIXED_MARKS = ["link", "comment"];
+
 /** The stored characters that an insertion copies. The edit must delete them. */
 export interface Copied {
   readonly from: number;
@@ -51,6 +54,7 @@ export class Edits {
     private readonly schema: Schema,
     private readonly text: DocText,
     private readonly random = (): number => Math.random(),
+    private readonly growsLinks = true,
   ) {}
 
   /** Sets marks on stored characters. `null` removes a mark. */
@@ -102,7 +106,8 @@ export class Edits {
 
   apply(): void {
     const { text } = this;
-    for (const [name, ranges] of this.marks) for (const { from, to, value } of ranges) text.mark(from, to, name, value);
+    for (const [name, ranges] of this.marks)
+      for (const { from, to, value } of ranges) this.setMark(from, to, name, value);
     // The originals must be read before they are deleted.
     const splices = [...this.splices]
       .sort(([a], [b]) => a - b)
@@ -126,7 +131,7 @@ export class Edits {
         text.delete(offset + growth, inside);
       } else if (pieces.length === 1 && typeof only!.insert === "string" && !only!.attributes[BLOCK] && !only!.copied)
         this.type(offset + growth, only!.insert, only!.attributes);
-      else if (only) text.applyDelta([{ retain: offset + growth }, ...pieces]);
+      else if (only) this.insertPieces(offset + growth, pieces);
       for (const {
         offset: inner,
         length,
@@ -141,6 +146,31 @@ export class Edits {
       else if (deleted > inside) text.delete(offset + growth, deleted - inside);
       growth -= deleted;
     }
+  }
+
+  /**
+   * Whether the editor extends a mark at its end although the engine by default does not. Typing there must inherit the mark.
+   * If it set the mark itself, it would keep a link that another user has just removed.
+   */
+  private mustGrow(name: string): boolean {
+    const kind = name.split(":", 1)[0]!;
+    const type = FIXED_MARKS.includes(kind) ? this.schema.marks[kind] : undefined;
+    return this.growsLinks && type !== undefined && type.spec.inclusive !== false;
+  }
+
+  private setMark(from: number, to: number, name: string, value: Value): void {
+    this.text.mark(from, to, name, value, this.mustGrow(name) ? { expand: "after" } : undefined);
+  }
+
+  private insertPieces(at: number, pieces: readonly Piece[]): void {
+    this.text.applyDelta([{ retain: at }, ...pieces]);
+    const growing = new Edits(this.schema, this.text);
+    for (const piece of pieces) {
+      for (const [name, value] of Object.entries(piece.attributes))
+        if (this.mustGrow(name)) growing.mark(at, lengthOf(piece), { [name]: value });
+      at += lengthOf(piece);
+    }
+    growing.apply();
   }
 
   /**
@@ -167,7 +197,7 @@ export class Edits {
     const looksRight = Mark.sameSet(decodeMarks(schema, inherited), decodeMarks(schema, wanted));
     for (const name of changedKeys(inherited, wanted)) {
       if (isStructural(name) ? [BLOCK, START, VERBATIM].includes(name) : !looksRight)
-        text.mark(at, at + typed.length, name, wanted[name] ?? null);
+        this.setMark(at, at + typed.length, name, wanted[name] ?? null);
     }
   }
 }

@@ -9,7 +9,7 @@ import type { Arrangement } from "./arrangement.js";
 import { Atoms, linksOf } from "./atoms.js";
 import { bisect, endOffset, indexBlocks, isSimple } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
-import { decodeBlock, fitInline } from "./codec.js";
+import { decodeBlock, fitInline, needsPlainType } from "./codec.js";
 import { edgeOfCursor, lineageOf } from "./dots.js";
 import { ROOT, withPrefix } from "./format.js";
 import { resolveLeaves } from "./leaves.js";
@@ -52,6 +52,8 @@ export class Page {
   private links: Links | undefined;
   /** Picks the names of deletion marks. A writer that must be deterministic replaces it. */
   random = (): number => Math.random();
+  /** Whether links grow as the schema says. A seed or an import must write the same marks in every release, and turns that off. */
+  growsLinks = true;
   /** The changes to the text since the last {@link refresh}, or `undefined` if they are unknown. */
   private pending: TextPatch[] | undefined;
   private lines: StoredLine[] = [];
@@ -188,8 +190,9 @@ export class Page {
     const block = this.simple.get(line);
     if (!line || !block || this.hasCopies || !fresh.terminator || !isSame(structureOf(line), structureOf(fresh)))
       return false;
-    const content = fitInline(block.node.type, inlineOf(this.schema, fresh));
-    if (!block.node.type.validContent(content)) return false;
+    const inline = inlineOf(this.schema, fresh);
+    const content = fitInline(block.node.type, inline);
+    if (!block.node.type.validContent(content) || needsPlainType(block.node.type, inline)) return false;
     Object.assign(line.segments[0]!, fresh.segments[0], { line });
     [line.length, line.terminator, line.links] = [fresh.length, fresh.terminator, fresh.links];
     const growth = content.size - block.node.content.size;

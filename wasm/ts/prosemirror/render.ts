@@ -8,7 +8,7 @@ import { Fragment } from "prosemirror-model";
 import type { ContentMatch, Node, NodeType, Schema } from "prosemirror-model";
 
 import type { Origin } from "./blocks.js";
-import { decodeBlock, decodeInline, fitInline, isLine, plainType } from "./codec.js";
+import { decodeBlock, decodeInline, fitInline, isLine, needsPlainType, plainType } from "./codec.js";
 import type { Extent, Leaves } from "./leaves.js";
 import { layOut, roleOf, spanOf } from "./tables.js";
 import type { TreeNode } from "./tree.js";
@@ -90,7 +90,8 @@ export class Renderer {
     const node = this.empty(source) ?? this.plain.create();
     const inline = inlineOf(this.schema, extent);
     const content = fitInline(node.type, inline);
-    if (node.type.validContent(content)) return this.track(node.copy(content), origin);
+    if (node.type.validContent(content) && !needsPlainType(node.type, inline))
+      return this.track(node.copy(content), origin);
     const plain = this.plain.create(null, fitInline(this.plain, inline));
     if (!node.isLeaf || !extent.end) return this.track(plain, origin);
     // Text in the line of an atom is displayed before it.

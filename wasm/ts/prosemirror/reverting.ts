@@ -3,6 +3,7 @@ import type { TextNode } from "../text.js";
 import type { Doc, DocText } from "../types.js";
 import { deleteOutdated } from "./outdated.js";
 import type { Page } from "./page.js";
+import { traceGrouping } from "./regrouping.js";
 import { traceRestored } from "./restored.js";
 import { keepSurvivors, traceLines } from "./survivors.js";
 import { tidy } from "./tidy.js";
@@ -18,15 +19,20 @@ function complete(doc: Doc, current: () => Page, revert: () => boolean): boolean
   });
   try {
     return doc.transact(() => {
+      const afterStep = traceGrouping(current());
+      let regroup: (() => void) | undefined;
       const former = traceLines(current(), () => {
         const [isDone, link] = traceRestored(current(), revert);
         if (!isChanged) return isDone;
+        regroup = afterStep();
         const outdated = doc.transact(link, { undo: false });
         tidy(current());
         doc.transact(() => deleteOutdated(current(), outdated), { undo: false });
         return isDone;
       });
       if (isChanged) doc.transact(() => keepSurvivors(current(), former), { undo: false });
+      current();
+      if (regroup) doc.transact(regroup, { undo: false });
       return former.isDone;
     });
   } finally {

@@ -18,6 +18,8 @@ export interface StoredRun {
   /** The offset in the text. */
   readonly at: number;
   readonly attributes: Attributes;
+  /** The stored inline node, if its text only stands in for one. */
+  readonly embed: Attributes | undefined;
 }
 
 /** A part of one inline node of an edited line. */
@@ -44,7 +46,8 @@ export function storedRuns(line: Block): StoredRun[] {
       for (const end = at + lengthOf(piece); at < end; at += storedLength(runs.at(-1)!)) {
         const node = line.node.child(index);
         const text = node.text?.slice(used, used + end - at) ?? "";
-        runs.push({ line, pos, node, text, at, attributes });
+        const embed = node.isText && typeof piece.insert !== "string" ? piece.insert : undefined;
+        runs.push({ line, pos, node, text, at, attributes, embed });
         pos += text.length || node.nodeSize;
         used += text.length || node.nodeSize;
         if (used === node.nodeSize) [index, used] = [index + 1, 0];

@@ -23,6 +23,7 @@ export function seed(doc: Doc, text: DocText, schema: Schema, content: Node | ob
   doc.seed(`page:${keyOf(path)}`, (roots) => {
     const parent = path.slice(0, -1).reduce<Pick<Seed, "map" | "text">>((outer, key) => outer.map(key), roots);
     const page = new Page(schema, parent.text(path.at(-1)!));
+    page.growsLinks = false;
     // A seed must be the same on every device, so its IDs come from its content.
     const prefix = digest(keyOf(node.toJSON())).toString(36);
     let count = 0;

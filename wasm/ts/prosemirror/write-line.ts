@@ -3,7 +3,7 @@ import type { Node } from "prosemirror-model";
 
 import type { Attributes, Value } from "../types.js";
 import type { Block } from "./blocks.js";
-import { encodeEmbed, encodeMarks, inlineChanges } from "./codec.js";
+import { encodeEmbed, encodeMarks, inlineChanges, undisplayedMarks } from "./codec.js";
 import type { Copied, Edits } from "./edits.js";
 import { BLOCK, ROOT, START, VERBATIM, parseRegisterName } from "./format.js";
 import { startOf } from "./lines.js";
@@ -84,12 +84,15 @@ export function writeLine(
   withFirstCharacterApart(runs).forEach((run, i) => {
     const { node: inline, text, kept } = run;
     if (!kept) {
+      const original = run.copied?.source;
       const own = {
+        ...(original && undisplayedMarks(inline, original.attributes, original.embed !== undefined)),
         ...encodeMarks(inline.marks),
         ...(i === 0 && marker !== null && { [START]: marker }),
         ...(isVerbatim && { [VERBATIM]: true }),
       };
-      return edits.insert(at, text || encodeEmbed(inline), fresh(own), run.copied && { from: run.copied.at });
+      const insert = original?.embed ?? (text || encodeEmbed(inline));
+      return edits.insert(at, insert, fresh(own), run.copied && { from: run.copied.at });
     }
     const { node: old, attributes } = kept.source;
     const own = {

@@ -8,7 +8,7 @@ import type { Attributes, Value } from "../types.js";
 import { changedRange, narrow } from "./align.js";
 import { endOffset, pathOf, startOffset } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
-import { encodeBlock, isLine } from "./codec.js";
+import { OBJECT, encodeBlock, isLine } from "./codec.js";
 import { diffForRepair, findCopiedText } from "./copied-text.js";
 import { isLinked, storedText } from "./copies.js";
 import { Edits } from "./edits.js";
@@ -56,7 +56,7 @@ export function write(page: Page, doc: Node, hunks: readonly Hunk[], newId = ran
     else hunks = narrow(page.doc, doc, [changedRange(page.doc, doc)]);
   }
   // What is hidden of a losing copy depends on the text of the winner, so any edit deletes it.
-  if (page.hasCopies || !writeInline(page, doc, hunks)) writeBlocks(page, doc, hunks, fillsFirstLine(page, doc) ? firstIds : newId);
+  if (page.hasCopies || !writeInline(page, doc, hunks)) writeBlocks(page, doc, hunks, newId === randomId && fillsFirstLine(page, doc) ? firstIds : newId);
   page.refresh();
   if (!repair(page, doc, newId) && page.doc.textContent !== doc.textContent) {
     throw new DriftwoodError("EDIT_CONFLICT", "an edit could not be stored as it was made; check the page and repeat the edit");
@@ -111,10 +111,13 @@ export function writeBlocks(page: Page, doc: Node, hunks: readonly Hunk[], newId
 function hasSameBlocks(read: Node, wanted: Node): boolean {
   if (read === wanted) return true;
   if (!read.sameMarkup(wanted) && !isSame(encodeBlock(read), encodeBlock(wanted))) return false;
-  if (read.inlineContent) return read.content.size === wanted.content.size && read.textContent === wanted.textContent;
+  if (read.inlineContent) return spellingOf(read) === spellingOf(wanted);
   const fits = roleOf(read.type) === "row" ? read.childCount >= wanted.childCount : read.childCount === wanted.childCount;
   return fits && read.children.every((child, i) => (i < wanted.childCount ? hasSameBlocks(child, wanted.child(i)) : child.textContent === ""));
 }
+
+/** An inline node is spelled like the character that stands in for it, so a repair never stores that character in its place. */
+const spellingOf = (line: Node): string => line.children.map(({ text }) => text ?? OBJECT).join("");
 
 /** The fast path for typing. Returns `false` unless only the content of one stored line changed. */
 function writeInline(page: Page, doc: Node, hunks: readonly Hunk[]): boolean {
@@ -124,7 +127,7 @@ function writeInline(page: Page, doc: Node, hunks: readonly Hunk[]): boolean {
   const node = line.parent ? doc.nodeAt(line.pos)! : doc;
   const stored = storedRuns(line);
   const runs = matchRuns({ node, pos: line.pos }, hunks, stored);
-  const edits = new Edits(page.schema, page.text, page.random);
+  const edits = new Edits(page.schema, page.text, page.random, page.growsLinks);
   // A legacy line needs no marker until its first character changes.
   const isUnmarked = stored[0]?.at === runs[0]?.kept?.at && line.extent.segments.every(({ id }) => id === undefined);
   writeLine(edits, { node, runs, start: startOfLine(line.extent, runs), end: line.extent.end, marker: isUnmarked ? null : markerOf(line) });
@@ -164,7 +167,7 @@ class Writer {
     this.matching = match(scope.before, this.blocks, hunks, new Set([...renewed, ...this.misplacedLines()]));
     findCopiedText(this.matching, normalize !== undefined);
     this.unknown = unknownContainers(scope.before, this.blocks, this.matching);
-    this.edits = new Edits(page.schema, page.text, page.random);
+    this.edits = new Edits(page.schema, page.text, page.random, page.growsLinks);
   }
 
   write(): void {

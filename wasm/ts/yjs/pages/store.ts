@@ -37,6 +37,7 @@ export function storePage(run: Run, page: Page, shape: Shape, path: YjsPath): vo
   const before = page.doc;
   let count = 0;
   page.random = () => salt / 2 ** 32;
+  page.growsLinks = false;
   write(page, doc, builder.hunks, (block) => {
     const id = block && builder.newElements.get(block.pos);
     if (block) builder.newElements.delete(block.pos);
