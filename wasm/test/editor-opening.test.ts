@@ -2,28 +2,20 @@
 /** An editor stores only its user's edits, whatever its plugins add. */
 import type { PartialBlock } from "@blocknote/core";
 import { Extension, type AnyExtension, type JSONContent } from "@tiptap/core";
+import { UniqueID } from "@tiptap/extension-unique-id";
 import type { Node } from "prosemirror-model";
 import { NodeSelection, Plugin, Selection, type EditorState, type Transaction } from "prosemirror-state";
 import { afterEach, describe, expect, test, vi } from "vitest";
 
 import { nodeOf, undo, updatePage } from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
-import {
-  after,
-  blockNote,
-  displays,
-  linesOf,
-  press,
-  select,
-  sync,
-  tiptap,
-  type,
-  uniqueIds,
-} from "./real-editors/node.js";
+import { after, blockNote, displays, linesOf, press, select, sync, tiptap, type } from "./real-editors/node.js";
 import type { TiptapUser, User } from "./real-editors/node.js";
 import { seedRandomness } from "./seeded.js";
 
 afterEach(() => void vi.useRealTimers());
+
+const uniqueIds = (): AnyExtension => UniqueID.configure({ types: ["paragraph", "heading", "listItem"] });
 
 type Random = (n: number) => number;
 

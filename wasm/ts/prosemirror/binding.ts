@@ -72,7 +72,7 @@ export function unasked(transaction: Transaction): Transaction {
   return transaction.setMeta("addToHistory", false).setMeta("skipTrailingNode", true);
 }
 
-/** Whether a transaction displays a change of the shared text. Plugins that assign IDs or count local edits should skip it. */
+/** Whether a transaction displays a change of the shared text. Plugins that count local edits should skip it. */
 export function isFromText(transaction: Transaction): boolean {
   return transaction.getMeta(key) === true;
 }
