@@ -152,7 +152,7 @@ async function runHistory(
     ...users.flatMap(({ view: { state } }, i) =>
       displays(state.doc, nodeOf(state.schema, users[0]!.text)) ? [] : `editor ${i} differs from the stored page`,
     ),
-    ...(users.every(({ view }) => `${idsIn(view.state.doc)}` === `${ids}`)
+    ...(users.every(({ view }) => JSON.stringify(idsIn(view.state.doc)) === JSON.stringify(ids))
       ? []
       : ["the editors display different IDs"]),
     ...(new Set(ids).size < ids.length ? ["an ID is repeated"] : []),

@@ -132,7 +132,9 @@ describe("random pages", () => {
         for (const user of [ada, ben]) {
           await clickThrough(user, random);
           expect([user.doc.version(), user.errors], `seed ${seed}`).toEqual([script.doc.version(), []]);
-          expect(displays(user.view.state.doc, stored(user)), `seed ${seed}: ${user.view.state.doc}`).toBe(true);
+          expect(displays(user.view.state.doc, stored(user)), `seed ${seed}: ${user.view.state.doc.toString()}`).toBe(
+            true,
+          );
         }
       }
     },

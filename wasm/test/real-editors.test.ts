@@ -92,6 +92,17 @@ describe.skipIf(lacksChromium)("in Chromium (install it, or set CHROMIUM_PATH)",
     expect(await sync()).toBe("say now!\n");
   });
 
+  test("Tiptap: an abandoned composition is committed once, and a remote edit in its line appears", async () => {
+    await twoTiptaps("<p>say now</p>");
+    await page.evaluate(() => app.tiptap[0]!.commands.insertContentAt(8, "!"));
+    await typeAfter(1, "say", "");
+    const input = await page.context().newCDPSession(page);
+    await input.send("Input.imeSetComposition", { text: "ni", selectionStart: 2, selectionEnd: 2 });
+    await expect.poll(() => sync().catch(() => "waiting")).toBe("sayni now!\n");
+    await page.keyboard.type("p");
+    expect(await sync()).toBe("saynip now!\n");
+  });
+
   test("BlockNote: properties, nesting, new blocks and typing merge, and undo is local", async () => {
     await page.evaluate(async () => {
       await app.addBlockNote((editor) =>
