@@ -38,10 +38,11 @@ const LOAD_TESTS: [&str; 5] = [
 ];
 
 /// The package's longest test files. Together they take more than half of its tests' time.
-const LONG_PACKAGE_TESTS: [&str; 12] = [
+const LONG_PACKAGE_TESTS: [&str; 13] = [
     "compositions",
     "editor-commands",
     "editor-histories",
+    "editor-opening",
     "intent",
     "monaco",
     "page-formats",
