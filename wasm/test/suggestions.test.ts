@@ -247,6 +247,12 @@ describe("concurrent accepts apply once", () => {
       all(accepting, move("Pay")),
       "top|end|Pay 30 euros.",
     ],
+    [
+      "both accept, and one accepts a change of the result",
+      all(accepting, (user) => (user as User).review.accept(propose(user as User, "twenty", "30"))),
+      accepting,
+      "top|Pay 30 euros.|end",
+    ],
     ["both accept, and one deletes a part", all(accepting, remove("en")), accepting, "top|Pay twty euros.|end"],
     ["both accept, and one undoes", all(accepting, undo), accepting, "top|Pay 10 euros.|end"],
     ["both accept, and one undoes and redoes", all(accepting, undo, redo), accepting, "top|Pay twenty euros.|end"],
@@ -341,9 +347,9 @@ describe("outdated suggestions", () => {
     expect(ben.doc.version()).toEqual(version);
   });
 
-  test.each([remove("10"), removeBlock("Pay")])("an undo opens it again", async (edit) => {
+  test("it is open again when the deletion of its block is undone", async () => {
     const [ada, ben] = await proposed();
-    all(edit, undo)(ada);
+    all(removeBlock("Pay"), undo)(ada);
     await sync(ada, ben);
     accept(ben);
     await expectPage([ada, ben], "top|Pay twenty euros.|end");

@@ -8,7 +8,7 @@ import type { Slice } from "prosemirror-model";
 import { bisect, endOffset, startOffset } from "../prosemirror/blocks.js";
 import type { Block } from "../prosemirror/blocks.js";
 import { encodeBlock, isLine } from "../prosemirror/codec.js";
-import { DotMap, allRestored, formatDot, formatRuns, lineageOf, parseRuns, plus, runsIn } from "../prosemirror/dots.js";
+import { formatDot, formatRuns, lineageOf, parseRuns, plus, runsIn } from "../prosemirror/dots.js";
 import type { Dot, DotRun } from "../prosemirror/dots.js";
 import type { Links } from "../prosemirror/links.js";
 import type { Page } from "../prosemirror/page.js";
@@ -24,9 +24,6 @@ const TERMINATOR = "/";
 const END = ">";
 /** The start or the end of any block. */
 export const ANY_EDGE = "?";
-
-/** How many undos a character is followed through. */
-const RESTORATIONS_MAX = 64;
 
 /** The names of a range, and on each side those up to the nearest name that has an ID. */
 export interface Anchor {
@@ -158,7 +155,6 @@ export class Locator {
   readonly watched: number[] = [];
   /** Whether a name was unknown. It may still arrive, at any offset. */
   hasUnknown = false;
-  private readonly restorations: Partial<Record<"old" | "now", DotMap<{ old: DotRun; now: DotRun }>>> = {};
 
   constructor(private readonly page: Page) {}
 
@@ -178,7 +174,7 @@ export class Locator {
     let [from, to] = [end, end];
     for (const name of unpackNames(names)) {
       const token = tokens.next().value;
-      if (!token || token.pos !== end || !this.matches(name, token.name)) {
+      if (!token || token.pos !== end || !matches(name, token.name)) {
         this.watch(first - index, end);
         return undefined;
       }
@@ -210,39 +206,17 @@ export class Locator {
       this.hasUnknown ||= !block;
       return block?.pos;
     }
-    let dots = [dotOf(name)];
-    for (let hop = 0; hop < RESTORATIONS_MAX && dots.length > 0; hop += 1) {
-      const copies = dots.flatMap((dot) => [
-        dot,
-        ...(linksOfPage(page)?.byOriginal.find(dot) ?? []).map(([part, index]) => plus(part, index)),
-      ]);
-      const found = copies.map((dot) => lineageOf(page.text, dot));
-      const alive = found.find((lineage) => lineage?.isAlive);
-      if (alive) return page.positionAt(alive.offset, "right");
-      this.hasUnknown ||= !found.some(Boolean);
-      for (const lineage of found) if (lineage) this.watched.push(lineage.offset, lineage.offset);
-      dots = copies.flatMap((dot) => this.aliases("old", dot)).slice(0, RESTORATIONS_MAX);
-    }
-    return undefined;
+    const dot = dotOf(name);
+    const copies = linksOfPage(page)?.byOriginal.find(dot) ?? [];
+    const found = [dot, ...copies.map(([part, index]) => plus(part, index))].map((one) => lineageOf(page.text, one));
+    const alive = found.find((lineage) => lineage?.isAlive);
+    this.hasUnknown ||= !found.some(Boolean);
+    return alive && page.positionAt(alive.offset, "right");
   }
+}
 
-  private matches(name: string, found: string): boolean {
-    if (name === found) return true;
-    if (name === ANY_EDGE) return !isCharacter(found);
-    // A block that only the schema required has been stored.
-    if (name === END) return found[0] === TERMINATOR;
-    const isComparable = isCharacter(name) ? isCharacter(found) : name[0] === TERMINATOR && found[0] === TERMINATOR;
-    let dot = isComparable ? dotOf(found) : undefined;
-    for (let hop = 0; hop < RESTORATIONS_MAX && dot; hop += 1) {
-      [dot] = this.aliases("now", dot);
-      if (dot && nameOf(this.page, dot) === formatDot(dotOf(name))) return true;
-    }
-    return false;
-  }
-
-  /** From `"old"`, the dots under which undos have restored a character. From `"now"`, the dot that it had before. */
-  private aliases(from: "old" | "now", dot: Dot): Dot[] {
-    this.restorations[from] ??= new DotMap(allRestored(this.page.text), (runs) => runs[from]);
-    return this.restorations[from].find(dot).map(([{ old, now }, index]) => plus(from === "old" ? now : old, index));
-  }
+function matches(name: string, found: string): boolean {
+  if (name === ANY_EDGE) return !isCharacter(found);
+  // A block that only the schema required gets a terminator when it is stored.
+  return name === found || (name === END && found[0] === TERMINATOR);
 }

@@ -6,7 +6,7 @@
 import { isMarks } from "../delta.js";
 import { Atoms } from "../prosemirror/atoms.js";
 import type { Copy } from "../prosemirror/atoms.js";
-import { DotMap, allRestored, formatDot, formatRuns, plus } from "../prosemirror/dots.js";
+import { DotMap, formatDot, formatRuns, plus } from "../prosemirror/dots.js";
 import type { DotRun } from "../prosemirror/dots.js";
 import { DELETED } from "../prosemirror/format.js";
 import type { StoredLine } from "../prosemirror/lines.js";
@@ -38,6 +38,8 @@ const hasInvented = ({ links }: StoredLine): boolean =>
 export class Replacements {
   /** The live copies of invented originals at the last scan. */
   private copies: readonly Copy[] = [];
+  /** The originals that this client has accepted since then. */
+  private readonly unscanned: DotRun[] = [];
   private hasLosers = false;
   /** Their offsets, or `undefined` once a change has touched one. */
   private ranges: number[] | undefined;
@@ -81,7 +83,8 @@ export class Replacements {
     }
     if (this.ownAccepts.push(new DotMap(pairs, ({ originals }) => originals)) > OWN_ACCEPTS_MAX)
       this.ownAccepts.shift();
-    this.scan();
+    for (const { originals } of pairs) this.unscanned.push(originals);
+    this.ranges = undefined;
   }
 
   /** Catches up with the text, and repairs it if the user may write. Returns whether accepted characters may have changed. */
@@ -95,7 +98,7 @@ export class Replacements {
     this.hasMarks = false;
     if (this.ranges && !hasNewLinks && records === scanned.records && mayWrite === scanned.mayWrite) return false;
 
-    const before = this.copies.map(originalsOf);
+    const before = [...this.copies.map(originalsOf), ...this.unscanned.splice(0)];
     this.scan();
     if (isLocal) this.ledger.recordDeletion(partsIn(before, this.alive, false));
     if (mayWrite && (this.hasLosers || this.deletedRanges().length > 0)) {
@@ -129,7 +132,6 @@ export class Replacements {
       (atom) => atom.copy.link.revivals.length === 0 && partsIn([originalsOf(atom)], deleted).length > 0,
     );
     if (candidates.length === 0) return [];
-    const restored = new DotMap(allRestored(this.text), ({ now }) => now);
     // A block that one user moves while another deletes it stays whole.
     const deletedLines = new Set(
       this.current().storedLines.flatMap(({ deletions }) =>
@@ -141,7 +143,7 @@ export class Replacements {
       const { at, length, count, copy, isTerminator, line } = atom;
       if (copy.link.clock > 1 && deletedLines.has(copy.link.line!)) continue;
       for (let i = 0; i < count; i += 1) {
-        if (deleted.find(plus(copy.original, i)).length === 0 || restored.find(plus(atom, i)).length > 0) continue;
+        if (deleted.find(plus(copy.original, i)).length === 0) continue;
         const [from, to] = [at + (i * length) / count, at + ((i + 1) * length) / count];
         const last = ranges.at(-1)?.[1] === from ? ranges.at(-1) : undefined;
         // A line of its own keeps its terminator for as long as it has other text.
