@@ -55,6 +55,7 @@ const { output } = await build({
         { name: "version-vector", test: /dist[\\/]inspector[\\/]version/, priority: 1 },
         { name: "hash", test: /dist[\\/]attachments[\\/]hash|@noble.*\.js$/, priority: 1 },
         { name: "yjs-shared", test: /dist[\\/]yjs[\\/]/, minShareCount: 2, priority: 1 },
+        { name: "companion", test: /dist[\\/]suggestions[\\/]companion/, priority: 1 },
         { name: "relay-http", test: /dist[\\/]relay-http/, priority: 1 },
         { name: "history-style", test: /dist[\\/]history[\\/]text-changes/, priority: 1 },
         { name: "history-shared", test: /dist[\\/]history[\\/]/, minShareCount: 2, priority: 1 },

@@ -2,6 +2,7 @@
 import type { Cipher, RawClient } from "../core.js";
 import { keyedHashes, latestVaults, type VaultSupport } from "../encryption-hooks.js";
 import { guarded } from "../load.js";
+import { companionOf } from "../reserved-names.js";
 import type { Keyring } from "./keyring.js";
 import { coordinate, isRotatedBySibling } from "./rotations.js";
 
@@ -72,11 +73,16 @@ export class VaultConnections implements VaultSupport {
     const other = latest.get(client)?.get(name);
     if (other === undefined || other === this || other.covers(name, true) || !this.covers(name, false)) return;
     latest.get(client)?.delete(name);
-    guarded((raw) => raw.setCipher(name, NO_KEYS), client);
+    for (const scope of [name, companionOf(name)]) guarded((raw) => raw.setCipher(scope, NO_KEYS), client);
   }
 
   #install(client: RawClient, previous: Keyring | undefined): void {
-    guarded((raw) => raw.setCipher(this.#scope, coordinate(raw, this.#keyring, previous)), client);
+    guarded((raw) => this.#setCipher(raw, coordinate(raw, this.#keyring, previous)), client);
+  }
+
+  /** Companions have a scope of their own, so an unreadable one holds back no page. */
+  #setCipher(client: RawClient, cipher: Cipher): void {
+    for (const scope of [this.#scope, companionOf(this.#scope)]) client.setCipher(scope, cipher);
   }
 
   /** Takes back a rotation of an earlier session. Creating the vault does not, because its list may be outdated. */
@@ -84,7 +90,7 @@ export class VaultConnections implements VaultSupport {
     const keyring = this.#keyring;
     if (keyring.texts.length < 2 || this.#confirmed.has(client) || isRotatedBySibling(client, keyring)) return;
     this.#confirmed.add(client);
-    guarded((raw) => raw.setCipher(this.#scope, { ...coordinate(raw, keyring, keyring), takesBack: true }), client);
+    guarded((raw) => this.#setCipher(raw, { ...coordinate(raw, keyring, keyring), takesBack: true }), client);
   }
 
   #dropEnded(): void {

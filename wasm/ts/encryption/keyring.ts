@@ -7,6 +7,7 @@ import { sha256 } from "@noble/hashes/sha2.js";
 import type { Cipher } from "../core.js";
 import type { HashLabel } from "../encryption-hooks.js";
 import { DriftwoodError } from "../error.js";
+import { companionOf } from "../reserved-names.js";
 import { decode, encode } from "./base64.js";
 
 export const KEY_BYTES = 32;
@@ -76,18 +77,18 @@ export class Keyring implements Cipher {
   share(name: string): string[] {
     return this.#keys
       .filter((key) => this.#keyCovers(key, name))
-      .map((key) => SHARED_KEY + encode(documentKey(key, name)));
+      .map((key) => SHARED_KEY + encode(this.#documentKey(key, name)));
   }
 
   /** Identifies each key within the scope. */
   ids(): string[] {
-    return this.#keys.map((key) => encode(deriveKeys(key, this.#scope).id));
+    return this.#keys.map((key) => encode(deriveKeys(this.#documentKey(key, this.#scope), this.#scope).id));
   }
 
   /** Derives 32 bytes from a hash and the document's writing key. */
   keyedHash(name: string, label: HashLabel, hash: string): Uint8Array | undefined {
     const key = this.#keys.find((other) => this.#keyCovers(other, name));
-    return key && derive(documentKey(key, name), label, hash, KEY_BYTES);
+    return key && derive(this.#documentKey(key, name), label, hash, KEY_BYTES);
   }
 
   fingerprints(): Uint8Array {
@@ -126,7 +127,21 @@ export class Keyring implements Cipher {
   }
 
   #keyCovers({ isShared }: Key, name: string): boolean {
-    return isShared ? name === this.#scope : name.startsWith(this.#scope);
+    return [this.#scope, companionOf(this.#scope)].some((scope) =>
+      isShared ? name === scope : name.startsWith(scope),
+    );
+  }
+
+  /** A companion's key is derived from that of its page, so the keys that share a page also open its suggestions. */
+  #documentKey({ isShared, bytes }: Key, name: string): Uint8Array {
+    const isOwn = isShared ? name === this.#scope : name.startsWith(this.#scope);
+    if (isOwn) return isShared ? bytes : derive(bytes, "document", name, KEY_BYTES);
+    return derive(
+      this.#documentKey({ isShared, bytes }, name.slice(companionOf("").length)),
+      "document",
+      name,
+      KEY_BYTES,
+    );
   }
 
   /** The keys with an ID or, without one, those that write. */
@@ -138,7 +153,7 @@ export class Keyring implements Cipher {
     }
     for (const [index, key] of this.#keys.entries()) {
       if (!this.#keyCovers(key, name)) continue;
-      const keys = (derived[index] ??= deriveKeys(key, name));
+      const keys = (derived[index] ??= deriveKeys(this.#documentKey(key, name), name));
       if (id === undefined || equalBytes(keys.id, id)) return keys;
     }
     return undefined;
@@ -156,12 +171,8 @@ function parseKey(text: unknown, index: number): Key {
   );
 }
 
-function documentKey({ isShared, bytes }: Key, name: string): Uint8Array {
-  return isShared ? bytes : derive(bytes, "document", name, KEY_BYTES);
-}
-
-function deriveKeys(key: Key, name: string): DerivedKeys {
-  const bytes = derive(documentKey(key, name), "keys", name, 2 * KEY_BYTES + KEY_ID_BYTES);
+function deriveKeys(documentKey: Uint8Array, name: string): DerivedKeys {
+  const bytes = derive(documentKey, "keys", name, 2 * KEY_BYTES + KEY_ID_BYTES);
   return {
     delta: bytes.subarray(0, KEY_BYTES),
     presence: bytes.subarray(KEY_BYTES, 2 * KEY_BYTES),

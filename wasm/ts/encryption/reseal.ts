@@ -2,6 +2,7 @@
 import { DocumentFace } from "../document.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { guardedAsync } from "../load.js";
+import { openCompanion } from "../suggestions/companion.js";
 import type { Doc } from "../types.js";
 import { internals } from "../workspace/internals.js";
 import { forEachLimited } from "../workspace/scheduling.js";
@@ -19,7 +20,8 @@ export interface ResealOptions {
 
 /**
  * Uploads the whole document under the vault's first key, so that the relay can drop the records under older keys. It is not an edit.
- * If this device has all of the relay's changes, the vault need not be able to read the relay's copy.
+ * If this device has all of the relay's changes, the vault need not be able to read the relay's copy. The document's suggestions are
+ * resealed too, unless the token may not read them.
  *
  * Resolves when a relay has stored it, and stays pending while offline. Rejects with the document's refusal, `CLOSED`, `NO_RELAY`,
  * or `INVALID_ARGUMENT` for a plain document or workspace.
@@ -39,6 +41,25 @@ export async function reseal<S, P, T>(target: Doc<S, P> | Workspace<S, T>, optio
   if (!session.closed && target.status.state === "local")
     throw new DriftwoodError("NO_RELAY", "this document was opened without a relay");
   await guardedAsync(() => session.demand((raw) => raw.reseal()));
+  await resealCompanion(target as unknown as DocumentFace);
+}
+
+/** Most documents have no companion, and a token then needs no grant for one. */
+async function resealCompanion(doc: DocumentFace): Promise<void> {
+  const companion = await openCompanion(doc).catch((error: unknown) => {
+    if (!["FORBIDDEN", "LIMIT_NAME"].includes(asDriftwoodError(error).code)) throw error;
+  });
+  if (companion === undefined) return;
+  try {
+    await companion.synced();
+    // The empty version is one zero byte.
+    if (companion.version().length > 1)
+      await guardedAsync(() => DocumentFace.sessionOf(companion as DocumentFace).demand((raw) => raw.reseal()));
+  } catch (error) {
+    if (companion.status.access !== "none") throw error;
+  } finally {
+    await companion.close();
+  }
 }
 
 /** Includes the documents that appear meanwhile, because their writer may still have had the old key. */

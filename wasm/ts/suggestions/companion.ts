@@ -1,13 +1,13 @@
 /** Opens the document that holds a page's suggestions, on the page's connection. */
 import { DocumentFace } from "../document.js";
-import { DriftwoodError } from "../error.js";
+import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { openAt } from "../open.js";
 import { companionOf } from "../reserved-names.js";
 import type { Doc, OpenOptions } from "../types.js";
 
 const NAME_BYTES_MAX = 256;
 
-export const missingGrant = (companion: Doc, right: "read" | "write"): DriftwoodError =>
+export const missingGrant = (companion: Pick<Doc, "name">, right: "read" | "write"): DriftwoodError =>
   new DriftwoodError(
     "FORBIDDEN",
     `the user may not ${right} "${companion.name}", which holds the page's suggestions; add that grant to the token`,
@@ -29,7 +29,12 @@ export async function openCompanion(doc: DocumentFace): Promise<Doc> {
   // The current token, or else the token function, selects the page's own connection.
   const token = session.raw.client().info()?.token;
   const options = { relay, namespace, storage, token, waitForDownload, vault, plain: !session.isEncrypted };
-  const companion = await openAt(locate, name, options as OpenOptions, { ...connection, checkAccount: checkOpen });
+  const companion = await openAt(locate, name, options as OpenOptions, {
+    ...connection,
+    checkAccount: checkOpen,
+  }).catch((error: unknown) => {
+    throw asDriftwoodError(error).code === "FORBIDDEN" ? missingGrant({ name }, "read") : error;
+  });
   try {
     checkOpen();
     if (companion.status.access === "none") throw missingGrant(companion, "read");
