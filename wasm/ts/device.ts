@@ -2,10 +2,11 @@
 import { attachmentHooks } from "./attachment-hooks.js";
 import { checkedCharacters, checkedFlag, checkedNamespace, checkOptions } from "./check.js";
 import { destroyStored, listStored, listUnsent, type Setup, uploadUnsent, wipeStored } from "./core.js";
-import { UnsentError } from "./error.js";
+import { asDriftwoodError, UnsentError } from "./error.js";
 import { guarded, guardedAsync, load, type Locate } from "./load.js";
 import { parseToken, requestLogin, verification } from "./login.js";
 import { OPTIONS, relayAddresses, whileRemoving } from "./open.js";
+import { companionOf, isRemovedWith } from "./reserved-names.js";
 import { storageSetup } from "./storage/setup.js";
 import type { RemovalOptions, StorageOptions } from "./types.js";
 
@@ -76,7 +77,7 @@ async function checkSent(setup: Setup, name: string | undefined): Promise<void> 
   const deadlineMs = performance.now() + UPLOAD_WAIT_MS;
   for (let pauseMs = POLL_MIN_MS; ; pauseMs = Math.min(2 * pauseMs, POLL_MAX_MS)) {
     await attachmentHooks.finishCopies?.();
-    const names = (await unsentOf(setup, name === undefined)).filter((other) => other === (name ?? other));
+    const names = (await unsentOf(setup, name === undefined)).filter((other) => isRemovedWith(name, other));
     if (names.length === 0) return;
     if (
       performance.now() >= deadlineMs ||
@@ -114,7 +115,13 @@ export async function destroyAt(locate: Locate, name: string, given?: RemovalOpt
       const setup = await (prepared ?? prepare(locate, options));
       await attachmentHooks.finishCopies?.();
       await attachmentHooks.remove?.(setup, name);
-      await removeStored(setup, name, () => destroyStored(name, setup, prepared !== undefined));
+      const remove = (one: string): Promise<void> =>
+        removeStored(setup, one, () => destroyStored(one, setup, prepared !== undefined));
+      await remove(name);
+      // A long name has no companion.
+      await remove(companionOf(name)).catch((error: unknown) => {
+        if (asDriftwoodError(error).code !== "LIMIT_NAME") throw error;
+      });
     },
   );
 }

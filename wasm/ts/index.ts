@@ -42,7 +42,7 @@ export const list: {
 } = (options?: StorageOptions) => listAt(locate, options);
 
 /**
- * Deletes a document from this device; it is closed first if it is open in this page. What relays and other devices
+ * Deletes a document and its suggestions from this device; it is closed first if it is open in this page. What relays and other devices
  * have stays. Other tabs close their copies and emit an `error` with the code `DESTROYED`. Unsent changes make it reject, as in {@link wipe}.
  */
 export const destroy: {

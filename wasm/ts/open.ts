@@ -8,6 +8,7 @@ import { guardedAsync, load, type Locate } from "./load.js";
 import { firstLogin, fixedLogin, parseToken, verification } from "./login.js";
 import { claimFreshName } from "./random-id.js";
 import { socketUrl } from "./relay-url.js";
+import { isRemovedWith } from "./reserved-names.js";
 import { prepareSchema } from "./schema-hooks.js";
 import type { SchemaOptions } from "./schema-types.js";
 import { storageSetup } from "./storage/setup.js";
@@ -104,7 +105,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
     const routed = holdings.get(name)?.filter((other) => other.route === route);
     return routed?.find((other) => other.identity === identity) ?? routed?.find((other) => mayMatch(other.identity, identity));
   };
-  const removal = () => [...removals].find((other) => other.database === database && (other.name ?? name) === name && !(workspace && other.awaitsCalls));
+  const removal = () => [...removals].find((other) => other.database === database && isRemovedWith(other.name, name) && !(workspace && other.awaitsCalls));
   // It is being closed or deleted: what is stored last must be there before it is read again.
   for (let busy; (busy = held()?.ending ?? removal()?.done) !== undefined;) await busy.catch(() => undefined);
   workspace?.checkAccount();
@@ -280,7 +281,7 @@ function forget(holding: Holding): void {
 export async function whileRemoving(setup: Setup, name: string | undefined, check: Promise<void> | undefined, remove: () => Promise<void>): Promise<void> {
   const database = databaseOf(setup);
   const closeAndRemove = (): Promise<void> => {
-    const open = allHoldings().filter((holding) => holding.database === database && holding.name === (name ?? holding.name));
+    const open = allHoldings().filter((holding) => holding.database === database && isRemovedWith(name, holding.name));
     for (const { document } of open) document.then((it) => { DocumentFace.sessionOf(it).isDestroyed = true; }, () => undefined);
     return Promise.allSettled(open.map(closeForAll)).then(remove);
   };

@@ -1,4 +1,5 @@
 /** The names and summaries that the app sees, and their changes since the last event. */
+import { isCompanionIn } from "../reserved-names.js";
 import type { WorkspaceChange } from "./types.js";
 
 /** All that stays in memory of a local copy. */
@@ -30,6 +31,13 @@ export class Catalog {
   /** The names whose summary in `#summaries` has been replaced by another. */
   readonly #replaced = new Set<string>();
 
+  constructor(private readonly prefix: string) {}
+
+  /** A workspace with a short prefix also syncs the companions of its documents, but does not show them. */
+  hides(name: string): boolean {
+    return isCompanionIn(this.prefix, name);
+  }
+
   names(): readonly string[] {
     return (this.#names ??= Object.freeze([...this.live].sort()));
   }
@@ -54,6 +62,7 @@ export class Catalog {
 
   /** Applies an entry of the listing. */
   setEntry(name: string, state: string, change: string | undefined): void {
+    if (this.hides(name)) return;
     this.#early.delete(name);
     if (state === "forbidden" || state === "purged") this.blocked.add(name);
     else this.blocked.delete(name);
@@ -72,7 +81,7 @@ export class Catalog {
 
   /** Shows the name of an edited document. The listing follows only when the edit is stored. */
   listEarly(name: string): void {
-    if (this.live.has(name) || this.blocked.has(name)) return;
+    if (this.live.has(name) || this.blocked.has(name) || this.hides(name)) return;
     const state = this.discarded.has(name) ? "discarded" : this.deleted.has(name) ? "deleted" : "absent";
     this.setEntry(name, "live", undefined);
     this.#early.set(name, state);

@@ -283,7 +283,7 @@ export class LocalIndex {
 
   #makeRow([name, key, marker, version, bytes, content, hasRemovals]: CopyInfo, writes: StorageWrite[]): Row {
     const row: Row = [ROW_FORMAT, marker, [...version], bytes, this.summarizer];
-    const violation = this.options.schema?.review(name, content);
+    const violation = this.catalog.hides(name) ? undefined : this.options.schema?.review(name, content);
     if (violation !== undefined) this.sink.error(violation);
     try {
       const summary = this.#summarize(content, name);
@@ -305,6 +305,7 @@ export class LocalIndex {
   }
 
   #summarize(content: unknown, name: string): unknown {
+    if (this.catalog.hides(name)) return undefined;
     const summary = this.options.summarize?.(content as object, name);
     if (summary instanceof Promise) throw new TypeError("it must be synchronous");
     // The copy is the same as after a reload, and does not keep the text alive that a title was sliced from.

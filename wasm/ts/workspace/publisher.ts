@@ -44,7 +44,7 @@ export function unreadableError(): DriftwoodError {
 }
 
 export class Publisher implements WorkspaceSink {
-  readonly catalog = new Catalog();
+  readonly catalog: Catalog;
   readonly events: { [E in keyof WorkspaceEvents]: Listeners<[WorkspaceEvents[E]]> } = {
     change: new Listeners(),
     status: new Listeners(),
@@ -79,7 +79,9 @@ export class Publisher implements WorkspaceSink {
     private readonly prefix: string,
     private readonly setup: Setup,
     private readonly keepsAll: boolean,
-  ) {}
+  ) {
+    this.catalog = new Catalog(prefix);
+  }
 
   /** Reads the local state and subscribes to the relay. `expectsMemory` says that the host has no storage by default. */
   async start(options: IndexOptions, keepsAttachments: boolean, expectsMemory: boolean): Promise<void> {

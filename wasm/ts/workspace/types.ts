@@ -127,7 +127,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
   ): Promise<UpdateResult>;
   /**
    * Deletes a document on all devices, and resolves when the deletion is stored locally. Any edit that this device has not
-   * seen restores the document. The content is kept for that purpose, unless `discard` is set.
+   * seen restores the document. The content is kept for that purpose, unless `discard` is set, which also discards its suggestions.
    *
    * Rejects with `FORBIDDEN` or `PURGED`, with a storage error, or with `OFFLINE` if the document has to be downloaded first.
    */

@@ -16,6 +16,7 @@ import { guardedAsync, load, type Locate } from "../load.js";
 import { firstLogin, fixedLogin, parseToken, requestLogin, verification } from "../login.js";
 import { afterRemovals, drafts, openAt, relayAddresses } from "../open.js";
 import { claimFreshName } from "../random-id.js";
+import { companionOf } from "../reserved-names.js";
 import { checkTransactions, prepareSchema } from "../schema-hooks.js";
 import type { SchemaOptions } from "../schema-types.js";
 import { storageSetup } from "../storage/setup.js";
@@ -206,13 +207,33 @@ function facade<S, T>(
       callBack(() => call.end());
     }
   };
+  /** Most documents have no companion, and a token then needs no grant for one. Offline, only a stored companion is known. */
+  const discardCompanion = async (name: string): Promise<void> => {
+    try {
+      const isOnline = raw.status().state === "online";
+      if (!isOnline && (await guardedAsync(() => raw.inspect(name, false))) === undefined) return;
+      const options = { waitForDownload: isOnline, schema: undefined, schemaVersion: undefined };
+      const companion = await open(name, options);
+      try {
+        const content = companion.toJSON();
+        if ("proposals" in content || "decisions" in content) await guardedAsync(() => raw.run(name, "discard"));
+      } finally {
+        await companion.close();
+      }
+    } catch (error) {
+      if (!["FORBIDDEN", "PURGED", "LIMIT_NAME"].includes(asDriftwoodError(error).code)) throw error;
+    }
+  };
   const run = (name: string, action: WorkspaceAction, reserved?: RawCall): Promise<boolean> =>
     inTurn(
       name,
       "write",
       async () => {
         const hasChanged = await guardedAsync(() => raw.run(name, action));
-        if (action === "discard") await publisher.attachments?.discarded(name);
+        if (action === "discard") {
+          await publisher.attachments?.discarded(name);
+          await discardCompanion(companionOf(name));
+        }
         if (action === "recover" && hasChanged) await publisher.attachments?.recovered(name);
         publisher.publish();
         return hasChanged;
