@@ -95,7 +95,7 @@ async function checkHistory(seed: number): Promise<void> {
       const before = wordsOf(pageOf(user));
       const word = pick(before);
       if (word === undefined) continue;
-      detail = `${word} ${ACTIONS[name]!(user, word)}`;
+      detail = `${word} ${String(ACTIONS[name]!(user, word))}`;
       const after = wordsOf(pageOf(user));
       for (const one of before) if (!after.includes(one)) removed.add(one);
       for (const one of after.filter((it) => !before.includes(it))) {

@@ -80,8 +80,8 @@ describe("one user at a time", () => {
       text: "twenty",
       isOwn: false,
     });
-    expect(suggestion!.parts.map(({ from, to, slice }) => [from, to, String(slice)])).toEqual([
-      [10, 12, '<"twenty">(0,0)'],
+    expect(suggestion!.parts.map(({ from, to, slice }) => [from, to, slice.content.firstChild!.text])).toEqual([
+      [10, 12, "twenty"],
     ]);
     expect(ben.review.all[0]!.isOwn).toBe(true);
     accept(ada);
@@ -452,12 +452,12 @@ describe("a revision that a decision has not seen", () => {
 });
 
 describe("bad input", () => {
-  type Stored = { [key: string]: any };
+  type Stored = { [key: string]: Value; parts: [{ covers: [string] }] };
   const storedOf = ({ review }: Pick<User, "review">): Stored =>
     structuredClone(review.companion.map("proposals").toJSON()[review.all[0]!.id]) as Stored;
   const withPart = (valid: Stored, fields: object): Value => ({
     ...valid,
-    parts: [{ ...valid["parts"][0], ...fields }],
+    parts: [{ ...valid.parts[0], ...fields }],
   });
   const withContent = (valid: Stored, content: object[], count = 1): Value =>
     withPart(valid, { slice: { content }, numbers: [0, count] });
@@ -488,7 +488,7 @@ describe("bad input", () => {
         next: 600_000,
         parts: [
           {
-            ...valid["parts"][0],
+            ...valid.parts[0],
             slice: { content: [{ type: "text", text: "x".repeat(515_000) }] },
             numbers: [0, 515_000],
           },
@@ -515,14 +515,14 @@ describe("bad input", () => {
   test("a proposal that cannot apply is outdated", async () => {
     const [ada] = await proposed();
     const valid = storedOf(ada);
-    const [covers] = valid["parts"][0].covers;
+    const [covers] = valid.parts[0].covers;
     [
       withPart(valid, { covers: [covers.replace(/\+\d+/, "+999999999999999")] }),
       withPart(valid, { covers: [">", ">", "?"], left: [], right: [] }),
       withPart(valid, { covers: ["<0 __proto__", "/0000000000000000:1"] }),
       withPart(valid, { slice: { content: [{ type: "quote" }], openStart: 1 }, numbers: [0, 1] }),
       withContent(valid, [{ type: "paragraph" }], 2),
-      { ...valid, parts: [valid["parts"][0], { ...valid["parts"][0], slice: null, numbers: [] }] },
+      { ...valid, parts: [valid.parts[0], { ...valid.parts[0], slice: null, numbers: [] }] },
     ].forEach((value, i) => ada.review.companion.map("proposals").set(`odd${i}`, value));
     const odd = ada.review.all.filter(({ id }) => id.startsWith("odd"));
     expect(odd.map(({ state }) => state)).toEqual(Array(6).fill("outdated"));

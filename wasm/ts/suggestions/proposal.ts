@@ -64,8 +64,8 @@ export const originOf = (id: string): string => hash(id.replace(/\++$/, ""));
 export const originalOf = (origin: string, number: number): Dot => ({ replica: origin, seq: FIRST_INVENTED + number });
 
 /** The originals of all tokens, or of those that pass a test. */
-export function originalsOf(origin: string, { parts }: Proposal, test = (_: Token): boolean => true): DotRun[] {
-  const numbers = parts.flatMap((part) => part.numbers.filter((_, i) => test(part.tokens[i]!)));
+export function originalsOf(origin: string, { parts }: Proposal, test?: (token: Token) => boolean): DotRun[] {
+  const numbers = parts.flatMap((part) => part.numbers.filter((_, i) => test?.(part.tokens[i]!) ?? true));
   return parseRuns(formatRuns(numbers.map((number) => ({ ...originalOf(origin, number), count: 1 }))));
 }
 
