@@ -2,8 +2,8 @@
  * Turns the changes of a page's text into decorations of the newer page. Deleted content is taken from the older page, so that it
  * keeps its formatting. A moved block is a deletion and an insertion, as it is in the text.
  */
-import { DOMSerializer, Fragment, type Node } from "prosemirror-model";
-import { Decoration, DecorationSet, type EditorView, type NodeView } from "prosemirror-view";
+import { Fragment, type Node } from "prosemirror-model";
+import { Decoration } from "prosemirror-view";
 
 import { DriftwoodError } from "../error.js";
 import { bisect, type Block, pathOf } from "../prosemirror/blocks.js";
@@ -11,16 +11,9 @@ import { BLOCK, COPY, DELETED, parseRegisterName, START, VERBATIM } from "../pro
 import { startOf } from "../prosemirror/lines.js";
 import { within } from "../prosemirror/pairing.js";
 import { Page, positionIn } from "../prosemirror/page.js";
-import { pictureRef } from "../prosemirror/picture-source.js";
 import type { DocText } from "../types.js";
-import {
-  type Appearance,
-  appearanceOf,
-  type DiffOptions,
-  elementOf,
-  PILCROW,
-  type TextVersionChange,
-} from "./text-changes.js";
+import { contentWidget } from "./content-widget.js";
+import { appearanceOf, type DiffOptions, elementOf, PILCROW, type TextVersionChange } from "./text-changes.js";
 
 /** The options of `showDiff` for a page. */
 export interface PageDiffOptions extends DiffOptions {
@@ -175,7 +168,7 @@ export function decoratePage(
               before: !hasTextBefore && start < options.after.length,
               after: !hasTextAfter,
             });
-      return deletedWidget(at, piece, appearance, side++);
+      return contentWidget(at, piece, appearance, { side: side++ });
     });
   });
 }
@@ -221,54 +214,4 @@ function placeBlock(doc: Node, position: number, block: Node, allowed: { before:
     if (index !== (isBefore ? 0 : parent.childCount)) break;
   }
   return beside($position.depth);
-}
-
-function deletedWidget(position: number, content: Node | Fragment, appearance: Appearance, side: number): Decoration {
-  const pictures: NodeView[] = [];
-  const render = (view: EditorView): HTMLElement => {
-    const document = view.dom.ownerDocument;
-    const serializer = serializerOf(view, pictures);
-    const struck = (fragment: Fragment): HTMLElement =>
-      elementOf(document, appearance, serializer.serializeFragment(fragment, { document }));
-    // The block keeps its own element, so that a deleted list item or table row is valid where it stands.
-    const block = (node: Node): HTMLElement => {
-      const toDOM = serializer.nodes[node.type.name];
-      if (node.isLeaf) return struck(Fragment.from(node));
-      const { dom, contentDOM } = DOMSerializer.renderSpec(document, toDOM?.(node) ?? ["div", 0]);
-      if (node.inlineContent)
-        contentDOM?.append(node.childCount > 0 ? struck(node.content) : elementOf(document, appearance, PILCROW));
-      else contentDOM?.append(...node.children.map(block));
-      return dom as HTMLElement;
-    };
-    const element = content instanceof Fragment ? struck(content) : block(content);
-    // A line through a picture is invisible.
-    for (const image of element.querySelectorAll("img")) image.style.opacity = "0.4";
-    return element;
-  };
-  return Decoration.widget(position, render, {
-    side,
-    marks: [],
-    destroy: () => {
-      for (const picture of pictures.splice(0)) picture.destroy?.();
-    },
-  });
-}
-
-/** The schema's serializer, except that the editor's node views display attached pictures. Those views are added to `pictures`. */
-function serializerOf(view: EditorView, pictures: NodeView[]): DOMSerializer {
-  const { nodes, marks } = DOMSerializer.fromSchema(view.state.schema);
-  const withPictures = Object.values(view.state.schema.nodes)
-    .filter(({ isLeaf, isText }) => isLeaf && !isText)
-    .map(({ name }) => [
-      name,
-      (node: Node) => {
-        const isAttached = Object.values(node.attrs).some((value) => pictureRef(value) !== undefined);
-        const create = isAttached ? view.someProp("nodeViews", (views) => views[name]) : undefined;
-        if (create === undefined) return nodes[name]?.(node) ?? ["span"];
-        const picture = create(node, view, () => undefined, [], DecorationSet.empty);
-        pictures.push(picture);
-        return picture.dom;
-      },
-    ]);
-  return new DOMSerializer({ ...nodes, ...Object.fromEntries(withPictures) }, marks);
 }

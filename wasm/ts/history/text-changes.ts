@@ -99,8 +99,21 @@ export interface Appearance {
 
 export function appearanceOf(change: TextVersionChange, options: DiffOptions): Appearance {
   const { kind, user, verified } = change;
+  const { verb } = STYLES[kind];
+  const title =
+    options.title?.(change) ?? (user === undefined ? verb : `${verb} by ${user}${verified ? "" : " (not verified)"}`);
+  return styleOf(kind, title, user, options.colour);
+}
+
+/** The appearance of a kind of change, in the colour of its user. */
+export function styleOf(
+  kind: keyof typeof STYLES,
+  title: string,
+  user: string | undefined,
+  colourOf: (user: string) => string = authorColour,
+): Appearance {
   const { nodeName, verb, line, fallback } = STYLES[kind];
-  const chosen = user === undefined ? fallback : (options.colour ?? authorColour)(user);
+  const chosen = user === undefined ? fallback : colourOf(user);
   // An app may take the colour from a user's profile, so it must not be able to end the declaration.
   const colour = /^[\w#(),.%/ -]+$/.test(chosen) ? chosen : fallback;
   const background =
@@ -110,8 +123,7 @@ export function appearanceOf(change: TextVersionChange, options: DiffOptions): A
   const attributes = {
     class: `driftwood-${verb.toLowerCase()}`,
     style: `${background}text-decoration: ${line}; text-decoration-color: ${colour}; text-decoration-thickness: ${kind === "remove" ? 1 : 2}px`,
-    title:
-      options.title?.(change) ?? (user === undefined ? verb : `${verb} by ${user}${verified ? "" : " (not verified)"}`),
+    title,
     ...(user !== undefined && { "data-user": user }),
   };
   return { nodeName, attributes };
