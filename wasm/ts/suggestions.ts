@@ -5,6 +5,17 @@ import { openReview } from "./suggestions/review.js";
 import type { Review, ReviewOptions } from "./suggestions/types.js";
 import type { Doc, DocText } from "./types.js";
 
+export {
+  acceptAt,
+  describeSuggestion,
+  isSuggesting,
+  rejectAt,
+  selectSuggestion,
+  setSuggesting,
+  suggestionsAt,
+} from "./suggestions/editor/commands.js";
+export { suggesting, type SuggestingOptions } from "./suggestions/editor/plugin.js";
+export type { SuggestingMode } from "./suggestions/editor/state.js";
 export type * from "./suggestions/types.js";
 
 /**

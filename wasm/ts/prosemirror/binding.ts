@@ -9,7 +9,7 @@
 import type { Node, ResolvedPos } from "prosemirror-model";
 import { NodeSelection, Plugin, PluginKey, TextSelection } from "prosemirror-state";
 import type { EditorState, PluginView, Selection, Transaction } from "prosemirror-state";
-import type { Transform } from "prosemirror-transform";
+import type { Mapping, Transform } from "prosemirror-transform";
 import type { EditorView } from "prosemirror-view";
 
 import { report } from "../editors/report.js";
@@ -21,6 +21,7 @@ import { anchorAt, outsidePair, positionOf, wasMoved } from "./anchors.js";
 import type { Anchor } from "./anchors.js";
 import { watchUndos } from "./headless.js";
 import { Footholds } from "./lagging.js";
+import { layerOf } from "./layer.js";
 import { Overlay } from "./overlay.js";
 import { Page } from "./page.js";
 import { revertInEditor } from "./reverting.js";
@@ -82,6 +83,21 @@ export function unwritten(view: EditorView): Own {
   return key.getState(view.state)?.filter((transaction) => !written.has(transaction)) ?? [];
 }
 
+/** Tells the binding that a layer has taken a local transaction. */
+export function keepFromPage(transaction: Transaction): void {
+  written.add(transaction);
+}
+
+/** Displays the page again, after its layer has changed. */
+export function redisplay(view: EditorView): void {
+  bindings.get(view)?.show(true);
+}
+
+/** The editor's current page. */
+export function pageIn(view: EditorView): Page | undefined {
+  return bindings.get(view)?.current();
+}
+
 /** The editor's page, if a document displays it. */
 export function pageShowing(view: EditorView, doc: Node): Page | undefined {
   const current = bindings.get(view);
@@ -91,13 +107,13 @@ export function pageShowing(view: EditorView, doc: Node): Page | undefined {
 /** The text offset of an editor position. */
 export function offsetIn(view: EditorView, position: number): number {
   const current = bindings.get(view);
-  return current?.current().offsetAt(mapPosition(view.state.doc, current.target(), position)) ?? 0;
+  return current?.current().offsetAt(current.toPage(view.state.doc, position)) ?? 0;
 }
 
 /** The editor position of a text offset. */
 export function positionIn(view: EditorView, offset: number): number {
   const current = bindings.get(view);
-  return current ? mapPosition(current.target(), view.state.doc, current.current().positionAt(offset)) : 0;
+  return current ? current.toEditor(view.state.doc, current.current().positionAt(offset)) : 0;
 }
 
 const mapPosition = (from: Node, to: Node, position: number): number => (from === to ? position : mapBetween(from, to).map(position, -1));
@@ -181,6 +197,10 @@ class Binding implements PluginView {
     this.hasComposed &&= view.composing;
     this.write(before);
     if (this.isShowing) return;
+    if (layerOf(view.state)) {
+      if (view.state.doc !== before?.doc) [this.hasComposed, this.polls] = [view.composing, 0];
+      return;
+    }
     if (this.overlay.hasRenewals) this.renewIds();
     if (!this.matches(view.state.doc)) this.showSoon();
     if (view.state.doc !== before?.doc || !this.tracked?.selection.eq(view.state.selection)) this.trackSelection();
@@ -209,16 +229,30 @@ class Binding implements PluginView {
   }
 
   anchor(position: number, side: Side): Anchor | undefined {
-    return anchorAt(this.current(), mapPosition(this.displayed(), this.target(), position), side);
+    return anchorAt(this.current(), this.toPage(this.displayed(), position), side);
   }
 
   resolve(anchor: Anchor): number {
-    return mapPosition(this.target(), this.displayed(), positionOf(this.page, anchor));
+    return this.toEditor(this.displayed(), positionOf(this.current(), anchor));
+  }
+
+  /** Maps a position of a displayed document to the page. */
+  toPage(doc: Node, position: number): number {
+    return this.layerMapping(doc)?.invert().map(position, -1) ?? mapPosition(doc, this.target(), position);
+  }
+
+  toEditor(doc: Node, position: number): number {
+    return this.layerMapping(doc)?.map(position, -1) ?? mapPosition(this.target(), doc, position);
+  }
+
+  private layerMapping(doc: Node): Mapping | undefined {
+    const { state } = this.view;
+    return doc === state.doc ? layerOf(state)?.mapping(this.current(), state) : undefined;
   }
 
   /** Refuses what a plugin appends to a displayed change, unless the overlay can hold it. Taking it back would only make the plugin append it again. */
   allows(transaction: Transaction, state: EditorState): boolean {
-    if (!this.incoming || !transaction.docChanged || state === this.view.state || isFromText(transaction)) return true;
+    if (!this.incoming || !transaction.docChanged || state === this.view.state || isFromText(transaction) || layerOf(state)) return true;
     return this.overlay.canHold(transaction.doc, this.view.editable !== false);
   }
 
@@ -233,7 +267,7 @@ class Binding implements PluginView {
 
   /** Whether the binding may complete the user's edits after a merge. */
   private get mayRepair(): boolean {
-    return this.view.editable !== false && this.doc.status.access !== "read";
+    return this.view.editable !== false && this.doc.status.access !== "read" && !layerOf(this.view.state);
   }
 
   /** Whether a document displays the page. If so, the page shares its nodes from now on. */
@@ -376,22 +410,23 @@ class Binding implements PluginView {
   }
 
   /** Displays the page. With `canWait`, a change to the line of an IME composition waits, because it would double the composed text. */
-  private show(canWait: boolean): void {
+  show(canWait: boolean): void {
     const { view, page, overlay } = this;
     if (this.responses > RESPONSES_MAX) return;
     const { state } = view;
     this.renewIds();
     const isInTail = !this.isNew && overlay.isInTail(state.doc, state.selection.from);
     if (!isInTail) overlay.dropOutdatedTail();
-    const transaction = showIn(state.tr, overlay.doc);
-    overlay.adopt(transaction.doc);
+    const [transaction, layer] = [state.tr, layerOf(state)];
+    if (!layer) overlay.adopt(showIn(transaction, overlay.doc).doc);
+    const isNeeded = layer?.display(page, state, transaction) ?? transaction.docChanged;
     this.settleSoon();
     const { hasRemote } = this;
     if (transaction.docChanged && canWait && view.composing && !keepsElement(state.selection.$head, transaction) && this.waitForComposition()) return;
     clearTimeout(this.timer);
     [this.timer, this.polls, this.hasRemote] = [undefined, 0, false];
-    if (!transaction.docChanged) return;
-    const ends = this.keepSelection(transaction, isInTail && overlay.tailSize > 0);
+    if (!isNeeded) return;
+    const ends = layer ? undefined : this.keepSelection(transaction, isInTail && overlay.tailSize > 0);
     this.footholds.map(transaction.mapping, view.composing);
     unasked(transaction.setStoredMarks(state.storedMarks).setMeta(key, true));
     if (hasRemote || this.isReverting) transaction.setMeta(REMOTE_META, { isChangeOrigin: true, isUndoRedoOperation: this.isReverting });

@@ -10,6 +10,7 @@ import type { DocumentFace } from "../document.js";
 import { report } from "../editors/report.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { Doc, Unsubscribe } from "../types.js";
+import { layerOf } from "./layer.js";
 import { pictureRef, pictureSource } from "./picture-source.js";
 import { type PictureLoader, pictureView } from "./picture-view.js";
 
@@ -242,6 +243,11 @@ class Pictures implements PictureLoader {
     try {
       if (!isPicture(file))
         throw new DriftwoodError("INVALID_ARGUMENT", `a file of type "${file.type}" is not a picture`);
+      if (layerOf(view.state))
+        throw new DriftwoodError(
+          "INVALID_ARGUMENT",
+          "a new attached picture cannot be suggested; insert it as an edit",
+        );
       const ref = await this.doc.attach(file);
       const type = view.state.schema.nodes[this.node]!;
       return [

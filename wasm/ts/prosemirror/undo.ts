@@ -8,6 +8,7 @@ import type { EditorView } from "prosemirror-view";
 import { attachSelection, endStep, extendStep, managerOf, poppedSelection, step } from "../editors/undo.js";
 import type { Doc, DocText, UndoManager } from "../types.js";
 import { pageShowing, positionIn, revertIn, unwritten } from "./binding.js";
+import { layerOf } from "./layer.js";
 import { restoreSelection, saveSelection } from "./saved-selection.js";
 import type { SavedSelection } from "./saved-selection.js";
 
@@ -20,6 +21,8 @@ const key = new PluginKey<Steps>("driftwood-undo");
 
 /** Takes back what was written here last; for a menu, say. The keys are bound already. */
 export const undo: Command = (state, dispatch, view) => {
+  const layer = layerOf(state);
+  if (layer) return layer.undo(state, dispatch, view);
   const steps = key.getState(state);
   if (!steps?.manager.canUndo || view?.editable === false) return false;
   if (dispatch) go(steps, () => steps.manager.undo(), state, view);
@@ -28,6 +31,8 @@ export const undo: Command = (state, dispatch, view) => {
 
 /** Does again what was undone last. */
 export const redo: Command = (state, dispatch, view) => {
+  const layer = layerOf(state);
+  if (layer) return layer.redo(state, dispatch, view);
   const steps = key.getState(state);
   if (!steps?.manager.canRedo || view?.editable === false) return false;
   if (dispatch) go(steps, () => steps.manager.redo(), state, view);
