@@ -9,7 +9,7 @@ import type { Doc, DocSnapshot, Value, Workspace } from "driftwood-sync";
 import { prefetchAttachments } from "driftwood-sync/attachments";
 import type { Vault } from "driftwood-sync/encryption";
 import { addDefaultColumns } from "./board/board";
-import { PREVIEW_VERSION, previewOf } from "./content";
+import { kindOf, PREVIEW_VERSION, previewOf } from "./content";
 import type { NoteKind, Preview } from "./content";
 import { viewOf } from "./early";
 import { signChanges } from "./history/authors";
@@ -21,6 +21,7 @@ import { GENERATED_ID, summaryOf } from "./note-summary";
 import type { NoteSummary } from "./note-summary";
 import { OpenNotes } from "./open-notes";
 import { PageStatusStore } from "./page-status";
+import { watchReview } from "./rich-text/review";
 import { SearchIndex } from "./search";
 import { connectionOptions, login, noteInHash, rememberToken } from "./settings";
 import type { Settings } from "./settings";
@@ -74,7 +75,7 @@ export class Notebook {
       doc.offline(isSwitchedOff());
     }
     if (!vault && settings.relays.length > 0 && !isSwitchedOff()) uploadClosedDevices((device) => upload({ ...options, ...device })).catch(status.showError);
-    await status.watchWorkspace(documents, async () => (await unsent({ ...login(), ...namespaceOption() })).filter((name) => scopeOf(name) === prefix));
+    await status.watchWorkspace(documents, async () => (await unsent({ ...login(), ...namespaceOption() })).filter((name) => scopeOf(name.replace(/^suggestions\//, "")) === prefix));
     return new Notebook(doc, documents, status, identity);
   }
 
@@ -90,6 +91,7 @@ export class Notebook {
       (id) => workspace.open(id, { journal: true, view: viewOf, waitForDownload: false }),
       (note) => {
         const stops = [status.watch(note), signChanges(note, identity.get), recordVersions(note)];
+        if (kindOf(note.name) === "page") stops.push(watchReview(note, status));
         return () => stops.forEach((stop) => stop());
       },
     );

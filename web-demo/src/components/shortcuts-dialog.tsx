@@ -12,6 +12,8 @@ const SHORTCUTS: readonly (readonly [keys: readonly string[], what: string])[] =
   [["Arrows"], "Move a card (on its handle)"],
   [["Ctrl or ⌘", "]"], "Indent a list item"],
   [["Ctrl or ⌘", "["], "Outdent a list item"],
+  [["Alt", "Enter"], "Accept the suggestion at the caret"],
+  [["Shift", "Alt", "Enter"], "Reject the suggestion at the caret"],
 ];
 
 /** The keys that the page knows. */

@@ -3,6 +3,7 @@ import type { EditorView } from "prosemirror-view";
 import { useRef, useState } from "react";
 import type { ReactNode } from "react";
 import { insertPictures } from "driftwood-sync/prosemirror";
+import { isSuggesting } from "driftwood-sync/suggestions";
 import { Dialog } from "../components/dialog";
 import { Icon } from "../components/icon";
 import type { IconName } from "../components/icon";
@@ -10,7 +11,15 @@ import { FORMATS, linkAt, setLink } from "./commands";
 import { isSafeLink } from "./schema";
 
 /** The formatting buttons. A link opens only from here, where its real address is visible. */
-export function FormatBar({ view, state }: { view: EditorView; state: EditorState }): ReactNode {
+export function FormatBar({
+  view,
+  state,
+  children,
+}: {
+  view: EditorView;
+  state: EditorState;
+  children: ReactNode;
+}): ReactNode {
   const picker = useRef<HTMLInputElement>(null);
   const [isLinking, setIsLinking] = useState(false);
   const href = linkAt(state);
@@ -28,7 +37,7 @@ export function FormatBar({ view, state }: { view: EditorView; state: EditorStat
         <Tool key={label} label={label} icon={icon} pressed={isActive(state)} onClick={() => run(toggle)} />
       ))}
       <Tool label="Link" icon="link" onClick={() => setIsLinking(true)} />
-      <Tool label="Insert a picture" icon="picture" onClick={() => picker.current?.click()} />
+      {!isSuggesting(state) && <Tool label="Insert a picture" icon="picture" onClick={() => picker.current?.click()} />}
       <input
         ref={picker}
         type="file"
@@ -46,6 +55,7 @@ export function FormatBar({ view, state }: { view: EditorView; state: EditorStat
           Open {href}
         </a>
       )}
+      {children}
       {isLinking && (
         <LinkDialog
           initial={isSafeLink(href) ? href : ""}
