@@ -30,11 +30,11 @@ export type * from "./suggestions/types.js";
  *
  * Rejects with `FORBIDDEN` if the relay refuses the companion, and with `INVALID_ARGUMENT` if the text is inside a list.
  */
-export function suggestions(
-  doc: Doc<any, any>,
+export function suggestions<S, P>(
+  doc: Doc<S, P>,
   text: DocText,
   schema: Schema,
   options?: ReviewOptions,
 ): Promise<Review> {
-  return openReview(doc, text, schema, options);
+  return openReview(doc as unknown as Doc, text, schema, options);
 }
