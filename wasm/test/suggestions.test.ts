@@ -58,8 +58,8 @@ async function proposed(words = "10", change: Change | string = "twenty"): Promi
 }
 
 /** Replica IDs decide which of two copies is displayed, so each race runs with several. */
-async function forSeeds(run: () => Promise<void>): Promise<void> {
-  for (let seed = 1; seed <= 4; seed += 1) {
+async function forSeeds(run: () => Promise<void>, count = 4): Promise<void> {
+  for (let seed = 1; seed <= count; seed += 1) {
     seedRandomness(seed);
     await run();
   }
@@ -293,14 +293,15 @@ describe("concurrent accepts apply once", () => {
     expect(linesOf(pageOf(team[2]))).not.toContain("twenty");
   });
 
-  test("a block that is moved while it is deleted keeps its accepted words", async () => {
-    const team = await proposed();
-    accept(team[0]);
-    await sync(...team);
-    removeBlock("Pay")(team[0]);
-    move("Pay")(team[1]);
-    await expectPage(team, "top|end|Pay twenty euros.");
-  });
+  test("a block that is moved while it is deleted keeps its accepted words", () =>
+    forSeeds(async () => {
+      const team = await proposed();
+      accept(team[0]);
+      await sync(...team);
+      removeBlock("Pay")(team[0]);
+      move("Pay")(team[1]);
+      await expectPage(team, "top|end|Pay twenty euros.");
+    }, 16));
 
   test("an accept wins over a reject", async () => {
     const team = await proposed();

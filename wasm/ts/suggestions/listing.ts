@@ -1,7 +1,7 @@
 /** Reads the suggestions of one page from its companion and its ledger. It does not look at the page's text. */
 import type { Schema } from "prosemirror-model";
 
-import { isObject, isSame } from "../prosemirror/values.js";
+import { isObject } from "../prosemirror/values.js";
 import type { Attributes, Value } from "../types.js";
 import type { Records } from "./ledger.js";
 import { decodeProposal, encodeProposal, isSuggestionId, isTime, originOf } from "./proposal.js";
@@ -48,7 +48,9 @@ export function listSuggestions(
 ): Map<string, Listed> {
   const decode = (value: Value | undefined): Proposal | undefined => {
     const proposal = decodeProposal(schema, value);
-    return proposal && isSame(proposal.path, path) ? proposal : undefined;
+    return proposal?.path.length === path.length && proposal.path.every((key, i) => key === path[i])
+      ? proposal
+      : undefined;
   };
   const decided = new Map<string, Listed>();
   const offer = (id: string, other: Listed): void => {

@@ -8,7 +8,7 @@ import { Atoms } from "../prosemirror/atoms.js";
 import type { Copy } from "../prosemirror/atoms.js";
 import { DotMap, formatDot, formatRuns, plus } from "../prosemirror/dots.js";
 import type { DotRun } from "../prosemirror/dots.js";
-import { DELETED } from "../prosemirror/format.js";
+import { DELETED, idOf } from "../prosemirror/format.js";
 import type { StoredLine } from "../prosemirror/lines.js";
 import { linkKey } from "../prosemirror/links.js";
 import type { Link, Links } from "../prosemirror/links.js";
@@ -45,7 +45,7 @@ export class Replacements {
   private ranges: number[] | undefined;
   /** Whether marks have changed since the last scan. New links are marks. */
   private hasMarks = false;
-  private scanned: { links: Links | undefined; records?: Records; mayWrite?: boolean } = { links: undefined };
+  private scanned: { links: Links | undefined; records?: Records } = { links: undefined };
   private readonly ownAccepts: OwnAccept[] = [];
   /** The links that hold this client's own characters, or have been tied to them. */
   private readonly tied = new Set<unknown>();
@@ -91,22 +91,31 @@ export class Replacements {
   update(isLocal: boolean): boolean {
     const { records } = this.ledger;
     if (records.revisions.size === 0 && this.copies.length === 0) return false;
-    // A relay would refuse a reader's repair, and everything that the device writes later.
-    const mayWrite = this.doc.status.access === "write";
     const { scanned } = this;
     const hasNewLinks = this.hasMarks && linksOfPage(this.current()) !== scanned.links;
     this.hasMarks = false;
-    if (this.ranges && !hasNewLinks && records === scanned.records && mayWrite === scanned.mayWrite) return false;
+    if (this.ranges && !hasNewLinks && records === scanned.records) return false;
 
-    const before = [...this.copies.map(originalsOf), ...this.unscanned.splice(0)];
+    const before = [...(isLocal ? this.outsideDeletedBlocks() : []).map(originalsOf), ...this.unscanned.splice(0)];
     this.scan();
     if (isLocal) this.ledger.recordDeletion(partsIn(before, this.alive, false));
+    // A relay would refuse a reader's repair, and everything that the device writes later.
+    const mayWrite = this.doc.status.access === "write";
     if (mayWrite && (this.hasLosers || this.deletedRanges().length > 0)) {
       this.doc.transact(() => this.deleteSpareCopies(), { undo: false });
     }
     if (this.doc.status.access !== "read" && (this.text as TextNode).session.recorders > 0) this.tieToOwnAccepts();
-    Object.assign(this.scanned, { records: this.ledger.records, mayWrite });
+    this.scanned.records = this.ledger.records;
     return true;
+  }
+
+  /** The copies of the last scan, without those whose block is deleted. A concurrent move keeps such a block, and must keep it whole. */
+  private outsideDeletedBlocks(): Copy[] {
+    const { storedLines, byId } = this.current();
+    const deleted = new Set(
+      storedLines.flatMap(({ deletions }) => deletions.flatMap(({ ids, isMove }) => (isMove ? [] : ids))),
+    );
+    return this.copies.filter(({ line }) => byId.has(idOf(line.descriptor)) || !deleted.has(idOf(line.descriptor)));
   }
 
   private scan(): void {
@@ -132,16 +141,9 @@ export class Replacements {
       (atom) => atom.copy.link.revivals.length === 0 && partsIn([originalsOf(atom)], deleted).length > 0,
     );
     if (candidates.length === 0) return [];
-    // A block that one user moves while another deletes it stays whole.
-    const deletedLines = new Set(
-      this.current().storedLines.flatMap(({ deletions }) =>
-        deletions.flatMap(({ ids, isMove }) => (isMove ? [] : ids)),
-      ),
-    );
     const ranges: [number, number][] = [];
     for (const atom of candidates) {
       const { at, length, count, copy, isTerminator, line } = atom;
-      if (copy.link.clock > 1 && deletedLines.has(copy.link.line!)) continue;
       for (let i = 0; i < count; i += 1) {
         if (deleted.find(plus(copy.original, i)).length === 0) continue;
         const [from, to] = [at + (i * length) / count, at + ((i + 1) * length) / count];

@@ -110,7 +110,6 @@ export class Reviewer implements Review {
     this.replacements = new Replacements(doc, text, this.ledger, () => this.page());
     const { session } = text as TextNode;
     session.companions.add(this);
-    let companionAccess = companion.status.access;
     this.stops = [
       (text as TextNode).watchPatches((patches) => this.invalidate(patches)),
       text.subscribe((_, { origin, marked }) => {
@@ -120,12 +119,12 @@ export class Reviewer implements Review {
         this.update(origin === "local");
       }),
       this.ledger.map.subscribe(() => this.update(false)),
-      doc.on("status", () => this.update(false)),
-      companion.on("change", ({ origin }) => (origin === "remote" ? this.update(false, true) : this.notify())),
-      companion.on("status", ({ access }) => {
-        if (access !== companionAccess) this.update(false, true);
-        companionAccess = access;
+      onAccessChange(doc, () => {
+        this.replacements.invalidate(undefined);
+        this.update(false);
       }),
+      companion.on("change", ({ origin }) => (origin === "remote" ? this.update(false, true) : this.notify())),
+      onAccessChange(companion, () => this.update(false, true)),
       companion.on("error", ({ code, message }) => {
         if (!session.closed) this.report(new DriftwoodError(code, `in the companion "${companion.name}": ${message}`));
       }),
@@ -518,6 +517,15 @@ export class Reviewer implements Review {
       this.isBusy = false;
     }
   }
+}
+
+function onAccessChange(doc: Doc, listener: () => void): Unsubscribe {
+  let known = doc.status.access;
+  return doc.on("status", ({ access }) => {
+    if (access === known) return;
+    known = access;
+    listener();
+  });
 }
 
 /** The relay serves a file only to the readers of a document that refers to it, and a suggester cannot make the page do that. */
