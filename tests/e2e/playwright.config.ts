@@ -19,7 +19,13 @@ export default defineConfig({
     { name: "released", testMatch: "released*.spec.ts" },
     {
       name: "install",
-      testMatch: ["getting-started.spec.ts", "issue-tracker.spec.ts", "packages.spec.ts", "whiteboard.spec.ts"],
+      testMatch: [
+        "getting-started.spec.ts",
+        "issue-tracker.spec.ts",
+        "mcp-server.spec.ts",
+        "packages.spec.ts",
+        "whiteboard.spec.ts",
+      ],
     },
     { name: "hosts", testMatch: "hosts.spec.ts" },
     { name: "git-install", testMatch: "git-install.spec.ts", timeout: 60 * MINUTE_MS },

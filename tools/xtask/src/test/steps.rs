@@ -415,7 +415,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "install",
         about: "the getting-started page, a React app and the examples, from the packed files",
-        needs: &["browser", "pack"],
+        needs: &["browser", "pack", "page"],
         run: |workspace| runners::release_tests(workspace, "install"),
         suites: Some(tally::playwright),
         ..STEP
