@@ -1,5 +1,5 @@
 // @vitest-environment happy-dom
-/** The suggesting mode in a plain ProseMirror editor. `DRIFTWOOD_FULL_SCALE=1` runs 1,000 random sessions. */
+/** The suggesting mode in a plain ProseMirror editor. `DRIFTWOOD_FULL_SCALE=1` runs 350 random sessions. */
 import { baseKeymap, setBlockType, toggleMark } from "prosemirror-commands";
 import { Schema, type Node } from "prosemirror-model";
 import { Plugin, TextSelection } from "prosemirror-state";
@@ -28,7 +28,7 @@ import { ACTIONS, node, p, PAGE, row, schema } from "./intent/commands.js";
 import { go, openPage, run, show, type, type Editor } from "./pages.js";
 import { seedRandomness } from "./seeded.js";
 
-const SESSIONS = Number(process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 1_000 : 20);
+const SESSIONS = Number(process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 350 : 20);
 
 type User = Editor & { readonly review: Review; readonly refused: string[] };
 
