@@ -24,7 +24,7 @@ const { values: options } = parseArgs({
     quick: { type: "boolean", default: false },
     // Areas and contenders.
     only: { type: "string", multiple: true, default: [] },
-    // The folder of another version of the npm package.
+    // The folder of another version of the npm package, with that version's driftwood-relay in it.
     released: { type: "string", multiple: true, default: [] },
     rounds: { type: "string", default: "5" },
     "limit-seconds": { type: "string", default: "60" },
@@ -51,10 +51,13 @@ const STACKS = {
   automerge: ["automerge"],
 };
 
-/** @param {string} stack */
-function serverOf(stack) {
+/** @param {string} name */
+function serverOf(name) {
+  const [stack, folder] = STACKS[name];
   const script = { yjs: "y-websocket", automerge: "automerge-server" }[stack];
-  return script ? startServer(process.execPath, [here(`apps/${script}.mjs`)]) : startRelay(scratch);
+  if (script) return startServer(process.execPath, [here(`apps/${script}.mjs`)]);
+  // A relay refuses the clients of another protocol.
+  return startRelay(scratch, name === stack ? {} : { program: join(folder, "driftwood-relay") });
 }
 
 /** @param {string} name */
@@ -84,7 +87,7 @@ async function measure(area, sites) {
   try {
     for (const profile of profiles) profile.setDefaultTimeout(0);
     for (const [name, { url, served }] of Object.entries(sites)) {
-      const server = await serverOf(STACKS[name][0]);
+      const server = await serverOf(name);
       const [writer, reader] = profiles.map((profile) => new Device(profile, url, server));
       const leaving = (/** @type {Promise<unknown>} */ work) =>
         inTime(work).finally(() => Promise.all([writer.leave(), reader.leave()]));

@@ -52,7 +52,7 @@ export const RELAY =
  */
 export function startRelay(
   scratch,
-  { listen = "127.0.0.1:0", data = mkdtempSync(join(scratch, "relay-")), flags = [] } = {},
+  { listen = "127.0.0.1:0", data = mkdtempSync(join(scratch, "relay-")), flags = [], program = RELAY } = {},
 ) {
-  return startServer(RELAY, ["--listen", listen, "--data", data, ...flags]);
+  return startServer(program, ["--listen", listen, "--data", data, ...flags]);
 }
