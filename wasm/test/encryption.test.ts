@@ -314,7 +314,10 @@ test("a guest's copy and journal stay encrypted when a user adopts them", async 
   const [proxy, { vault, name }] = [await startProxy(relay), newVault()];
   const options = { relay: proxy.url, storage: fileStorage(temporaryFolder()), vault, journal: true };
   await writeOffline(name, options, SECRET);
-  const doc = await openDoc(name, { ...options, token: `e30.${Buffer.from('{"sub":"ada"}').toString("base64url")}.x` });
+  const doc = await openDoc(name, options);
+  doc.setToken(`e30.${Buffer.from('{"sub":"ada"}').toString("base64url")}.x`);
+  doc.offline(false);
+  await doc.synced();
   const version = doc.version();
   await append(doc, "!");
   await doc.revert(version).saved("relay");
