@@ -217,6 +217,14 @@ test("a token with fewer rights does not get what the same user's other token ha
   expect(await visit("narrow/secret", { ...server, token: tokenOf("ada") }, body)).toBe("narrow/secret");
 });
 
+test("a sign-out that forgets its storage rejects", async () => {
+  const device = { namespace: "forgetful", storage: newStorage() };
+  await visit("note", device, write("private"));
+  for (const call of [wipe, unsent, (options) => destroy("note", options)])
+    await expect(call({ namespace: "forgetful" })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  expect(await list(device)).toEqual(["note"]);
+});
+
 test("an unrelated relay gets no document or file, although it has the same seed", async () => {
   const [home, other, storage] = [await keylessRelay(), await keylessRelay(), newStorage()];
   const seeded = (text) => (doc) => (doc.seed("start", write(".")), upload(text)(doc));

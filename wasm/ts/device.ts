@@ -2,12 +2,12 @@
 import { attachmentHooks } from "./attachment-hooks.js";
 import { checkedCharacters, checkedFlag, checkedNamespace, checkOptions } from "./check.js";
 import { destroyStored, listStored, listUnsent, type Setup, uploadUnsent, wipeStored } from "./core.js";
-import { asDriftwoodError, UnsentError } from "./error.js";
+import { asDriftwoodError, DriftwoodError, UnsentError } from "./error.js";
 import { guarded, guardedAsync, load, type Locate } from "./load.js";
 import { parseToken, requestLogin, verification } from "./login.js";
 import { OPTIONS, relayAddresses, whileRemoving } from "./open.js";
 import { companionOf, isRemovedWith } from "./reserved-names.js";
-import { storageSetup } from "./storage/setup.js";
+import { isInAdapter, storageSetup } from "./storage/setup.js";
 import type { RemovalOptions, StorageOptions } from "./types.js";
 
 const REMOVAL_OPTIONS = [...OPTIONS, "discardUnsent"];
@@ -19,7 +19,14 @@ const POLL_MAX_MS = 250;
 /** The options of `open` are accepted too, so that an app can pass one object everywhere. */
 function checked(caller: string, options: RemovalOptions | undefined, names = OPTIONS): RemovalOptions {
   checkOptions(caller, options, names);
-  checkedNamespace(options?.namespace);
+  const namespace = checkedNamespace(options?.namespace);
+  // The call would find nothing, and report success.
+  if (options?.storage == null && !("indexedDB" in globalThis) && isInAdapter(namespace)) {
+    throw new DriftwoodError(
+      "INVALID_ARGUMENT",
+      `this process keeps the namespace in a storage adapter; pass that storage to ${caller}, or storage: "memory"`,
+    );
+  }
   return options ?? {};
 }
 

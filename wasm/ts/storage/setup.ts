@@ -22,6 +22,11 @@ export function storageSetup(storage: OpenOptions["storage"]): Pick<Setup, "memo
   return { memory: false, adapter };
 }
 
+/** Returns whether this process has opened a namespace in a storage adapter. */
+export function isInAdapter(namespace = ""): boolean {
+  return [...adapters.keys()].some((adapter) => bridges.has(`${adapter}\n${namespace}`));
+}
+
 /** `database` is an adapter's registered name, a line feed, and the namespace. */
 export function openAdapter(database: string): Promise<Bridge> {
   const bridge = bridges.get(database) ?? new Bridge();
