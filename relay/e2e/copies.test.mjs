@@ -50,3 +50,23 @@ await test("a file is copied from the one readable document among many that hold
   );
   assert.ok((await copy(key.token({ sub: "guest" }), "own/guest")).stored);
 });
+
+await test("only a writer copies a file that its document does not refer to", async (t) => {
+  const key = signingKey();
+  const relay = await startRelay(t, ["--auth-key", key.file]);
+  const url = `http://${relay.host}/api/attachments/${createHash("sha256").update(LOGO).digest("hex")}?size=${LOGO.length}`;
+  const send = async (token, query, init) => {
+    const response = await fetch(`${url}&${query}`, { ...init, headers: { authorization: `Bearer ${token}` } });
+    return (await response.json()).stored;
+  };
+  assert.ok(await send(key.admin, "document=shared/page", { method: "PUT", body: LOGO }));
+  assert.equal((await relay.write("shared/page", 1, key.admin)).status, 200);
+  for (const right of ["read", "write"]) {
+    const docs = [
+      { prefix: "shared/", right },
+      { prefix: `${right}/`, right: "write" },
+    ];
+    const stored = await send(key.token({ sub: right, docs }), `document=${right}/own&copy=true`, { method: "POST" });
+    assert.equal(stored, right === "write");
+  }
+});

@@ -188,26 +188,37 @@ impl Call<'_> {
         ))
     }
 
-    /// Completes an upload with the same file of another document, if the caller may read one that has it.
+    /// Completes an upload with the same file of another document, if the caller may get it there.
     async fn copy(&self, upload: &Upload) -> Result<Status, Rejection> {
         let status = upload::in_time(self.attachments.resume(upload)).await?;
         if status.stored {
             return Ok(status);
         }
-        let (holders, near) = (
-            self.attachments.holders(&upload.file),
-            &upload.file.document,
-        );
         // The answers are cached, so the retry after a timeout continues the search.
-        let search = timeout(
-            POLL_TIMEOUT,
-            self.caller.find_readable(self.state, holders, near),
-        );
+        let search = timeout(POLL_TIMEOUT, self.find_source(&upload.file));
         let Some(source) = search.await.map_err(|_| Rejection::NotStoredYet)?? else {
             return Ok(status);
         };
         let admit = |bytes| upload::throttle(self, bytes);
         upload::in_time(self.attachments.copy(upload, source, status, admit)).await
+    }
+
+    /// Returns a document from which the caller may copy a file. A writer may have just cut the file's reference from it.
+    async fn find_source(&self, file: &Attachment) -> Result<Option<DocumentName>, Problem> {
+        let (caller, mut holders) = (&self.caller, self.attachments.holders(file));
+        loop {
+            let search = caller.find_readable(self.state, holders.clone(), &file.document);
+            let Some(source) = search.await? else {
+                return Ok(None);
+            };
+            if caller.may(&source, Right::Write)
+                || self.may_download(&source, file.sha256).await?
+                || caller.has(self.state, &source, Right::Write).await?
+            {
+                return Ok(Some(source));
+            }
+            holders.retain(|it| *it != source);
+        }
     }
 
     async fn list(&self) -> Result<serde_json::Value, Rejection> {
