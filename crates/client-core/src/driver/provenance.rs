@@ -47,9 +47,10 @@ impl Provenance {
         doubt.map(|it| it.1.clone())
     }
 
-    /// Forgets what was read for the previous user.
+    /// Forgets what was read for the previous user, whose copies may also have lacked the evidence that the next user's have.
     pub(super) fn change_user(&self) {
         self.known.take();
+        self.verdicts.borrow_mut().retain(|it| it.1);
     }
 
     fn verdict(&self, home: &str) -> Option<bool> {

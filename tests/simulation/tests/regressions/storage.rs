@@ -451,6 +451,20 @@ fn closed_document_is_uploaded_after_the_probe_of_a_new_address() {
 }
 
 #[test]
+fn probe_as_another_user_does_not_make_a_new_address_unrelated() {
+    check(
+        "seed 1415: a workspace for each user, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0
+        5. device 0 updates all up to note 0; wait 1304 ms
+        6. device 1 opens note 0; wait 863 ms
+        24. device 1 loads an app with a new relay address; wait 2548 ms
+        10. device 1 writes in note 0; wait 133 ms
+        14. device 1 switches to the other user; wait 7807 ms",
+    );
+}
+
+#[test]
 fn offline_edit_is_uploaded_after_the_probe_of_a_new_address() {
     check(
         "seed 233: a shared workspace, tokens for 3600 s, quota Documents(1)
