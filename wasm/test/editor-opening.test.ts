@@ -235,6 +235,40 @@ test("an edit that a command asks of a plugin is stored, and so is an attribute 
   expect([stored(ada).textContent, stored(ada).firstChild!.attrs["language"]]).toEqual(["Monday: ls", "sh"]);
 });
 
+describe("a plugin's answer to a transaction without steps", () => {
+  const toEnd = (tr: Transaction): Transaction => tr.setSelection(Selection.atEnd(tr.doc));
+  const answering = (asks: (tr: Transaction) => unknown): AnyExtension =>
+    appending((all, _, { tr }) => (all.some((one) => !one.docChanged && asks(one)) ? tr.insertText("!", 1) : null));
+
+  // After a heading, Tiptap answers the same transaction with a trailing paragraph.
+  describe.each(["paragraph", "heading"])("in a page that ends in a %s", (last) => {
+    test.each<[string, (tr: Transaction) => Transaction]>([
+      ["does nothing else", (tr) => tr],
+      ["moves the selection", toEnd],
+      ["stays out of the history", (tr) => toEnd(tr).setMeta("addToHistory", false)],
+    ])("is stored if a command sets a meta and %s", async (_, more) => {
+      const [ada] = await opened([block(last, "abc")], [answering((tr) => tr.getMeta("go")), uniqueIds()]);
+      ada.view.dispatch(more(ada.view.state.tr).setMeta("go", true));
+      await Promise.resolve();
+      expect([stored(ada).textContent, ada.view.state.doc.textContent, ada.errors]).toEqual(["!abc", "!abc", []]);
+    });
+  });
+
+  test.each<[string, (tr: Transaction) => unknown]>([
+    ...["pointer", "composition", "selectingCells$", "focus", "blur"].map(
+      (meta): [string, (tr: Transaction) => unknown] => [meta, (tr) => tr.getMeta(meta)],
+    ),
+    ["search", (tr) => tr.selectionSet],
+    ["search", () => false],
+  ])("is not stored if the selection moves with the meta %s, which asks for no edit", async (meta, asks) => {
+    const [ada] = await opened([block("heading", "abc")], [answering(asks), uniqueIds()]);
+    const version = ada.doc.version();
+    ada.view.dispatch(toEnd(ada.view.state.tr).setMeta(meta, 1));
+    await Promise.resolve();
+    expect([ada.doc.version(), ada.view.state.doc.textContent]).toEqual([version, "abc"]);
+  });
+});
+
 test("two users who type into an empty page share its paragraph, and can edit, split and undo in it", async () => {
   for (const next of ["type", "Enter", "delete", "undo"]) {
     const [ada, ben] = [await tiptap(), await tiptap()];

@@ -50,6 +50,12 @@ const RESPONSES_MAX = 8;
 /** The meta by which BlockNote and Tiptap recognise a change that the user did not make. It has the name that y-prosemirror gives it. */
 const REMOTE_META = "y-sync$";
 
+/** The meta of the transactions that this package dispatches by itself. */
+const UNASKED_META = "driftwood-unasked";
+
+/** The metas of transactions that ask for no edit. ProseMirror, its tables and Tiptap set them when the user moves the selection or the focus. */
+const PASSIVE_METAS = [UNASKED_META, "pointer", "composition", "selectingCells$", "focus", "blur"];
+
 const key = new PluginKey<Own>("driftwood");
 const written = new WeakSet<Transaction>();
 const bindings = new WeakMap<EditorView, Binding>();
@@ -70,7 +76,7 @@ export function binding(doc: Doc, text: DocText, onRefused?: (error: unknown) =>
 
 /** Keeps a transaction out of the history, and stops Tiptap from answering it with a trailing paragraph. */
 export function unasked(transaction: Transaction): Transaction {
-  return transaction.setMeta("addToHistory", false).setMeta("skipTrailingNode", true);
+  return transaction.setMeta("addToHistory", false).setMeta("skipTrailingNode", true).setMeta(UNASKED_META, true);
 }
 
 /** Whether a transaction displays a change of the shared text. Plugins that count local edits should skip it. */
@@ -289,7 +295,7 @@ class Binding implements PluginView {
     const own = unwritten(this.view);
     if (own.length === 0) return;
     for (const transaction of own) written.add(transaction);
-    const asked = own.map((transaction) => this.isAsked(transaction, before));
+    const asked = own.map((transaction) => this.isAsked(transaction, own, before));
     for (let start = 0, end = 1; start < own.length; end += 1) {
       if (asked[end] === asked[start]) continue;
       if (asked[start]) this.writeEdits(own.slice(start, end));
@@ -301,10 +307,10 @@ class Binding implements PluginView {
   }
 
   /** Whether a transaction is an edit by the user or the app, or a plugin's correction of one. `before` is the state that the view has left. */
-  private isAsked(transaction: Transaction, before: EditorState | undefined): boolean {
+  private isAsked(transaction: Transaction, own: Own, before: EditorState | undefined): boolean {
     const first = rootOf(transaction);
     if (isFromText(first)) return false;
-    if (!first.docChanged) return isCommand(first, before);
+    if (!first.docChanged) return isCommand(first, own.filter((one) => rootOf(one) === first).at(-1)!.doc, before);
     if (isUndoable(first) && !this.isShowing) return true;
     if (this.text.length === 0 || this.isNew) return !changesOnlyAttributes(first, () => true);
     // Extensions assign missing IDs when the editor opens. Later, an attribute such as `fileId` is the result of an upload.
@@ -530,10 +536,17 @@ function keepsElement($old: ResolvedPos, { before, doc }: Transform): boolean {
 /** The transaction that a plugin has answered with this one, or else this one. */
 const rootOf = (transaction: Transaction): Transaction => (transaction.getMeta("appendedTransaction") as Transaction | undefined) ?? transaction;
 
-/** Whether a transaction without steps asks a plugin for an edit, by its meta. A plugin that also answers an empty transaction edits by itself. */
-function isCommand(transaction: Transaction, before: EditorState | undefined): boolean {
-  if (transaction.isGeneric || transaction.selectionSet || !isUndoable(transaction)) return false;
-  return before?.doc !== transaction.before || before.apply(before.tr).doc === before.doc;
+/**
+ * Whether a transaction without steps asks a plugin for an edit, by its meta. `answered` is the document after what plugins have appended.
+ * A plugin that gives the same answer without the meta edits by itself.
+ */
+function isCommand(transaction: Transaction, answered: Node, before: EditorState | undefined): boolean {
+  if (transaction.isGeneric || PASSIVE_METAS.some((name) => transaction.getMeta(name) !== undefined)) return false;
+  if (before?.doc !== transaction.before) return true;
+  const bare = before.tr.setMeta("addToHistory", transaction.getMeta("addToHistory"));
+  const { doc } = before.apply(transaction.selectionSet ? bare.setSelection(transaction.selection) : bare);
+  // Generated IDs differ between the two answers.
+  return doc === before.doc || !changesOnlyAttributes({ before: doc, doc: answered }, (name) => /id$/i.test(name));
 }
 
 /** As in prosemirror-history, a transaction that a plugin appends follows the one that it answers. */
@@ -543,7 +556,7 @@ function isUndoable(transaction: Transaction): boolean {
 }
 
 /** Whether an edit changes nothing but those attributes of blocks that pass a test. */
-function changesOnlyAttributes({ before, doc }: Transform, test: (name: string, old: unknown) => boolean): boolean {
+function changesOnlyAttributes({ before, doc }: Pick<Transform, "before" | "doc">, test: (name: string, old: unknown) => boolean): boolean {
   const passes = (a: Node, b: Node): boolean => {
     if (a === b) return true;
     if (!a.hasMarkup(b.type, a.attrs, b.marks) || !changedKeys(a.attrs, b.attrs).every((name) => test(name, a.attrs[name]))) return false;
