@@ -167,6 +167,28 @@ describe.skipIf(lacksChromium)("in Chromium (install it, or set CHROMIUM_PATH)",
     await allHave("const b;\n".repeat(1_100));
   });
 
+  test("setValue with many changed lines makes no pass over the lines for each", async () => {
+    await start("line of some text\r\n".repeat(5_000));
+    const [copied, isStored] = await page.evaluate(() => {
+      // Patching the table of line starts copies it with `slice`, which is counted because a test must not depend on time.
+      const { slice } = Array.prototype;
+      let count = 0;
+      Array.prototype.slice = function (this: unknown[], ...range) {
+        const copy = slice.apply(this, range);
+        count += copy.length;
+        return copy;
+      };
+      try {
+        app.ada.model.setValue("line of any text\n".repeat(5_000));
+      } finally {
+        Array.prototype.slice = slice;
+      }
+      return [count, app.ada.text.toString() === "line of any text\r\n".repeat(5_000)] as const;
+    });
+    expect(isStored).toBe(true);
+    expect(copied).toBeLessThan(100 * 5_000);
+  });
+
   test("the selection and the visible lines stay on their words", async () => {
     await start(`one two\n${"line\n".repeat(100)}`);
     await select([4, 7]);

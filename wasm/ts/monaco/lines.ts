@@ -14,6 +14,10 @@ export const withLf = (text: string): string => text.replace(/\r\n?/g, "\n");
 
 const splitsCrlf = (text: string, at: number): boolean => text[at - 1] === "\r" && text[at] === "\n";
 
+/** Whether `a` ends before `b` starts, without touching it. */
+const isBefore = (a: Range, b: Range): boolean =>
+  a.endLineNumber < b.startLineNumber || (a.endLineNumber === b.startLineNumber && a.endColumn < b.startColumn);
+
 /** A text as it is stored, with the offset of each line. */
 export class Lines {
   #starts: number[];
@@ -51,8 +55,24 @@ export class Lines {
     };
   }
 
+  /** Applies edits of the model in order. Returns the patch of each, and the text that it removes. */
+  edit(edits: readonly Edit[]): [patch: TextPatch, removed: string][] {
+    const applied: [TextPatch, string][] = [];
+    // An edit does not move what is before it, so a run of edits from last to first takes one pass over the text.
+    let run: TextPatch[] = [];
+    for (const [index, edit] of edits.entries()) {
+      const [patch, next] = [this.#patchOf(edit), edits[index + 1]];
+      applied.push([patch, this.text.slice(patch.at, patch.at + patch.deleted)]);
+      run.push(patch);
+      if (next && isBefore(next.range, edit.range)) continue;
+      this.#applyRun(run);
+      run = [];
+    }
+    return applied;
+  }
+
   /** The patch for an edit of the model. New lines end in CRLF if the first line does. */
-  patchOf({ range, text }: Edit): TextPatch {
+  #patchOf({ range, text }: Edit): TextPatch {
     const at = this.offsetAt(range.startLineNumber, range.startColumn);
     const to = this.offsetAt(range.endLineNumber, range.endColumn);
     const isCrlf = splitsCrlf(this.text, (this.#starts[1] ?? 0) - 1);
@@ -62,7 +82,17 @@ export class Lines {
     return { at, deleted: to - at, inserted: isJoined ? `\n${inserted}` : inserted };
   }
 
-  apply({ at, deleted, inserted }: TextPatch): void {
+  /** Applies patches that are ordered from last to first. */
+  #applyRun(patches: readonly TextPatch[]): void {
+    if (patches.length === 1) return this.#apply(patches[0]!);
+    let [tail, end] = ["", this.text.length];
+    for (const { at, deleted, inserted } of patches)
+      [tail, end] = [inserted + this.text.slice(at + deleted, end) + tail, at];
+    this.text = this.text.slice(0, end) + tail;
+    this.#starts = [this.hidden, ...startsIn(this.text, 0, this.text.length)];
+  }
+
+  #apply({ at, deleted, inserted }: TextPatch): void {
     this.text = this.text.slice(0, at) + inserted + this.text.slice(at + deleted);
     // A line starts or not depending on the characters on both sides, so the starts at the patch's edges are found again.
     const before = this.#starts.slice(0, Math.max(1, this.#linesUpTo(at - 1)));
@@ -79,7 +109,7 @@ export class Lines {
     if (!hunk || hunks.length > 1 || this.hidden !== Number(text.startsWith(BOM))) return new Lines(text);
     const next = new Lines("", this.hidden);
     [next.text, next.#starts] = [this.text, this.#starts];
-    next.apply({ at: hunk.fromA, deleted: hunk.toA - hunk.fromA, inserted: text.slice(hunk.fromB, hunk.toB) });
+    next.#apply({ at: hunk.fromA, deleted: hunk.toA - hunk.fromA, inserted: text.slice(hunk.fromB, hunk.toB) });
     next.text = text;
     return next;
   }

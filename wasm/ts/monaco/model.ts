@@ -159,11 +159,7 @@ export class ModelBinding {
     this.showSoon();
     if (edits.length === 0) return;
     let seen = this.lines.text;
-    const patches = edits.flatMap((edit) => {
-      const [patch, old] = [this.lines.patchOf(edit), this.lines.text];
-      this.lines.apply(patch);
-      return narrowed(patch, old);
-    });
+    const patches = this.lines.edit(edits).flatMap(([patch, removed]) => narrowed(patch, removed));
     this.#isBusy = true;
     try {
       // The relay would refuse the edit, and with it everything that this device writes later.
@@ -236,7 +232,7 @@ export class ModelBinding {
 
   #withResponses(): Lines {
     const lines = new Lines(this.lines.text, this.lines.hidden);
-    for (const edit of editsBetween(lines.value, this.#value)) lines.apply(lines.patchOf(edit));
+    lines.edit(editsBetween(lines.value, this.#value));
     return lines;
   }
 }
@@ -260,10 +256,10 @@ function editsBetween(old: string, now: string): Edit[] {
 }
 
 /** Splits a long replacement into its differences, last first. The parts that it only repeats keep their identity and their marks. */
-function narrowed(patch: TextPatch, old: string): TextPatch[] {
+function narrowed(patch: TextPatch, removed: string): TextPatch[] {
   const { at, deleted, inserted } = patch;
   if (Math.min(deleted, inserted.length) < LONG_REPLACEMENT) return [patch];
-  return diffText(old.slice(at, at + deleted), inserted)
+  return diffText(removed, inserted)
     .map(({ fromA, toA, fromB, toB }) => ({
       at: at + fromA,
       deleted: toA - fromA,
