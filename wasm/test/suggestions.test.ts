@@ -590,6 +590,38 @@ describe("bad input", () => {
 describe("erase", () => {
   const holds = ({ review }: User, words: string): boolean => JSON.stringify(review.companion.toJSON()).includes(words);
 
+  test.each<[string, (user: User) => unknown]>([
+    ["reject", ({ review }) => review.reject(review.all[0]!)],
+    ["accept", accept],
+    ["revision", (user) => user.review.revise(user.review.all[0]!, changeAt(user, "10", "twenty one"))],
+  ])("a concurrent %s does not bring a removed suggestion back", async (_, race) => {
+    const team = await proposed();
+    race(team[0]);
+    team[2].review.remove(team[2].review.all[0]!);
+    await sync(...team);
+    for (const user of team) expect([holds(user, "twenty"), statesOf(user)]).toEqual([false, []]);
+  });
+
+  test("a removed suggestion cannot be accepted", async () => {
+    const [ada, , cy] = await proposed();
+    const seen = ada.review.all[0]!;
+    cy.review.remove(cy.review.all[0]!);
+    await sync(ada, cy);
+    expect(() => ada.review.accept(seen)).toThrow(code("EDIT_CONFLICT"));
+    await expectPage([ada, cy], "top|Pay 10 euros.|end");
+  });
+
+  test("erasing text erases the suggestions that replace it, such as a move", async () => {
+    const team = await proposed("top", "start");
+    const [ada, page] = [team[0], pageOf(team[2])];
+    team[2].review.propose(new Transform(page).delete(5, 20).insert(10, page.child(1)));
+    await sync(...team);
+    expect(holds(ada, "euros")).toBe(true);
+    ada.text.erase(ada.text.toString().indexOf("euros"), 5);
+    await sync(...team);
+    for (const user of team) expect([holds(user, "euros"), statesOf(user)]).toEqual([false, ["open"]]);
+  });
+
   test("erasing accepted text erases its suggestion", async () => {
     const team = await proposed();
     propose(team[2], "end", "close");

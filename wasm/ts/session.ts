@@ -61,8 +61,8 @@ export class Session {
   attachments: DocumentAttachments | undefined;
   /** How the document was opened. Its companion opens in the same way. */
   opening: readonly [Locate, OpenOptions, Pick<Setup, "provider" | "scope">] | undefined;
-  /** What closes with the document. Each returns the same promise when it is closed again. */
-  readonly companions = new Set<{ close(): Promise<void> }>();
+  /** What closes with the document. Each returns the same promise when it is closed again. `prepareErase` returns what must follow an erase. */
+  readonly companions = new Set<{ close(): Promise<void>; prepareErase(text: object, from: number, to: number): () => void }>();
   /** Enforces the document's schema, if it has one. */
   guard: Guard | undefined;
   readonly nodes: NodeTable = new NodeTable(this);

@@ -87,7 +87,10 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
   erase(at: number, count: number): Write {
     const [offset, deleted] = [checkedCount(at, "an offset"), checkedCount(count, "a count")];
     this.session.guard?.checkPatches(this, [{ at: offset, deleted, inserted: "" }]);
-    return this.session.erase(() => this.session.write(this, (raw) => raw.textErase(this.handle, offset, deleted), replaced(offset, deleted, "")));
+    const followers = [...this.session.companions].map((companion) => companion.prepareErase(this, offset, offset + deleted));
+    const write = this.session.erase(() => this.session.write(this, (raw) => raw.textErase(this.handle, offset, deleted), replaced(offset, deleted, "")));
+    for (const follow of followers) follow();
+    return write;
   }
 
   mark(range: Range, name: string, value: Value, options?: { expand?: Expand }): Write;

@@ -1,12 +1,13 @@
 /** Reads the suggestions of one page from its companion and its ledger. It does not look at the page's text. */
 import type { Schema } from "prosemirror-model";
 
-import { isObject } from "../prosemirror/values.js";
+import { isObject, isSame } from "../prosemirror/values.js";
 import type { Attributes, Value } from "../types.js";
 import type { Records } from "./ledger.js";
 import { decodeProposal, encodeProposal, isSuggestionId, isTime, originOf } from "./proposal.js";
 import type { Proposal } from "./proposal.js";
 import { remainderOf } from "./remainder.js";
+import { isRemoved } from "./removal.js";
 import type { Suggestion } from "./types.js";
 
 export type Verdict = "accepted" | "rejected";
@@ -36,6 +37,28 @@ function remainderAfter(id: string, accepted: Proposal, current: Proposal): Valu
     remainders.set(current, [accepted, value]);
   }
   return remainders.get(current)![1];
+}
+
+/** The new revisions between two snapshots of the proposals. Returns `undefined` if the list may have changed in any other way. */
+export function revisionsBetween<T extends Listed>(
+  schema: Schema,
+  before: Attributes,
+  now: Attributes,
+  listed: ReadonlyMap<string, T>,
+): [T, Proposal][] | undefined {
+  const [oldIds, ids, revisions] = [Object.keys(before), Object.keys(now), [] as [T, Proposal][]];
+  if (oldIds.length !== ids.length) return undefined;
+  for (let i = 0; i < ids.length; i += 1) {
+    const id = ids[i]!;
+    if (id !== oldIds[i]) return undefined;
+    if (before[id] === now[id]) continue;
+    const [known, proposal] = [listed.get(id), decodeProposal(schema, now[id])];
+    if (!known || known.verdict || !proposal) return undefined;
+    const { time, serial, path } = known.proposal;
+    if (proposal.time !== time || proposal.serial === serial || !isSame(proposal.path, path)) return undefined;
+    revisions.push([known, proposal]);
+  }
+  return revisions;
 }
 
 /** Leaves out what is malformed, and what belongs to another text than the one at `path`. */
@@ -74,7 +97,7 @@ export function listSuggestions(
 
   const listed = new Map<string, Listed>();
   const visit = (id: string, remainder?: Value): void => {
-    if (listed.has(id) || !isSuggestionId(id)) return;
+    if (listed.has(id) || !isSuggestionId(id) || isRemoved(decisions, id)) return;
     const current = decode(Object.hasOwn(proposals, id) ? proposals[id] : remainder);
     if (current && revisions.get(id)?.has(current.revision)) offer(id, { proposal: current, verdict: "accepted" });
     const best = decided.get(id);

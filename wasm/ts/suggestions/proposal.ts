@@ -4,14 +4,14 @@
  * Each token of the replacement has a number, which it keeps in later revisions. All accepts derive the token's original from that number.
  */
 import { sha256 } from "@noble/hashes/sha2.js";
-import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
+import { bytesToHex } from "@noble/hashes/utils.js";
 import { Mark, Slice } from "prosemirror-model";
 import type { Schema } from "prosemirror-model";
 
 import { DriftwoodError } from "../error.js";
 import { formatRuns, parseRuns } from "../prosemirror/dots.js";
 import type { Dot, DotRun } from "../prosemirror/dots.js";
-import { asValue, checkSize, isObject, isStrings, keyOf } from "../prosemirror/values.js";
+import { asValue, checkSize, isObject, isSame, isStrings, keyOf } from "../prosemirror/values.js";
 import type { Value } from "../types.js";
 import { countNames } from "./anchors.js";
 import type { Anchor } from "./anchors.js";
@@ -56,7 +56,8 @@ export interface Proposal extends Header {
   readonly parts: readonly Part[];
 }
 
-const hash = (text: string): string => bytesToHex(sha256(utf8ToBytes(text)).subarray(0, 8));
+const encoder = new TextEncoder();
+const hash = (text: string): string => bytesToHex(sha256(encoder.encode(text)).subarray(0, 8));
 
 /** The replica ID of a suggestion's invented originals. A remainder shares it. */
 export const originOf = (id: string): string => hash(id.replace(/\++$/, ""));
@@ -149,6 +150,12 @@ export function decodeProposal(schema: Schema, value: Value | undefined): Propos
     }
   }
   return known.get(value);
+}
+
+/** Spares the decoding of `stored`, which the engine has returned for a proposal that was just written. */
+export function reuseDecoded(schema: Schema, proposal: Proposal, stored: Value | undefined): void {
+  if (isObject(stored) && isSame(stored, proposal.value))
+    decoded.get(schema)?.set(stored, { ...proposal, value: stored });
 }
 
 function demand(condition: unknown): asserts condition {

@@ -13,23 +13,24 @@ import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { pageOf, rebaseOn, refuse, watchUndos } from "../prosemirror/headless.js";
 import type { Page } from "../prosemirror/page.js";
 import { sanitize } from "../prosemirror/sanitize.js";
-import { isSame, keyOf } from "../prosemirror/values.js";
+import { isSame } from "../prosemirror/values.js";
 import { settle } from "../prosemirror/write.js";
 import { randomId } from "../random-id.js";
 import { TextNode } from "../text.js";
-import type { Doc, DocMap, DocText, TextPatch, Unsubscribe, Value } from "../types.js";
+import type { Attributes, Doc, DocMap, DocText, TextPatch, Unsubscribe } from "../types.js";
 import { writeAccepted } from "./accept.js";
 import type { LocatedPart } from "./accept.js";
 import { Locator, anchorOf } from "./anchors.js";
 import { missingGrant, openCompanion } from "./companion.js";
+import { checkPictures, textOf } from "./content.js";
 import { Ledger, partsIn } from "./ledger.js";
-import { decisionKey, listSuggestions } from "./listing.js";
+import { decisionKey, listSuggestions, revisionsBetween } from "./listing.js";
 import type { Listed, Verdict } from "./listing.js";
 import { partsBetween, transformOf } from "./parts.js";
-import { decodeProposal, encodeProposal, numberParts, originOf, originalsOf } from "./proposal.js";
+import { decodeProposal, encodeProposal, numberParts, originOf, originalsOf, reuseDecoded } from "./proposal.js";
 import type { Header, Proposal } from "./proposal.js";
+import { eraseRemoved, isRemoved, recordRemoval, replacingIn } from "./removal.js";
 import { Replacements } from "./replacements.js";
-import { endsLine } from "./tokens.js";
 import type { ProposeOptions, Review, ReviewOptions, Suggestion, SuggestionPart, SuggestionState } from "./types.js";
 import { mapRanges } from "./watch.js";
 
@@ -41,7 +42,9 @@ interface Placement {
 
 interface Entry extends Listed {
   readonly id: string;
-  suggestion?: Suggestion;
+  proposal: Proposal;
+  suggestion?: Suggestion | undefined;
+  isOwn?: boolean;
   /** The offsets on which its state depends, or `undefined` if the state must be computed. */
   watched?: number[] | undefined;
   /** Whether it names a character or a block that the page lacks. */
@@ -88,9 +91,11 @@ export class Reviewer implements Review {
   /** By the ID of each suggestion that this review has written, its next number. An undo must not make a number free again. */
   private readonly written = new Map<string, number>();
   private entries = new Map<string, Entry>();
+  /** The oldest first. */
+  private ordered: readonly Entry[] = [];
   private undecided: readonly Entry[] = [];
   /** The snapshots from which the entries were listed. */
-  private sources: readonly object[] = [];
+  private sources: readonly [proposals?: Attributes, ...others: object[]] = [];
   private list: readonly Suggestion[] | undefined;
   private changed = new Set<string>();
   private isBusy = false;
@@ -129,16 +134,20 @@ export class Reviewer implements Review {
         if (!session.closed) this.report(new DriftwoodError(code, `in the companion "${companion.name}": ${message}`));
       }),
     ];
-    this.update(false);
+    this.update(false, true);
   }
 
   get all(): readonly Suggestion[] {
     this.refresh();
-    return (this.list ??= Object.freeze(
-      Array.from(this.entries.values(), ({ suggestion }) => suggestion!).sort(
-        (a, b) => a.time - b.time || (a.id < b.id ? -1 : 1),
-      ),
-    ));
+    return (this.list ??= Object.freeze(this.ordered.map(({ suggestion }) => suggestion!)));
+  }
+
+  /** The user's open suggestions, the oldest first. */
+  get own(): Suggestion[] {
+    this.refresh();
+    return this.undecided
+      .filter((entry) => entry.isOwn && entry.suggestion!.state === "open")
+      .map(({ suggestion }) => suggestion!);
   }
 
   get(id: string): Suggestion | undefined {
@@ -186,6 +195,8 @@ export class Reviewer implements Review {
     const [entry, seen] = this.toDecide(suggestion);
     if (["read", "none"].includes(doc.status.access))
       throw new DriftwoodError("FORBIDDEN", `the user may not write "${doc.name}", and so cannot accept a suggestion`);
+    if (isRemoved(this.decisions.toJSON(), suggestion.id))
+      throw new DriftwoodError("EDIT_CONFLICT", "the suggestion was removed; propose it again");
     if (entry?.verdict === "accepted") return;
     if (entry?.verdict) throw new DriftwoodError("EDIT_CONFLICT", "the suggestion was rejected; propose it again");
     const [{ id }, page] = [suggestion, this.page()];
@@ -225,14 +236,12 @@ export class Reviewer implements Review {
   remove(suggestion: Suggestion): void {
     this.checkCompanionAccess();
     if (!this.entryOf(suggestion)) return;
-    const [{ id }, { proposals, decisions }] = [suggestion, this];
+    const [{ id }, { proposals }] = [suggestion, this];
     const remainder = this.entries.get(`${id}+`);
     this.companion.transact(
       () => {
         if (remainder && !proposals.has(remainder.id)) proposals.set(remainder.id, remainder.proposal.value);
-        if (proposals.has(id)) proposals.erase(id);
-        if (id.endsWith("+")) proposals.set(id, null);
-        for (const key of decisions.keys()) if (key.split(" ")[1] === id) decisions.erase(key);
+        recordRemoval(this.companion, id);
       },
       { undo: false },
     );
@@ -244,6 +253,13 @@ export class Reviewer implements Review {
     const { session } = this.text as TextNode;
     if (!session.closed) session.companions.delete(this);
     return (this.closing = this.companion.close());
+  }
+
+  /** A suggestion that replaces erased text can never apply, and may repeat that text, as a move does. */
+  prepareErase(text: object, from: number, to: number): () => void {
+    const isAffected = text === this.text && to <= this.text.length && this.mayWriteCompanion;
+    const replacing = isAffected && this.all.length > 0 ? replacingIn(this.page(), from, to, this.ordered) : [];
+    return () => replacing.forEach(({ suggestion }) => this.remove(suggestion!));
   }
 
   /** Shares an editor's page until the result is called. `current` returns that page, brought up to date. */
@@ -339,7 +355,8 @@ export class Reviewer implements Review {
     const header: Header = { ...(previous ?? first), serial: (previous?.serial ?? 0) + 1, next };
     const value = encodeProposal(header, numbered);
     checkPictures(page, value);
-    if (!decodeProposal(this.schema, value))
+    const proposal = decodeProposal(this.schema, value);
+    if (!proposal)
       throw new DriftwoodError(
         "INVALID_ARGUMENT",
         "the edit does not fit the schema that was passed to suggestions(); correct its content",
@@ -348,6 +365,7 @@ export class Reviewer implements Review {
     let suggestion: Suggestion | undefined;
     this.quietly(() => {
       this.proposals.set(id, value);
+      reuseDecoded(this.schema, proposal, this.proposals.toJSON()[id]);
       suggestion = this.get(id);
     });
     return suggestion;
@@ -395,10 +413,13 @@ export class Reviewer implements Review {
   private refresh(): void {
     if (this.closing) return;
     const sources = [this.proposals.toJSON(), this.decisions.toJSON(), this.ledger.records] as const;
-    if (sources.some((source, i) => source !== this.sources[i])) {
-      this.sources = sources;
+    const [before, hasNewDecisions] = [
+      this.sources[0],
+      sources[1] !== this.sources[1] || sources[2] !== this.sources[2],
+    ];
+    this.sources = sources;
+    if (hasNewDecisions || (before !== sources[0] && !this.takeRevisions(before!, sources[0])))
       this.setEntries(listSuggestions(this.schema, this.path, ...sources));
-    }
     for (const entry of this.undecided) {
       if (entry.watched) continue;
       const page = this.page();
@@ -411,6 +432,14 @@ export class Reviewer implements Review {
       ];
       this.setState(entry, placement ? "open" : "outdated");
     }
+  }
+
+  /** The fast path for typing. Returns `false` unless the only changes are revisions of undecided suggestions. */
+  private takeRevisions(before: Attributes, now: Attributes): boolean {
+    const revisions = revisionsBetween(this.schema, before, now, this.entries);
+    for (const [entry, proposal] of revisions ?? [])
+      Object.assign(entry, { proposal, suggestion: undefined, watched: undefined, placed: undefined });
+    return revisions !== undefined;
   }
 
   private setEntries(listed: ReadonlyMap<string, Listed>): void {
@@ -428,7 +457,10 @@ export class Reviewer implements Review {
       if (entry.verdict) this.setState(entry, entry.verdict);
     }
     for (const id of old.keys()) if (!listed.has(id)) this.noteChange(id);
-    this.undecided = [...this.entries.values()].filter(({ verdict }) => !verdict);
+    this.ordered = [...this.entries.values()].sort(
+      (a, b) => a.proposal.time - b.proposal.time || (a.id < b.id ? -1 : 1),
+    );
+    this.undecided = this.ordered.filter(({ verdict }) => !verdict);
   }
 
   private setState(entry: Entry, state: SuggestionState): void {
@@ -442,6 +474,8 @@ export class Reviewer implements Review {
         slice,
         ...(marks && { marks }),
       })) ?? NO_PARTS;
+    entry.isOwn =
+      replica === this.companion.replica || this.written.has(id.replace(/\++$/, "")) || this.written.has(id);
     const suggestion: Suggestion = Object.freeze({
       id,
       revision,
@@ -449,7 +483,7 @@ export class Reviewer implements Review {
       time,
       note,
       state,
-      isOwn: replica === this.companion.replica || this.written.has(id.replace(/\++$/, "")) || this.written.has(id),
+      isOwn: entry.isOwn,
       decision: decision && Object.freeze(decision),
       text: isUnknownRevision ? "" : textOf(proposal),
       get parts() {
@@ -470,6 +504,7 @@ export class Reviewer implements Review {
     const { session } = this.text as TextNode;
     if (this.closing || session.closed) return;
     try {
+      if (hasCompanionNews && this.companion.status.access === "write") eraseRemoved(this.companion);
       const hasChanged = this.replacements.update(isLocal);
       const mayHoldErased = hasChanged || hasCompanionNews || this.text.length === 0;
       if (mayHoldErased && session.ask((raw) => raw.hasErasures())) this.removeErased();
@@ -526,27 +561,4 @@ function onAccessChange(doc: Doc, listener: () => void): Unsubscribe {
     known = access;
     listener();
   });
-}
-
-/** The relay serves a file only to the readers of a document that refers to it, and a suggester cannot make the page do that. */
-function checkPictures(page: Page, proposal: Value): void {
-  const sources = keyOf(proposal).match(/"attachment:[\da-f]{64}\?/g) ?? [];
-  const known = sources.length > 0 ? keyOf(page.doc.toJSON()) : "";
-  if (sources.some((source) => !known.includes(source)))
-    throw new DriftwoodError(
-      "INVALID_ARGUMENT",
-      "a new attachment cannot be suggested; insert it as an edit, or use its URL",
-    );
-}
-
-function textOf({ parts }: Proposal): string {
-  const spell = ({ tokens }: Proposal["parts"][number]): string =>
-    tokens
-      .map(
-        (token, i) =>
-          token.text ??
-          (endsLine(token) && i < tokens.length - 1 ? "\n" : token.node.isInline ? token.node.textContent : ""),
-      )
-      .join("");
-  return parts.map(spell).filter(Boolean).join(" … ");
 }

@@ -73,7 +73,7 @@ export interface Review {
   /**
    * Applies the given revision to the page, as one step of the page's undo history. Concurrent accepts apply it once.
    *
-   * Throws `FORBIDDEN` without the right to write the page, and `EDIT_CONFLICT` if the suggestion is outdated or rejected.
+   * Throws `FORBIDDEN` without the right to write the page, and `EDIT_CONFLICT` if the suggestion is outdated, rejected or removed.
    */
   accept(suggestion: Suggestion): void;
   /**

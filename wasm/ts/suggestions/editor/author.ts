@@ -85,7 +85,7 @@ export class Author implements Layer {
   /** Whether a draft has exactly the user's open suggestions. */
   isCurrent(draft: Draft): boolean {
     const shown = new Set([...draft.changes].map(({ suggestion }) => suggestion));
-    const own = this.#own().filter((suggestion) => !this.#leftOut.has(suggestion));
+    const own = this.review.own.filter((suggestion) => !this.#leftOut.has(suggestion));
     return !this.#isRefused && own.length === shown.size && own.every((suggestion) => shown.has(suggestion));
   }
 
@@ -130,12 +130,8 @@ export class Author implements Layer {
     return new Mapping(draft.page === page.doc ? [draft.map] : [mapBetween(page.doc, draft.page), draft.map]);
   }
 
-  #own(): Suggestion[] {
-    return this.review.all.filter(({ isOwn, state }) => isOwn && state === "open");
-  }
-
   #project(page: Node, old: Draft): Draft {
-    const own = this.#own();
+    const { own } = this.review;
     const draft = Draft.join(page, [
       ...own.map((suggestion) => draftOf(this.review, page, suggestion)),
       old.tailOn(page),
