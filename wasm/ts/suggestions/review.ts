@@ -19,26 +19,21 @@ import { randomId } from "../random-id.js";
 import { TextNode } from "../text.js";
 import type { Attributes, Doc, DocMap, DocText, TextPatch, Unsubscribe } from "../types.js";
 import { writeAccepted } from "./accept.js";
-import type { LocatedPart } from "./accept.js";
 import { Locator, anchorOf } from "./anchors.js";
 import { missingGrant, openCompanion } from "./companion.js";
 import { checkPictures, textOf } from "./content.js";
 import { Ledger, partsIn } from "./ledger.js";
 import { decisionKey, listSuggestions, revisionsBetween } from "./listing.js";
 import type { Listed, Verdict } from "./listing.js";
-import { partsBetween, transformOf } from "./parts.js";
+import { partsBetween } from "./parts.js";
+import { placeProposal } from "./placement.js";
+import type { Placement } from "./placement.js";
 import { decodeProposal, encodeProposal, numberParts, originOf, originalsOf, reuseDecoded } from "./proposal.js";
 import type { Header, Proposal } from "./proposal.js";
 import { eraseRemoved, isRemoved, recordRemoval, replacingIn } from "./removal.js";
 import { Replacements } from "./replacements.js";
 import type { ProposeOptions, Review, ReviewOptions, Suggestion, SuggestionPart, SuggestionState } from "./types.js";
 import { mapRanges } from "./watch.js";
-
-/** The parts of a proposal in the order of a page, and the steps that apply them. */
-interface Placement {
-  readonly parts: readonly LocatedPart[];
-  readonly transform: Transform;
-}
 
 interface Entry extends Listed {
   readonly id: string;
@@ -201,7 +196,7 @@ export class Reviewer implements Review {
     if (entry?.verdict) throw new DriftwoodError("EDIT_CONFLICT", "the suggestion was rejected; propose it again");
     const [{ id }, page] = [suggestion, this.page()];
     const place = (): Placement => {
-      const placement = this.place(id, seen, page, new Locator(page));
+      const placement = placeProposal(id, seen, page, this.ledger.records);
       if (placement) return placement;
       throw new DriftwoodError(
         "EDIT_CONFLICT",
@@ -371,32 +366,14 @@ export class Reviewer implements Review {
     return suggestion;
   }
 
-  /** Returns `undefined` if the proposal is outdated. */
-  private place(id: string, { value }: Proposal, page: Page, locator: Locator): Placement | undefined {
-    const proposal = decodeProposal(page.schema, value);
-    if (!proposal) return undefined;
-    // Readers would take its text for a copy of text that was accepted earlier.
-    const { revisions, accepted } = this.ledger.records;
-    if (revisions.size > 0 && partsIn(originalsOf(originOf(id), proposal), accepted).length > 0) return undefined;
-    const parts: LocatedPart[] = [];
-    for (const part of proposal.parts) {
-      const [from, to] = locator.find(part, part.slice) ?? [];
-      if (from === undefined) return undefined;
-      parts.push({ ...part, from, to: to! });
-    }
-    parts.sort((a, b) => a.from - b.from || a.to - b.to);
-    if (parts.some(({ from }, i) => from < (parts[i - 1]?.to ?? 0))) return undefined;
-    const transform = transformOf(page.doc, parts);
-    return transform && { parts, transform };
-  }
-
   private placementOf(suggestion: Suggestion, schema?: Schema): Placement | undefined {
     const entry = this.entryOf(suggestion);
     if (entry?.suggestion!.state !== "open" || suggestion.state !== "open" || this.closing) return undefined;
     const [page, proposal] = [this.page(schema), shown.get(suggestion) ?? entry.proposal];
-    if (proposal.revision !== entry.proposal.revision) return this.place(entry.id, proposal, page, new Locator(page));
+    if (proposal.revision !== entry.proposal.revision)
+      return placeProposal(entry.id, proposal, page, this.ledger.records);
     if (entry.placed?.page !== page)
-      entry.placed = { page, placement: this.place(entry.id, proposal, page, new Locator(page)) };
+      entry.placed = { page, placement: placeProposal(entry.id, proposal, page, this.ledger.records) };
     return entry.placed.placement;
   }
 
@@ -424,7 +401,7 @@ export class Reviewer implements Review {
       if (entry.watched) continue;
       const page = this.page();
       const locator = new Locator(page);
-      const placement = this.place(entry.id, entry.proposal, page, locator);
+      const placement = placeProposal(entry.id, entry.proposal, page, this.ledger.records, locator);
       [entry.watched, entry.hasUnknown, entry.placed] = [
         locator.watched,
         locator.hasUnknown && !placement,
