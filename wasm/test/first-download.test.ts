@@ -142,3 +142,76 @@ test("a relay that has opened the connection gets more than two seconds for the 
   const doc = await opening;
   expect([doc.status.loaded, doc.toJSON()]).toEqual([true, { meta: { title: "Real" } }]);
 });
+
+/** A device that is connected, and whose requests on that connection are held back until the proxy cuts it. */
+async function beforeCut(connect) {
+  const proxy = await proxyTo(relay);
+  const device = newDevice(proxy.url);
+  const connected = await closing(connect(device));
+  await connected.synced();
+  const cut = () => {
+    proxy.goDown();
+    proxy.isDown = false;
+  };
+  proxy.hold((number) => (number === 1 && cut(), number === 1));
+  return { device, connected };
+}
+
+test("a wait survives the loss of its connection", async () => {
+  await publish("cut/a", "Here");
+  const content = { meta: { title: "Here" } };
+  const home = (device) => open("home", device);
+  const doc = await closing(open("cut/a", (await beforeCut(home)).device));
+  expect([doc.status.loaded, doc.toJSON()]).toEqual([true, content]);
+  const notes = await closing(workspace("cut/", (await beforeCut(home)).device));
+  expect([notes.status.loaded, notes.names()]).toEqual([true, ["cut/a"]]);
+  const { connected } = await beforeCut((device) => workspace("cut/", { ...device, keep: "opened" }));
+  expect(await connected.read("cut/a")).toEqual(content);
+});
+
+test("a wait ends if the relay cuts every connection", async () => {
+  const proxy = await proxyTo(relay);
+  const requests = new Set();
+  // The upgrade passes, and the first message cuts the connection.
+  proxy.hold((number) => {
+    if (!requests.has(number)) return !requests.add(number);
+    proxy.goDown();
+    proxy.isDown = false;
+    return true;
+  });
+  const doc = await closing(open("cut/always", { ...newDevice(proxy.url), namespace: "ada" }));
+  expect([doc.status.loaded, doc.status.state]).toEqual([false, "offline"]);
+});
+
+test("read of a listed document that is not downloaded rejects while no relay answers", async () => {
+  await publish("lacking/a", "Here");
+  const proxy = await proxyTo(relay);
+  const notes = await closing(workspace("lacking/", { ...newDevice(proxy.url), keep: "opened" }));
+  proxy.hold();
+  await expect(notes.read("lacking/a")).rejects.toMatchObject({ code: "OFFLINE" });
+  proxy.goDown();
+  await expect(notes.read("lacking/a")).rejects.toMatchObject({ code: "OFFLINE" });
+  expect([await notes.read("lacking/a", { waitForDownload: false }), await notes.read("lacking/none")]).toEqual([
+    undefined,
+    undefined,
+  ]);
+});
+
+test("a server's workspace hides the copies that the same user's wider token has opened", async () => {
+  const wide = newDevice();
+  const store = async (name) => {
+    const doc = await open(name, wide);
+    await doc.map("meta").set("title", name).saved("relay");
+    await doc.close();
+  };
+  await Promise.all(["rights/public", "rights/secret"].map(store));
+  const token = tokenOf("ada", "read", { docs: [{ name: "rights/public", right: "read" }] });
+  const notes = await closing(workspace("rights/", { ...wide, token, summarize: ({ meta }) => meta.title }));
+  notes.on("error", () => undefined);
+  expect([notes.names(), [...notes.summaries().values()]]).toEqual([["rights/public"], ["rights/public"]]);
+  await expect(notes.read("rights/secret")).rejects.toMatchObject({ code: "FORBIDDEN" });
+
+  const later = await closing(open("rights/later", wide));
+  await later.map("meta").set("title", "Later").saved("relay");
+  await expect(notes.read("rights/later", { waitForDownload: false })).rejects.toMatchObject({ code: "FORBIDDEN" });
+});

@@ -1,7 +1,7 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { createCollection } from "@tanstack/db";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import { randomId, unsent, workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
@@ -73,6 +73,31 @@ test("calls that an asynchronous function holds up for too long fail, and change
   ]);
   proceed();
   expect([(await first).failed, await notes.read(name), notes.has(name)]).toEqual([[], { body: "1" }, true]);
+});
+
+test.each(["has begun", "has yet to begin"])("close abandons a function that %s and never ends", async (when) => {
+  const [storage, name] = [fileStorage(temporaryFolder()), "stuck/a"];
+  const notes = await workspace("stuck/", { storage });
+  const timers = vi.spyOn(globalThis, "setTimeout");
+  onTestFinished(() => timers.mockRestore());
+  let stuck;
+  const updating = notes.update([name], (doc) => {
+    append("1")((stuck = doc));
+    return new Promise(() => undefined);
+  });
+  if (when === "has begun") await eventually(() => stuck).toBeDefined();
+  const results = Promise.allSettled([updating, notes.close()]);
+  // Runs the countdown early. Fake timers would stop the storage too.
+  const countdown = () => timers.mock.calls.find(([, delayMs]) => delayMs === 10_000)?.[0];
+  await eventually(countdown).toBeDefined();
+  countdown()();
+
+  const [[update, close], error] = [await results, expect.objectContaining({ code: "CALL_BLOCKED" })];
+  expect([update.reason.failed, close.reason]).toEqual([[{ name, error }], error]);
+  expect(() => append("2")(stuck)).toThrow(expect.objectContaining({ code: "CLOSED" }));
+  expect(await (await join("stuck/", { storage, relay: undefined, token: undefined })).read(name)).toEqual({
+    body: "1",
+  });
 });
 
 test.each(["update", "delete", "close"])("%s waits for an asynchronous function that is running", async (call) => {

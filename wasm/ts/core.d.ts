@@ -306,6 +306,7 @@ export class RawWorkspace {
   downloadListing(): Promise<void> | undefined;
   checkAccess(): Promise<void> | undefined;
   withholds(name: string): boolean;
+  checkCopy(name: string): Promise<void> | undefined;
   downloadDocuments(): Promise<void>;
   start(): void;
   emitEntries(all: boolean): void;

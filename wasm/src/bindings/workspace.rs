@@ -269,6 +269,16 @@ impl RawWorkspace {
         }))
     }
 
+    /// Rejects if the relay refuses a stored copy to a server's caller. Returns `undefined` if there is nothing to check.
+    #[wasm_bindgen(js_name = checkCopy)]
+    pub fn check_copy(&self, name: String) -> Option<Promise> {
+        let workspace = self.0.needs_access_check().then(|| self.0.clone())?;
+        Some(host::promise(async move {
+            workspace.check_copy(&document_name(&name)?).await?;
+            Ok(JsValue::UNDEFINED)
+        }))
+    }
+
     /// Whether a server's caller may not read a stored copy.
     pub fn withholds(&self, name: &str) -> bool {
         document_name(name).is_ok_and(|it| self.0.withholds(&it))
@@ -400,7 +410,7 @@ impl RawWorkspace {
         registry::set_offline(&self.0.client, off);
     }
 
-    /// Resolves to whether a function of the app may be waiting for a [`Self::finish`] that begins now.
+    /// Resolves to whether a function of the app has itself called for the [`Self::finish`] that begins now.
     #[wasm_bindgen(js_name = blocksFunction)]
     pub fn blocks_function(&self) -> Promise {
         let answer = self.0 .0.clone().blocks_function();

@@ -23,6 +23,7 @@ import { HiddenNames } from "./hidden-names.js";
 import { LeaderLock } from "./leader-lock.js";
 import { type IndexOptions, LocalIndex } from "./local-index.js";
 import { Previews } from "./previews.js";
+import { RunningFunctions } from "./running-functions.js";
 import { Alarm, nextTask } from "./scheduling.js";
 import type { WorkspaceEvents, WorkspaceStatus } from "./types.js";
 
@@ -51,6 +52,7 @@ export class Publisher implements WorkspaceSink {
     expired: new Listeners(),
     error: new Listeners(),
   };
+  readonly functions = new RunningFunctions();
   raw!: RawWorkspace;
   status!: WorkspaceStatus;
   attachments: WorkspaceAttachments | undefined;
@@ -387,7 +389,8 @@ export class Publisher implements WorkspaceSink {
     if (this.#reason?.code === "PANIC") return;
     const wasRunning = this.#isRunning;
     this.#stop(new DriftwoodError("CLOSED", "the workspace was closed"));
-    // A function of the app that awaits this call would never end otherwise.
+    this.functions.close();
+    // A function of the app that has made this call may await it.
     const isNested = untilPoisoned(this.raw.blocksFunction());
     const finished = guardedAsync(() => untilPoisoned(this.raw.finish())).finally(() => {
       this.#work.abort(this.#reason);
@@ -402,5 +405,6 @@ export class Publisher implements WorkspaceSink {
     if (await isNested) return;
     await finished;
     if (this.#reason?.code === "CLOSED") await this.attachments?.finishUploads();
+    if (this.functions.error !== undefined) throw this.functions.error;
   }
 }

@@ -99,7 +99,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
   has(name: string): boolean;
   /** The summaries of the listed documents that are on this device, including this tab's latest edits. Returns the same map until one changes. */
   summaries(): ReadonlyMap<string, T>;
-  /** A document's content, without opening it. One that this device lacks is downloaded first. `undefined` if there is still no copy. It rejects if a listed document is refused or cannot be decrypted. Without a relay's answer, it rejects with `OFFLINE` for a deleted document, and if the relay is silent before `status.loaded` is true. */
+  /** A document's content, without opening it. One that this device lacks is downloaded first. `undefined` if the name is not listed and has no copy. It rejects if a listed document is refused or cannot be decrypted. Without a relay's answer, it rejects with `OFFLINE` for a listed or deleted document that this device lacks, and if the relay is silent before `status.loaded` is true. */
   read(name: string, options?: Pick<OpenOptions, "waitForDownload">): Promise<Partial<S> | undefined>;
   /** This signature allows `names.map(notes.read)`. */
   read(name: string): Promise<Partial<S> | undefined>;
@@ -148,6 +148,6 @@ export interface Workspace<S = DocSnapshot, T = never> {
   offline(off: boolean): void;
   /** As {@link Doc.setToken}. */
   setToken(token: string): void;
-  /** Stops listing and downloading, and waits for the calls that have been made. Open documents stay open. It rejects as {@link Doc.close} does if a closed document's edit is neither stored nor on a relay. */
+  /** Stops listing and downloading, and waits for the calls that have been made. Open documents stay open. It rejects as {@link Doc.close} does if a closed document's edit is neither stored nor on a relay. If an `update` function holds it up for ten seconds, it closes and rejects with `CALL_BLOCKED`. */
   close(): Promise<void>;
 }

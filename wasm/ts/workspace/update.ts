@@ -8,6 +8,7 @@ import type { Draft } from "../open.js";
 import { claimFreshName } from "../random-id.js";
 import { callBack, untilPoisoned } from "../trap.js";
 import type { Doc } from "../types.js";
+import type { RunningFunctions } from "./running-functions.js";
 import { nextTask, SLICE_MS } from "./scheduling.js";
 import type { UpdateOptions, UpdateResult } from "./types.js";
 
@@ -15,6 +16,7 @@ import type { UpdateOptions, UpdateResult } from "./types.js";
 export interface UpdateHost {
   /** Takes the next turn for the names that belong to the workspace. */
   call(names: string[]): RawCall;
+  readonly functions: RunningFunctions;
   /** Whether a document is small, and has no unsent files. */
   isLight(name: string): boolean;
   beginDraft(name: string): Draft | undefined;
@@ -61,6 +63,8 @@ class Update implements RawEditor {
   #onAbort = (): void => undefined;
   #draft: Draft | undefined;
   #closed: DriftwoodError | undefined;
+  /** Set once the workspace's `close` has abandoned a run of the function. The remaining documents are then skipped. */
+  #abandoned: DriftwoodError | undefined;
   #done = 0;
   #busyMs = 0;
   #nextSlice: Promise<void> | undefined;
@@ -100,8 +104,12 @@ class Update implements RawEditor {
     };
   }
 
+  get #isStopped(): boolean {
+    return this.options.signal?.aborted === true || this.#abandoned !== undefined;
+  }
+
   wants(name: string): boolean {
-    return !this.options.signal?.aborted && this.host.isLight(name);
+    return !this.#isStopped && this.host.isLight(name);
   }
 
   isFresh(name: string): boolean {
@@ -117,7 +125,7 @@ class Update implements RawEditor {
   }
 
   begin(name: string): Sink | undefined {
-    this.#draft = this.options.signal?.aborted ? undefined : this.host.beginDraft(name);
+    this.#draft = this.#isStopped ? undefined : this.host.beginDraft(name);
     return this.#draft?.sink;
   }
 
@@ -151,13 +159,13 @@ class Update implements RawEditor {
   async #editOpen(name: string): Promise<void> {
     const [opened, result] = this.#opened.get(name) ?? [];
     this.#opened.delete(name);
-    if (opened === undefined) this.#checkSignal();
+    if (opened === undefined) this.#checkStopped();
     const document = opened ?? ((await this.host.open(name, this.isFresh(name), this.#aborted)) as DocumentFace);
     let isEdited = false;
     try {
       if (opened === undefined) {
         for (let pause; (pause = this.pause()) !== undefined;) await pause;
-        this.#checkSignal();
+        this.#checkStopped();
         await this.#apply(document);
       } else await Promise.all([result, attachmentHooks.forDocument && opened.loadAttachments()]);
       isEdited = !this.#errors.has(name);
@@ -179,7 +187,9 @@ class Update implements RawEditor {
       const result = DocumentFace.sessionOf(document).guard?.hasSchema ? run() : document.transact(run);
       if (typeof (result as Partial<Promise<unknown>> | undefined)?.then !== "function") return undefined;
       const end = this.#call.awaitFunction(before);
-      return Promise.resolve(result).finally(() => callBack(() => end?.()));
+      return this.host.functions
+        .watch(document.name, result, (error) => (this.#abandoned = error))
+        .finally(() => callBack(() => end?.()));
     } finally {
       this.#busyMs += performance.now() - startMs;
     }
@@ -208,7 +218,8 @@ class Update implements RawEditor {
     this.#errors.set(name, error instanceof Error ? error : asDriftwoodError(error));
   }
 
-  #checkSignal(): void {
+  #checkStopped(): void {
+    if (this.#abandoned !== undefined) throw this.#abandoned;
     const { signal } = this.options;
     if (signal?.aborted)
       throw new DriftwoodError("ABORTED", "the update was aborted before it reached this document", {

@@ -36,7 +36,7 @@ const PREFIX_BYTES_MAX = 256;
 const DRAFT_BYTES_MAX = 32 * 1024;
 /** How long `open` waits for earlier calls, which may be waiting for a relay. The document shows their edits when they are made. */
 const OPEN_PATIENCE_MS = 1_000;
-/** A connection that fails sooner shows that the device is offline, where `read` answers from the local copies alone. */
+/** A connection that fails sooner shows that the device is offline, where `read` takes an unlisted name for absent. */
 const SILENCE_MS = 1_000;
 
 /** `isNode` says that a host without IndexedDB is normal, so that keeping the documents in memory is no error. */
@@ -274,6 +274,7 @@ function facade<S, T>(
   const updateHost: UpdateHost = {
     ...draftHost,
     call: (names) => raw.call(names.filter(isMember), true),
+    functions: publisher.functions,
     isLight: (name) =>
       (catalog.copies.get(name)?.bytes ?? 0) <= DRAFT_BYTES_MAX && !publisher.attachments?.unsent.includes(name),
     async open(name, isFresh, aborted) {
@@ -332,6 +333,7 @@ function facade<S, T>(
         if (raw.withholds(name)) throw new DriftwoodError("FORBIDDEN", `the token may not read "${name}"`);
         const { unreadable } = raw.status();
         const copy = await guardedAsync(() => raw.inspect(name, true));
+        if (copy !== undefined) await guardedAsync(async () => raw.checkCopy(name));
         publisher.checkAccount();
         if (copy === undefined && unreadable) throw unreadableError();
         return copy?.[5] as Partial<S> | undefined;

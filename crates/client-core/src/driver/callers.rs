@@ -4,10 +4,15 @@
 //! the guest, and a user may hand a token with few rights to another program. So a guest's copies pass only to a token that the app
 //! gives to the guest's client, and a user's stored copy opens only if the relay does not refuse it to the caller's token.
 
-use driftwood_sync::{DocumentName, ErrorCode, ProtocolError, Reporter};
+use std::cell::RefCell;
+
+use driftwood_sync::{
+    DocumentName, DocumentState, ErrorCode, ProtocolError, Reporter, WorkspaceEntry,
+};
 
 use super::io::{Content as _, Shell};
 use super::loading::Step;
+use super::workspace::Task;
 use super::{Document, Driver, Setup, Workspace};
 use crate::progress::{Access, Fault};
 use crate::workspace::Knowledge;
@@ -17,6 +22,11 @@ const FORBIDDEN: ProtocolError = ProtocolError {
     value: 0,
     reporter: Reporter::Here,
 };
+
+/// Returns whether the app sees a document only because it is stored.
+fn is_unlisted_copy(entry: &WorkspaceEntry) -> bool {
+    !entry.is_listed() && matches!(entry.state(), DocumentState::Live | DocumentState::Deleted)
+}
 
 impl Setup {
     /// Returns whether a token that may come from a caller selects the copies.
@@ -87,11 +97,53 @@ impl<S: Shell> Workspace<S> {
         self.client.setup.borrow().serves_caller()
     }
 
-    /// Waits for the listing of what the token may read, for as long as a relay answers.
+    /// Waits for the listing of what the token may read, and for the relay's answer about each copy that it omits, for as long as a
+    /// relay answers.
     pub async fn check_access(&self) {
-        if self.client.may_have_foreign_grants().await {
-            self.download_listing(&|| false).await;
+        let client = &self.client;
+        if !client.may_have_foreign_grants().await {
+            return;
         }
+        self.download_listing(&|| false).await;
+        if !self.listing_status().listed {
+            return;
+        }
+        let mut unlisted = Vec::new();
+        for entry in client.node().workspace_entries(&self.prefix) {
+            unlisted.extend(is_unlisted_copy(entry).then(|| entry.name().clone()));
+        }
+        for name in &unlisted {
+            client.update(|core| core.refresh(name.clone()));
+        }
+        let unlisted = RefCell::new(unlisted);
+        let step = || {
+            let mut unlisted = unlisted.borrow_mut();
+            unlisted.retain(|name| {
+                let node = client.node();
+                (node.workspace_entry(&self.prefix, name)).is_some_and(is_unlisted_copy)
+                    && !client.core().is_refused(name)
+            });
+            if unlisted.is_empty() || self.has_ended() {
+                Step::Done
+            } else {
+                Step::Pending(unlisted.len() as u64)
+            }
+        };
+        client.while_relay_answers(step).await;
+    }
+
+    /// Asks the relay about a stored copy that the listing omits, for as long as a relay answers.
+    ///
+    /// # Errors
+    /// The relay's refusal, if the token may not read the document.
+    pub async fn check_copy(&self, name: &DocumentName) -> Result<(), S::Error> {
+        let client = &self.client;
+        let is_listed = (client.node().workspace_entry(&self.prefix, name))
+            .is_some_and(WorkspaceEntry::is_listed);
+        if !is_listed && client.may_have_foreign_grants().await {
+            self.run(name, Task::CheckAccess, &|| false).await?;
+        }
+        Ok(())
     }
 
     /// Returns whether the app must not read a stored copy, because the relay refuses the document to the caller's token.

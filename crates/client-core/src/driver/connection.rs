@@ -14,6 +14,8 @@ const LOGIN_RETRY_TIME: Duration = Duration::from_secs(5);
 /// How long going offline rules out an [early attempt](Driver::end_backoff), and how long the failure of such an attempt does.
 const FAILURE_PAUSE: Duration = Duration::from_millis(250);
 const EARLY_FAILURE_PAUSE: Duration = Duration::from_secs(1);
+/// How many lost connections one wait [replaces at once](Driver::redial_if_cut).
+const REDIALS_MAX: u32 = 3;
 
 /// The state of a client's connections to its relays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +61,9 @@ pub(super) struct Connection<E> {
     /// Whether the current attempt is an [early](Driver::end_backoff) one, and from when the next may be.
     is_early: Cell<bool>,
     early_from: Cell<Time>,
+    /// The number of links to relays that have ended, and whether no link or early attempt has followed the last one.
+    pub(super) cuts: Cell<u32>,
+    is_cut: Cell<bool>,
     /// The state and the number of peers that the app was last told.
     reported: Cell<Option<(State, usize)>>,
 }
@@ -82,6 +87,8 @@ impl<E> Connection<E> {
             connecting_since: Cell::default(),
             is_early: Cell::new(false),
             early_from: Cell::default(),
+            cuts: Cell::new(0),
+            is_cut: Cell::new(false),
             reported: Cell::new(None),
         }
     }
@@ -91,6 +98,7 @@ impl<S: Shell> Driver<S> {
     /// Reports a new link to the relay with this index, or else to a sibling tab.
     pub fn connected(&self, link: LinkId, relay: Option<usize>) {
         if relay.is_some() {
+            self.connection.is_cut.set(false);
             self.connection.connecting_since.set(self.shell().now());
             self.answers.hear();
         }
@@ -117,6 +125,11 @@ impl<S: Shell> Driver<S> {
         self.connection.links.borrow_mut().retain(|it| *it != link);
         for relay in &mut *self.connection.relays.borrow_mut() {
             relay.link.take_if(|it| *it == link);
+        }
+        if !is_tab {
+            let cuts = &self.connection.cuts;
+            cuts.set(cuts.get().wrapping_add(1));
+            self.connection.is_cut.set(true);
         }
         self.input(Input::Disconnected { link });
         if is_tab && !self.is_suspended() {
@@ -244,13 +257,26 @@ impl<S: Shell> Driver<S> {
 
     /// Tries the relays at once for a call that needs one. An outage may have ended during the backoff delay.
     pub fn end_backoff(&self) {
+        self.attempt_early(self.shell().now() >= self.connection.early_from.get());
+    }
+
+    /// Replaces a lost connection at once, for a wait that began after `cuts_before` others. The relay may still be up.
+    pub(super) fn redial_if_cut(&self, cuts_before: u32) {
+        let cuts = self.connection.cuts.get().wrapping_sub(cuts_before);
+        // A relay also ends the connection of a client that has no token to show.
+        if self.connection.is_cut.get() && cuts <= REDIALS_MAX && !self.lacks_token() {
+            self.attempt_early(true);
+        }
+    }
+
+    fn attempt_early(&self, skips_delay: bool) {
         let may_dial = !(self.is_switched_off() || self.is_suspended());
-        let skips_delay = self.shell().now() >= self.connection.early_from.get();
         if may_dial
             && self.connectivity().0 == State::Offline
             && self.shell().dial_early(skips_delay)
         {
             self.connection.is_early.set(true);
+            self.connection.is_cut.set(false);
             self.publish_connectivity();
         }
     }

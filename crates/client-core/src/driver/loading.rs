@@ -54,7 +54,9 @@ impl<S: Shell> Driver<S> {
         let (shell, answers) = (self.shell(), &self.answers);
         let (mut seen, mut due) = (None, shell.now() + TICK);
         let (mut silent_ticks, mut idle_ticks) = (0, 0);
+        let cuts = self.connection.cuts.get();
         while let Step::Pending(progress) = step() {
+            self.redial_if_cut(cuts);
             if seen.is_none() {
                 self.end_backoff();
             }

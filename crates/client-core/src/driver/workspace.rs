@@ -318,14 +318,13 @@ impl<S: Shell> Workspace<S> {
         self.index.tell(WorkspaceEvent::Status);
     }
 
-    /// Finds out whether a function of the app may be waiting for a [`Self::finish`] that begins now, which would then never end.
+    /// Finds out whether a function of the app has itself called for the [`Self::finish`] that begins now, and so must not wait for it.
     pub fn blocks_function(self: Rc<Self>) -> impl Future<Output = bool> {
         let turn = self.client.next_turn(true);
         async move {
             let client = &self.client;
-            let is_awaited = || (client.passed_by(turn).or(client.given_up_by(turn))).is_some();
-            while self.calls.get() > 0 && !is_awaited() {
-                client.next_chance(turn).await;
+            while self.calls.get() > 0 && client.passed_by(turn).is_none() {
+                client.next_event().await;
             }
             self.calls.get() > 0
         }

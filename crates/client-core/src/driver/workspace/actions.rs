@@ -15,7 +15,7 @@ use crate::workspace::{discard_unread, Action, Deletion, Knowledge, Purpose, Rea
 
 /// How long a relay may stay silent before a task that needs its answer fails.
 const ANSWER_TIME: Duration = Duration::from_secs(20);
-/// The same for reading.
+/// The same for reading, and for editing a copy that is in memory only.
 const BRIEF_ANSWER_TIME: Duration = Duration::from_secs(5);
 /// How long after the start of a connection attempt a call waits to learn whether a name that is probably new exists.
 const NEW_NAME_TIME: Duration = Duration::from_secs(2);
@@ -29,6 +29,8 @@ pub enum Task {
     Prepare(Purpose),
     /// As `Prepare(Purpose::Edit)`, for a name that the app has just made up.
     Create,
+    /// Fails if the relay refuses the document to the token of a server's caller.
+    CheckAccess,
     /// Stores the relay's current changes.
     Exchange,
     /// Waits until a relay has the changes that the copy has now.
@@ -218,6 +220,10 @@ impl<S: Shell> Workspace<S> {
         is_cancelled: IsCancelled<'_>,
     ) -> Result<Option<bool>, S::Error> {
         self.check_open(is_cancelled)?;
+        if matches!(task, Task::CheckAccess) {
+            document.check_access().await?;
+            return Ok(document.is_open().then_some(false));
+        }
         let name = &document.name;
         // A discard needs only the version of the relay's log, and not its content.
         let unreadable = || match task {
@@ -227,7 +233,7 @@ impl<S: Shell> Workspace<S> {
             _ => None,
         };
         let wait = match task {
-            Task::Store | Task::Create | Task::Upload => None,
+            Task::Store | Task::Create | Task::CheckAccess | Task::Upload => None,
             Task::Exchange => Some(Deletion::after_download(name.clone())),
             Task::Mark(action, _) => {
                 let wait = Deletion::new(name.clone(), action, &document.version());
@@ -311,12 +317,15 @@ impl<S: Shell> Workspace<S> {
             (client.options.token_patience).filter(|_| client.has_token_source() && !needs_content);
         let mut deadline = patience.map(|it| client.now() + it);
         let is_brief = matches!(task, Task::Prepare(Purpose::Read));
-        let answer_time = if is_brief {
+        let has_volatile_copy =
+            matches!(task, Task::Prepare(Purpose::Edit)) && !needs_content && !self.is_stored();
+        let answer_time = if is_brief || has_volatile_copy {
             BRIEF_ANSWER_TIME
         } else {
             ANSWER_TIME
         };
         let mut answer = (client.now() + answer_time, None);
+        let cuts = client.connection.cuts.get();
         loop {
             self.check_open(is_cancelled)?;
             if !document.is_open() {
@@ -324,6 +333,9 @@ impl<S: Shell> Workspace<S> {
             }
             deadline.take_if(|it| *it <= client.now());
             let is_ready_offline = client.core().readiness(wait, false) == Readiness::Ready;
+            if !is_ready_offline || document.version().is_empty() {
+                client.redial_if_cut(cuts);
+            }
             let state = client.connectivity().0;
             let is_late = patience.is_some() && deadline.is_none() && state == State::Connecting;
             let needs_relay = !is_ready_offline || document.version().is_empty();
@@ -335,8 +347,13 @@ impl<S: Shell> Workspace<S> {
                 !is_brief && self.is_read_only(name) && client.core().awaits_rights();
             let awaits_content =
                 matches!(task, Task::Prepare(_)) && may_connect && self.lacks_download(name);
+            // An empty result would say that the document does not exist.
+            let looks_missing = is_brief && self.lacks_download(name) && !self.is_unreadable();
             match readiness {
                 Readiness::Ready if awaits_rights || awaits_content => {}
+                Readiness::Ready if looks_missing => {
+                    return Err(Error::NotDownloaded(name.clone()).into())
+                }
                 Readiness::Ready => return Ok(()),
                 Readiness::Waiting => {}
                 Readiness::Failed(error) => return Err(error.into()),
@@ -353,7 +370,7 @@ impl<S: Shell> Workspace<S> {
                 return Ok(());
             }
             if now >= answer.0 {
-                let can_do_without = is_ready_offline && !needs_content;
+                let can_do_without = is_ready_offline && !needs_content && !looks_missing;
                 return can_do_without
                     .then_some(())
                     .ok_or_else(|| Error::NoAnswer(name.clone()).into());
