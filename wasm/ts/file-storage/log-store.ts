@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 
 import { DriftwoodError } from "../error.js";
+import { encodeKey } from "../storage/encoding.js";
 import type { StorageChanges, StorageReader } from "../storage/types.js";
 import { createFolder, syncFolder } from "./files.js";
 import { KeyIndex, logBytes } from "./key-index.js";
@@ -18,6 +19,13 @@ import { Witnesses } from "./witness.js";
 /** The log is compacted when it exceeds twice its live size by this much. */
 const SLACK_BYTES = 256 << 10;
 const COMPACTED_FRAME_BYTES = 1 << 20;
+/** The keys of the removal log, which outlives a wipe. */
+const REMOVALS = encodeKey(["removed"]);
+
+function hasOnlyRemovals(index: KeyIndex): boolean {
+  for (const key of index.locations.keys()) if (!key.startsWith(REMOVALS)) return false;
+  return true;
+}
 
 export class LogStore {
   readonly #path: string;
@@ -54,8 +62,9 @@ export class LogStore {
       if (changes.size === 0) return false;
       const keysBefore = index.locations.size;
       await this.#append(log, this.epoch, await this.#values.extract(changes));
-      // The second condition removes document names from the log after a wipe.
-      return index.end > 2 * index.liveBytes + this.#slackBytes || index.locations.size < keysBefore / 2;
+      // Compacting after a wipe removes the names of the documents from the log.
+      const isWiped = index.locations.size < keysBefore && hasOnlyRemovals(index);
+      return isWiped || index.end > 2 * index.liveBytes + this.#slackBytes || index.locations.size < keysBefore / 2;
     });
     if (needsCompaction) await this.#compact();
   }
