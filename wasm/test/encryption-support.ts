@@ -154,7 +154,7 @@ export async function reconnect(prefix: string, options: WorkspaceOptions): Prom
 
 /** Stores an edit without uploading it. The namespace stays offline. */
 export async function writeOffline(name: string, options: OpenOptions, text: string): Promise<void> {
-  const doc = await open(name, options);
+  const doc = await open(name, { ...options, waitForDownload: false });
   doc.offline(true);
   doc.text("body").insert(0, text);
   await closeLosingEdits(doc);
