@@ -43,6 +43,8 @@ pub struct Document<S: Shell> {
     pub(super) has_synced: Cell<bool>,
     /// Whether the storage says that the document has synced while it was empty.
     pub(super) has_synced_empty: Cell<bool>,
+    /// Whether the app's call has opened the document just now, so that a relay's first answer is newer than that call.
+    pub(super) is_just_opened: Cell<bool>,
     /// Whether the copy's metadata is stored or queued.
     pub(super) has_metadata: Cell<bool>,
     /// Whether the acknowledgements have changed since they were queued.
@@ -114,6 +116,7 @@ impl<S: Shell> Document<S> {
             can_borrow_id: Cell::new(false),
             has_synced: Cell::new(false),
             has_synced_empty: Cell::new(false),
+            is_just_opened: Cell::new(false),
             has_metadata: Cell::new(false),
             acks_due: Cell::new(false),
             has_withdrawal: Cell::new(false),

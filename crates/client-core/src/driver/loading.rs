@@ -126,8 +126,9 @@ impl<S: Shell> Document<S> {
     /// Waits until the document has what a relay has now, for as long as one answers.
     pub async fn download(&self, is_cancelled: &dyn Fn() -> bool) {
         let (client, name) = (&self.client, &self.name);
-        // An answer from before this call says nothing about the changes that are on their way.
-        let has_news = client.node().is_synced(name).then(|| client.news());
+        // An answer to a request from before this call says nothing about the changes that are on their way.
+        let is_old = !self.is_just_opened.take() || client.node().is_synced(name);
+        let has_news = is_old.then(|| client.news());
         let step = || {
             if !self.is_open() || is_cancelled() {
                 return Step::Done;

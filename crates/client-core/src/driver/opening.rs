@@ -37,7 +37,9 @@ impl<S: Shell> Driver<S> {
             Some(_) => return Err(Error::AlreadyOpen.into()),
             None => {}
         }
+        let is_first = replaced.is_none() && handle.is_some();
         let document = self.load(name, copy, failure.is_some(), handle)?;
+        document.is_just_opened.set(is_first);
         document.activate(failure);
         // The background document may have changed since the read began.
         if let Some(newer) = replaced.filter(|it| !document.version().includes(&it.version())) {
@@ -202,6 +204,7 @@ impl<S: Shell> Driver<S> {
     /// Opens a [held](Self::hold) document, which any number of the app's handles share with background sync.
     pub async fn share(&self, name: &DocumentName) -> Result<Rc<S::Content>, S::Error> {
         let (document, is_new) = self.find_or_open(name).await?;
+        document.is_just_opened.set(is_new);
         if !is_new {
             document.announce();
             self.follow_if_selected(name, &LocalCopy::default());

@@ -465,6 +465,33 @@ fn probe_as_another_user_does_not_make_a_new_address_unrelated() {
 }
 
 #[test]
+fn open_that_joins_a_download_waits_for_later_changes() {
+    check(
+        "seed 5395: a shared workspace, tokens for 3600 s, expiry
+        device 0: Native, ann, relay 0, workspace, narrow window
+        device 1: Native, ann, relay 0, workspace
+        2. device 0 opens note 3; wait 8 ms
+        3. device 0 writes in note 1; wait 1839 ms
+        4. device 0 closes note 3; wait 18 ms
+        5. device 0 updates all up to note 0; wait 20 ms
+        6. device 0 updates all up to note 2; wait 163 ms
+        7. device 0 discards note 3; wait 710 ms
+        8. device 0 writes in note 1; wait 1328 ms
+        24. device 0 updates note 0; wait 500 ms
+        25. device 0 deletes note 0; wait 564 ms
+        26. relay 0 is backed up; wait 0 ms
+        27. device 0 restores note 0; wait 1000 ms
+        30. device 1 updates all up to note 3; wait 280 ms
+        28. device 0 is offline for 31070 ms; wait 0 ms
+        29. relay 0 is restored from its last backup; wait 31070 ms
+        10. device 1 has a failing disk for 23 ms; wait 115 ms
+        11. device 0 updates all up to note 3; wait 2 ms
+        12. device 1 erases a letter in note 3; wait 65 ms
+        39. device 0 writes in note 3; wait 205 ms",
+    );
+}
+
+#[test]
 fn offline_edit_is_uploaded_after_the_probe_of_a_new_address() {
     check(
         "seed 233: a shared workspace, tokens for 3600 s, quota Documents(1)
