@@ -9,7 +9,14 @@ use crate::world::World;
 impl World {
     /// Notes what the relay has when an app opens a document of which its device has no content.
     pub(super) fn note_opening(&mut self, index: usize, name: DocumentName) {
-        let held = self.server_of(index).holds.of(&name);
+        let mut held = self.server_of(index).holds.of(&name);
+        let host = &self.devices[index].host;
+        let stored = host.disk.version(host.user, &name);
+        if !stored.is_empty() {
+            // The device has content that it cannot read yet. As any stored copy, that counts as loaded once it is read.
+            let both = held.iter().map(|(id, seq)| (id, seq.min(stored.get(id))));
+            held = both.collect();
+        }
         let link = self.devices[index].link();
         (self.monitor.watches[index].opening).insert(name, (link, held));
     }

@@ -492,6 +492,22 @@ fn open_that_joins_a_download_waits_for_later_changes() {
 }
 
 #[test]
+fn copy_that_becomes_readable_counts_as_loaded() {
+    check(
+        "seed 8010: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace, journal
+        device 2: Native, ann, relay 0
+        24. device 0 writes in note 3; wait 128 ms
+        29. device 1 opens note 1; wait 100 ms
+        14. device 0 is offline without notice for 15527 ms; wait 0 ms
+        22. device 1 updates all up to note 3; wait 138 ms
+        18. device 0 has a failing disk for 60000 ms; wait 294 ms
+        21. device 0 opens note 3; wait 54 ms",
+    );
+}
+
+#[test]
 fn offline_edit_is_uploaded_after_the_probe_of_a_new_address() {
     check(
         "seed 233: a shared workspace, tokens for 3600 s, quota Documents(1)
