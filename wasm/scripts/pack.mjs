@@ -58,6 +58,8 @@ const { output } = await build({
         { name: "companion", test: /dist[\\/]suggestions[\\/]companion/, priority: 1 },
         { name: "relay-http", test: /dist[\\/]relay-http/, priority: 1 },
         { name: "history-style", test: /dist[\\/]history[\\/]text-changes/, priority: 1 },
+        // The history entry loads no ProseMirror.
+        { name: "content-widget", test: /dist[\\/]history[\\/]content-widget/, priority: 1 },
         { name: "history-shared", test: /dist[\\/]history[\\/]/, minShareCount: 2, priority: 1 },
         { name: "prosemirror-shared", test: /dist[\\/]prosemirror[\\/]/, minShareCount: 2, priority: 1 },
         { name: "schema-shared", test: /dist[\\/]schema[\\/]/, priority: 1 },
