@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { service, signingKey, startRelay } from "./support.mjs";
 
 const LOGO = "the company's logo";
+const HASH = createHash("sha256").update(LOGO).digest("hex");
 const HOLDERS = Array.from({ length: 40 }, (_, index) => `team${index}/template`);
 
 await test("a file is copied from the one readable document among many that hold it", async (t) => {
@@ -16,7 +17,7 @@ await test("a file is copied from the one readable document among many that hold
     return { right: document.endsWith(`/${user}`) ? "write" : document === readable[user] ? "read" : "none" };
   });
   const relay = await startRelay(t, ["--auth-key", key.file, "--authorize-url", app.url]);
-  const url = `http://${relay.host}/api/attachments/${createHash("sha256").update(LOGO).digest("hex")}?size=${LOGO.length}`;
+  const url = `http://${relay.host}/api/attachments/${HASH}?size=${LOGO.length}`;
   /** @param {string} token @param {string} query @param {RequestInit} init @returns {Promise<boolean>} */
   const isStored = async (token, query, init) => {
     const response = await fetch(`${url}&${query}`, { ...init, headers: { authorization: `Bearer ${token}` } });
@@ -31,6 +32,7 @@ await test("a file is copied from the one readable document among many that hold
   };
   for (const holder of HOLDERS)
     assert.ok(await isStored(key.admin, `document=${holder}`, { method: "PUT", body: LOGO }));
+  for (const holder of Object.values(readable)) assert.equal((await relay.write(holder, HASH, key.admin)).status, 200);
 
   assert.deepEqual(await copy(key.token({ sub: "stranger" }), "own/stranger"), {
     stored: false,
@@ -54,7 +56,7 @@ await test("a file is copied from the one readable document among many that hold
 await test("only a writer copies a file that its document does not refer to", async (t) => {
   const key = signingKey();
   const relay = await startRelay(t, ["--auth-key", key.file]);
-  const url = `http://${relay.host}/api/attachments/${createHash("sha256").update(LOGO).digest("hex")}?size=${LOGO.length}`;
+  const url = `http://${relay.host}/api/attachments/${HASH}?size=${LOGO.length}`;
   const send = async (token, query, init) => {
     const response = await fetch(`${url}&${query}`, { ...init, headers: { authorization: `Bearer ${token}` } });
     return (await response.json()).stored;
