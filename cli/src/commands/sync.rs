@@ -34,6 +34,7 @@ pub(super) struct Options<'a> {
 }
 
 /// The result of a sync.
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Report {
     relay: String,
     wait: Level,

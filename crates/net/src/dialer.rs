@@ -300,6 +300,21 @@ fn mesh_refusal(ended: &Closed) -> Option<&'static str> {
     }
 }
 
+fn backoff_for(kind: LinkKind) -> Backoff {
+    match kind {
+        LinkKind::Mesh => Backoff::between_relays(random()),
+        _ => Backoff::new(random()),
+    }
+}
+
+/// Waits until `due`, or for a delay that the client can end early.
+async fn wait_out(skippable: Option<impl std::future::Future<Output = ()>>, due: Instant) {
+    match skippable {
+        Some(delay) => delay.await,
+        None => sleep_until(due).await,
+    }
+}
+
 /// Connects to `address` and reconnects with backoff until `stop` holds a close frame. Calls `report` on each state
 /// change.
 pub async fn keep_connected(
@@ -311,10 +326,7 @@ pub async fn keep_connected(
 ) {
     let kind = options.kind;
     let mut route = Route::new(address, &options);
-    let mut backoff = match kind {
-        LinkKind::Mesh => Backoff::between_relays(random()),
-        _ => Backoff::new(random()),
-    };
+    let mut backoff = backoff_for(kind);
     let tokens = links.redial.as_ref().and_then(|it| it.tokens.as_ref());
     let mut expires = None;
     let mut next = None;
@@ -395,11 +407,7 @@ pub async fn keep_connected(
         let now = Instant::now();
         // An early attempt does not postpone the regular one.
         if due <= now {
-            let pause_min = if refused {
-                REFUSED_PAUSE
-            } else {
-                Duration::ZERO
-            };
+            let pause_min = REFUSED_PAUSE * u32::from(refused);
             due = now + backoff.next_delay().max(pause_min);
         }
         let skippable_from = if is_delay_imposed { due } else { now };
@@ -408,14 +416,8 @@ pub async fn keep_connected(
             reason,
             retry_in: Some(due - now),
         });
-        let delay = async {
-            match skippable {
-                Some(delay) => delay.await,
-                None => sleep_until(due).await,
-            }
-        };
         tokio::select! {
-            () = delay => {}
+            () = wait_out(skippable, due) => {}
             _ = stopped(&mut stop) => return,
         }
     }
