@@ -63,7 +63,7 @@ const stored = ({ text, view }: User): Node => nodeOf(view.state.schema, text);
 const keys = (editor: User, letters: string): void => Array.from(letters).forEach((letter) => type(editor, letter));
 const backspace = ({ view }: User): boolean => ACTIONS["Backspace"]!(view, () => "");
 
-/** What the user sees, with `[+inserted]`, `[-deleted]` and `[~formatted]` text. */
+/** The displayed page, with `[+inserted]`, `[-deleted]` and `[~formatted]` text. */
 function seen({ view }: User): string {
   const signs = { "driftwood-inserted": "+", "driftwood-deleted": "-", "driftwood-formatted": "~" };
   const spell = (dom: globalThis.Node): string => {

@@ -30,7 +30,7 @@ export async function users(...blocks: Node[]): Promise<[User, User, User]> {
 
 export const companions = (...all: User[]): { doc: Doc }[] => all.map(({ review }) => ({ doc: review.companion }));
 
-/** Exchanges pages and companions until nobody writes any more. */
+/** Exchanges pages and companions until no replica has new changes. */
 export async function sync(...all: User[]): Promise<void> {
   const groups = [all, companions(...all)];
   for (let round = 0; ; round += 1) {

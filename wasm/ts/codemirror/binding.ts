@@ -57,7 +57,7 @@ export function positionIn(view: EditorView, offset: number): number {
 }
 
 class Binding {
-  /** What others wrote that is not shown yet. It applies to the editor's document without the `unasked` changes. */
+  /** The remote changes that are not displayed yet. They apply to the editor's document without the `unasked` changes. */
   private waiting: ChangeSet | undefined;
   /** What extensions have changed by themselves, and the document before that. */
   private unasked: { readonly base: Text; readonly changes: ChangeSet } | undefined;

@@ -1,4 +1,4 @@
-/** What a binding does in one editor: undo, cursors, read-only access, and keeping the user's place. It rests while the editor shows another model. */
+/** A binding's work in one editor: undo, cursors, read-only access, and keeping the user's place. It is inactive while the editor shows another model. */
 import type { EditorOptions } from "../editors/options.js";
 import { mapOffset, mapSelection } from "../editors/patches.js";
 import { attachSelection, endStep, extendStep, managerOf, saveRanges, stepRanges } from "../editors/undo.js";

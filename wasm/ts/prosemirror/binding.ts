@@ -177,7 +177,7 @@ class Binding implements PluginView {
     private readonly doc: Doc,
     private readonly text: DocText,
     private readonly report: (error: unknown) => void,
-    /** ProseMirror creates the binding anew whenever the editor's plugins change. */
+    /** ProseMirror recreates the binding whenever the editor's plugins change. */
     previous: Binding | undefined,
   ) {
     bindings.set(view, this);

@@ -1,5 +1,5 @@
 /**
- * What an editor displays on top of the stored page, because its plugins added it without an edit by the user.
+ * The content that an editor displays on top of the stored page, because its plugins added it without an edit by the user.
  *
  * The overlay has two parts, and neither shifts a position of the page: *labels*, which are attributes of blocks such as IDs, and a *tail* of
  * empty blocks at the end. A label is stored when the user edits its block, and the tail when the user edits the tail.

@@ -18,7 +18,7 @@ export interface StoredRun {
   /** The offset in the text. */
   readonly at: number;
   readonly attributes: Attributes;
-  /** The stored inline node, if its text only stands in for one. */
+  /** The stored inline node, if the text is only its placeholder. */
   readonly embed: Attributes | undefined;
 }
 

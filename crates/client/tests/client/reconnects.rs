@@ -1,4 +1,4 @@
-//! What a repo reports around a change of its connection.
+//! A repo's status and waits while its connection changes.
 
 use std::time::Duration;
 
