@@ -862,3 +862,69 @@ test("a revert restores the edits that had followed a move, and other replicas k
     for (const one of [ada, bob, { doc }]) expect(read(one).toJSON()).toEqual(merged);
   }
 });
+
+test("an edit in a line that an undo restored or a move passed reads no other line", async () => {
+  const lines = Array.from({ length: 60 }, (_, index) => p(`line ${index}: pack the tent`));
+  const [ada, bob] = await editors(lines);
+  all(move("line 4:", 50), move("line 57:"))(ada);
+  edit("line 2:", (tr) => tr.delete(tr.doc.resolve(0).posAtIndex(2), tr.doc.resolve(0).posAtIndex(55)))(ada);
+  all(undo, split("pack the tent"), typeAfter("line 20:", "newer "), split("newer"))(ada);
+  await sync(ada, bob);
+  expect(JSON.stringify(ada.text.toDelta(700, 701))).toContain('"keeps"');
+  const reloaded = await openPage();
+  reloaded.import(ada.doc.export());
+  for (const one of [ada, bob, await editor(reloaded)]) {
+    // Every reading of links asks the engine for the dots of the lines that it covers.
+    const { raw } = (one.text as unknown as { session: { raw: { textRuns(...range: number[]): string } } }).session;
+    const reads = vi.spyOn(raw, "textRuns");
+    for (const words of ["line 30:", "newer", "line 56: pack the tent"]) {
+      const changes = [typeAfter(words, "#"), typeAfter("#", "%"), remove("%"), typeBefore(words, "%"), format("#")];
+      for (const change of [...changes, remove("#"), remove("%")]) change(one);
+      const longest = Math.max(...reads.mock.calls.map(([, from, to]) => to! - from!));
+      expect(longest, words).toBeGreaterThan(0);
+      expect(longest, words).toBeLessThan(40);
+      reads.mockClear();
+    }
+    reads.mockRestore();
+    expect(one.view.state.doc.toJSON()).toEqual(read(one).toJSON());
+  }
+});
+
+test(
+  "an editor that gets single edits beside moves and undos shows what a full read shows",
+  async () => {
+    for (let seed = 1; seed <= MOVES / 10; seed += 1) {
+      seedRandomness(seed);
+      const random = dice(seed);
+      const [ada, bob] = await editors([0, 1, 2, 3, 4].map((line) => p(`a${line} b${line} c${line}`)));
+      const pick = (choices: readonly Edit[]): Edit => choices[random(choices.length)]!;
+      const wordIn = ({ view }: Editor): string => {
+        const words = linesOf(view.state.doc).match(/[^ |]+/g)!;
+        return words[random(words.length)]!;
+      };
+      const small = (word: string, typed: string): Edit =>
+        pick([typeAfter(word, typed), typeBefore(word, typed), format(word), replace(word, typed), remove(word[0]!)]);
+      const large = (word: string): Edit => {
+        const moved = move(word, random(6));
+        return pick([
+          moved,
+          moved,
+          all(moved, undo),
+          all(removeBlock(word), undo),
+          all(remove(word), undo),
+          split(word),
+        ]);
+      };
+      for (let step = 0; step < 40; step += 1) {
+        const one = random(2) === 0 ? ada : bob;
+        (one === ada && random(2) === 0 ? large(wordIn(ada)) : small(wordIn(one), ` w${step} `))(one);
+        // Bob seldom hears of a move, so he keeps editing its originals.
+        if (one === bob) ada.doc.import(bob.doc.export({ since: ada.doc.version() }));
+        else if (random(8) === 0) await sync(ada, bob);
+        await Promise.resolve();
+        expect(ada.view.state.doc.toJSON(), `seed ${seed}, step ${step}`).toEqual(read(ada).toJSON());
+      }
+    }
+  },
+  600 * MOVES,
+);

@@ -12,6 +12,7 @@ import type { Block, Blocks } from "./blocks.js";
 import { decodeBlock, fitInline, needsPlainType } from "./codec.js";
 import { edgeOfCursor, lineageOf } from "./dots.js";
 import { ROOT, withPrefix } from "./format.js";
+import { InPlaceCheck } from "./in-place.js";
 import { resolveLeaves } from "./leaves.js";
 import type { Hidden, Leaf } from "./leaves.js";
 import { characterId, hasMoveMark, joinPieces, looseLength, parseLines, slicePieces, startOf } from "./lines.js";
@@ -50,6 +51,8 @@ export class Page {
   /** The lines of the text itself. */
   storedLines: StoredLine[] = [];
   private links: Links | undefined;
+  /** For the line of the last edit. */
+  private inPlace: InPlaceCheck | undefined;
   /** Picks the names of deletion marks. A writer that must be deterministic replaces it. */
   random = (): number => Math.random();
   /** Whether links grow as the schema says. A seed or an import must write the same marks in every release, and turns that off. */
@@ -166,12 +169,18 @@ export class Page {
     fresh: readonly StoredLine[],
     patches: readonly TextPatch[],
   ): boolean {
+    const isOneLine = old.length === 1 && fresh.length === 1;
+    if (!isOneLine || this.inPlace?.line !== old[0]) this.inPlace = undefined;
     if (
       old.some(hasMoveMark) ||
       fresh.some(hasMoveMark) ||
       (previous && hasMoveMark(previous) && patches.some(isMarks))
-    )
-      return true;
+    ) {
+      if (!isOneLine || !this.links) return true;
+      this.inPlace ??= new InPlaceCheck(this.text, this.links, old[0]!);
+      const hasOnlyInsertions = patches.every((patch) => !isMarks(patch) && patch.deleted === 0);
+      if (!this.inPlace.accepts(fresh[0]!, hasOnlyInsertions)) return true;
+    }
     if (this.links && fresh.some((line) => looseLength(line) > 0)) return true;
     if (!fresh.some(({ links }) => links)) return false;
     const known = new Set(linksOf(old).map(linkKey));
@@ -181,7 +190,7 @@ export class Page {
   /** Reads the links of all lines, and arranges the text by them. */
   private readLinks(lines: readonly StoredLine[]): void {
     const atoms = lines.some((line) => line.links) ? new Atoms(this.text, lines) : undefined;
-    this.links = atoms?.links;
+    [this.links, this.inPlace] = [atoms?.links, undefined];
     this.arrangement = atoms && arrange(this.text, lines, atoms);
   }
 
