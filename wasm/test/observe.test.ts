@@ -1,4 +1,5 @@
-import { open, type Container, type Doc, type ObserverEvent } from "driftwood-sync";
+import { readFileSync } from "node:fs";
+import { open, type Container, type Doc, type MapSnapshot, type ObserverEvent, type Value } from "driftwood-sync";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
 
@@ -216,7 +217,7 @@ describe("assign", () => {
     sync();
     other.map("shapes").map("a").set("colour", "blue");
     const events = record(shape);
-    shape.assign({ position: { x: 1, y: 0 }, colour: "red", old: undefined } as never);
+    shape.assign({ position: { x: 1, y: 0 }, colour: "red", old: undefined });
     expect(events).toHaveLength(1);
     expect(changesOf(events)).toEqual([
       { type: "delete", path: ["old"] },
@@ -296,10 +297,44 @@ describe("assign", () => {
           () => [null, random(3), { a: random(2), b: random(2) }, { id: random(3) }][random(4)]!,
         ),
       };
-      map.assign(content);
+      map.replace(content);
       expect(map.toJSON()).toEqual(content);
     }
   });
+
+  test.each([0, 1, 2])("keeps omitted keys, which replace deletes, with child maps to depth %i", (depth) => {
+    const map = doc.map("m");
+    map.assign({ title: "a", due: 1, style: { bold: true, font: { name: "x", size: 1, old: 1 } } }, { depth });
+    map.text("notes").insert(0, "n");
+    map.tree("outline").create();
+    const { outline } = map.toJSON();
+    const form = { title: "b", style: { font: { size: 2, old: undefined } } };
+    map.assign(form);
+    const style = { bold: true, font: { name: "x", size: 2 } };
+    expect(map.toJSON()).toStrictEqual({ title: "b", due: 1, notes: "n", outline, style });
+    const version = doc.version();
+    map.assign(form);
+    map.assign({ missing: undefined });
+    expect(doc.version()).toEqual(version);
+    map.replace({ title: "b", style: { font: { size: 2 } } });
+    expect(map.toJSON()).toStrictEqual({ title: "b", style: { font: { size: 2 } } });
+  });
+
+  const lists = readFileSync(new URL("../../tests/vectors/assign-lists.json", import.meta.url), "utf8");
+  test.each(Object.entries<[Value[], Value[], Value[]]>(JSON.parse(lists)))(
+    "keeps the omitted keys of list elements: %s",
+    (_, [before, given, expected]) => {
+      const map = doc.map("m");
+      const list = map.create("list", "list");
+      for (const element of before) {
+        if (Object.getPrototypeOf(element) === Object.prototype) list.insertMaps(list.length, [element as MapSnapshot]);
+        else list.push(element);
+      }
+      map.set("value", before);
+      map.assign({ list: given, value: given });
+      expect(map.toJSON()).toEqual({ list: expected, value: expected });
+    },
+  );
 
   test("turns objects into child maps down to the given depth", () => {
     const shapes = doc.map("shapes");
@@ -346,9 +381,38 @@ describe("assign", () => {
     a.assign({ from: 5, to: 6 });
     expect(codeOf(() => a.assign({ from: 9, to: 7 }))).toBe("INVALID_EDIT");
     expect(codeOf(() => a.assign({ from: "1", to: 7 } as never))).toBe("INVALID_EDIT");
-    expect(a.toJSON()).toEqual({ from: 5, to: 6 });
+    expect(codeOf(() => a.assign({ from: 7 }))).toBe("INVALID_EDIT");
+    expect(codeOf(() => a.assign({ to: undefined }))).toBe("INVALID_EDIT");
+    expect(codeOf(() => a.replace({ from: 1 } as never))).toBe("INVALID_EDIT");
+    a.assign({ to: 8 });
+    expect(a.toJSON()).toEqual({ from: 5, to: 8 });
     await checked.close();
   });
+});
+
+test("a call that returns a container refuses a value, and works as the callback of an array method", () => {
+  const [map, list, tree] = [doc.map("m"), doc.list("l"), doc.tree("t")];
+  const id = tree.create();
+  list.insertText(0);
+  const version = doc.version();
+  const call = (target: object, method: string, ...values: unknown[]): unknown =>
+    Reflect.apply(Reflect.get(target, method), target, values);
+  const refuses = (...parts: Parameters<typeof call>): void =>
+    expect(() => call(...parts), parts[1]).toThrow(/takes no (value|data); /);
+  for (const kind of ["map", "list", "text", "set", "counter", "tree"]) {
+    refuses(doc, kind, "a", 5);
+    refuses(map, kind.replace("set", "setOf"), "a", [1]);
+    refuses(map, "create", "a", kind, "x");
+    refuses(list, kind.replace("set", "setOf"), 0, "x");
+    refuses(list, `insert${kind[0]!.toUpperCase()}${kind.slice(1)}`, 0, "x");
+    doc.seed(kind, (seed) => refuses(seed, kind, "a", "x"));
+  }
+  refuses(tree, "data", id, { a: 1 });
+  refuses(tree, "create", null, 0, { a: 1 });
+  expect(() => call(doc, "set", "title", "Trip")).toThrow("doc.map(name).set(key, value)");
+  expect(doc.version()).toEqual(version);
+  expect(["m"].map(doc.map.bind(doc))[0]).toBe(map);
+  expect([id].map(tree.data.bind(tree))[0]).toBe(tree.data(id));
 });
 
 test("create makes an empty container that others see, and leaves an existing one alone", () => {

@@ -168,6 +168,11 @@ export async function inferred(options: OpenOptions): Promise<void> {
   const items: (Item | undefined)[] = [title, labels, author, annotated, withDefault, meta.get("author")];
   (meta.get("title") as DocText).insert(items.length, "!");
   const anyMap: DocMap<any> = meta;
+  meta.assign({ author: {}, pinned: undefined });
+  // @ts-expect-error A field keeps its type.
+  meta.assign({ author: { name: 1 } });
+  // @ts-expect-error `replace` needs every required field.
+  meta.replace({ title: "Trip" });
   const unknownItem = anyMap.get("title");
   same<typeof unknownItem, Item | undefined>(true);
   const untyped: DocMap = undefined as unknown as DocMap<{ [key: string]: Value }>;

@@ -138,7 +138,7 @@ export class Assignment {
     } else if (container.kind === "tree") {
       throw new DriftwoodError(
         "WRONG_KIND",
-        `the key "${key}" holds a tree, which assign() cannot change; edit the tree itself`,
+        `the key "${key}" holds a tree, which assign() and replace() cannot change; edit the tree itself`,
       );
     } else {
       return false;

@@ -1,4 +1,5 @@
 import { DriftwoodError } from "./error.js";
+import type { Kind } from "./types.js";
 
 /** A string, or an error that says what should have been one: WebAssembly would take anything for a string. */
 export function checkedText(value: unknown, what: string): string {
@@ -88,6 +89,20 @@ export function checkOptions(caller: string, options: unknown, names: readonly s
   for (const key of Object.keys(Object(options))) {
     if (!names.includes(key)) throw new DriftwoodError("INVALID_ARGUMENT", `${caller} takes { ${names.join(", ")} }, and not "${key}"`);
   }
+}
+
+/** Whether the arguments after the first are the index and the array that `names.map(callback)` passes. */
+export function isFromArrayMethod(extra: readonly unknown[]): boolean {
+  return extra.length === 2 && typeof extra[0] === "number" && Array.isArray(extra[1]);
+}
+
+const WRITERS = { map: "assign", list: "push", text: "insert", set: "add", counter: "add", tree: "create" } satisfies Record<Kind, string>;
+
+/** Refuses further arguments of a `call` that only returns a container. `doc.set("title", "Trip")` would otherwise store nothing. */
+export function checkNoValue(extra: readonly unknown[], kind: Kind, call: string, plainWrite?: string): void {
+  if (extra.length === 0 || isFromArrayMethod(extra)) return;
+  const remedy = `call ${WRITERS[kind]}() on the result${plainWrite ? `, or store a plain value with ${plainWrite}` : ""}`;
+  throw new DriftwoodError("INVALID_ARGUMENT", `${call} returns a ${kind} and takes no value; ${remedy}`);
 }
 
 /** A namespace, or `undefined` for the default one. */

@@ -1,6 +1,6 @@
 /** The public types of what a document is made of: maps, lists, texts, sets, counters and trees. */
 import type { AssignOptions, InsertMapsOptions, Observer } from "./observe-types.js";
-import type { AsElement, AsMap, AsNode, Key, KeyOf } from "./shape.js";
+import type { AsElement, AsMap, AsNode, Key, KeyOf, Patch } from "./shape.js";
 import type { Blame, DeltaInsert, DeltaOp, Expand, Range, Side } from "./text-types.js";
 import type {
   Change, Conflict, ListChange, ListSnapshot, MapChange, MapSnapshot, TextChange, TreeChange, TreeSnapshot, Unsubscribe, Value, Write,
@@ -62,10 +62,13 @@ export interface DocMap<T = MapSnapshot> extends Observable<T, MapChange> {
   /** Writes `key`. A write removes the concurrent writes it has seen. */
   set<K extends Key<T>>(key: K, value: Exclude<T[K], undefined>): Write;
   /**
-   * Makes the map equal to `fields` in one transaction, and writes only the keys that differ. A child container that can hold
-   * its new value is edited in place. If a key or value is invalid, nothing is written.
+   * Merges `fields` into the map in one transaction, and writes only the keys that differ. Omitted keys stay, at every depth, and
+   * `undefined` deletes a key. A child container that can hold its new value is edited in place. If a key or value is invalid,
+   * nothing is written.
    */
-  assign(fields: T, options?: AssignOptions): Write;
+  assign(fields: Patch<T>, options?: AssignOptions): Write;
+  /** Like {@link assign}, but makes the map equal to `fields`. It deletes omitted keys, including those that a newer release of your app wrote. */
+  replace(fields: T, options?: AssignOptions): Write;
   /** Like `map(key)` and its siblings, but creates the container at once. Other replicas then see it while it is empty. */
   create<K extends KeyOf<T, object, readonly unknown[]>>(key: K, kind: "map"): DocMap<AsMap<T[K]>>;
   create<K extends KeyOf<T, readonly unknown[]>>(key: K, kind: "list"): DocList<AsElement<T[K]>>;

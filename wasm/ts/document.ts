@@ -169,12 +169,12 @@ export class DocumentFace implements Doc {
     this.#session.receiveOne(handle);
   }
 
-  map(name: string): DocMap { return this.#session.root(name, "map"); }
-  list(name: string): DocList { return this.#session.root(name, "list"); }
-  text(name: string): DocText { return this.#session.root(name, "text"); }
-  set(name: string): DocSet { return this.#session.root(name, "set"); }
-  counter(name: string): DocCounter { return this.#session.root(name, "counter"); }
-  tree(name: string): DocTree { return this.#session.root(name, "tree"); }
+  map(name: string, ...extra: unknown[]): DocMap { return this.#session.root(name, "map", extra); }
+  list(name: string, ...extra: unknown[]): DocList { return this.#session.root(name, "list", extra); }
+  text(name: string, ...extra: unknown[]): DocText { return this.#session.root(name, "text", extra); }
+  set(name: string, ...extra: unknown[]): DocSet { return this.#session.root(name, "set", extra); }
+  counter(name: string, ...extra: unknown[]): DocCounter { return this.#session.root(name, "counter", extra); }
+  tree(name: string, ...extra: unknown[]): DocTree { return this.#session.root(name, "tree", extra); }
 
   transact<T>(fn: () => T, options?: TransactOptions): T {
     checkedFunction(fn, "the transact callback");
@@ -504,5 +504,5 @@ export class DocumentFace implements Doc {
 
 /** The containers of a document by name. */
 function rootsOf(session: Session): Seed {
-  return Object.fromEntries(KINDS.map((kind) => [kind, (name: string) => session.root(name, kind)])) as unknown as Seed;
+  return Object.fromEntries(KINDS.map((kind) => [kind, (name: string, ...extra: unknown[]) => session.root(name, kind, extra)])) as unknown as Seed;
 }

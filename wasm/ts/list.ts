@@ -1,4 +1,4 @@
-import { checkedCount } from "./check.js";
+import { checkedCount, checkNoValue } from "./check.js";
 import { cursorBytes, cursorText, isRight } from "./cursor.js";
 import type { Handle, Mark, RawDocument } from "./core.js";
 import { DriftwoodError } from "./error.js";
@@ -98,12 +98,12 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
     return (typeof value === "object" && value !== null ? this.toJSON()[index] : value) as T;
   }
 
-  insertMap(index: number): DocMap { return this.#insert(index, "map"); }
-  insertList(index: number): DocList { return this.#insert(index, "list"); }
-  insertText(index: number): DocText { return this.#insert(index, "text"); }
-  insertSet(index: number): DocSet { return this.#insert(index, "set"); }
-  insertCounter(index: number): DocCounter { return this.#insert(index, "counter"); }
-  insertTree(index: number): DocTree { return this.#insert(index, "tree"); }
+  insertMap(index: number, ...extra: unknown[]): DocMap { return this.#insert(index, "map", extra); }
+  insertList(index: number, ...extra: unknown[]): DocList { return this.#insert(index, "list", extra); }
+  insertText(index: number, ...extra: unknown[]): DocText { return this.#insert(index, "text", extra); }
+  insertSet(index: number, ...extra: unknown[]): DocSet { return this.#insert(index, "set", extra); }
+  insertCounter(index: number, ...extra: unknown[]): DocCounter { return this.#insert(index, "counter", extra); }
+  insertTree(index: number, ...extra: unknown[]): DocTree { return this.#insert(index, "tree", extra); }
 
   insertMaps(index: number, records: readonly unknown[], options?: InsertMapsOptions): Write {
     const [at, depth] = [checkedCount(index, "an index"), checkedCount(options?.depth ?? 0, "depth")];
@@ -117,7 +117,8 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
     return this.session.checked(() => this.session.write(this, insert, { patches }));
   }
 
-  #insert<C extends Container>(index: number, kind: Kind): C {
+  #insert<C extends Container>(index: number, kind: Kind, extra: unknown[]): C {
+    if (extra.length > 0) checkNoValue(extra, kind, `insert${kind.charAt(0).toUpperCase()}${kind.slice(1)}(index)`, "insert(index, value)");
     const at = checkedCount(index, "an index");
     let handle!: Handle;
     this.session.checked(() => this.session.write(
@@ -131,16 +132,17 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
     return this.session.child(handle, kind, this);
   }
 
-  map(index: number): DocMap { return this.#child(index, "map"); }
-  list(index: number): DocList { return this.#child(index, "list"); }
-  text(index: number): DocText { return this.#child(index, "text"); }
-  setOf(index: number): DocSet { return this.#child(index, "set"); }
-  counter(index: number): DocCounter { return this.#child(index, "counter"); }
-  tree(index: number): DocTree { return this.#child(index, "tree"); }
+  map(index: number, ...extra: unknown[]): DocMap { return this.#child(index, "map", extra); }
+  list(index: number, ...extra: unknown[]): DocList { return this.#child(index, "list", extra); }
+  text(index: number, ...extra: unknown[]): DocText { return this.#child(index, "text", extra); }
+  setOf(index: number, ...extra: unknown[]): DocSet { return this.#child(index, "set", extra); }
+  counter(index: number, ...extra: unknown[]): DocCounter { return this.#child(index, "counter", extra); }
+  tree(index: number, ...extra: unknown[]): DocTree { return this.#child(index, "tree", extra); }
 
-  #child<C extends Container>(index: number, kind: Kind): C {
+  #child<C extends Container>(index: number, kind: Kind, extra: unknown[]): C {
     // Whoever takes this for an array is told what has its `map`.
     if (typeof index === "function") throw new DriftwoodError("INVALID_ARGUMENT", "expected an index; to iterate, use the array from toJSON()");
+    if (extra.length > 0) checkNoValue(extra, kind, `${kind === "set" ? "setOf" : kind}(index)`, "insert(index, value)");
     const at = checkedCount(index, "an index");
     const handle = this.ask((raw) => raw.element(this.handle, at, kindNumber(kind)));
     if (handle < 0) throw new DriftwoodError(at < this.length ? "WRONG_KIND" : "OUT_OF_RANGE", `element ${at} is not a ${kind}`);

@@ -1,15 +1,16 @@
-import { Assignment, isFields, own } from "./assign.js";
+import { Assignment, type Fields, isFields, own } from "./assign.js";
 import type { Handle, Mark, RawDocument } from "./core.js";
 import { DriftwoodError } from "./error.js";
 import { numberOf, putString, putValue, takeKeys } from "./hatch.js";
 import { type AnyNode, ContainerNode, type Detail, kindNumber, KINDS } from "./node.js";
+import { patched } from "./patch.js";
 import { isSameValue } from "./same-value.js";
 import { needsEntries, put } from "./snapshot.js";
 import type {
   AssignOptions, Conflict, Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree, Item, Kind, MapChange, MapSnapshot,
   Origin, Value, Write,
 } from "./types.js";
-import { checkedCharacters, checkedCount, checkedName, checkedText } from "./check.js";
+import { checkedCharacters, checkedCount, checkedName, checkedText, checkNoValue } from "./check.js";
 
 /** A map and its snapshot. */
 export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements DocMap {
@@ -28,8 +29,13 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
     return this.#write(key, (raw) => setIn(raw, this.handle, checkedText(key, "a key"), value), true);
   }
 
-  assign(fields: MapSnapshot, options?: AssignOptions): Write {
+  assign(fields: Fields, options?: AssignOptions): Write {
     if (!isFields(fields)) throw new DriftwoodError("INVALID_ARGUMENT", "assign() takes a plain object");
+    return this.replace(patched(this.toJSON(), fields), options);
+  }
+
+  replace(fields: Fields, options?: AssignOptions): Write {
+    if (!isFields(fields)) throw new DriftwoodError("INVALID_ARGUMENT", "replace() takes a plain object");
     const before = this.toJSON();
     const plan = new Assignment(this.session);
     plan.map(this, before, fields, checkedCount(options?.depth ?? 0, "depth"));
@@ -47,8 +53,9 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
     return this.session.write(this, (raw) => raw.mapSetAll(this.handle, keys, values), { keys });
   }
 
-  create(key: string, kind: Kind): any {
+  create(key: string, kind: Kind, ...extra: unknown[]): any {
     checkedName(kind, KINDS, "the kind");
+    checkNoValue(extra, kind, "create(key, kind)");
     const child = this.#child(key, kind) as unknown as AnyNode;
     this.session.guard?.checkSet(this, key, child.toJSON());
     this.#create(child);
@@ -95,14 +102,15 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
     return this.ask((raw) => raw.mapConflicts(this.handle, checkedText(key, "a key"))).map((conflict) => Object.freeze(conflict));
   }
 
-  map(key: string): DocMap { return this.#child(key, "map"); }
-  list(key: string): DocList { return this.#child(key, "list"); }
-  text(key: string): DocText { return this.#child(key, "text"); }
-  setOf(key: string): DocSet { return this.#child(key, "set"); }
-  counter(key: string): DocCounter { return this.#child(key, "counter"); }
-  tree(key: string): DocTree { return this.#child(key, "tree"); }
+  map(key: string, ...extra: unknown[]): DocMap { return this.#child(key, "map", extra); }
+  list(key: string, ...extra: unknown[]): DocList { return this.#child(key, "list", extra); }
+  text(key: string, ...extra: unknown[]): DocText { return this.#child(key, "text", extra); }
+  setOf(key: string, ...extra: unknown[]): DocSet { return this.#child(key, "set", extra); }
+  counter(key: string, ...extra: unknown[]): DocCounter { return this.#child(key, "counter", extra); }
+  tree(key: string, ...extra: unknown[]): DocTree { return this.#child(key, "tree", extra); }
 
-  #child<C extends Container>(key: string, kind: Kind): C {
+  #child<C extends Container>(key: string, kind: Kind, extra?: unknown[]): C {
+    if (extra?.length) checkNoValue(extra, kind, `${kind === "set" ? "setOf" : kind}(key)`, "set(key, value)");
     const known = this.inside(key).find((child) => child.kind === kind) as unknown as C | undefined;
     return known ?? this.session.child(
       this.ask((raw) => raw.child(this.handle, checkedCharacters(key, "a key"), kindNumber(kind))),

@@ -1,6 +1,6 @@
 import type { DocumentAttachments } from "./attachments/document.js";
 import type { Changes, Handle, Mark, RawDocument, RawKind, Setup } from "./core.js";
-import { checkedCharacters } from "./check.js";
+import { checkedCharacters, checkNoValue } from "./check.js";
 import { CounterNode } from "./counter.js";
 import { type Audience, Listeners } from "./emitter.js";
 import { DriftwoodError } from "./error.js";
@@ -207,7 +207,8 @@ export class Session {
     return this.#add(handle, kindNumber(kind), outer, key, false) as unknown as C;
   }
 
-  root<C extends Container>(name: string, kind: Kind): C {
+  root<C extends Container>(name: string, kind: Kind, extra?: unknown[]): C {
+    if (extra?.length) checkNoValue(extra, kind, `doc.${kind}(name)`, "doc.map(name).set(key, value)");
     return this.container(this.ask((raw) => raw.root(checkedCharacters(name, "a name"), kindNumber(kind))));
   }
 

@@ -18,5 +18,10 @@ export type AsElement<T> = Value extends T ? Value : Extract<T, readonly unknown
 /** The data of each node of a tree that is shown as `T`. */
 export type AsNode<T> = Value extends T ? MapSnapshot : T extends TreeSnapshot<infer Data> ? Data : never;
 
+/** The argument of `assign`: any of the fields of `T`, at every depth. */
+export type Patch<T> = { readonly [K in keyof T]?: PatchOf<T[K]> | undefined };
+
+type PatchOf<V> = V extends readonly unknown[] | Uint8Array ? V : V extends object ? Patch<V> : V;
+
 /** A document as plain data: that in which nobody has written is left out. */
 export type Shown<S> = string extends keyof S ? S : { readonly [K in keyof S]?: S[K] };

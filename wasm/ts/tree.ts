@@ -1,6 +1,7 @@
 import { Branches, type Place } from "./branches.js";
-import { checkedCount, checkedText } from "./check.js";
+import { checkedCount, checkedText, checkNoValue, isFromArrayMethod } from "./check.js";
 import type { Mark, RawDocument } from "./core.js";
+import { DriftwoodError } from "./error.js";
 import { type AnyNode, ContainerNode, type Detail } from "./node.js";
 import { type Grow, NONE } from "./snapshot.js";
 import type { DocMap, DocTree, MapSnapshot, Origin, TreeChange, TreeSnapshot, Write } from "./types.js";
@@ -22,7 +23,10 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
   /** The nodes of a snapshot, once somebody wanted to know. */
   #branches = new Branches(NONE);
 
-  create(parent: string | null = null, index?: number): string {
+  create(parent: string | null = null, index?: number, ...extra: unknown[]): string {
+    if (extra.length > 0 && !isFromArrayMethod([index, ...extra])) {
+      throw new DriftwoodError("INVALID_ARGUMENT", "create(parent, index) takes no data; write it with data(id).assign(fields)");
+    }
     const made: string[] = [];
     this.session.checked(() => this.session.write(
       this,
@@ -75,7 +79,8 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
     return this.parent(id) !== undefined;
   }
 
-  data(id: string): DocMap {
+  data(id: string, ...extra: unknown[]): DocMap {
+    checkNoValue(extra, "map", "data(id)");
     return this.session.container(this.ask((raw) => raw.treeData(this.handle, checkedId(id))));
   }
 

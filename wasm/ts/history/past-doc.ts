@@ -62,7 +62,9 @@ export async function decodeVersion(state: Uint8Array, doc: Doc, present: Sessio
   );
   session.present = present;
   let snapshot: DocSnapshot | undefined;
-  const containers = Object.fromEntries(KINDS.map((kind) => [kind, (name: string) => session.root(name, kind)]));
+  const containers = Object.fromEntries(
+    KINDS.map((kind) => [kind, (name: string, ...extra: unknown[]) => session.root(name, kind, extra)]),
+  );
   const rest: Pick<PastDoc, "name" | "toJSON" | "attachment"> = {
     name: doc.name,
     toJSON: () => (snapshot ??= snapshotOf(session)),
