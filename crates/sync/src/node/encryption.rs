@@ -254,12 +254,11 @@ impl Node {
             };
             self.cx.keyring.note_read(&name, link);
             let log = self.cx.sealed_log(link, key).ok_or(NO_KEY)?;
-            let ends_check =
-                std::mem::replace(&mut log.key_check, KeyCheck::Passed) == KeyCheck::Running;
             // The size that the relay has stated includes the download.
-            if log.is_verified && !ends_check {
+            if log.is_verified && log.key_check != KeyCheck::Running {
                 log.count(record.len(), Delta::is_erasing(record));
             }
+            let ends_check = log.check_record(record);
             let Some(plain) = self.replay(link, key, plain)? else {
                 continue;
             };

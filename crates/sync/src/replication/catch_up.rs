@@ -13,7 +13,7 @@ use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
 use crate::protocol::output::Output;
 use crate::replication::packing::Outgoing;
-use crate::replication::{acks, sealing, transfer};
+use crate::replication::{acks, sealing, transfer, uplink};
 use crate::state::context::Context;
 use crate::state::header_compression::{HeaderTable, LastWrite};
 use crate::state::key_history::Operation;
@@ -92,8 +92,9 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
             if needs_check == Some(false) {
                 log.key_check = KeyCheck::Passed;
             } else if needs_check == Some(true) {
-                log.key_check = KeyCheck::Running;
+                (log.key_check, log.unchecked) = (KeyCheck::Running, VersionVector::new());
                 let version = if checks_all {
+                    log.unchecked.clone_from(&since);
                     VersionVector::new()
                 } else {
                     sealing::version_for_key_check(&document.version, &since, document.own)
@@ -276,6 +277,7 @@ pub(crate) fn on_gap(cx: &mut Context, link: LinkId, channel: Channel, version: 
     let Some(key) = cx.key_of(link, channel) else {
         return;
     };
+    uplink::lower_target(cx, link, key, &version);
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };

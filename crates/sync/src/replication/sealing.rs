@@ -159,7 +159,7 @@ pub(crate) fn on_unreadable(
         && ours.includes(&theirs)
         && ours.includes(&record.to)
     {
-        // A check of the whole log passes with its first readable record.
+        // A readable record from before a reseal's own check may have passed that check.
         let is_resealing = document.overwrites;
         let checks_all = is_resealing && cx.keyring.holds(&name, Operation::Seal);
         let is_checking = |it: &&mut SealedLog| {

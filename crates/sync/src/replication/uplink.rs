@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use driftwood_crdt::VersionVector;
+
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::rights::Right;
@@ -72,6 +74,22 @@ pub(crate) fn check_synced_soon(cx: &mut Context, key: DocumentKey) {
     if targets.any(|target| document.version.includes(target)) {
         document.synced_due = Some(cx.now);
         cx.arm_document(key);
+    }
+}
+
+/// Limits a download to the version that the relay states now. A failed write takes back changes that its `Open` message has announced.
+pub(crate) fn lower_target(
+    cx: &mut Context,
+    link: LinkId,
+    key: DocumentKey,
+    theirs: &VersionVector,
+) {
+    let is_uplink = cx.is_uplink(link);
+    let target = cx.peer_mut(link, key).and_then(|it| it.target.as_mut());
+    if let Some(target) = target.filter(|it| is_uplink && !theirs.includes(it)) {
+        let held = |(replica, seq): (_, u64)| (replica, seq.min(theirs.get(replica)));
+        *target = target.iter().map(held).collect();
+        check_synced_soon(cx, key);
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use driftwood_crdt::codec::sealed::Sealed;
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 
 use crate::base::deletion;
@@ -77,6 +78,8 @@ pub(crate) struct SealedLog {
     /// The document's version when the download ended. Its edits were made without knowing which tombstones the log lacks.
     pub(crate) verified_at: VersionVector,
     pub(crate) key_check: KeyCheck,
+    /// The changes whose records a running check of the whole log has yet to read.
+    pub(crate) unchecked: VersionVector,
     /// The changes that have arrived under other keys than the writing one.
     pub(crate) under_other_keys: VersionVector,
     /// While the log is downloaded again for its tombstones: the version reached, and the plain deltas.
@@ -87,6 +90,20 @@ impl SealedLog {
     /// Whether the client waits for records that it has merged before.
     pub(crate) fn is_requested_again(&self) -> bool {
         self.replay.is_some() || self.key_check == KeyCheck::Running
+    }
+
+    /// Advances the key check past a readable record. Returns whether that ends a running check.
+    pub(crate) fn check_record(&mut self, record: &[u8]) -> bool {
+        let is_running = self.key_check == KeyCheck::Running;
+        if is_running && !self.unchecked.is_empty() {
+            let read = Sealed::read(record).map(|it| it.to).unwrap_or_default();
+            self.unchecked = self.unchecked.difference(&read).collect();
+            if !self.unchecked.is_empty() {
+                return false;
+            }
+        }
+        self.key_check = KeyCheck::Passed;
+        is_running
     }
 
     /// Whether the next upload should be a state, as far as the state's size is known.
