@@ -104,9 +104,6 @@ impl Progress {
     /// Adds a copy whose content the document now has.
     pub(crate) fn include(&mut self, copy: &LocalCopy, has_relay: bool) {
         let LocalCopy { version, acks, .. } = copy;
-        if !self.queued.includes(version) {
-            self.reconsider_upload();
-        }
         if has_relay {
             let new = version.difference(&self.queued).collect();
             self.to_upload.merge(&new);

@@ -316,6 +316,9 @@ impl Session {
         (copy, is_received): (&LocalCopy, bool),
         own: Option<ReplicaId>,
     ) {
+        if (self.progress(name)).is_some_and(|it| !it.queued.includes(&copy.version)) {
+            self.reconsider_upload(name);
+        }
         let document = self.documents.entry(name.clone()).or_default();
         (document.progress).include(copy, self.settings.has_relay && !is_received);
         if is_received {
@@ -326,8 +329,15 @@ impl Session {
             (document.unreported_since).get_or_insert_with(|| copy.acks.relay.clone());
         }
         self.announce(name, own);
-        if is_received {
-            self.call(Call::NoteRelayed(name.clone(), copy.version.clone()));
+        // A workspace's bulk download has no origin, so only its acknowledgements show that it came from a relay.
+        let mut relayed = copy.version.clone();
+        if !is_received {
+            let acknowledged =
+                |(replica, seq): (_, u64)| (replica, seq.min(copy.acks.relay.get(replica)));
+            relayed = copy.version.iter().map(acknowledged).collect();
+        }
+        if !relayed.is_empty() {
+            self.call(Call::NoteRelayed(name.clone(), relayed));
         }
     }
 
@@ -365,11 +375,11 @@ impl Session {
         let Some(progress) = progress else {
             return false;
         };
+        progress.to_upload.merge(version);
         // Another tab may have added content to a discarded document whose upload this one has abandoned.
         if !progress.queued.includes(version) {
-            progress.reconsider_upload();
+            self.reconsider_upload(name);
         }
-        progress.to_upload.merge(version);
         true
     }
 }

@@ -265,7 +265,7 @@ impl<S: Shell> Document<S> {
         }
         self.store_acks();
         self.forget_retained();
-        if self.unsaved(Level::Local) > 0 {
+        if self.unsaved(Level::Local) > 0 || self.may_lack_outbox_entry() {
             self.keep_in_memory();
         }
         self.remember_ids();

@@ -45,6 +45,8 @@ pub(super) struct StorageState<S: Shell> {
     pub(super) unread: RefCell<BTreeSet<DocumentName>>,
     /// The documents that were closed while their writes were failing, until those succeed.
     pub(super) unwritten: RefCell<BTreeSet<DocumentName>>,
+    /// The number of times that a document has closed.
+    pub(super) closings: Cell<u64>,
     /// The documents that were stored while no other tab was linked, since the first suspension.
     pub(super) unannounced: RefCell<BTreeSet<DocumentName>>,
     /// The number of writes that have ever failed.
@@ -67,6 +69,7 @@ impl<S: Shell> Default for StorageState<S> {
             hides_unsent: Cell::default(),
             unread: RefCell::default(),
             unwritten: RefCell::default(),
+            closings: Cell::new(0),
             unannounced: RefCell::default(),
             failures: Cell::default(),
             removals: Cell::default(),

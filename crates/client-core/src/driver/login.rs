@@ -236,6 +236,19 @@ impl<S: Shell> Driver<S> {
     ///
     /// If a guest copy cannot be adopted, its records are returned all the same, together with the failure.
     pub async fn read_own_copy(&self, name: &DocumentName) -> Result<ReadCopy<S>, S::Error> {
+        let counts = || (self.storage.closings.get(), self.storage.removals.get());
+        let (read, before) = (self.find_own_copy(name).await?, counts());
+        self.prepare_check(&read.0).await?;
+        if counts() == before {
+            return Ok(read);
+        }
+        // During that second read, the copy may have been removed, or changed through a document that has closed again.
+        let read = self.find_own_copy(name).await?;
+        self.prepare_check(&read.0).await?;
+        Ok(read)
+    }
+
+    async fn find_own_copy(&self, name: &DocumentName) -> Result<ReadCopy<S>, S::Error> {
         let (shell, signed_in) = (self.shell(), self.setup.borrow().owner());
         let Found {
             own: mut copy,
@@ -251,7 +264,6 @@ impl<S: Shell> Driver<S> {
                 copy = shell.read(name, copy.owner).await?;
             }
         }
-        self.prepare_check(&copy).await?;
         Ok((copy, failure))
     }
 }

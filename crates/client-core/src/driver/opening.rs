@@ -289,10 +289,11 @@ impl<S: Shell> Document<S> {
             self.store_acks();
             self.remember_ids();
             content.on(Stage::Closing);
-            if is_unstored {
+            let is_kept = is_unstored || self.may_lack_outbox_entry();
+            if is_kept {
                 self.keep_in_memory();
             }
-            if is_unstored || !self.continue_in_background() {
+            if is_kept || !self.continue_in_background() {
                 self.detach();
             }
         }
@@ -361,6 +362,8 @@ impl<S: Shell> Document<S> {
             return;
         }
         client.documents.borrow_mut().remove(&self.name);
+        let closings = &client.storage.closings;
+        closings.set(closings.get() + 1);
         if self.is_unread() {
             client.storage.unread.borrow_mut().insert(self.name.clone());
             client.on_read_failure();

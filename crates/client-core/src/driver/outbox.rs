@@ -151,6 +151,12 @@ impl<S: Shell> Document<S> {
         !self.outbox.borrow().is_empty()
     }
 
+    /// Returns whether the stored outbox may not show the unsent changes, although they are stored. A copy from a release without
+    /// an outbox gets its entry only when it is opened, and that write can fail.
+    pub(super) fn may_lack_outbox_entry(&self) -> bool {
+        self.client.write_failure().is_some() && self.has_outbox_entry() && self.has_unsent()
+    }
+
     pub(super) fn has_any_entry(&self) -> bool {
         self.has_outbox_entry() || !self.foreign_entries.borrow().is_empty()
     }

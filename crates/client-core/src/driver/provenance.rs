@@ -17,6 +17,7 @@ use super::outbox::marks_empty_copy;
 use super::probe::Probe;
 use super::{Driver, Error};
 use crate::account::Destination;
+use crate::client::Core;
 use crate::status::Goal;
 
 /// The most documents that a probe compares. The relay learns their names.
@@ -283,6 +284,8 @@ impl<S: Shell> Driver<S> {
         drop(doubts);
         if is_first {
             self.reconnect();
+            // Background uploads end with the link. The due round keeps a client without open documents running until the verdict.
+            self.update(Core::upload);
         }
         true
     }

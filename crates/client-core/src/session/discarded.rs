@@ -56,11 +56,23 @@ impl Session {
 
     /// Resumes an abandoned upload, because another device has given the relay changes that the deletion must cover.
     pub(super) fn resume_abandoned(&mut self, name: &DocumentName) {
-        if let Some(progress) = self.update(name).filter(|it| it.abandoned.is_some()) {
-            progress.reconsider_upload();
-            self.node.retry_upload_at(name, self.now);
+        if self.progress(name).is_some_and(|it| it.abandoned.is_some()) {
+            self.reconsider_upload(name);
             // This has the shell store the outbox entry again.
             self.report_withdrawal(name);
+        }
+    }
+
+    /// Handles a change for which the node sees no delta, such as one that a sibling tab has stored. The node would never retry an
+    /// abandoned upload for it.
+    pub(super) fn reconsider_upload(&mut self, name: &DocumentName) {
+        let Some(progress) = self.update(name) else {
+            return;
+        };
+        let was_abandoned = progress.abandoned.is_some();
+        progress.reconsider_upload();
+        if was_abandoned {
+            self.node.retry_upload_at(name, self.now);
         }
     }
 

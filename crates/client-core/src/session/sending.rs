@@ -50,7 +50,7 @@ impl Session {
     pub(crate) fn applied(&mut self, name: &DocumentName, version: &VersionVector) {
         if let Some(progress) = self.update(name) {
             progress.queued.merge(version);
-            progress.reconsider_upload();
+            self.reconsider_upload(name);
             if self.settings.has_relay {
                 self.mark_unsent(name, version);
             }
