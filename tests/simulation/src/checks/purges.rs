@@ -20,6 +20,8 @@ pub(super) struct Purge {
     acknowledged: BTreeMap<(usize, User), VersionVector>,
     /// The devices whose running workspace has shown the purge.
     shown: BTreeSet<(usize, User)>,
+    /// The devices whose copy was removed, until their workspace has read the storage again.
+    outdated: BTreeSet<(usize, User)>,
     /// Whether a relay has lost the purge record.
     is_lost: bool,
     /// Whether every device with a copy knew of the purge at that time, and nobody has reused the name since.
@@ -40,6 +42,7 @@ impl Monitor {
             purge.shown.clear();
             for tab in tabs {
                 purge.acknowledged.insert((tab, user), VersionVector::new());
+                purge.outdated.insert((tab, user));
             }
         }
     }
@@ -79,6 +82,7 @@ impl World {
             insertions: self.monitor.ledger.all_insertions(name),
             acknowledged,
             shown: BTreeSet::new(),
+            outdated: BTreeSet::new(),
             is_lost: false,
             is_upheld: false,
         };
@@ -132,8 +136,15 @@ impl World {
             let is_unknown = entry.is_none_or(|it| !it.is_stored())
                 && host.disk.is_broken(self.now)
                 || device.shell().is_some_and(Shell::lacks_listing);
+            let has_reread = entry.is_none_or(|it| {
+                !it.is_stored() || it.digest() == host.disk.version(host.user, &name).digest()
+            });
             drop(core);
             let purge = self.monitor.purges.get_mut(&name).expect("it is listed");
+            // Until now, the workspace has shown the purge of the removed copy.
+            if has_reread && purge.outdated.remove(&key) {
+                purge.shown.remove(&key);
+            }
             // A client withdraws the acknowledgements that it has no right to check, unless it has stored the purge.
             if !is_stored && host.right_to(&name).is_none() {
                 purge.acknowledged.insert(key, VersionVector::new());

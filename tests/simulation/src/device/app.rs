@@ -287,9 +287,14 @@ impl Shell {
     }
 
     pub(crate) fn disconnected(&mut self, host: &mut Host, link: LinkId) {
+        let now = host.now;
         self.call(host, |Self { client, .. }| {
-            client.link.set(None);
-            client.is_first_attempt.set(false);
+            if client.link.take().is_some() {
+                client.is_first_attempt.set(false);
+            } else if client.is_dialling.get() && client.is_first_attempt.get() {
+                // The driver has hung up and dialled again. That is no failure, so a real socket connects at once.
+                client.early_dial.set(Some(now));
+            }
             client.disconnected(link);
         });
     }

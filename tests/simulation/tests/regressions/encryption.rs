@@ -214,3 +214,35 @@ fn reader_of_an_unreadable_document_has_nothing_unsent() {
         7. device 1 opens note 0; wait 3000 ms",
     );
 }
+
+/// The first record is readable, and the locks of other documents hold back every ordinary upload.
+#[test]
+fn reseal_reads_the_whole_log_before_a_hold_refuses_it() {
+    check(
+        "seed 8552: a shared workspace, tokens for 3600 s, quota Bytes(3232), encrypted
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace, journal
+        device 2: Browser, ann, relay 0, workspace
+        40. device 2 imports copy 2 into note 2; wait 600 ms
+        53. device 0 rotates to a key that it will lose; wait 3000 ms
+        54. device 0 writes in note 0; wait 60 ms
+        55. device 0 writes in note 1; wait 0 ms
+        2. device 0 has a failing disk for 60000 ms; wait 1581 ms
+        35. device 0 imports copy 2 into note 2; wait 100 ms
+        43. device 0 is offline for 5000 ms; wait 0 ms
+        45. device 0 loads an app with a new relay address; wait 22 ms
+        50. device 1 reseals note 0; wait 3000 ms
+        9. device 0 writes in note 1; wait 7371 ms
+        11. device 0 writes 1500 bytes in note 3; wait 1139 ms
+        12. device 0 writes 1500 bytes in note 0; wait 117 ms
+        13. device 0 deletes note 2; wait 7 ms
+        15. device 0 opens note 0; wait 280 ms
+        48. device 0 writes in note 0; wait 3000 ms
+        20. device 0 opens note 2; wait 288 ms
+        22. device 0 writes 1500 bytes in note 1; wait 266 ms
+        27. the relays restart with quota None; wait 2109 ms
+        28. device 0 loses power for 0 ms; wait 170 ms
+        29. device 0 writes 1500 bytes in note 3; wait 1283 ms
+        30. device 0 discards note 2; wait 0 ms",
+    );
+}

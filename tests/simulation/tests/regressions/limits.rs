@@ -172,3 +172,52 @@ fn refused_upload_is_retried_when_its_discard_is_stored_at_last() {
         30. device 0 discards note 1; wait 43 ms",
     );
 }
+
+/// Device 3 reads the edit from the storage, so its node sees no delta.
+#[test]
+fn abandoned_upload_resumes_when_a_sibling_stores_an_edit() {
+    check(
+        "seed 4447: a shared workspace, tokens for 3600 s, quota Documents(1), encrypted
+        device 0: Native, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Native, ann, relay 0, workspace
+        device 3: Browser, ann, relay 0, workspace, tab of device 1
+        0. device 1 writes 1500 bytes in note 0; wait 2798 ms
+        1. device 0 writes 1500 bytes in note 0; wait 164 ms
+        2. device 1 writes 1500 bytes in note 1; wait 0 ms
+        3. device 3 writes 1500 bytes in note 0; wait 434 ms
+        11. device 1 opens note 1; wait 0 ms
+        12. device 3 opens note 1; wait 0 ms
+        15. device 2 is offline for 960 ms; wait 3000 ms
+        16. device 2 imports copy 1 into note 0; wait 60 ms
+        19. device 2 reseals note 0; wait 0 ms
+        24. device 3 writes secret 2 with 0 bytes in note 0; wait 0 ms
+        25. device 0 opens note 0; wait 0 ms
+        26. device 0 is offline for 229 ms; wait 0 ms
+        27. device 0 writes secret 2 with 0 bytes in note 0; wait 600 ms
+        28. device 3 erases secret 2 in note 0; wait 600 ms
+        29. device 0 reseals note 0; wait 600 ms
+        4. device 0 writes 1500 bytes in note 1; wait 17 ms
+        5. device 0 opens note 0; wait 8828 ms
+        20. device 3 rotates the key; wait 600 ms
+        21. device 3 writes in note 0; wait 3000 ms
+        22. device 1 writes in note 0; wait 60 ms
+        23. device 1 gets all keys; wait 0 ms
+        6. device 1 opens note 0; wait 0 ms
+        7. device 0 writes 1500 bytes in note 0; wait 13872 ms
+        9. device 1 discards note 1; wait 6 ms
+        34. device 0 opens note 0; wait 3000 ms
+        35. device 3 opens note 0; wait 60 ms
+        36. device 3 writes secret 0 with 0 bytes in note 0; wait 600 ms
+        37. device 3 is offline for 3128 ms; wait 0 ms
+        38. device 0 writes secret 0 with 0 bytes in note 0; wait 3000 ms
+        39. device 0 undoes in note 0; wait 3000 ms
+        40. device 3 undoes in note 0; wait 3000 ms
+        43. device 0 undoes in note 0; wait 3000 ms
+        13. device 1 loses power for 0 ms; wait 2680 ms
+        14. device 1 updates all up to note 1; wait 91 ms
+        10. device 0 discards note 1; wait 31 ms
+        30. device 2 rotates to a key that it will lose; wait 60 ms
+        31. device 2 writes in note 0; wait 600 ms",
+    );
+}

@@ -230,3 +230,46 @@ fn purged_document_stays_unlisted_while_its_acknowledged_edit_is_unstored() {
         6. device 1 has its relay purge note 3; wait 28 ms",
     );
 }
+
+/// A tab shows the purge of the destroyed copy until it has read the storage again. That says nothing about the new document.
+#[test]
+fn purged_name_is_reused_before_a_sibling_notices_the_removal() {
+    check(
+        "seed 17220: a shared workspace, tokens for 40 s, quota Bytes(3577)
+        device 0: Native, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace, narrow window
+        device 2: Native, ann, relay 0, workspace, narrow window
+        device 3: Browser, ann, relay 0, workspace, narrow window, tab of device 1
+        40. device 0 opens note 0; wait 600 ms
+        41. device 0 writes in note 0; wait 247 ms
+        42. device 0 writes in note 0; wait 161 ms
+        43. device 0 writes in note 0; wait 294 ms
+        44. device 0 writes in note 0; wait 75 ms
+        45. device 0 writes in note 0; wait 6 ms
+        46. device 0 loses power for 816 ms; wait 100 ms
+        47. device 0 writes in note 0; wait 97 ms
+        48. device 0 writes in note 0; wait 167 ms
+        49. device 0 writes in note 0; wait 267 ms
+        50. device 0 is offline for 816 ms; wait 0 ms
+        51. device 0 writes in note 0; wait 280 ms
+        0. device 3 gets no new token for 53277 ms; wait 53277 ms
+        1. device 3 opens note 0; wait 61 ms
+        2. device 0 opens note 0; wait 6 ms
+        3. device 1 opens note 0; wait 248 ms
+        4. device 0 writes 1500 bytes in note 0; wait 322 ms
+        5. device 1 writes 1500 bytes in note 0; wait 56 ms
+        6. device 3 writes 1500 bytes in note 0; wait 0 ms
+        7. device 0 erases a letter in note 0; wait 1706 ms
+        8. device 1 erases a letter in note 0; wait 0 ms
+        29. device 1 opens note 0; wait 49 ms
+        30. device 3 opens note 0; wait 51 ms
+        9. device 1 writes in note 0; wait 2853 ms
+        10. device 0 writes 1500 bytes in note 0; wait 2492 ms
+        36. device 1 writes in note 0; wait 2 ms
+        37. device 1 has its relay purge note 0; wait 2568 ms
+        32. device 3 is offline for 2980 ms; wait 261 ms
+        33. device 3 writes in note 0; wait 36 ms
+        34. device 3 destroys note 0; wait 27 ms
+        35. device 3 updates note 0; wait 96 ms",
+    );
+}

@@ -17,8 +17,13 @@ const TIMINGS: usize = 4;
 
 #[track_caller]
 fn check(text: &str) {
+    check_timings(TIMINGS, text);
+}
+
+#[track_caller]
+fn check_timings(timings: usize, text: &str) {
     let story: Story = text.parse().unwrap();
-    for story in story.timings().take(TIMINGS) {
+    for story in story.timings().take(timings) {
         let violations = run(&story, super::prints_trace()).violations;
         assert!(violations.is_empty(), "{story}\n{}", violations[0]);
     }
@@ -584,5 +589,33 @@ fn download_of_a_sibling_tab_is_not_unsent() {
         7. note 0 gets a Visit { is_hasty: false, is_killed: true, lifetime_ms: 476 } like device 0; wait 100 ms
         10. note 0 gets a Visit { is_hasty: false, is_killed: true, lifetime_ms: 878 } like device 0; wait 0 ms
         12. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 1882 } like device 0; wait 100 ms",
+    );
+}
+
+/// Only one timing in eight ends with an app that has closed everything.
+#[test]
+fn client_without_open_documents_probes_a_new_address_and_uploads() {
+    check_timings(
+        32,
+        "seed 19293: a workspace for each user, tokens for 40 s, quota Documents(2), 2 linked relays
+        device 0: Native, bob, relay 1, workspace
+        device 1: Browser, ann, relay 0
+        7. device 1 writes in note 0; wait 738 ms
+        19. device 1 loads an app with a new relay address; wait 21 ms",
+    );
+}
+
+#[test]
+fn bulk_download_that_reaches_an_offline_sibling_is_not_unsent() {
+    check(
+        "seed 11760: a workspace for each user, tokens for 40 s, expiry, 2 linked relays
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Native, ann, relay 0, workspace, narrow window
+        device 2: Browser, ann, relay 1, workspace, journal
+        device 3: Browser, ann, relay 0, workspace, tab of device 0
+        0. device 3 opens note 0; wait 4 ms
+        1. device 3 is offline without notice for 68 ms; wait 0 ms
+        39. device 1 updates all up to note 0; wait 2569 ms
+        33. device 0 opens note 0; wait 547 ms",
     );
 }

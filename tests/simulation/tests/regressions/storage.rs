@@ -519,3 +519,69 @@ fn offline_edit_is_uploaded_after_the_probe_of_a_new_address() {
         19. device 0 loads an app with a new relay address; wait 1184 ms",
     );
 }
+
+#[test]
+fn refused_edit_of_the_first_release_stays_unsent_on_a_full_disk() {
+    check(
+        "seed 9175: a workspace for each user, tokens for 40 s, quota Documents(1)
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Native, ann, relay 0, workspace, narrow window
+        device 2: Browser, ann, relay 0, workspace, narrow window
+        0. device 1 restores note 2; wait 48 ms
+        2. device 1 writes in note 2; wait 10 ms
+        3. device 2 writes 1500 bytes in note 2; wait 1424 ms
+        16. device 2 writes offline with the first release in note 1; wait 106 ms
+        17. device 2 has a full disk for 7529 ms; wait 2 ms
+        19. device 1 opens note 3; wait 15769 ms",
+    );
+}
+
+/// The deletion opens, changes and closes the document while `open` reads the known relays.
+#[test]
+fn open_rereads_a_copy_that_has_changed_during_its_check() {
+    check(
+        "seed 12670: a workspace for each user, tokens for 3600 s, expiry, 2 linked relays
+        device 0: Native, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 1, workspace, journal, narrow window
+        0. device 0 loses power for 0 ms; wait 13 ms
+        1. device 1 erases a letter in note 1; wait 84 ms
+        3. device 1 restores note 0; wait 280 ms
+        4. device 0 erases a letter in note 0; wait 34 ms
+        6. device 1 erases a letter in note 1; wait 0 ms
+        7. device 0 closes note 0; wait 58 ms
+        8. device 1 writes offline with the first release in note 0; wait 0 ms
+        9. device 1 deletes note 0; wait 260 ms",
+    );
+}
+
+#[test]
+fn download_ends_when_a_full_relay_takes_back_its_changes() {
+    check(
+        "seed 15270: a shared workspace, tokens for 3600 s
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace, narrow window
+        device 2: Native, bob, relay 0
+        0. device 0 writes in note 0; wait 194 ms
+        1. device 2 attaches a file to note 0; wait 0 ms
+        2. device 0 removes a file from note 0; wait 531 ms
+        20. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 547 } like device 0; wait 100 ms
+        21. note 0 gets a Visit { is_hasty: true, is_killed: true, lifetime_ms: 99 } like device 2; wait 600 ms
+        3. device 2 writes in note 1; wait 6866 ms
+        4. device 0 opens note 3; wait 0 ms
+        5. device 0 restores note 0; wait 47 ms
+        26. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 942 } like device 1; wait 600 ms
+        28. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 2900 } like device 0; wait 600 ms
+        9. device 2 opens note 3; wait 20 ms
+        10. device 1 copies a reference to note 2; wait 36 ms
+        12. device 1 attaches a file to note 1; wait 58 ms
+        13. device 0 writes in note 1; wait 0 ms
+        14. device 0 opens note 1; wait 0 ms
+        23. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 1473 } like device 1; wait 600 ms
+        24. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 147 } like device 1; wait 600 ms
+        25. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 284 } like device 2; wait 0 ms
+        30. device 0 updates note 3; wait 20 ms
+        17. relay 0 has a full disk for 1500 ms; wait 0 ms
+        18. relay 0 is wiped; wait 896 ms
+        19. device 0 switches to the other user; wait 1991 ms",
+    );
+}
