@@ -1,7 +1,7 @@
 //! Reads and writes Rust types with serde. Requires the `serde` feature.
 //!
 //! [`MapRef::read`](crate::MapRef::read) deserializes a container.
-//! [`MapEdit::assign`](crate::MapEdit::assign) makes a container equal to a Rust value. It writes
+//! [`MapEdit::assign`](crate::MapEdit::assign) writes a Rust value to a container. It writes
 //! only the differences, so concurrent changes to other fields survive.
 //!
 //! ```
@@ -71,17 +71,32 @@
 //! | tuple, array, enum, bytes, number, `bool`, [`PlainField`] | plain value, replaced atomically |
 //!
 //! Tuples and enums are atomic, because merging two variants could produce an unreadable value.
-//! Serde presents an enum with a `tag` as a struct, so wrap it in [`PlainField`].
+//! Serde presents an enum with a `tag`, and the struct variants of an `untagged` one, as structs.
+//! Wrap such an enum in [`PlainField`], or the fields of its previous variant stay.
 //!
 //! If one replica deletes a map while another writes a field, only that field survives. Use
 //! `#[serde(default)]` on the fields of deletable structs.
 //!
-//! Assigning deletes the keys that the Rust value lacks. To preserve fields from newer versions of
-//! your program, add `#[serde(flatten)] rest: BTreeMap<String, Value>`. Integer, `bool` and
-//! unit-variant keys are written as strings.
+//! Integer, `bool` and unit-variant keys are written as strings.
+//!
+//! # Omitted keys
+//!
+//! | Value | `assign` |
+//! |---|---|
+//! | struct | Keeps the keys that are not its fields, such as those of a newer version of your program |
+//! | field that is `None`, or skipped by `skip_serializing_if` | Deletes the key |
+//! | map type, `serde_json::Value` | Deletes the keys that it lacks |
+//! | struct with a `flatten` field | The same, because serde presents it as a map. Add `#[serde(flatten)] rest: BTreeMap<String, Value>` to keep unknown keys. |
+//! | anything in a [`Partial`] | Keeps the keys that it lacks |
+//!
+//! A struct in a sequence keeps the keys of the old element with the same `id`. Without an `id`,
+//! that is an element with the same fields, or one at the same place with at least half of them.
+//!
+//! [`MapEdit::replace`](crate::MapEdit::replace) deletes all keys that the value lacks.
 
 mod assign;
 mod de;
+mod merge;
 mod ser;
 mod value;
 
@@ -132,6 +147,8 @@ pub(super) const SET: &str = "driftwood::SetField";
 pub(super) const COUNTER: &str = "driftwood::CounterField";
 
 pub(super) const PLAIN: &str = "driftwood::PlainField";
+
+pub(super) const PARTIAL: &str = "driftwood::Partial";
 
 macro_rules! field {
     ($(#[$doc:meta])* $field:ident $(<$generic:ident>)?, $inner:ty, $name:ident) => {
@@ -184,6 +201,11 @@ field!(
 field!(
     /// Any value, stored as one plain value that is replaced atomically.
     PlainField<T>, T, PLAIN
+);
+
+field!(
+    /// A value whose maps are assigned like structs, at every depth: the keys that they lack stay.
+    Partial<T>, T, PARTIAL
 );
 
 impl From<&str> for TextField {

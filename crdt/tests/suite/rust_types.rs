@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::docs::{doc, exchange};
 use driftwood_crdt::serde::{
-    from_value, to_value, AssignError, CounterField, PlainField, SetField, TextField,
+    from_value, to_value, AssignError, CounterField, Partial, PlainField, SetField, TextField,
 };
 use driftwood_crdt::{
     limits, Delta, Doc, Dot, EditError, Expand, Item, Kind, Path, ReplicaId, Timestamp, Unit,
@@ -13,6 +13,7 @@ use driftwood_crdt::{
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 struct Trip {
@@ -353,8 +354,108 @@ fn assignment_deletes_unknown_keys_unless_a_flattened_field_keeps_them() {
     assert_eq!(doc.map("m").keys(), ["a", "b", "c"]);
     assert_eq!(doc.map("m").get("c"), Some(Item::Container(Kind::Text)));
     let old: Old = doc.map("m").read().unwrap();
-    assign(&mut doc, "m", &old);
+    assert!(assign(&mut doc, "m", &old).is_empty());
+    open.rest.remove("b");
+    assign(&mut doc, "m", &open);
+    assert_eq!(doc.map("m").keys(), ["a", "c"]);
+    doc.edit(1).map("m").replace(&old).unwrap();
     assert_eq!(doc.map("m").keys(), ["a"]);
+}
+
+fn content(doc: &Doc) -> serde_json::Value {
+    doc.map("m").read().unwrap()
+}
+
+#[test]
+fn struct_keeps_unknown_keys_at_every_depth_and_deletes_its_absent_fields() {
+    #[derive(Serialize)]
+    struct Task {
+        title: &'static str,
+        due: Option<u32>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        tags: Vec<u32>,
+        #[serde(skip)]
+        _local: (),
+        child: Size,
+        value: Size,
+        sizes: BTreeMap<&'static str, Size>,
+        atomic: PlainField<Size>,
+    }
+    #[derive(Serialize)]
+    struct Size {
+        w: u32,
+    }
+    let mut doc = doc(1);
+    let size = json!({ "w": 1, "h": 1 });
+    let newer = json!({
+        "title": "a", "due": 1, "tags": [1], "_local": 1, "new": 1,
+        "child": size, "sizes": { "a": size, "b": size }, "atomic": size,
+    });
+    assign(&mut doc, "m", &newer);
+    let value = to_value(&size).unwrap();
+    doc.edit(1).map("m").set("value", value).unwrap();
+    let task = Task {
+        title: "b",
+        due: None,
+        tags: Vec::new(),
+        _local: (),
+        child: Size { w: 2 },
+        value: Size { w: 2 },
+        sizes: BTreeMap::from([("a", Size { w: 2 })]),
+        atomic: PlainField(Size { w: 2 }),
+    };
+    assign(&mut doc, "m", &task);
+    let size = json!({ "w": 2, "h": 1 });
+    let expected = json!({
+        "title": "b", "_local": 1, "new": 1,
+        "child": size, "value": size, "sizes": { "a": size }, "atomic": { "w": 2 },
+    });
+    assert_eq!(content(&doc), expected);
+    assert!(assign(&mut doc, "m", &task).is_empty());
+    doc.edit(1).map("m").replace(&task).unwrap();
+    let size = json!({ "w": 2 });
+    let expected = json!({ "title": "b", "child": size, "value": size, "sizes": { "a": size }, "atomic": size });
+    assert_eq!(content(&doc), expected);
+}
+
+#[test]
+fn omitted_keys_follow_their_list_element() {
+    let cases = include_str!("../../../tests/vectors/assign-lists.json");
+    let cases: BTreeMap<String, [serde_json::Value; 3]> = serde_json::from_str(cases).unwrap();
+    for (name, [before, given, expected]) in cases {
+        let mut doc = doc(1);
+        assign(&mut doc, "m", &json!({ "rows": before }));
+        assign(&mut doc, "m", &Partial(json!({ "rows": given })));
+        assert_eq!(content(&doc)["rows"], expected, "{name}");
+    }
+}
+
+#[test]
+fn editing_a_list_element_leaves_its_unknown_containers_alone() {
+    let mut doc = doc(1);
+    let mut trip = trip();
+    assign(&mut doc, "m", &trip);
+    let mut edit = doc.edit(1);
+    let mut map = edit.map("m");
+    let mut days = map.list("days");
+    let mut day = days.map(1).unwrap();
+    day.text("notes").insert(0, "Tower").unwrap();
+    day.counter("likes").add(2).unwrap();
+    day.tree("outline").create(None, 0).unwrap();
+    edit.commit();
+    assert!(assign(&mut doc, "m", &trip).is_empty());
+    trip.days[1].nights = 9;
+    assert_eq!(changes(&assign(&mut doc, "m", &trip)), 1);
+    assert_eq!(doc.map("m").read::<Trip>().unwrap(), trip);
+    let days = doc.map("m").child("days", Kind::List);
+    let day = days.as_list().child(1, Kind::Map).as_map();
+    for (key, kind) in [
+        ("notes", Kind::Text),
+        ("likes", Kind::Counter),
+        ("outline", Kind::Tree),
+    ] {
+        assert_eq!(day.get(key), Some(Item::Container(kind)));
+    }
 }
 
 #[test]

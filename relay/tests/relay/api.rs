@@ -766,6 +766,26 @@ async fn a_body_with_a_byte_order_mark_or_in_utf16_is_accepted() {
 }
 
 #[tokio::test]
+async fn assign_keeps_omitted_keys_and_replace_deletes_them() {
+    let relay = Relay::start(Arc::new(MemoryStore::new())).await;
+    let newer =
+        json!({ "title": "a", "due": 1, "at": { "x": 1, "y": 1 }, "rows": [{ "id": 1, "n": 1 }] });
+    let form = json!({ "title": null, "at": { "x": 2 }, "rows": [{ "id": 2 }, { "id": 1 }] });
+    let merged = json!({ "title": null, "due": 1, "at": { "x": 2, "y": 1 }, "rows": [{ "id": 2 }, { "id": 1, "n": 1 }] });
+    for (op, value, changed, expected) in [
+        ("assign", &newer, true, &newer),
+        ("assign", &form, true, &merged),
+        ("assign", &form, false, &merged),
+        ("replace", &form, true, &form),
+    ] {
+        let changes = json!([{ "op": op, "at": ["task"], "kind": "map", "value": value }]);
+        let posted = post(&relay, "n", &[], changes).await;
+        assert_eq!(posted.body["changed"], changed, "{}", posted.body);
+        assert_eq!(get(&relay, "n", &[]).await.body["task"], *expected);
+    }
+}
+
+#[tokio::test]
 async fn assign_takes_a_text_beyond_the_limit_of_a_value() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let [first, second] = ["winter ", "summer "].map(|word| word.repeat(90_000));

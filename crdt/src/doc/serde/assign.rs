@@ -3,6 +3,7 @@
 use serde::ser::Error;
 use serde::Serialize;
 
+use super::merge::merge;
 use super::ser::Shape;
 use super::AssignError;
 use crate::doc::edit::list::ListEdit;
@@ -16,8 +17,8 @@ use crate::sequence::Unit;
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
 impl NodeEdit<'_> {
-    /// Makes the container equal to a Rust value, writing only the differences. `None` empties it. The call traverses the
-    /// container. See [`serde`](crate::serde).
+    /// Writes a Rust value to the container, as far as it differs. A struct keeps the keys that are not its fields, and a
+    /// map type replaces all keys. `None` empties the container. The call traverses it. See [`serde`](crate::serde).
     ///
     /// Lists are diffed, and equal elements are kept. After a long stretch without a match, the diff keeps only the common
     /// suffix of the rest. The remaining elements are paired in order, and updated in place if they are containers of the
@@ -32,7 +33,21 @@ impl NodeEdit<'_> {
     /// A failed call normally writes nothing. Three errors are detected late and leave the call's earlier writes in place: a
     /// counter total over the limit, an invalid set value, and a list assigned to a tree with different content.
     pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
-        let mut shape = Shape::of(value)?;
+        let found = ItemRef::Container(self.found(), self.kind());
+        let shape = merge(Shape::of(value)?, Some(found));
+        self.write_shape(shape)
+    }
+
+    /// Like [`assign`](Self::assign), but makes the container equal to the value. It deletes the keys that a struct lacks,
+    /// including those that a newer version of your program wrote.
+    ///
+    /// # Errors
+    /// See [`assign`](Self::assign).
+    pub fn replace<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
+        self.write_shape(merge(Shape::of(value)?, None))
+    }
+
+    fn write_shape(&mut self, mut shape: Shape) -> Result<(), AssignError> {
         if shape == Shape::Absent {
             shape = Shape::empty(self.kind());
         }
@@ -56,7 +71,7 @@ impl NodeEdit<'_> {
 }
 
 impl MapEdit<'_> {
-    /// Makes the map equal to a struct or map, writing only the differences.
+    /// Merges a struct into the map, or makes the map equal to a map type. It writes only the differences.
     ///
     /// ```
     /// # use driftwood_crdt::{Doc, ReplicaId};
@@ -75,15 +90,31 @@ impl MapEdit<'_> {
     pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
         self.0.assign(value)
     }
+
+    /// Makes the map equal to a struct or map. See [`NodeEdit::replace`].
+    ///
+    /// # Errors
+    /// See [`NodeEdit::assign`].
+    pub fn replace<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
+        self.0.replace(value)
+    }
 }
 
 impl ListEdit<'_> {
-    /// Makes the list equal to a sequence, writing only the differences.
+    /// Gives the list the elements of a sequence, writing only the differences. A struct is merged into its old version.
     ///
     /// # Errors
     /// See [`NodeEdit::assign`].
     pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
         self.0.assign(value)
+    }
+
+    /// Makes the list equal to a sequence. See [`NodeEdit::replace`].
+    ///
+    /// # Errors
+    /// See [`NodeEdit::assign`].
+    pub fn replace<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
+        self.0.replace(value)
     }
 }
 
@@ -122,12 +153,16 @@ fn assign_map(mut map: MapEdit<'_>, fields: BTreeMap<String, Shape>) -> Result<(
 
 fn assign_key(map: &mut MapEdit<'_>, key: &str, shape: Shape) -> Result<(), AssignError> {
     let there = match map.0.found().as_map().item(key) {
+        _ if shape == Shape::Absent => return Ok(()),
         Some(ItemRef::Container(_, kind)) if shape.fits(kind) => {
             return assign(map.child(key, kind), shape);
         }
         Some(ItemRef::Value(value)) if shape.is_value(value) => return Ok(()),
         Some(tree @ ItemRef::Container(_, Kind::Tree)) if shape.fits(Kind::List) => {
             return keep_tree(tree, &shape);
+        }
+        Some(tree @ ItemRef::Container(_, Kind::Tree)) if shape.is(&Shape::found(tree)) => {
+            return Ok(());
         }
         found => found.is_some(),
     };

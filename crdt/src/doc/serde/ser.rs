@@ -4,7 +4,7 @@ use serde::ser;
 use serde::ser::{Error, Serialize, Serializer};
 use std::fmt::Display;
 
-use super::{AssignError, COUNTER, PLAIN, SET, TEXT};
+use super::{AssignError, COUNTER, PARTIAL, PLAIN, SET, TEXT};
 use crate::doc::read::ItemRef;
 use crate::limits::{self, Limit};
 use crate::model::{EditError, Kind, Value};
@@ -14,10 +14,15 @@ use crate::util::ordered::{BTreeMap, BTreeSet};
 /// The document representation of a Rust value.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Shape {
-    /// A Rust `None`. This variant never occurs inside another `Shape`.
+    /// A Rust `None`. In a `Record` it deletes its key. In a `Map` it stands for a key that stays as it is.
     Absent,
     Plain(Value),
+    /// The whole content of a map.
     Map(BTreeMap<String, Shape>),
+    /// Some keys of a map. [`merge`](super::merge::merge) turns it into a `Map`.
+    Record(BTreeMap<String, Shape>),
+    /// The tag of an adjacently tagged enum, on its way to the enclosing [`MapSerializer`].
+    Tag(&'static str),
     List(Vec<Shape>),
     Text(String),
     Set(BTreeSet<Value>),
@@ -68,8 +73,9 @@ impl Shape {
         match self {
             Self::Absent => Value::Null,
             Self::Plain(value) => value,
-            Self::Map(fields) => {
-                let values = fields.into_iter();
+            Self::Tag(variant) => Value::from(variant),
+            Self::Map(fields) | Self::Record(fields) => {
+                let values = fields.into_iter().filter(|it| it.1 != Self::Absent);
                 Value::Map(
                     values
                         .map(|(key, field)| (key, field.into_value()))
@@ -87,8 +93,8 @@ impl Shape {
     /// container of another kind is reused if it [fits](Self::fits).
     pub(crate) fn kind(&self) -> Option<Kind> {
         match self {
-            Self::Absent | Self::Plain(_) => None,
-            Self::Map(_) => Some(Kind::Map),
+            Self::Absent | Self::Plain(_) | Self::Tag(_) => None,
+            Self::Map(_) | Self::Record(_) => Some(Kind::Map),
             Self::List(_) => Some(Kind::List),
             Self::Text(_) => Some(Kind::Text),
             Self::Set(_) => Some(Kind::Set),
@@ -193,15 +199,17 @@ impl Shape {
         match self {
             Self::Plain(value) => Ok(value.check()?),
             Self::Set(values) => Ok(values.iter().try_for_each(Value::check)?),
-            Self::Map(fields) => fields.iter().try_for_each(|(key, field)| {
-                check_key(key)?;
-                field.check(depth + 1).map_err(|error| error.within(key))
-            }),
+            Self::Map(fields) | Self::Record(fields) => {
+                fields.iter().try_for_each(|(key, field)| {
+                    check_key(key)?;
+                    field.check(depth + 1).map_err(|error| error.within(key))
+                })
+            }
             Self::List(items) => items.iter().enumerate().try_for_each(|(index, item)| {
                 let checked = item.check(depth + 1);
                 checked.map_err(|error| error.within(format_args!("[{index}]")))
             }),
-            Self::Absent | Self::Text(_) | Self::Counter(_) => Ok(()),
+            Self::Absent | Self::Tag(_) | Self::Text(_) | Self::Counter(_) => Ok(()),
         }
     }
 }
@@ -220,6 +228,10 @@ pub(super) struct ShapeSerializer {
     nesting: usize,
     /// Whether the value is a map key. Keys are strings, so an integer key may exceed `i64`.
     is_key: bool,
+    /// Whether the value is inside a [`Partial`](super::Partial).
+    is_partial: bool,
+    /// The name of the struct of which the value is a field.
+    parent: Option<&'static str>,
 }
 
 impl ShapeSerializer {
@@ -228,7 +240,11 @@ impl ShapeSerializer {
         if nesting > NESTING_MAX {
             return Err(too_deep().into());
         }
-        Ok(Self { nesting, ..self })
+        Ok(Self {
+            nesting,
+            parent: None,
+            ..self
+        })
     }
 
     fn integer<T: Copy + Display + TryInto<i64>>(self, value: T) -> Result<Shape, AssignError> {
@@ -254,6 +270,7 @@ impl ShapeSerializer {
             inside: self.deeper()?,
             made: BTreeMap::new(),
             key: None,
+            is_record: self.is_partial,
             end,
         })
     }
@@ -341,10 +358,14 @@ impl Serializer for ShapeSerializer {
 
     fn serialize_unit_variant(
         self,
-        _enum: &'static str,
+        name: &'static str,
         _index: u32,
         variant: &'static str,
     ) -> Result<Shape, AssignError> {
+        // Serde presents an adjacently tagged enum as a struct whose tag is a variant of a type with the same name.
+        if self.parent == Some(name) {
+            return Ok(Shape::Tag(variant));
+        }
         self.serialize_str(variant)
     }
 
@@ -353,14 +374,15 @@ impl Serializer for ShapeSerializer {
         name: &'static str,
         value: &T,
     ) -> Result<Shape, AssignError> {
-        let shape = value.serialize(self.deeper()?)?;
-        Ok(match (name, shape) {
+        let mut inside = self.deeper()?;
+        inside.is_partial |= name == PARTIAL;
+        Ok(match (name, value.serialize(inside)?) {
             (TEXT, Shape::Plain(Value::String(text))) => Shape::Text(text),
             (COUNTER, Shape::Plain(Value::Int(sum))) => Shape::Counter(sum),
             (SET, Shape::List(items)) => {
                 Shape::Set(items.into_iter().map(Shape::into_value).collect())
             }
-            (PLAIN, Shape::Absent) => Shape::Absent,
+            (PLAIN | PARTIAL, Shape::Absent) => Shape::Absent,
             (PLAIN, shape) => Shape::Plain(shape.into_value()),
             // Store a newtype around `None` as `null`. Omitting the key would not work, because serde cannot read a
             // missing key as a newtype.
@@ -410,8 +432,11 @@ impl Serializer for ShapeSerializer {
         self.fields(End::Container)
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<MapSerializer, AssignError> {
-        self.fields(End::Container)
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<MapSerializer, AssignError> {
+        let mut fields = self.fields(End::Container)?;
+        fields.is_record = true;
+        fields.inside.parent = Some(name);
+        Ok(fields)
     }
 
     fn serialize_struct_variant(
@@ -480,20 +505,29 @@ pub(super) struct MapSerializer {
     made: BTreeMap<String, Shape>,
     /// The map key whose value comes next.
     key: Option<String>,
+    /// Whether the keys that the value omits stay.
+    is_record: bool,
     end: End,
 }
 
 impl MapSerializer {
     fn add<T: Serialize + ?Sized>(&mut self, key: String, value: &T) -> Result<(), AssignError> {
         let field = value.serialize(self.inside);
-        let field = field.map_err(|error| error.within(&key))?;
-        if field != Shape::Absent {
-            self.made.insert(key, field);
+        let mut field = field.map_err(|error| error.within(&key))?;
+        if let Shape::Tag(variant) = field {
+            // A unit variant cannot be read beside the content of the previous variant.
+            self.is_record = false;
+            field = Shape::Plain(variant.into());
         }
+        self.made.insert(key, field);
         Ok(())
     }
 
-    fn finish(self) -> Shape {
+    fn finish(mut self) -> Shape {
+        if self.is_record {
+            return self.end.of(Shape::Record(self.made));
+        }
+        self.made.retain(|_, field| *field != Shape::Absent);
         self.end.of(Shape::Map(self.made))
     }
 }
@@ -539,6 +573,12 @@ macro_rules! fields {
                 value: &T,
             ) -> Result<(), AssignError> {
                 self.add(key.to_owned(), value)
+            }
+
+            /// The type knows a field that `skip_serializing_if` leaves out, so its old value must go.
+            fn skip_field(&mut self, key: &'static str) -> Result<(), AssignError> {
+                self.made.insert(key.to_owned(), Shape::Absent);
+                Ok(())
             }
 
             fn end(self) -> Result<Shape, AssignError> {

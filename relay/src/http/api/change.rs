@@ -1,6 +1,6 @@
 //! The JSON operations of a write request, and how they are applied to a document.
 
-use driftwood_crdt::serde::AssignError;
+use driftwood_crdt::serde::{AssignError, Partial};
 use driftwood_crdt::{
     limits, Doc, EditError, Item, Kind, ListEdit, MapEdit, NodeEdit, Path, Side, TextEdit, Unit,
 };
@@ -68,8 +68,14 @@ enum Change {
     Remove { at: ContainerPath, value: Json },
     /// Adds to a counter.
     Count { at: ContainerPath, by: i64 },
-    /// Makes a container equal to `value`, writing only the differences.
+    /// Merges `value` into a container, writing only the differences. Omitted keys stay.
     Assign {
+        at: ContainerPath,
+        kind: KindName,
+        value: Json,
+    },
+    /// Makes a container equal to `value`, writing only the differences.
+    Replace {
         at: ContainerPath,
         kind: KindName,
         value: Json,
@@ -206,8 +212,11 @@ impl Change {
             Self::Count { at, by } => at.find(target, Kind::Counter, &mut |node| {
                 Ok(driftwood_crdt::CounterEdit::from(node).add(by)?)
             }),
-            Self::Assign { at, kind, value } => {
-                at.find(target, kind.into(), &mut |mut node| node.assign(&value))
+            Self::Assign { at, kind, value } => at.find(target, kind.into(), &mut |mut node| {
+                node.assign(&Partial(&value))
+            }),
+            Self::Replace { at, kind, value } => {
+                at.find(target, kind.into(), &mut |mut node| node.replace(&value))
             }
         }
     }
