@@ -10,6 +10,7 @@ mod containers;
 mod delta;
 mod entries;
 mod map_chunk;
+mod markers;
 mod payload;
 mod removals;
 mod replica_table;

@@ -13,7 +13,7 @@ mod tree;
 use std::borrow::Cow;
 
 use crate::causal::DotStore;
-use crate::model::{Dot, DotRun, DotSet, Interval, Kind, MergeError, Value, VersionVector};
+use crate::model::{Dot, DotRun, DotSet, Interval, Kind, MergeError, Slot, Value, VersionVector};
 use crate::sequence::{Chars, Prebuilt, Sequence};
 use crate::types::{LwwMap, MvRegister, OrSet, PnCounter};
 use crate::util::ordered::BTreeSet;
@@ -50,30 +50,33 @@ pub(crate) struct MapBody {
     pub(crate) values: LwwMap<KeyString, Value>,
     /// The entries that link child containers into this map. A child's first write adds its entry, so the child exists
     /// even while it is empty.
-    pub(crate) children: LwwMap<(KeyString, Kind), ()>,
+    pub(crate) children: LwwMap<(KeyString, Slot), ()>,
 }
 
 impl MapBody {
-    /// Returns the map entry that links the child container of this kind at `key`.
-    pub(crate) fn mark<'a>(&'a self, key: &'a str, kind: Kind) -> Option<&'a MvRegister<()>> {
+    /// Returns the map entry that links the child container in this slot of `key`.
+    pub(crate) fn mark<'a>(&'a self, key: &'a str, slot: Slot) -> Option<&'a MvRegister<()>> {
         let mut marks = self.marks_at(key);
-        marks.find_map(|(of, mark)| (of == kind).then_some(mark))
+        marks.find_map(|(of, mark)| (of == slot).then_some(mark))
     }
 
-    /// Iterates over the entries that link child containers at `key`, with each child's kind.
-    fn marks_at<'a>(&'a self, key: &'a str) -> impl Iterator<Item = (Kind, &'a MvRegister<()>)> {
+    /// Iterates over the entries that link child containers at `key`, with each child's slot.
+    pub(crate) fn marks_at<'a>(
+        &'a self,
+        key: &'a str,
+    ) -> impl Iterator<Item = (Slot, &'a MvRegister<()>)> {
         let from = self
             .children
             .iter_where(key.rank(), |(name, _)| name.as_str() < key);
         let at_key = from.take_while(move |((name, _), _)| name == key);
-        plain(at_key.map(|((_, kind), mark)| (*kind, mark)))
+        plain(at_key.map(|((_, slot), mark)| (*slot, mark)))
     }
 
     /// Removes all entries that link child containers at `key`, and returns their dots.
     pub(crate) fn take_marks(&mut self, key: &str) -> Vec<DotRun> {
-        let kinds: Vec<Kind> = self.marks_at(key).map(|(kind, _)| kind).collect();
-        let marks = kinds.into_iter();
-        let marks = marks.flat_map(|kind| self.children.take(&(key.into(), kind)));
+        let slots: Vec<Slot> = self.marks_at(key).map(|(slot, _)| slot).collect();
+        let marks = slots.into_iter();
+        let marks = marks.flat_map(|slot| self.children.take(&(key.into(), slot)));
         marks.collect()
     }
 
@@ -133,6 +136,15 @@ impl Body {
             Self::Text(LazyText::Built(text)) => text.chars.take_restored(),
             Self::Tree(tree) => tree.cells.take_restored(),
             Self::Text(_) | Self::Map(_) | Self::Set(_) | Self::Counter(_) => Vec::new(),
+        }
+    }
+
+    /// Returns and clears the container elements and tree nodes that have gained or lost a restoration.
+    pub(crate) fn take_returns(&mut self) -> Vec<Dot> {
+        match self {
+            Self::List(list) => std::mem::take(&mut list.returns),
+            Self::Tree(tree) => std::mem::take(&mut tree.returns),
+            _ => Vec::new(),
         }
     }
 

@@ -6,6 +6,7 @@ mod diff;
 mod edit;
 mod fast_path;
 mod gc;
+mod hidden;
 mod inspect;
 mod moves;
 mod read;
@@ -32,7 +33,9 @@ pub use edit::unordered::{CounterEdit, MapEdit, SetEdit};
 pub use edit::{Edit, NodeEdit};
 pub use fast_path::TextDelta;
 use gc::GcQueue;
+pub use hidden::HiddenEdit;
 pub use moves::{GapMark, Lineage};
+pub use read::Conflict;
 pub use read::{CounterRef, Item, ItemRef, ListRef, MapRef, NodeRef, SetRef, TextRef, TreeRef};
 pub use seed::SeedError;
 pub use text_delta::{DeltaError, DeltaOp};
@@ -189,7 +192,7 @@ impl Doc {
 
     /// Builds the events, then frees unneeded containers.
     fn finish_merge(&mut self, events: EventLog) -> Changes {
-        let changes = self.inner.store().containers.report(events);
+        let changes = self.inner.store_mut().containers.report(events);
         self.inner.store_mut().sweep();
         changes
     }

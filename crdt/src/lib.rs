@@ -80,11 +80,11 @@ pub use container::{ChangeKind, Changes, Expand, ListPatch, Segment, TextPatch, 
 #[cfg(feature = "serde")]
 pub use doc::serde;
 pub use doc::{ChangesSince, CounterEdit, CounterRef, Cursor, DeltaError, DeltaOp, Difference};
+pub use doc::{Conflict, HiddenEdit, UndoManager, UndoOptions, Undone};
 pub use doc::{Doc, Edit, Item, ItemRef, ListEdit, ListRef, MapEdit, MapRef, NodeEdit, NodeRef};
 #[doc(hidden)]
 pub use doc::{GapMark, LateEdits, Lineage};
 pub use doc::{SeedError, SetEdit, SetRef, TextDelta, TextEdit, TextRef, TreeEdit, TreeRef};
-pub use doc::{UndoManager, UndoOptions, Undone};
 pub use history::{Author, Comparison, Journal, JournalError, NamedVersion, PathStep};
 pub use history::{Timeline, TimelineVersion, VersionChange, VersionOp};
 pub use model::{Dot, DotRun, DotSet, EditError, ImportError, Key, Kind, LoadError, Marks};

@@ -8,6 +8,7 @@ mod chunk_cache;
 mod chunks;
 mod container_tree;
 mod copies;
+mod deletions;
 mod dot_index;
 mod erasures;
 mod events;
@@ -16,19 +17,21 @@ pub(crate) mod fast_path;
 mod gc;
 mod hot_texts;
 mod mark_cache;
+mod markers;
 mod merge;
 mod recent_deletes;
 mod undo_record;
 
 use crate::container::{Body, ChangeKind, Touched};
 use crate::limits::{self, Limit};
-use crate::model::{Dot, DotRun, DotSet, EditError, Key, Kind, PathSegment};
+use crate::model::{Dot, DotRun, DotSet, EditError, Key, Kind, PathSegment, Slot};
 use crate::util::ordered::BTreeSet;
 use arena::Children;
 use chunk_cache::ChunkCache;
 use container_tree::ContainerTree;
 pub(crate) use container_tree::{Ancestors, ChildCursor, Visible};
 use copies::Copies;
+pub(crate) use deletions::Sight;
 use dot_index::DotIndex;
 use erasures::Erasures;
 pub(crate) use events::EventLog;
@@ -50,8 +53,10 @@ pub(crate) struct Container {
     pub(crate) parent: ContainerId,
     /// The container's key and kind in its parent, or `None` for the root.
     pub(crate) segment: Option<PathSegment>,
+    pub(crate) generation: u32,
+    pub(crate) sight: Sight,
     pub(crate) body: Body,
-    /// The child containers, sorted by path segment.
+    /// The child containers, sorted by path segment and generation.
     children: Children,
     /// The number of live dots, plus the number of children with live content.
     live: usize,
@@ -78,10 +83,17 @@ pub(crate) struct DocState {
 }
 
 impl Container {
+    pub(crate) fn slot(&self) -> Slot {
+        let (kind, generation) = (self.body.kind(), self.generation);
+        Slot { kind, generation }
+    }
+
     fn top() -> Self {
         Self {
             parent: ROOT,
             segment: None,
+            generation: 0,
+            sight: Sight::Shown,
             body: Body::new(Kind::Map),
             children: Children::default(),
             live: 0,
@@ -126,7 +138,7 @@ impl DocState {
         }
     }
 
-    /// Returns the container that holds `element`, if that container has live content. Its ancestors are then visible too.
+    /// Returns the container that holds `element`, if that container has live content. The elements around it are then known.
     #[inline]
     fn live_container_of(&mut self, element: Dot) -> Option<ContainerId> {
         let one = DotRun {
@@ -153,6 +165,7 @@ impl DocState {
             self.unindex(dots.runs(), Some(id));
         }
         self.recount(id, before, events);
+        self.note_returns(id);
     }
 
     /// Removes dots from any containers, for a local edit.
@@ -196,7 +209,7 @@ impl DocState {
     /// Updates the ancestors after a container gains its first live dot or loses its last.
     #[inline(never)]
     fn propagate_liveness(&mut self, id: ContainerId, lives: bool, events: &mut EventLog) {
-        if !lives {
+        if !lives || self.containers.has_deletions() {
             self.containers.gc_candidates.push(id);
         }
         if self.containers.defer_liveness(id, lives, events) {
@@ -209,12 +222,16 @@ impl DocState {
         } = *self.get(id);
         let change = match segment.as_ref().map(|segment| (&segment.key, segment)) {
             Some((&Key::Element(element), &PathSegment { kind, .. })) => {
-                self.body_mut(parent).keep(element, kind, lives)
+                let is_marked = self.containers.deletions.markers.has_element(element);
+                self.body_mut(parent)
+                    .keep(element, kind, lives && !is_marked)
             }
             // A container without an entry in its parent map is visible only while it has live content, so its key
             // appears or disappears.
-            Some((Key::Name(name), segment))
-                if !events.is_silent() && !self.containers.is_linked(parent, segment) =>
+            Some((Key::Name(name), _))
+                if !events.is_silent()
+                    && !self.containers.is_linked(id)
+                    && self.containers.is_current(id) =>
             {
                 Some(ChangeKind::Map(Touched::one(String::from(&**name))))
             }
@@ -282,6 +299,20 @@ impl DocState {
                 container.body.live_len() + below.count(),
                 "live count"
             );
+            if container.live > 0 {
+                let is_hidden = self.containers.is_hidden(id as ContainerId);
+                let sight = if is_hidden {
+                    Sight::Hidden
+                } else {
+                    Sight::Shown
+                };
+                assert_eq!(
+                    container.sight,
+                    sight,
+                    "{:?}",
+                    self.containers.address(id as ContainerId)
+                );
+            }
             for run in container.body.live().runs() {
                 for (part, home) in self.dot_index.of(run) {
                     assert_eq!(home as usize, id, "{part:?} is where it is alive");

@@ -2,11 +2,13 @@
 
 pub mod checksum;
 pub(crate) mod chunked_vec;
+mod hash;
 pub(crate) mod key;
 pub mod ordered;
 mod slab;
 
 pub(crate) use chunked_vec::{ChunkedVec, Position};
+pub(crate) use hash::{hash, mix};
 pub use key::KeyPrefix;
 pub(crate) use key::KeyString;
 pub(crate) use slab::Slab;

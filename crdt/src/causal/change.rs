@@ -57,6 +57,8 @@ pub struct Change {
     /// Whether to refuse a write whose container, or an ancestor of it, would replace a plain
     /// value.
     pub(crate) keeps_values: bool,
+    /// Whether a write may create a container beside one of another kind, as a revert to such a state must.
+    pub(crate) mixes_kinds: bool,
     /// See [`Edit::defer_copies`](crate::Edit::defer_copies).
     pub(crate) defers_copies: bool,
     /// The first element that this replica's last deletion in a text or list removed, and the minute of that deletion. It
@@ -82,6 +84,7 @@ impl Change {
             dropped_marks: None,
             made: None,
             keeps_values: false,
+            mixes_kinds: false,
             defers_copies: false,
             last_deletion: None,
             has_erasures: false,

@@ -67,6 +67,9 @@ const CONTENT: u8 = SEQUENCE | PLACE;
 /// would start the path with a list element or tree node, which is never valid.
 const IMPLICIT_PATH: u64 = 2;
 
+/// A path code above this one precedes a segment, and exceeds it by that segment's generation.
+const GENERATIONS: u64 = 1 << 13;
+
 /// Whether this first byte starts a compact delta.
 pub(super) fn is_compact(first: u8) -> bool {
     first & (COMPACT | SEVERAL) != 0
@@ -174,7 +177,7 @@ impl<'a> CompactOp<'a> {
     pub(super) fn of(delta: &'a Delta) -> Option<Self> {
         let mut to = delta.to.iter();
         let (own, last) = to.next()?;
-        if to.next().is_some() || !delta.complete || !delta.items.erasures.is_empty() {
+        if to.next().is_some() || !delta.complete || !delta.items.is_only_content() {
             return None;
         }
         let removal = match delta.removals.len() {
@@ -442,7 +445,12 @@ impl CompactOp<'_> {
             Self::write_implicit_path(out);
         }
         for (at, place) in table.iter().enumerate() {
-            self.write_place(&place.segment, at, at + 1 == table.len(), out);
+            self.write_place(
+                (&place.segment, place.generation),
+                at,
+                at + 1 == table.len(),
+                out,
+            );
         }
         self.write_op_content(out);
     }
@@ -500,12 +508,15 @@ impl CompactOp<'_> {
     /// Writes the path segment with index `at`.
     pub(crate) fn write_place(
         &self,
-        step: &PathSegment,
+        (step, generation): (&PathSegment, u32),
         at: usize,
         is_last: bool,
         out: &mut Writer,
     ) {
         let more = u64::from(!is_last);
+        if generation > 0 {
+            out.varint(GENERATIONS + u64::from(generation));
+        }
         match &step.key {
             Key::Name(name) => {
                 let made = u64::from(self.made.has(at)) << 1;
@@ -631,15 +642,16 @@ impl CreatedContainers {
         let mut made = Self::default();
         for (number, items) in items.iter().rev() {
             let at = *number as usize;
-            let step = &path.get(at)?.segment;
+            let place = path.get(at)?;
+            let step = &place.segment;
             let BodyPayload::Map { values, children } = items else {
                 return None;
             };
             let ([], [MapItem { key, sibling }]) = (&values[..], &children[..]) else {
                 return None;
             };
-            let (name, kind) = key;
-            let fits = *kind == step.kind
+            let (name, slot) = key;
+            let fits = *slot == place.slot()
                 && step.key.is_name(name)
                 && sibling.dot == first.plus(made.len());
             if !fits {
@@ -667,7 +679,7 @@ impl CreatedContainers {
                 stamp: self.stamp,
                 value: (),
             };
-            let key = ((**name).into(), place.segment.kind);
+            let key = ((**name).into(), place.slot());
             let items = BodyPayload::Map {
                 values: Vec::new(),
                 children: vec![MapItem { key, sibling }],

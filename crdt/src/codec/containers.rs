@@ -2,10 +2,11 @@
 
 use super::delta::FullDelta;
 use super::payload;
-use super::payload::{kind_code, kind_of, read_key};
+use super::payload::{generation_flag, kind_code, kind_of, read_generation, read_key};
+use super::payload::{write_generation, GENERATION};
 use super::replica_table::ReplicaTable;
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
-use crate::container::{DeltaPayload, PayloadView, TableEntry};
+use crate::container::{BodyPayload, DeltaPayload, PayloadView, TableEntry};
 use crate::limits::{self, Limit};
 use crate::model::{Key, KeyRef, Kind, PathSegment};
 
@@ -47,7 +48,6 @@ pub(crate) fn write(
     let numbers = bodies[usize::from(has_top)..]
         .iter()
         .map(|&(number, _)| number);
-    let table = table.iter().map(|place| (place.parent, &place.segment));
     write_table(out, &mut columns, table, numbers, names);
     for (_, payload) in bodies {
         payload::write(out, &mut columns, payload, names);
@@ -56,10 +56,10 @@ pub(crate) fn write(
 }
 
 /// Writes the container table. `with_items` yields the indexes of the containers that have a payload.
-fn write_table<'a>(
+fn write_table(
     out: &mut Writer,
     columns: &mut ColumnWriter,
-    table: impl Iterator<Item = (u32, &'a PathSegment)>,
+    table: &[TableEntry],
     with_items: impl Iterator<Item = u32>,
     names: &ReplicaTable,
 ) {
@@ -70,8 +70,16 @@ fn write_table<'a>(
     };
     // The indexes on the path from the root to the previous container, inclusive.
     let mut way = vec![0];
-    for (number, (parent, segment)) in (1..).zip(table) {
-        let flags = kind_code(segment.kind) | has_items(number);
+    for (
+        number,
+        &TableEntry {
+            parent,
+            generation,
+            ref segment,
+        },
+    ) in (1..).zip(table)
+    {
+        let flags = kind_code(segment.kind) | has_items(number) | generation_flag(generation);
         let depth = way.iter().rposition(|&around| around == parent);
         let depth = depth.expect("containers come in the order of their paths");
         let around = if columns.shared() {
@@ -86,6 +94,7 @@ fn write_table<'a>(
             Key::Name(name) => {
                 columns.at(Column::Kinds).byte(flags | NAME);
                 columns.at(Column::Keys).str(name);
+                write_generation(columns.at(Column::Keys), generation);
             }
             Key::Element(dot) => {
                 columns.at(Column::Kinds).byte(flags | ELEMENT);
@@ -149,8 +158,7 @@ pub(crate) fn read(
     }
     let mut items = DeltaPayload {
         table,
-        bodies: Vec::new(),
-        erasures: Vec::new(),
+        ..DeltaPayload::default()
     };
     let mut numbers = (0..).zip(bits).filter(|&(_, bits)| bits != 0);
     items.bodies = input.times(with_items, BODY_BYTES, |input, _| {
@@ -162,6 +170,11 @@ pub(crate) fn read(
         let body = payload::read(input, kind, names)?;
         if body.is_empty() {
             return Err(input.error("container without items"));
+        }
+        if let (0, BodyPayload::Map { children, .. }) = (number, &body) {
+            if children.iter().any(|link| link.key.1.generation > 0) {
+                return Err(input.error("invalid generation"));
+            }
         }
         Ok((number, body))
     })?;
@@ -192,7 +205,7 @@ fn read_place(
         parent
     };
     let parent = parent.ok_or_else(|| input.error("unknown container"))?;
-    let key = match flags & !(HAS_ITEMS | KIND) {
+    let key = match flags & !(HAS_ITEMS | KIND | GENERATION) {
         NAME => {
             input.switch_to(Column::Keys);
             let name = KeyRef::Name(read_key(input)?);
@@ -205,7 +218,12 @@ fn read_place(
         _ => return Err(input.error("invalid container")),
     };
     let segment = PathSegment { key, kind };
-    Ok(TableEntry { parent, segment })
+    let generation = read_generation(input, flags)?;
+    Ok(TableEntry {
+        parent,
+        generation,
+        segment,
+    })
 }
 
 /// Checks that a delta's containers are in path order and that none is unused. O(depth) per container.
@@ -257,11 +275,15 @@ impl OrderCheck {
         if !fits {
             return Err(input.error("invalid container"));
         }
+        if place.generation > 0 && (depth == 0 || kind != Kind::Map) {
+            return Err(input.error("invalid generation"));
+        }
         if depth >= limits::DEPTH_MAX {
             return Err(input.exceeds(Limit::ContainerDepth));
         }
         if let Some(&before) = way.get(depth + 1) {
-            if table[before as usize - 1].segment >= place.segment {
+            let before = &table[before as usize - 1];
+            if (&before.segment, before.generation) >= (&place.segment, place.generation) {
                 return Err(input.error("containers out of order"));
             }
             if !self.used {

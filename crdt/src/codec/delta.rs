@@ -8,11 +8,11 @@ use super::replica_table::ReplicaTable;
 use super::sealed;
 use super::size::{SizeLimit, REFERENCE_SIZE};
 use super::snapshot::is_chunked;
-use super::{compact, compression, containers, payload, removals, snapshot, validate};
+use super::{compact, compression, containers, markers, payload, removals, snapshot, validate};
 use crate::bytes::{ColumnWriter, DecodeError, Reader, Writer};
 use crate::container::{BodyPayload, PayloadView, TableEntry};
 use crate::limits::{self, Limit};
-use crate::model::{Dot, DotRun, Key, Kind, Minute, ReplicaId, Timestamp, VersionVector};
+use crate::model::{Deleted, Dot, DotRun, Key, Kind, Minute, ReplicaId, Timestamp, VersionVector};
 use crate::replica::Delta;
 
 /// The first byte of a delta in the full (non-compact) encoding. It is combined with the flag bits below.
@@ -20,6 +20,9 @@ const FULL: u8 = 0x08;
 
 /// The first byte of a full (non-compact) delta whose containers share their columns.
 const WIDE: u8 = 0x18;
+
+/// The byte that precedes a full delta which ends with deletion markers.
+const MARKED: u8 = 0x23;
 
 /// Flag: `removals` is complete, so it also lists the dots that were both created and removed within the delta.
 const COMPLETE: u8 = 1;
@@ -112,8 +115,9 @@ impl Delta {
         if is_chunked(bytes) {
             bytes = snapshot::skip_chunks(&mut Reader::new(bytes)).unwrap_or_default();
         }
-        let plain = compression::unpack_prefix(bytes, 1).unwrap_or_default();
-        let first = plain.as_ref().map_or(bytes, |(plain, _)| plain).first();
+        let plain = compression::unpack_prefix(bytes, 2).unwrap_or_default();
+        let plain = plain.as_ref().map_or(bytes, |(plain, _)| plain);
+        let first = plain.strip_prefix(&[MARKED]).unwrap_or(plain).first();
         first.is_some_and(|&flags| is_full(flags) && flags & ERASED != 0)
     }
 
@@ -190,7 +194,7 @@ fn write(out: &mut Writer, delta: &Delta, may_be_wide: bool) {
 
 /// A borrowed delta for the full encoding.
 pub(crate) struct FullDelta<'a> {
-    /// The delta's versions, removals and erasures. The containers come from `table` and `bodies` instead.
+    /// The delta's versions, removals, erasures and markers. The containers come from `table` and `bodies` instead.
     pub(crate) head: &'a Delta,
     pub(crate) table: &'a [TableEntry],
     pub(crate) bodies: Vec<(u32, PayloadView<'a>)>,
@@ -233,6 +237,9 @@ fn write_full(out: &mut Writer, full: &FullDelta<'_>, is_wide: bool) {
     let erased = !delta.items.erasures.is_empty();
     let flags = flag(COMPLETE, delta.complete) | flag(TIMED, base.is_some());
     let form = if is_wide { WIDE } else { FULL };
+    if !delta.items.markers.is_empty() {
+        out.byte(MARKED);
+    }
     out.byte(form | flags | flag(ERASED, erased));
     if let Some(base) = base {
         out.varint(u64::from(base.get()));
@@ -252,6 +259,9 @@ fn write_full(out: &mut Writer, full: &FullDelta<'_>, is_wide: bool) {
             names.write_dot(out, *by);
             write_dot_runs(out, runs, names);
         }
+    }
+    if !delta.items.markers.is_empty() {
+        markers::write(out, &delta.items.markers, names);
     }
 }
 
@@ -302,6 +312,12 @@ pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>
     for (by, runs) in removals.chain(erasures) {
         note(by.replica);
         for run in runs {
+            note(run.start.replica);
+        }
+    }
+    for marker in &delta.items.markers {
+        note(marker.by.replica);
+        if let Deleted::Elements(run) = marker.deleted {
             note(run.start.replica);
         }
     }
@@ -373,6 +389,8 @@ fn read_span(input: &mut Reader<'_>) -> Result<(VersionVector, VersionVector), D
 
 /// The header of the full encoding.
 struct Header {
+    flags: u8,
+    has_markers: bool,
     base: Option<Minute>,
     names: ReplicaTable,
     from: VersionVector,
@@ -385,6 +403,8 @@ fn is_full(flags: u8) -> bool {
 }
 
 fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError> {
+    let has_markers = flags == MARKED;
+    let flags = if has_markers { input.byte()? } else { flags };
     if !is_full(flags) {
         return Err(input.error("unknown format"));
     }
@@ -410,6 +430,8 @@ fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError>
     let from = read_version(input, &VersionVector::new(), &names)?;
     let to = read_version(input, &from, &names)?;
     Ok(Header {
+        flags,
+        has_markers,
         base,
         names,
         from,
@@ -423,6 +445,8 @@ fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
         return read::read(input, flags).map(DecodedOp::into_delta);
     }
     let Header {
+        flags,
+        has_markers,
         base,
         names,
         from,
@@ -433,6 +457,17 @@ fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
     let removals = removals::read(input, &names)?;
     if flags & ERASED != 0 {
         items.erasures = read_erasures(input, &names)?;
+    }
+    if has_markers {
+        items.markers = markers::read(input, &names)?;
+    }
+    if !items.is_only_content()
+        && items
+            .bodies
+            .first()
+            .is_some_and(|it| it.0 == 0 && it.1.kind() != Kind::Map)
+    {
+        return Err(input.error("invalid container"));
     }
     let delta = Delta {
         from,

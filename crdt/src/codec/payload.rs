@@ -10,13 +10,40 @@ use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
 use crate::container::{cell, BodyPayload, Cell, Cells, CellsView, EntriesView, MoveOp};
 use crate::container::{PayloadView, RestoreOp, TextPayload};
 use crate::limits::{self, Limit};
-use crate::model::{Anchor, Dot, Kind, MarkSpan, Minute, ReplicaId, Side, Value};
+use crate::model::{Anchor, Dot, Kind, MarkSpan, Minute, ReplicaId, Side, Slot, Value};
 use crate::sequence::{RunItems, Sequence};
 use crate::types::{MapItem, Tally};
 use crate::util::KeyString;
 
-/// The key and kind of a linked child container.
-type ChildKey = (KeyString, Kind);
+/// The key and slot of a linked child container.
+type ChildKey = (KeyString, Slot);
+
+/// Flag on the kind code of a link or a listed container: a generation follows.
+pub(super) const GENERATION: u8 = 0x20;
+
+/// Returns [`GENERATION`] unless the generation is 0, which is implied.
+pub(super) fn generation_flag(generation: u32) -> u8 {
+    if generation == 0 {
+        0
+    } else {
+        GENERATION
+    }
+}
+
+pub(super) fn write_generation(out: &mut Writer, generation: u32) {
+    if generation > 0 {
+        out.varint(u64::from(generation));
+    }
+}
+
+/// Reads the generation that `flags` announces.
+pub(super) fn read_generation(input: &mut Reader<'_>, flags: u8) -> Result<u32, DecodeError> {
+    if flags & GENERATION == 0 {
+        return Ok(0);
+    }
+    let generation = u32::try_from(input.varint()?).ok().filter(|&it| it > 0);
+    generation.ok_or_else(|| input.error("invalid generation"))
+}
 
 /// Returns the wire code of a container kind.
 pub(super) fn kind_code(kind: Kind) -> u8 {
@@ -56,9 +83,10 @@ pub(crate) fn write(
         PayloadView::Map { values, children } => {
             write_values(out, columns, values, names);
             let write_slot =
-                |out: &mut Writer, before: Option<&ChildKey>, (key, kind): &ChildKey| {
+                |out: &mut Writer, before: Option<&ChildKey>, (key, slot): &ChildKey| {
                     entries::write_key(out, before.map(|(key, _)| key), key);
-                    out.byte(kind_code(*kind));
+                    out.byte(kind_code(slot.kind) | generation_flag(slot.generation));
+                    write_generation(out, slot.generation);
                 };
             entries::write(out, columns, children, entry, write_slot, |_, ()| {});
         }
@@ -208,13 +236,12 @@ fn read_values<K>(
     value::read_all(input, items.iter_mut().map(|item| &mut item.sibling.value))
 }
 
-fn read_slot(
-    input: &mut Reader<'_>,
-    before: Option<&(KeyString, Kind)>,
-) -> Result<(KeyString, Kind), DecodeError> {
+fn read_slot(input: &mut Reader<'_>, before: Option<&ChildKey>) -> Result<ChildKey, DecodeError> {
     let key = entries::read_key(input, before.map(|(key, _)| key))?;
     let code = input.byte()?;
-    Ok((key, kind_of(code, input)?))
+    let kind = kind_of(code & !GENERATION, input)?;
+    let generation = read_generation(input, code)?;
+    Ok((key, Slot { kind, generation }))
 }
 
 fn read_cells(

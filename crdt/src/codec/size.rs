@@ -24,6 +24,9 @@ pub(super) const RUN_SIZE: usize = 2;
 pub(super) const MARK_SIZE: usize = 5;
 pub(super) const REFERENCE_SIZE: usize = 2;
 
+/// The extra size of a deletion marker.
+pub(super) const MARKER_SIZE: usize = 2;
+
 /// Returns the size of a container's keyed entries. A merge briefly holds the entries of one container twice, which matters only
 /// for a large one.
 pub(super) fn of_entries(count: usize, weight: usize) -> usize {

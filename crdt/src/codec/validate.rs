@@ -51,6 +51,9 @@ pub(super) fn check(
     if !delta.removals.keys().all(|&by| interval.contains(by)) {
         return Err("removal outside the delta's range");
     }
+    if !(delta.items.markers.iter()).all(|it| interval.contains(it.by)) {
+        return Err("marker outside the delta's range");
+    }
     if removes_what_is_there(delta) {
         return Err("item is both live and removed");
     }

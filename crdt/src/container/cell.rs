@@ -41,6 +41,14 @@ pub(crate) struct RestoreOp {
 }
 
 impl Cell {
+    /// Returns the tree node, or the list element with a container, that this cell restores.
+    pub(crate) fn restored_container(&self) -> Option<Dot> {
+        match self {
+            Self::Restore(again) if !matches!(again.cell, Self::Value(_)) => Some(again.of),
+            _ => None,
+        }
+    }
+
     /// Returns the element or node that this cell moves or restores.
     pub(crate) fn about(&self) -> Option<Dot> {
         match self {

@@ -5,7 +5,7 @@
 //! (timestamp, dot) wins, so an element never appears twice (Kleppmann, "Moving Elements in List
 //! CRDTs", `PaPoC` 2020). Losing moves and the original cell are hidden.
 //!
-//! A deleted element stays visible (it is *kept*) while its container has surviving content. Undo
+//! A deleted element without a deletion marker stays visible (it is *kept*) while its container has surviving content. Undo
 //! restores an element under its original ID with a [`Cell::Restore`].
 
 use super::cell::{Cell, CellRef, Cells, CellsView, MoveIndex, MoveOp};
@@ -56,7 +56,9 @@ pub(crate) struct ListBody {
     places: MoveIndex,
     /// The live operations that restore a deleted element.
     again: MoveIndex,
-    /// The elements whose nested containers have live content. Such an element stays visible when it is deleted.
+    /// The container elements whose entries in `again` have changed, until the document takes them.
+    pub(super) returns: Vec<Dot>,
+    /// The unmarked elements whose nested containers have live content. Such an element stays visible when it is deleted.
     inside: ChunkedVec<(Dot, Kind)>,
     /// The number of live items in the sequence: elements, moves and restores.
     live: usize,
@@ -154,6 +156,12 @@ impl ListBody {
     /// Registers the newly inserted operation with dot `cell` as a restore of the deleted element `of`, and shows the element.
     pub(crate) fn show_restored(&mut self, cell: Dot, of: Dot) {
         self.again.insert(of, Timestamp::default(), cell);
+        self.returns.extend(
+            self.cells
+                .cell(cell)
+                .and_then(CellRef::other)
+                .and_then(Cell::restored_container),
+        );
         self.settle(of, &mut Vec::new());
     }
 
@@ -270,6 +278,7 @@ impl ListBody {
             Cell::Restore(again) => self.again.insert(again.of, Timestamp::default(), dot),
             Cell::Value(_) | Cell::Child(_) | Cell::Node { .. } => {}
         }
+        self.returns.extend(cell.restored_container());
         cell.about()
     }
 
@@ -371,7 +380,9 @@ impl ListBody {
         let alive: Vec<Dot> = alive.flat_map(DotRun::dots).collect();
         for dot in alive {
             touched.insert(dot);
-            touched.extend(self.cells.cell(dot).and_then(CellRef::about));
+            let cell = self.cells.cell(dot).and_then(CellRef::other);
+            touched.extend(cell.and_then(Cell::about));
+            self.returns.extend(cell.and_then(Cell::restored_container));
         }
         for element in &touched {
             for cells in [&mut self.places, &mut self.again] {

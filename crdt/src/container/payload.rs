@@ -4,7 +4,9 @@ use super::cell::{Cell, Cells};
 use super::text::TextPayload;
 use super::Body;
 use crate::causal::DotStore;
-use crate::model::{Dot, DotRun, DotSet, Key, Kind, PathSegment, ReplicaId, Timestamp, Value};
+use crate::model::{
+    Dot, DotRun, DotSet, Key, Kind, Marker, PathSegment, ReplicaId, Slot, Timestamp, Value,
+};
 use crate::model::{DotSorter, VersionVector};
 use crate::sequence::{Content, RunItem, RunItems, Sequence};
 use crate::types::{LwwMap, MapItem, OrSet, Tally};
@@ -16,7 +18,15 @@ use crate::util::{ordered, plain, KeyString};
 pub(crate) struct TableEntry {
     /// The index of the parent container, which is lower than this entry's index.
     pub(crate) parent: u32,
+    pub(crate) generation: u32,
     pub(crate) segment: PathSegment,
+}
+
+impl TableEntry {
+    pub(crate) fn slot(&self) -> Slot {
+        let (kind, generation) = (self.segment.kind, self.generation);
+        Slot { kind, generation }
+    }
 }
 
 /// The payload of a document's delta: the live items of each container.
@@ -30,21 +40,29 @@ pub struct DeltaPayload {
     pub(crate) bodies: Vec<(u32, BodyPayload)>,
     /// The dot of each erasure, with the dots that it erased.
     pub(crate) erasures: Vec<(Dot, Vec<DotRun>)>,
+    /// The deletion markers, sorted.
+    pub(crate) markers: Vec<Marker>,
 }
 
 impl DeltaPayload {
+    /// Whether the payload has neither erasures nor deletion markers.
+    pub(crate) fn is_only_content(&self) -> bool {
+        self.erasures.is_empty() && self.markers.is_empty()
+    }
+
     /// If the delta omits the container path, returns the Fugue parent of the inserted run, which identifies the container.
     pub(crate) fn beside(&self) -> Option<Dot> {
         match &self.bodies[..] {
-            [(0, items)] if self.erasures.is_empty() => items.origin(),
+            [(0, items)] if self.is_only_content() => items.origin(),
             _ => None,
         }
     }
 
     /// Omits the container path if the payload is a single run whose Fugue parent identifies the container.
     pub(crate) fn omit_path(&mut self) {
+        let is_only_content = self.is_only_content();
         if let [(number, items)] = &mut self.bodies[..] {
-            if self.erasures.is_empty() && items.origin().is_some() {
+            if is_only_content && items.origin().is_some() {
                 *number = 0;
                 self.table = Vec::new();
             }
@@ -99,7 +117,9 @@ impl DeltaPayload {
     /// Whether all ancestors of a container are maps.
     pub(crate) fn is_in_maps(&self, mut number: u32) -> bool {
         while let Some(at) = number.checked_sub(1) {
-            let TableEntry { parent, segment } = &self.table[at as usize];
+            let TableEntry {
+                parent, segment, ..
+            } = &self.table[at as usize];
             if matches!(segment.key, Key::Element(_)) {
                 return false;
             }
@@ -156,7 +176,7 @@ impl DeltaPayload {
 pub(crate) enum BodyPayload {
     Map {
         values: Vec<MapItem<KeyString, Value>>,
-        children: Vec<MapItem<(KeyString, Kind), ()>>,
+        children: Vec<MapItem<(KeyString, Slot), ()>>,
     },
     List(RunItems<Cells>),
     Text(TextPayload),

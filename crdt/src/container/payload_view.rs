@@ -7,7 +7,7 @@ use super::payload::BodyPayload;
 use super::text::TextPayload;
 use super::Body;
 use crate::causal::DotStore;
-use crate::model::{DotRun, Interval, Kind, MarkSpan, Minute, ReplicaId, Value};
+use crate::model::{DotRun, Interval, MarkSpan, Minute, ReplicaId, Slot, Value};
 use crate::sequence::{Chars, Content, PackedRuns, Piece, RunHeader, RunItems, RunLink, RunSink};
 use crate::sequence::{RunStructure, Sequence, TableBuilder};
 use crate::types::{EntryRef, LwwMap, MapItem, Tally};
@@ -17,7 +17,7 @@ use crate::util::{KeyPrefix, KeyString};
 pub(crate) enum PayloadView<'a> {
     Map {
         values: EntriesView<'a, KeyString, Value>,
-        children: EntriesView<'a, (KeyString, Kind), ()>,
+        children: EntriesView<'a, (KeyString, Slot), ()>,
     },
     List(RunsView<'a, Cells>),
     Text {

@@ -9,7 +9,7 @@
 //! al. ("A Highly-Available Move Operation for Replicated Trees", TPDS 2022), this needs no move
 //! log.
 //!
-//! Orphans, and deleted nodes with surviving data, appear at the top level.
+//! Orphans, and deleted nodes with surviving data and no deletion marker, appear at the top level.
 
 pub(super) mod hierarchy;
 
@@ -30,7 +30,9 @@ pub(crate) struct TreeBody {
     places: MoveIndex,
     /// The live operations that restore a deleted node.
     again: MoveIndex,
-    /// The nodes whose data maps have live content. Such a node is *kept*: it stays visible when it is deleted.
+    /// The nodes whose entries in `again` have changed, until the document takes them.
+    pub(super) returns: Vec<Dot>,
+    /// The unmarked nodes whose data maps have live content. Such a node is *kept*: it stays visible when it is deleted.
     inside: BTreeSet<Dot>,
     live: usize,
     /// The cached hierarchy. It is rebuilt on the first read after it is invalidated.
@@ -263,6 +265,7 @@ impl TreeBody {
             }
             Cell::Restore(again) => {
                 self.again.insert(again.of, Timestamp::default(), dot);
+                self.returns.push(again.of);
                 Some(again.of)
             }
             Cell::Value(_) | Cell::Child(_) => None,
@@ -298,6 +301,8 @@ impl TreeBody {
         let mut touched = Touched::default();
         for &dot in &alive {
             touched.extend([self.cell(dot).and_then(Cell::about).unwrap_or(dot)]);
+            let returned = self.cell(dot).and_then(Cell::restored_container);
+            self.returns.extend(returned);
         }
         for &node in &touched {
             for cells in [&mut self.places, &mut self.again] {

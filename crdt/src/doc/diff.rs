@@ -67,7 +67,7 @@ impl Doc {
         found.remove(&ROOT);
         let mut containers: Vec<(Path, Vec<Difference>)> = found
             .into_iter()
-            .filter(|(_, differences)| !differences.is_empty())
+            .filter(|(id, differences)| !differences.is_empty() && state.shows_changes_of(*id))
             .map(|(id, differences)| (state.containers.path(id), differences))
             .collect();
         ordered::sort_by(&mut containers, |(a, _), (b, _)| a.cmp(b));
@@ -131,6 +131,13 @@ fn tell(gone: Option<Difference>, of_container: &mut Vec<Difference>) {
 }
 
 impl DocState {
+    /// Whether no deletion hides the container. The changes of one that is empty, and whose path leads to nothing, count too.
+    fn shows_changes_of(&self, id: ContainerId) -> bool {
+        let containers = &self.containers;
+        let is_replaced = || containers.find(containers.path(id).segments()).is_some();
+        !containers.is_hidden(id) || !containers.has_live_dots(id) && !is_replaced()
+    }
+
     /// Lists the new live content of a container.
     fn new_in(&self, id: ContainerId, interval: Interval<'_>) -> Vec<Difference> {
         match &self.get(id).body {
@@ -203,9 +210,9 @@ impl DocState {
         let children = map.children.collect(interval).into_iter();
         let children = children.map(
             |MapItem {
-                 key: (key, kind),
+                 key: (key, slot),
                  sibling,
-             }| { (key, Item::Container(kind), sibling.dot, sibling.stamp) },
+             }| { (key, Item::Container(slot.kind), sibling.dot, sibling.stamp) },
         );
         let new = values.chain(children);
         new.map(|(key, item, dot, stamp)| Difference::Set {

@@ -1,6 +1,7 @@
 //! Local edits. [`NodeEdit`] implements the general write path: it validates a write, emits events,
 //! records undo data, updates the dot index and links new containers to their parents.
 
+mod deletion;
 pub(super) mod effect;
 mod erase;
 mod fragments;
@@ -18,8 +19,8 @@ use super::undo::UndoManager;
 use crate::causal::Change;
 use crate::codec;
 use crate::container::{Body, ChangeKind, Changes, Touched};
+use crate::model::{Address, Slot, VersionVector};
 use crate::model::{Dot, DotRun, DotSet, EditError, Interval, Key, KeyRef, Kind, Path};
-use crate::model::{PathSegment, VersionVector};
 use crate::replica::{Delta, Replicated};
 use crate::state::{Ancestors, ContainerId, ContainerWrite, DocState, EventLog, RecordedWrite};
 use crate::state::{RemovedContent, UndoRecord};
@@ -126,6 +127,10 @@ impl<'a> Edit<'a> {
         self.node(|state| state.containers.ensure_path(path.segments()))
     }
 
+    fn at_address(&mut self, address: &Address) -> NodeEdit<'_> {
+        self.node(|state| state.containers.ensure_address(address))
+    }
+
     #[inline]
     fn root(&mut self, name: &str, kind: Kind) -> NodeEdit<'_> {
         self.node(|state| state.containers.ensure_root(name, kind))
@@ -207,7 +212,7 @@ impl<'a> Edit<'a> {
     fn report(&mut self) -> Changes {
         self.close();
         let events = std::mem::replace(&mut self.events, EventLog::silent());
-        let changes = self.inner.store().containers.report(events);
+        let changes = self.inner.store_mut().containers.report(events);
         self.inner.store_mut().sweep();
         changes
     }
@@ -306,6 +311,12 @@ impl NodeEdit<'_> {
         }
     }
 
+    /// Like [`Self::child`], in a given generation.
+    fn child_in(&mut self, key: &str, slot: Slot) -> NodeEdit<'_> {
+        let at = self.state.containers.ensure_slot(self.at, key.into(), slot);
+        NodeEdit { at, ..self.again() }
+    }
+
     /// Creates the container, empty, unless it exists.
     ///
     /// # Errors
@@ -328,6 +339,9 @@ impl NodeEdit<'_> {
         );
         if self.change.keeps_values && state.containers.hides_value(chain) {
             return Err(EditError::ValueThere);
+        }
+        if !self.change.mixes_kinds {
+            state.containers.check_kinds(self.at)?;
         }
         let checked = state.containers.check_writable(chain);
         debug_assert_eq!(
@@ -456,8 +470,8 @@ impl NodeEdit<'_> {
                     .containers
                     .unmarked(self.state.containers.all_ancestors(self.at))
             );
-            for (parent, segment) in unmarked {
-                marks.extend(self.mark(parent, segment).map(|mark| {
+            for (parent, key, slot) in unmarked {
+                marks.extend(self.mark(parent, key, slot).map(|mark| {
                     let relinks = mark.at.segments().len() < visible_depth;
                     RecordedWrite::from(ContainerWrite { relinks, ..mark })
                 }));
@@ -484,16 +498,16 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    /// Calls `take` with the undo record and the container's path, if the edit is recorded.
+    /// Calls `take` with the undo record and the container's address, if the edit is recorded.
     pub(super) fn with_record<R>(
         &mut self,
-        take: impl FnOnce(&mut UndoRecord, Path) -> R,
+        take: impl FnOnce(&mut UndoRecord, Address) -> R,
     ) -> Option<R> {
         let record = self.state.record.as_mut()?;
         for (key, sibling) in std::mem::take(self.change.dropped_marks.as_mut()?) {
             record.marks.push(MapItem { key, sibling });
         }
-        Some(take(record, self.state.containers.path(self.at)))
+        Some(take(record, self.state.containers.address(self.at)))
     }
 
     /// Captures the content that the next write will remove, if the edit is recorded for undo.
@@ -517,6 +531,19 @@ impl NodeEdit<'_> {
             Ok(())
         })?;
         Ok((result.expect("a successful write sets the result"), made))
+    }
+
+    /// Applies a write that cannot fail and that undo does not record.
+    fn write_unrecorded(
+        &mut self,
+        write: impl FnOnce(&mut Body, &mut Change) -> ChangeKind,
+    ) -> CreatedDots {
+        let Ok((event, made)) = self.write_at(self.at, |body, change| Ok(write(body, change)))
+        else {
+            unreachable!("the write cannot fail")
+        };
+        self.state.containers.note(self.at, event, self.events);
+        made
     }
 
     /// The non-generic part of [`Self::write_at`], so that it is compiled only once.
@@ -558,6 +585,7 @@ impl NodeEdit<'_> {
             CreatedDots::Set(set) => self.state.dot_index.insert(at, set.runs()),
         }
         self.state.recount(at, before.live, self.events);
+        self.state.note_returns(at);
         made
     }
 
@@ -575,12 +603,13 @@ impl NodeEdit<'_> {
     pub(super) fn mark(
         &mut self,
         parent: ContainerId,
-        PathSegment { key, kind }: PathSegment,
+        key: Key,
+        slot: Slot,
     ) -> Option<ContainerWrite> {
         let Key::Name(name) = key else { return None };
         let lost = self.state.record.is_some().then(|| {
             let body = &self.state.get(parent).body;
-            let slot = ((*name).into(), kind);
+            let slot = ((*name).into(), slot);
             let replaced = body.as_map().map(|map| {
                 let values = map.values.dots_at(&*name);
                 values.chain(map.children.dots_at(&slot)).collect()
@@ -591,7 +620,7 @@ impl NodeEdit<'_> {
             let Body::Map(map) = body else {
                 unreachable!("only maps have named children")
             };
-            let by = map.children.set(((*name).into(), kind), (), change);
+            let by = map.children.set(((*name).into(), slot), (), change);
             change.removed(by, map.values.take(&*name));
             change.made = Some(DotRun { start: by, len: 1 });
             Ok(())
@@ -599,17 +628,15 @@ impl NodeEdit<'_> {
         let Ok(((), made)) = marked else {
             unreachable!("writing a child container's map entry cannot fail")
         };
-        let change = self.event_at(parent, &name);
+        let change = if self.state.containers.has_deletions() {
+            self.changes_at(parent, &name)
+        } else {
+            self.event_at(parent, &name)
+        };
         self.state.containers.note(parent, change, self.events);
-        lost.map(|lost| ContainerWrite::new(self.state.containers.path(parent), made.into(), lost))
-    }
-
-    /// Returns the containers inside these elements or nodes, including nested ones.
-    fn subtrees_of(&self, dots: Vec<&Dot>) -> Vec<ContainerId> {
-        let inside = dots.into_iter();
-        inside
-            .flat_map(|&dot| self.state.containers.subtrees_at(self.at, dot))
-            .collect()
+        lost.map(|lost| {
+            ContainerWrite::new(self.state.containers.address(parent), made.into(), lost)
+        })
     }
 
     /// Removes the content of these containers, as part of the change `by`.
@@ -619,7 +646,8 @@ impl NodeEdit<'_> {
                 let body = &self.state.containers.get(id).body;
                 let lost = RemovedContent::capture(body, &body.live());
                 let kept = self.state.containers.kept_below(id, self.at);
-                let part = ContainerWrite::new(self.state.containers.path(id), DotSet::new(), lost);
+                let part =
+                    ContainerWrite::new(self.state.containers.address(id), DotSet::new(), lost);
                 ContainerWrite { kept, ..part }
             });
             record.inside.extend(parts);
@@ -634,59 +662,38 @@ impl NodeEdit<'_> {
 }
 
 impl NodeEdit<'_> {
-    /// Deletes list elements or tree nodes with their contents, as one change. `remove` removes them from the sequence.
-    ///
-    /// The `kept` elements are already deleted, and stay visible only because they contain concurrent writes. Those
-    /// writes may also be all that keeps the list or tree itself visible, so the `kept` elements are emptied last.
+    /// Deletes the `cells` of a list or tree, as one change. `holders` are the elements or nodes among them that hold containers.
     pub(super) fn delete_cells(
         &mut self,
         cells: &DotSet,
-        alive: Vec<&Dot>,
-        kept: Vec<&Dot>,
-        remove: impl FnOnce(&mut Body) -> ChangeKind,
+        holders: &[Dot],
     ) -> Result<(), EditError> {
-        let [alive, kept] = [alive, kept].map(|dots| self.subtrees_of(dots));
-        let by = if cells.is_empty() {
-            let none = ChangeKind::none(self.state.get(self.at).body.kind());
-            self.write(|_, change| Ok((change.dot(), none)))?
-        } else {
-            self.record_removal(|_| cells.clone());
-            self.state.record_deletes(self.at, cells);
-            let by = self.change.dot();
-            self.clear(alive, by);
-            self.write(|body, change| {
-                change.removed(by, cells.runs());
-                Ok((by, remove(body)))
-            })?
-        };
-        self.clear_with(kept, by, true);
+        let inside = holders
+            .iter()
+            .flat_map(|&dot| self.state.containers.subtrees_at(self.at, dot));
+        let inside = inside.collect();
+        self.record_removal(|_| cells.clone());
+        self.state.record_deletes(self.at, cells);
+        let by = self.change.dot();
+        self.clear(inside, by);
+        self.write(|body, change| {
+            change.removed(by, cells.runs());
+            Ok(((), body.remove(cells)))
+        })?;
+        self.mark_elements(&holders.iter().copied().collect(), by);
+        self.clear_after(Vec::new(), by);
         Ok(())
     }
 
     /// Removes the content of these containers, as part of the change `by`, which the caller has already applied to
-    /// this container.
+    /// this container. Adds that content to the last undo record.
     pub(super) fn clear_after(&mut self, containers: Vec<ContainerId>, by: Dot) {
-        let record = self.state.record.as_ref();
-        let write = record.and_then(|record| record.writes.last());
-        // If the write removed no map entry, the containers were already deleted and stayed visible only because
-        // they had live content.
-        let were_kept = write.is_some_and(|write| write.parts[0].lost.is_empty());
-        self.clear_with(containers, by, were_kept);
-    }
-
-    /// Clears the containers and adds their content to the last undo record. `were_kept` is whether they were
-    /// already deleted and stayed visible only because they had live content.
-    fn clear_with(&mut self, containers: Vec<ContainerId>, by: Dot, were_kept: bool) {
         self.clear(containers, by);
         let vanished = self.state.record.is_some() && !self.is_found();
         self.with_record(|record, _| {
-            let inside = std::mem::take(&mut record.inside);
             let parts = &mut record.writes.last_mut()?.parts;
             parts[0].vanished |= vanished;
-            parts.extend(inside.into_iter().map(|part| ContainerWrite {
-                vanished: were_kept,
-                ..part
-            }));
+            parts.append(&mut record.inside);
             Some(())
         });
     }

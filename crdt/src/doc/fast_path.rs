@@ -61,7 +61,14 @@ impl Replicated<DocState> {
         let state = self.store();
         let last = dots.start.plus(dots.len - 1);
         let (minute, removed) = self.removals().by_last_of(dots)?;
-        if !state.erased_after(dots.start).is_empty() {
+        let has_marker = state
+            .containers
+            .deletions
+            .markers
+            .from(dots.start)
+            .next()
+            .is_some();
+        if has_marker || !state.erased_after(dots.start).is_empty() {
             return None;
         }
         let removal = (!removed.is_empty()).then_some((minute, &removed[..]));
@@ -292,6 +299,7 @@ impl Doc {
         let (id, splice, typed) = self.try_apply(bytes, &mut events)?;
         let state = self.inner.store_mut();
         let is_handled = events.is_empty()
+            && state.containers.is_plainly_shown(id)
             && TextDelta::of(state, id, &splice, typed).is_some_and(|keystroke| tell(&keystroke));
         let changes = if is_handled {
             Changes::default()

@@ -8,7 +8,7 @@ use std::ops::Range;
 use super::edit::text::{check_mark, TextEdit};
 use super::read::TextRef;
 use super::Doc;
-use crate::container::{Body, BodyPayload, Changes, TableEntry};
+use crate::container::{Body, BodyPayload, Changes};
 use crate::model::{
     Anchor, Dot, DotRun, DotSet, EditError, MergeError, Side, Value, VersionVector,
 };
@@ -196,9 +196,9 @@ impl Doc {
             }
             if ids.is_empty() {
                 ids.push(Some(ROOT));
-                for TableEntry { parent, segment } in &delta.items.table {
-                    let parent = ids[*parent as usize];
-                    ids.push(parent.and_then(|parent| state.containers.child(parent, segment)));
+                for entry in &delta.items.table {
+                    let parent = ids[entry.parent as usize];
+                    ids.push(parent.and_then(|it| state.containers.listed_child(it, entry)));
                 }
             }
             if let Some(Body::Text(text)) = ids[*number as usize].map(|id| &state.get(id).body) {

@@ -3,10 +3,11 @@
 use std::ops::Range;
 
 use super::cursor::Cursor;
-use crate::causal::Sibling;
 use crate::container::{Body, Element, LazyList, LazyText, MapBody, Segment, TreeBody};
 use crate::limits;
-use crate::model::{Anchor, Dot, EditError, KeyRef, Kind, Minute, Path, Side, Value, ValueMap};
+use crate::model::{
+    Anchor, Dot, EditError, KeyRef, Kind, Minute, Path, Side, Timestamp, Value, ValueMap,
+};
 use crate::sequence::{Blame, Extent, Unit};
 use crate::state::{ChildCursor, ContainerId, DocState, Visible, ROOT};
 use crate::types::{LwwMap, OrSet};
@@ -19,6 +20,20 @@ pub enum Item {
     Value(Value),
     /// A container of this kind.
     Container(Kind),
+}
+
+/// One of the concurrent items at a map key; see [`MapRef::conflicts`].
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct Conflict {
+    /// The ID of the write.
+    pub dot: Dot,
+    /// The time of the write.
+    pub stamp: Timestamp,
+    /// The plain value, or the content of the container.
+    pub value: Value,
+    /// The kind of the container, or `None` for a plain value.
+    pub kind: Option<Kind>,
 }
 
 impl From<ItemRef<'_>> for Item {
@@ -362,21 +377,57 @@ impl<'a> MapRef<'a> {
 
     /// Returns `true` if it is empty.
     pub fn is_empty(&self) -> bool {
-        // Any live dot in the map or its descendants makes a key visible.
-        !(self.map().is_some()
-            && self
-                .0
-                .at
-                .is_some_and(|at| self.0.state.containers.has_live_dots(at)))
+        let (containers, Some(map), Some(at)) = (&self.0.state.containers, self.map(), self.0.at)
+        else {
+            return true;
+        };
+        // Only the content of unlinked containers can be hidden.
+        !containers.has_live_dots(at)
+            || map.values.is_empty() && map.children.is_empty() && self.len() == 0
     }
 
-    /// Returns the concurrent plain values of `key`, in dot order. More than one value is a
-    /// conflict, which the next write resolves.
-    pub fn conflicts(&self, key: &str) -> Vec<Sibling<Value>> {
-        let register = self.map().and_then(|map| map.values.register(key));
-        register
-            .map(|register| register.siblings().to_vec())
-            .unwrap_or_default()
+    /// Returns the concurrent values and containers at `key`, in dot order. More than one is a conflict, which the next write resolves.
+    /// A container without a rival is left out.
+    pub fn conflicts(&self, key: &str) -> Vec<Conflict> {
+        let (containers, Some(map), Some(at)) = (&self.0.state.containers, self.map(), self.0.at)
+        else {
+            return Vec::new();
+        };
+        let values = map
+            .values
+            .register(key)
+            .into_iter()
+            .flat_map(|it| it.siblings());
+        let values = values.map(|it| Conflict {
+            dot: it.dot,
+            stamp: it.stamp,
+            value: it.value.clone(),
+            kind: None,
+        });
+        let mut all: Vec<Conflict> = values.collect();
+        let standing = containers.standing_at(at, key);
+        let has_rival = all.len() + standing.len() > 1;
+        for id in standing.into_iter().filter(|_| has_rival) {
+            let slot = containers.get(id).slot();
+            let link = map.mark(key, slot).and_then(|it| Some(it.winner()?.rank()));
+            let first_dot = || {
+                Some((
+                    Timestamp::default(),
+                    containers.live_below(id).runs().next()?.start,
+                ))
+            };
+            if let Some((stamp, dot)) = link.or_else(first_dot) {
+                let value = self.item_of(Visible::Container(id)).to_value();
+                all.push(Conflict {
+                    dot,
+                    stamp,
+                    value,
+                    kind: Some(slot.kind),
+                });
+            }
+        }
+        crate::util::ordered::sort_by_key(&mut all, |it| it.dot);
+        all
     }
 
     /// Returns the container of this kind at `key`.
@@ -451,7 +502,11 @@ impl<'a> ListRef<'a> {
             Element::Child(kind) => {
                 let dot = dot.expect("an element that holds a container has an ID");
                 let state = self.0.state;
-                let find = |list| state.containers.child_along(next, list, dot.into(), kind);
+                let find = |list| {
+                    state
+                        .containers
+                        .child_along(next, list, dot.into(), kind.into())
+                };
                 ItemRef::Container(NodeRef::at_id(state, self.0.at.and_then(find)), kind)
             }
         }

@@ -3,9 +3,9 @@
 use super::edit::Edit;
 use super::Doc;
 use crate::container::Changes;
-use crate::model::version_vector::mix;
 use crate::model::{EditError, MergeError, ReplicaId};
 use crate::replica::Delta;
+use crate::util::hash;
 
 impl Doc {
     /// Writes initial content that takes effect once, however many replicas write it. Returns the
@@ -86,12 +86,6 @@ impl Doc {
         let changes = self.merge(&delta).map_err(SeedError::from)?;
         Ok(Some((delta, changes)))
     }
-}
-
-/// FNV-1a (Fowler, Noll, Vo), followed by a mixing step so that every input bit affects every output bit.
-fn hash(bytes: &[u8]) -> u64 {
-    let fold = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    mix(bytes.iter().fold(0xcbf2_9ce4_8422_2325, fold))
 }
 
 /// A seed's replica ID has a hash of the seed's name in its high 32 bits and a hash of its content in the low 32 bits. This

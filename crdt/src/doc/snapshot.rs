@@ -66,7 +66,7 @@ impl Doc {
     /// `all_kinds` is set, so are large lists and maps.
     pub(super) fn encode_all(&self, mut head: Delta, all_kinds: bool, out: &mut Vec<u8>) {
         let state = self.inner.store();
-        head.items.erasures = state.erased(head.interval());
+        head.items = state.records(head.interval());
         state.encode_chunked(head, all_kinds, out);
     }
 

@@ -14,7 +14,7 @@ use super::cursor::Cursor;
 use super::edit::effect;
 use super::Doc;
 use crate::container::Changes;
-use crate::model::{Dot, DotRun, DotSet, Key, Path, PathSegment, VersionVector};
+use crate::model::{Address, Dot, DotRun, DotSet, Key, Path, PathSegment, VersionVector};
 use crate::replica::Delta;
 use crate::state::{DocState, RecordedWrite};
 use crate::util::ordered::{BTreeMap, BTreeSet};
@@ -417,6 +417,7 @@ impl UndoManager {
                 let fragments = edit.remove_fragments(&step.writes, &writes, &self.names);
                 writes.extend(fragments);
             }
+            edit.mark_removed(&writes);
             let back = UndoStep {
                 writes,
                 data: std::mem::replace(&mut self.data, step.data.clone()),
@@ -581,6 +582,10 @@ impl Aliases {
             Key::Name(_) => step.clone(),
         });
         Path::from_segments(steps.collect())
+    }
+
+    pub(crate) fn address(&self, address: &Address) -> Address {
+        address.with_path(self.path(address))
     }
 
     pub(crate) fn take_news(&mut self) -> Vec<(Dot, DotRun)> {

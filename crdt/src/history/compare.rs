@@ -10,7 +10,7 @@ use crate::causal::{DotStore as _, Sibling};
 use crate::container::Body;
 use crate::doc::{Doc, ItemRef, NodeRef, TreeRef};
 use crate::limits::DEPTH_MAX;
-use crate::model::{Dot, DotSet, Interval, Kind, PathSegment, Value, VersionVector};
+use crate::model::{Dot, DotSet, Interval, Kind, PathSegment, Slot, Value, VersionVector};
 use crate::sequence::Unit;
 use crate::state::{ContainerId, DocState, Visible, ROOT};
 use crate::types::{PnCounter, Tally};
@@ -212,8 +212,12 @@ impl<'a> Side<'a> {
         match entry {
             Entry::Value(_) => map.values.register(key)?.winner().map(author_of),
             Entry::Container(_, kind) => {
+                let generation = self.state.containers.generation(self.at?, key.into(), kind);
                 // Two replicas may have created the container at once. The earlier one counts.
-                let links = map.children.register(&(key.into(), kind))?.siblings();
+                let links = map
+                    .children
+                    .register(&(key.into(), Slot { kind, generation }))?
+                    .siblings();
                 links.iter().min_by_key(|it| it.stamp).map(author_of)
             }
         }

@@ -49,7 +49,7 @@ impl Redaction {
                     let values = values.map(|item| (path.clone(), String::from(&item.key), None));
                     let marks = children.iter().filter(|item| self.is_erased(item));
                     let marks = marks.map(|item| {
-                        let (name, kind) = (String::from(&item.key.0), item.key.1);
+                        let (name, kind) = (String::from(&item.key.0), item.key.1.kind);
                         // Root containers with the same name and different kinds are unrelated.
                         (
                             path.clone(),
@@ -89,8 +89,8 @@ impl Redaction {
             }
             if let BodyPayload::Map { children, .. } = body {
                 let marked = children.iter().map(|item| {
-                    let (name, kind) = &item.key;
-                    path.key(name, *kind)
+                    let (name, slot) = &item.key;
+                    path.key(name, slot.kind)
                 });
                 self.there.extend(marked);
             }
@@ -125,11 +125,11 @@ impl Redaction {
                     });
                     children.retain(
                         |MapItem {
-                             key: (name, kind),
+                             key: (name, slot),
                              sibling,
                          }| {
                             let dot = sibling.dot;
-                            !goes(dot) && !self.is_key_gone(path, name, Some(*kind), dot)
+                            !goes(dot) && !self.is_key_gone(path, name, Some(slot.kind), dot)
                         },
                     );
                 }
@@ -156,7 +156,10 @@ impl Redaction {
     /// Flags the containers that are erased or have an erased ancestor, by container index.
     fn gone(&self, items: &DeltaPayload, paths: &[Path]) -> Vec<bool> {
         let mut gone = vec![false];
-        for TableEntry { parent, segment } in &items.table {
+        for TableEntry {
+            parent, segment, ..
+        } in &items.table
+        {
             let parent = *parent as usize;
             let is_gone = match &segment.key {
                 Key::Name(name) => self.has_key(&paths[parent], name, Some(segment.kind)),
@@ -209,7 +212,10 @@ pub(super) fn dots_at(delta: &Delta, map: &Path, key: &str, dots: &mut DotSet) {
 /// Returns the path of each container, by container index.
 pub(super) fn paths(items: &DeltaPayload) -> Vec<Path> {
     let mut paths = vec![Path::from_segments(Vec::new())];
-    for TableEntry { parent, segment } in &items.table {
+    for TableEntry {
+        parent, segment, ..
+    } in &items.table
+    {
         paths.push(paths[*parent as usize].child(segment.clone()));
     }
     paths

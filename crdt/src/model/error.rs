@@ -79,6 +79,14 @@ pub enum EditError {
     /// [`Edit::keep_values`](crate::Edit::keep_values).
     #[error("the key holds a plain value, not a container; delete it first, or store it as a map (`assign` with `depth`)")]
     ValueThere,
+    /// The container would be created at a key that holds one of another kind.
+    #[error("the key holds a {found:?}, not a {expected:?}; delete it first, or use another key")]
+    OtherKind {
+        /// The requested kind.
+        expected: Kind,
+        /// The kind of the container at the key.
+        found: Kind,
+    },
     /// The list element or tree node was deleted, or the container is inside one that was deleted.
     #[error("the element, tree node or its parent container was deleted")]
     Deleted,

@@ -5,6 +5,7 @@ use std::fmt;
 use super::dot::{Dot, ReplicaId};
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::limits::{self, Limit};
+use crate::util::mix;
 use crate::util::plain;
 
 /// The highest contiguous sequence number seen from each replica.
@@ -277,14 +278,6 @@ impl fmt::Debug for VersionVector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }
-}
-
-/// The finalizer of `SplitMix64` (Steele, Lea, Flood 2014): every input bit reaches every output bit.
-pub(crate) fn mix(mut x: u64) -> u64 {
-    x = x.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    x ^ (x >> 31)
 }
 
 #[cfg(test)]

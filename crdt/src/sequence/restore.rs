@@ -13,6 +13,14 @@ pub(crate) struct RestorePoint {
     pub(crate) right: Option<Dot>,
 }
 
+impl RestorePoint {
+    /// Returns the position of the tombstone `dot`, or the end of the sequence if it has none.
+    pub(crate) fn at(dot: Dot) -> Self {
+        let (left, right) = (None, None);
+        Self { dot, left, right }
+    }
+}
+
 /// The old and new dot of the most recently restored element.
 pub(crate) type LastRestored = Option<(Dot, Dot)>;
 

@@ -181,11 +181,12 @@ impl DocState {
             let mut steps = Vec::new();
             let mut number = container;
             while let Some(at) = number.checked_sub(1) {
-                steps.push(table[at as usize].segment.clone());
+                steps.push(&table[at as usize]);
                 number = table[at as usize].parent;
             }
-            steps.reverse();
-            let id = self.containers.ensure_path(&steps);
+            let id = steps.iter().rfold(super::ROOT, |id, step| {
+                (self.containers).ensure_segment(id, &step.segment, step.generation)
+            });
             let (known, live) = match chunked {
                 ChunkBody::Text(chunk, chars, known) => {
                     if !events.is_silent() {

@@ -2,14 +2,15 @@
 //! entries.
 //!
 //! A container in a map is *linked* if the map has a live entry for it. An unlinked container stays
-//! visible while it has live content.
+//! visible while it has live content, unless a [deletion marker](super::deletions) covers it.
 
 use super::arena::{Arena, Children};
+use super::deletions::{Deletions, Sight};
 use super::{check_key, Container, ContainerId, ROOT};
 use crate::causal::Sibling;
 use crate::container::{Body, Element, MapBody, TableEntry};
 use crate::limits::{self, Limit};
-use crate::model::Value;
+use crate::model::{Address, DotRun, Slot, Value};
 use crate::model::{Dot, DotSet, EditError, Key, KeyRef, Kind, Path, PathSegment, Timestamp};
 use crate::types::{LwwMap, MvRegister};
 use crate::util::{plain, KeyString, Position};
@@ -28,6 +29,7 @@ pub(crate) struct ContainerTree {
     last_root: ContainerId,
     /// The most recently written container, while its ancestors are known to be valid.
     pub(super) ready: Option<ContainerId>,
+    pub(crate) deletions: Deletions,
 }
 
 impl ContainerTree {
@@ -58,6 +60,23 @@ impl ContainerTree {
         steps
             .iter()
             .try_fold(ROOT, |id, segment| self.child(id, segment))
+    }
+
+    pub(crate) fn find_address(&self, address: &Address) -> Option<ContainerId> {
+        address.steps().try_fold(ROOT, |id, (segment, generation)| {
+            let kind = segment.kind;
+            self.child_in(id, segment.key.borrowed(), Slot { kind, generation })
+        })
+    }
+
+    pub(crate) fn address(&self, id: ContainerId) -> Address {
+        let mut generations = Vec::new();
+        if self.deletions.exist {
+            generations.extend(self.ancestors(id).map(|it| it.generation));
+            generations.pop();
+            generations.reverse();
+        }
+        Address::new(self.path(id), generations)
     }
 
     /// Whether the container or one of its descendants has a live dot.
@@ -107,12 +126,22 @@ impl ContainerTree {
         all
     }
 
-    /// Whether a map has a visible child container at `segment`: one that has a live map entry or live content.
-    pub(crate) fn has_slot(&self, map: ContainerId, segment: &PathSegment) -> bool {
-        let lives = self
-            .child(map, segment)
-            .is_some_and(|id| self.get(id).live > 0);
-        lives || self.is_linked(map, segment)
+    /// Whether a container is in its map: it has a link, or content that no deletion hides. Another item may outrank it.
+    pub(crate) fn is_standing(&self, id: ContainerId) -> bool {
+        self.has_live_dots(id) && self.is_current(id) || self.is_linked(id)
+    }
+
+    /// Returns the [standing](Self::is_standing) containers at a key.
+    pub(crate) fn standing_at(&self, map: ContainerId, key: &str) -> Vec<ContainerId> {
+        let all = self.children_at(map, KeyRef::Name(key));
+        all.filter(|&id| self.is_standing(id)).collect()
+    }
+
+    /// Returns those of a container and its descendants that have live content.
+    pub(crate) fn living_subtree(&self, id: ContainerId) -> Vec<ContainerId> {
+        let mut living = self.subtree(id);
+        living.retain(|&id| self.has_live_dots(id));
+        living
     }
 
     /// Returns the containers of every kind at a key and their descendants, if they have live
@@ -129,13 +158,35 @@ impl ContainerTree {
     /// Like [`Self::subtrees_at`], but includes containers without live content.
     pub(crate) fn all_at(&self, parent: ContainerId, key: &Key) -> Vec<ContainerId> {
         let children = self.children_at(parent, key.borrowed());
-        children.flat_map(|(_, id)| self.subtree(id)).collect()
+        children.flat_map(|id| self.subtree(id)).collect()
+    }
+
+    /// Returns the containers in a run of list elements or tree nodes, each with its element.
+    pub(crate) fn children_in(&self, parent: ContainerId, run: DotRun) -> Vec<(Dot, ContainerId)> {
+        let children = &self.get(parent).children;
+        let first = self.place_in(children, run.start.into(), Kind::ALL[0].into());
+        let inside = children
+            .iter_from(first)
+            .map_while(|id| match self.name_of(id).0 {
+                KeyRef::Element(dot) if run.contains(dot) => Some((dot, id)),
+                _ => None,
+            });
+        inside.collect()
     }
 
     /// Allocates a container. The caller must add it to its parent's child list.
-    fn add(&mut self, parent: ContainerId, segment: PathSegment) -> ContainerId {
+    fn add(&mut self, parent: ContainerId, segment: PathSegment, generation: u32) -> ContainerId {
+        if generation > 0 {
+            self.expect_deletions();
+        }
         let container = Container {
             parent,
+            generation,
+            sight: if self.deletions.exist {
+                Sight::New
+            } else {
+                Sight::Shown
+            },
             body: Body::new(segment.kind),
             segment: Some(segment),
             children: Children::default(),
@@ -146,12 +197,17 @@ impl ContainerTree {
         id
     }
 
+    /// Queues containers as candidates for garbage collection, and for a change of sight.
+    pub(crate) fn queue_gc(&mut self, containers: impl IntoIterator<Item = ContainerId>) {
+        self.gc_candidates.extend(containers);
+    }
+
     /// Queues the containers at a key as candidates for garbage collection.
     pub(crate) fn queue_gc_at(&mut self, map: ContainerId, key: &str) {
         if self.has_children(map) {
             let mut gc_candidates = std::mem::take(&mut self.gc_candidates);
             let at_key = self.children_at(map, KeyRef::Name(key));
-            at_key.for_each(|(_, id)| gc_candidates.push(id));
+            at_key.for_each(|id| gc_candidates.push(id));
             self.gc_candidates = gc_candidates;
         }
     }
@@ -165,37 +221,30 @@ impl ContainerTree {
         known
     }
 
-    /// Whether `parent` has a live map entry, list element or tree node for this segment.
-    pub(crate) fn is_linked(
-        &self,
-        parent: ContainerId,
-        PathSegment { key, kind }: &PathSegment,
-    ) -> bool {
-        match (key, &self.get(parent).body) {
-            (Key::Name(name), Body::Map(map)) => map.mark(name, *kind).is_some(),
-            (Key::Element(element), Body::List(list)) => list.is_alive(*element),
-            (Key::Element(node), Body::Tree(tree)) => tree.is_alive(*node),
+    /// Whether the container's parent has a live map entry, list element or tree node for it.
+    pub(crate) fn is_linked(&self, id: ContainerId) -> bool {
+        let container = self.get(id);
+        let key = container.segment.as_ref().map(|segment| &segment.key);
+        match (key, &self.get(container.parent).body) {
+            (Some(Key::Name(name)), Body::Map(map)) => map.mark(name, container.slot()).is_some(),
+            (Some(Key::Element(element)), Body::List(list)) => list.is_alive(*element),
+            (Some(Key::Element(node)), Body::Tree(tree)) => tree.is_alive(*node),
             _ => false,
         }
     }
 
-    /// Counts the deleted containers from `id` upwards. A container is deleted if its parent has no live entry or
-    /// element for it. Counting stops at the first container that is not deleted or is a direct child of `outer`.
+    /// Counts the containers from `id` upwards to the outermost one that is not [linked](Self::is_linked). The direct children of
+    /// `outer` are left out.
     pub(crate) fn kept_below(&self, mut id: ContainerId, outer: ContainerId) -> u8 {
-        let mut count = 0;
-        loop {
-            let Container {
-                parent, segment, ..
-            } = self.get(id);
-            if *parent == outer
-                || segment
-                    .as_ref()
-                    .is_none_or(|segment| self.is_linked(*parent, segment))
-            {
-                return count;
+        let (mut levels, mut count) = (0, 0);
+        while id != ROOT && self.get(id).parent != outer {
+            levels += 1;
+            if !self.is_linked(id) {
+                count = levels;
             }
-            (id, count) = (*parent, count + 1);
+            id = self.get(id).parent;
         }
+        count
     }
 
     /// Counts the live dots in all containers.
@@ -208,7 +257,7 @@ impl ContainerTree {
         self.arena.len() - self.arena.free.len()
     }
 
-    /// Returns a child container if it is allocated.
+    /// Returns the child container that a path segment leads to, if it is allocated and no deletion hides it.
     pub(crate) fn child(&self, parent: ContainerId, segment: &PathSegment) -> Option<ContainerId> {
         self.child_at(parent, segment.key.borrowed(), segment.kind)
     }
@@ -220,21 +269,42 @@ impl ContainerTree {
         key: KeyRef<'_>,
         kind: Kind,
     ) -> Option<ContainerId> {
+        let generation = self.generation(parent, key, kind);
+        let child = self.child_in(parent, key, Slot { kind, generation });
+        child.filter(|&id| matches!(key, KeyRef::Name(_)) || self.is_current(id))
+    }
+
+    /// Returns the container in a slot if it is allocated, even if it is hidden.
+    pub(crate) fn child_in(
+        &self,
+        parent: ContainerId,
+        key: KeyRef<'_>,
+        slot: Slot,
+    ) -> Option<ContainerId> {
         let children = &self.get(parent).children;
-        self.search_children(children, children.likely(), key, kind)
+        self.search_children(children, children.likely(), key, slot)
             .1
     }
 
-    /// Like [`Self::child_at`], but tries the hint `next` first and advances it.
+    /// Like [`Self::child_in`], for an entry of a delta's container table.
+    pub(crate) fn listed_child(
+        &self,
+        parent: ContainerId,
+        entry: &TableEntry,
+    ) -> Option<ContainerId> {
+        self.child_in(parent, entry.segment.key.borrowed(), entry.slot())
+    }
+
+    /// Like [`Self::child_in`], but tries the hint `next` first and advances it.
     pub(crate) fn child_along(
         &self,
         next: &mut ChildCursor,
         parent: ContainerId,
         key: KeyRef<'_>,
-        kind: Kind,
+        slot: Slot,
     ) -> Option<ContainerId> {
         let children = &self.get(parent).children;
-        let (place, found) = self.search_children(children, next.0, key, kind);
+        let (place, found) = self.search_children(children, next.0, key, slot);
         next.0 = children.after(place);
         found
     }
@@ -246,22 +316,22 @@ impl ContainerTree {
         children: &Children,
         likely: Position,
         key: KeyRef<'_>,
-        kind: Kind,
+        slot: Slot,
     ) -> (Position, Option<ContainerId>) {
         let at = |place| {
             let id = children.get(place);
-            id.filter(|&id| self.name_of(id) == (key, kind))
+            id.filter(|&id| self.name_of(id) == (key, slot))
         };
         if let found @ Some(_) = at(likely) {
             return (likely, found);
         }
-        let place = self.place_in(children, key, kind);
+        let place = self.place_in(children, key, slot);
         (place, at(place))
     }
 
-    /// Returns the position of the first child whose segment is not less than `(key, kind)`.
-    fn place_in(&self, children: &Children, key: KeyRef<'_>, kind: Kind) -> Position {
-        children.seek(|id| self.name_of(id) < (key, kind))
+    /// Returns the position of the first child whose segment is not less than `(key, slot)`.
+    fn place_in(&self, children: &Children, key: KeyRef<'_>, slot: Slot) -> Position {
+        children.seek(|id| self.name_of(id) < (key, slot))
     }
 
     /// Returns the path segment of a non-root container.
@@ -272,9 +342,16 @@ impl ContainerTree {
     }
 
     #[inline]
-    fn name_of(&self, id: ContainerId) -> (KeyRef<'_>, Kind) {
-        let PathSegment { key, kind } = self.segment_of(id);
-        (key.borrowed(), *kind)
+    fn name_of(&self, id: ContainerId) -> (KeyRef<'_>, Slot) {
+        let (PathSegment { key, kind }, generation) =
+            (self.segment_of(id), self.get(id).generation);
+        (
+            key.borrowed(),
+            Slot {
+                kind: *kind,
+                generation,
+            },
+        )
     }
 
     /// Finds or allocates the containers listed in a delta's container table. Returns their IDs, root first.
@@ -282,49 +359,62 @@ impl ContainerTree {
         let mut ids = Vec::with_capacity(table.len() + 1);
         ids.push(ROOT);
         let are_first = !self.has_children(ROOT);
-        for TableEntry { parent, segment } in table {
-            let parent = ids[*parent as usize];
+        for entry in table {
+            let parent = ids[entry.parent as usize];
             if are_first {
-                let id = self.add(parent, segment.clone());
+                let id = self.add(parent, entry.segment.clone(), entry.generation);
                 self.arena[parent].children.push(id);
                 ids.push(id);
             } else {
-                ids.push(self.ensure_child(parent, segment));
+                ids.push(self.ensure_segment(parent, &entry.segment, entry.generation));
             }
         }
         ids
     }
 
     /// Finds or allocates a child container. Allocation is local and creates no change.
-    pub(crate) fn ensure_child(
+    pub(super) fn ensure_segment(
         &mut self,
         parent: ContainerId,
         segment: &PathSegment,
+        generation: u32,
     ) -> ContainerId {
-        let found = self.recall(parent, segment.key.borrowed(), segment.kind);
-        found.unwrap_or_else(|place| self.add_child(parent, place, segment.clone()))
+        let kind = segment.kind;
+        let found = self.recall(parent, segment.key.borrowed(), Slot { kind, generation });
+        found.unwrap_or_else(|place| self.add_child(parent, place, segment.clone(), generation))
     }
 
-    /// Like [`Self::ensure_child`], with a borrowed key.
+    /// Like [`Self::ensure_segment`], with a borrowed key.
+    pub(crate) fn ensure_slot(
+        &mut self,
+        parent: ContainerId,
+        key: KeyRef<'_>,
+        slot: Slot,
+    ) -> ContainerId {
+        self.recall(parent, key, slot).unwrap_or_else(|place| {
+            let (key, kind) = (key.into(), slot.kind);
+            self.add_child(parent, place, PathSegment { key, kind }, slot.generation)
+        })
+    }
+
+    /// Like [`Self::ensure_slot`], in the current generation.
     pub(crate) fn ensure_child_at(
         &mut self,
         parent: ContainerId,
         key: KeyRef<'_>,
         kind: Kind,
     ) -> ContainerId {
-        self.recall(parent, key, kind).unwrap_or_else(|place| {
-            let key = key.into();
-            self.add_child(parent, place, PathSegment { key, kind })
-        })
+        let generation = self.generation(parent, key, kind);
+        self.ensure_slot(parent, key, Slot { kind, generation })
     }
 
-    /// Like [`Self::ensure_child`], but returns `None` instead of allocating.
+    /// Like [`Self::listed_child`], and caches the position for the next lookup.
     pub(crate) fn seek_child(
         &mut self,
         parent: ContainerId,
-        segment: &PathSegment,
+        entry: &TableEntry,
     ) -> Option<ContainerId> {
-        self.recall(parent, segment.key.borrowed(), segment.kind)
+        self.recall(parent, entry.segment.key.borrowed(), entry.slot())
             .ok()
     }
 
@@ -333,10 +423,10 @@ impl ContainerTree {
         &mut self,
         parent: ContainerId,
         key: KeyRef<'_>,
-        kind: Kind,
+        slot: Slot,
     ) -> Result<ContainerId, Position> {
         let children = &self.get(parent).children;
-        let (place, found) = self.search_children(children, children.likely(), key, kind);
+        let (place, found) = self.search_children(children, children.likely(), key, slot);
         self.arena[parent].children.remember(place);
         found.ok_or(place)
     }
@@ -346,8 +436,9 @@ impl ContainerTree {
         parent: ContainerId,
         place: Position,
         segment: PathSegment,
+        generation: u32,
     ) -> ContainerId {
-        let id = self.add(parent, segment);
+        let id = self.add(parent, segment, generation);
         self.arena[parent].children.insert(place, id);
         id
     }
@@ -359,8 +450,16 @@ impl ContainerTree {
         };
         let root = self.last_root(|last| last == first);
         let root = root.unwrap_or_else(|| self.ensure_root_slow(first.key.borrowed(), first.kind));
-        let inside = |id, segment| self.ensure_child(id, segment);
-        rest.iter().fold(root, inside)
+        rest.iter().fold(root, |id, segment| {
+            let generation = self.generation(id, segment.key.borrowed(), segment.kind);
+            self.ensure_segment(id, segment, generation)
+        })
+    }
+
+    /// Finds or allocates the container at an address.
+    pub(crate) fn ensure_address(&mut self, address: &Address) -> ContainerId {
+        let inside = |id, (segment, generation)| self.ensure_segment(id, segment, generation);
+        address.steps().fold(ROOT, inside)
     }
 
     /// Finds or allocates a root container.
@@ -389,19 +488,17 @@ impl ContainerTree {
         !self.get(id).children.is_empty()
     }
 
-    /// Iterates over the children of every kind at a key.
-    fn children_at<'a>(
+    /// Iterates over the children of every kind and generation at a key.
+    pub(crate) fn children_at<'a>(
         &'a self,
         parent: ContainerId,
         key: KeyRef<'a>,
-    ) -> impl Iterator<Item = (Kind, ContainerId)> + 'a {
+    ) -> impl Iterator<Item = ContainerId> + 'a {
         let children = &self.get(parent).children;
-        let (first, _) = self.search_children(children, children.likely(), key, Kind::ALL[0]);
+        let (first, _) =
+            self.search_children(children, children.likely(), key, Kind::ALL[0].into());
         let from = children.iter_from(first);
-        plain(from.map_while(move |id| {
-            let (its, kind) = self.name_of(id);
-            (its == key).then_some((kind, id))
-        }))
+        plain(from.take_while(move |&id| self.name_of(id).0 == key))
     }
 
     /// Iterates over the children in segment order.
@@ -411,9 +508,9 @@ impl ContainerTree {
 
     /// Frees a container and removes it from its parent's child list.
     pub(super) fn remove(&mut self, id: ContainerId) {
-        let (&Container { parent, .. }, (key, kind)) = (self.get(id), self.name_of(id));
+        let (&Container { parent, .. }, (key, slot)) = (self.get(id), self.name_of(id));
         let children = &self.get(parent).children;
-        let place = self.place_in(children, key, kind);
+        let place = self.place_in(children, key, slot);
         debug_assert_eq!(
             children.get(place),
             Some(id),
@@ -421,6 +518,7 @@ impl ContainerTree {
         );
         self.arena[parent].children.remove(place);
         self.arena.remove(id);
+        self.deletions.remains.remove(&id);
         self.ready = None;
         self.gc_candidates.push(parent);
     }
@@ -459,17 +557,13 @@ impl ContainerTree {
         Ancestors { from, len, depth }
     }
 
-    /// Iterates upwards over the containers in `Ancestors`, yielding each one's parent ID and path segment.
+    /// Iterates upwards over the containers in `Ancestors`, yielding each one's parent ID, key and slot.
     fn segments(
         &self,
         Ancestors { from, len, .. }: Ancestors,
-    ) -> impl Iterator<Item = (ContainerId, &PathSegment)> {
+    ) -> impl Iterator<Item = (ContainerId, &Key, Slot)> {
         let containers = self.ancestors(from).take(len);
-        containers.filter_map(
-            |Container {
-                 parent, segment, ..
-             }| Some((*parent, segment.as_ref()?)),
-        )
+        containers.filter_map(|it| Some((it.parent, &it.segment.as_ref()?.key, it.slot())))
     }
 
     /// Checks that the innermost container of `chain` can be written: its path is valid, not too deep and not deleted.
@@ -477,15 +571,15 @@ impl ContainerTree {
         if chain.depth > limits::DEPTH_MAX {
             return Err(Limit::ContainerDepth.edit_error());
         }
-        for (parent, PathSegment { key, kind }) in self.segments(chain) {
+        for (parent, key, Slot { kind, .. }) in self.segments(chain) {
             match (key, &self.get(parent).body) {
                 (Key::Name(name), Body::Map(_)) => check_key(name)?,
                 (Key::Name(_), _) => return Err(EditError::BadPath),
                 (Key::Element(dot), Body::List(list)) => match list.by_dot(*dot) {
-                    Some(Element::Child(child)) if child == *kind => {}
+                    Some(Element::Child(child)) if child == kind => {}
                     _ => return Err(EditError::Deleted),
                 },
-                (Key::Element(_), Body::Tree(_)) if *kind != Kind::Map => {
+                (Key::Element(_), Body::Tree(_)) if kind != Kind::Map => {
                     return Err(EditError::BadPath);
                 }
                 (Key::Element(node), Body::Tree(tree)) if tree.shape().has(*node) => {}
@@ -495,13 +589,13 @@ impl ContainerTree {
         Ok(())
     }
 
-    /// Returns the containers in `chain` that have no entry in their parent map yet, as (parent ID, path segment).
-    pub(crate) fn unmarked(&self, chain: Ancestors) -> Vec<(ContainerId, PathSegment)> {
+    /// Returns the containers in `chain` that have no entry in their parent map yet, as (parent ID, key, slot).
+    pub(crate) fn unmarked(&self, chain: Ancestors) -> Vec<(ContainerId, Key, Slot)> {
         let mut unmarked = Vec::new();
-        for (parent, segment) in self.segments(chain) {
-            if let (Key::Name(name), Some(map)) = (&segment.key, self.map_body(parent)) {
-                if map.mark(name, segment.kind).is_none() {
-                    unmarked.push((parent, segment.clone()));
+        for (parent, key, slot) in self.segments(chain) {
+            if let (Key::Name(name), Some(map)) = (key, self.map_body(parent)) {
+                if map.mark(name, slot).is_none() {
+                    unmarked.push((parent, key.clone(), slot));
                 }
             }
         }
@@ -510,29 +604,42 @@ impl ContainerTree {
 
     /// Whether creating the [missing map entries](Self::unmarked) for the containers in `chain` would replace a plain value.
     pub(crate) fn hides_value(&self, chain: Ancestors) -> bool {
-        self.segments(chain)
-            .any(|(parent, PathSegment { key, kind })| {
-                let (Key::Name(name), Some(map)) = (key, self.map_body(parent)) else {
-                    return false;
-                };
-                map.values.register(&**name).is_some() && map.mark(name, *kind).is_none()
-            })
+        self.segments(chain).any(|(parent, key, slot)| {
+            let (Key::Name(name), Some(map)) = (key, self.map_body(parent)) else {
+                return false;
+            };
+            map.values.register(&**name).is_some() && map.mark(name, slot).is_none()
+        })
+    }
+
+    /// Checks that a write to the container creates neither it nor an ancestor beside a container of another kind.
+    pub(crate) fn check_kinds(&self, mut id: ContainerId) -> Result<(), EditError> {
+        while id != ROOT && !self.has_live_dots(id) {
+            let ((key, Slot { kind: expected, .. }), parent) =
+                (self.name_of(id), self.get(id).parent);
+            let mut others = self.children_at(parent, key).filter(|&it| it != id);
+            if let Some(other) = others.find(|&it| self.is_standing(it)) {
+                if matches!(key, KeyRef::Name(_)) && !self.is_linked(id) {
+                    let found = self.get(other).body.kind();
+                    return Err(EditError::OtherKind { expected, found });
+                }
+            }
+            id = parent;
+        }
+        Ok(())
     }
 
     /// Whether the container and all its ancestors are visible in their parent maps, through a live map entry or
     /// live content. Containers inside lists and trees are not checked.
     pub(crate) fn is_present(&self, id: ContainerId) -> bool {
-        self.ancestors(id).all(|container| {
-            let Some(PathSegment {
-                key: Key::Name(name),
-                kind,
-            }) = &container.segment
-            else {
+        let is_there = |container: &Container| {
+            let key = container.segment.as_ref().map(|segment| &segment.key);
+            let (Some(Key::Name(name)), Some(map)) = (key, self.map_body(container.parent)) else {
                 return true;
             };
-            let map = self.map_body(container.parent);
-            map.is_none_or(|map| container.live > 0 || map.mark(name, *kind).is_some())
-        })
+            container.live > 0 || map.mark(name, container.slot()).is_some()
+        };
+        self.ancestors(id).all(is_there) && !self.is_hidden(id)
     }
 
     /// Whether every enclosing list element and tree node is known, at least as a tombstone. A
@@ -565,13 +672,16 @@ impl ContainerTree {
         let value = body.values.register(key).and_then(value_in);
         let (mut best, mut containers) = (value, self.children_at(map, KeyRef::Name(key)));
         let mut next = containers.next();
-        while let Some((kind, id)) = next {
+        while let Some(id) = next {
             next = containers.next();
+            if !self.is_current(id) {
+                continue;
+            }
             if best.is_none() && next.is_none() && self.has_live_dots(id) {
                 // Nothing competes with it, so its map entry does not matter.
                 return Some(Visible::Container(id));
             }
-            let found = self.container_at(kind, id, || body.mark(key, kind));
+            let found = self.container_at(id, body.mark(key, self.get(id).slot()));
             if found.map(|it| it.0) > best.map(|it| it.0) {
                 best = found;
             }
@@ -596,14 +706,17 @@ impl ContainerTree {
             while let Some(value) = values.next_if(|&(key, _)| key <= &**name) {
                 all.push(value);
             }
-            let here = (&**name, segment.kind);
+            let here = (&**name, self.get(id).slot());
             let mut mark = None;
             while let Some((_, register)) =
-                marks.next_if(|((key, kind), _)| (key.as_str(), *kind) <= here)
+                marks.next_if(|((key, slot), _)| (key.as_str(), *slot) <= here)
             {
                 mark = Some(register);
             }
-            let container = self.container_at(segment.kind, id, || mark);
+            let is_last_link = mark.is_some() && marks.peek().is_none_or(|it| it.0 .0 != **name);
+            let container = self
+                .container_at(id, mark)
+                .filter(|_| is_last_link || self.is_current(id));
             all.extend(container.map(|container| (&**name, container)));
         }
         all.extend(values);
@@ -621,13 +734,13 @@ impl ContainerTree {
 
     /// Returns a map's child container and its precedence over other items at the same key. Returns `None` if the child
     /// has neither a live entry in the map nor live content.
-    fn container_at<'m>(
+    fn container_at(
         &self,
-        kind: Kind,
         id: ContainerId,
-        mark: impl FnOnce() -> Option<&'m MvRegister<()>>,
+        mark: Option<&MvRegister<()>>,
     ) -> Option<(Precedence, Visible<'_>)> {
-        let rank = mark().and_then(MvRegister::winner).map(Sibling::rank);
+        let kind = self.segment_of(id).kind;
+        let rank = mark.and_then(MvRegister::winner).map(Sibling::rank);
         let is_present = rank.is_some() || self.get(id).live > 0;
         is_present.then_some(((rank, Some(kind)), Visible::Container(id)))
     }

@@ -1,9 +1,10 @@
 //! Collects change events during an edit or merge.
 
 use super::container_tree::ContainerTree;
-use super::{Container, ContainerId, ROOT};
-use crate::container::{ChangeKind, Changes, EventNode, Touched};
+use super::{ContainerId, Sight, ROOT};
+use crate::container::{Body, ChangeKind, Changes, EventNode, ListPatch, TextPatch, Touched};
 use crate::model::Key;
+use crate::sequence::Extent;
 use crate::util::ordered::BTreeSet;
 use crate::util::ChunkedVec;
 
@@ -94,12 +95,8 @@ impl ContainerTree {
         if lives {
             return deferred_empty.remove(&id);
         }
-        let Container {
-            parent, segment, ..
-        } = self.get(id);
-        let is_kept = segment.as_ref().is_some_and(|segment| {
-            matches!(segment.key, Key::Element(_)) && !self.is_linked(*parent, segment)
-        });
+        let key = self.get(id).segment.as_ref().map(|segment| &segment.key);
+        let is_kept = matches!(key, Some(Key::Element(_))) && !self.is_linked(id);
         if is_kept {
             deferred_empty.insert(id);
         }
@@ -124,12 +121,12 @@ impl ContainerTree {
     /// Converts the logged events and one more event to the public `Changes`. Optimized for the case that the log is empty.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn report_with(
-        &self,
+        &mut self,
         mut events: EventLog,
         id: ContainerId,
         change: ChangeKind,
     ) -> Changes {
-        if !events.is_empty() || events.is_silent() {
+        if !events.is_empty() || events.is_silent() || !self.is_plainly_shown(id) {
             events.add(id, change);
             return self.report(events);
         }
@@ -151,6 +148,12 @@ impl ContainerTree {
         Changes::new(entries)
     }
 
+    /// Whether the container is shown, and the current edit or merge has changed no container's sight.
+    #[inline(always)]
+    pub(crate) fn is_plainly_shown(&self, id: ContainerId) -> bool {
+        !self.has_deletions() || self.gc_candidates.is_empty() && self.get(id).sight == Sight::Shown
+    }
+
     /// Builds a container's node in the tree of change events, or returns `None` for the document root.
     #[inline]
     fn event_node(&self, number: ContainerId, change: Option<ChangeKind>) -> Option<EventNode> {
@@ -165,7 +168,105 @@ impl ContainerTree {
 
     /// Converts the logged events to the public `Changes`, resolving container IDs to paths. Call this before
     /// `sweep` frees containers.
-    pub(crate) fn report(&self, events: EventLog) -> Changes {
+    pub(crate) fn report(&mut self, events: EventLog) -> Changes {
+        if self.has_deletions() && !events.is_silent() {
+            return self.report_by_sight(events);
+        }
+        self.report_all(events)
+    }
+
+    /// Reports what readers see: nothing of hidden containers, and the whole content of those that appear or disappear.
+    #[inline(never)]
+    fn report_by_sight(&mut self, mut events: EventLog) -> Changes {
+        let changed = self.take_changed();
+        let is_shown = |id: ContainerId| self.get(id).sight == Sight::Shown;
+        if changed.is_empty()
+            && events
+                .containers
+                .iter()
+                .flat_map(ChunkedVec::iter)
+                .all(|it| is_shown(it.0))
+        {
+            return self.report_all(events);
+        }
+        // Two generations have the same path, so the one that disappears is reported first.
+        let mut logs = [(); 2].map(|()| EventLog {
+            omitted: events.omitted,
+            ..EventLog::default()
+        });
+        for (id, change) in events
+            .containers
+            .take()
+            .into_iter()
+            .flat_map(ChunkedVec::into_entries)
+        {
+            if is_shown(id) != changed.binary_search(&id).is_ok() {
+                logs[usize::from(is_shown(id))].add(id, change);
+            }
+        }
+        for &id in changed.iter().filter(|&&id| self.has_live_dots(id)) {
+            logs[usize::from(is_shown(id))].add(id, self.whole_change(id, is_shown(id)));
+            let parent = self.get(id).parent;
+            if let (Key::Name(name), true) = (&self.segment_of(id).key, is_shown(parent)) {
+                logs[1].add(parent, ChangeKind::Map(Touched::one(String::from(&**name))));
+            }
+        }
+        let [mut gone, shown] = logs.map(|log| self.report_all(log));
+        gone.extend(shown);
+        gone
+    }
+
+    /// Returns the event of a container whose whole content appears or disappears.
+    fn whole_change(&self, id: ContainerId, appears: bool) -> ChangeKind {
+        match &self.get(id).body {
+            Body::Map(_) => {
+                ChangeKind::Map(self.seen(id).iter().map(|it| it.0.to_owned()).collect())
+            }
+            Body::List(list) => {
+                let (deleted, inserted) = if appears {
+                    (0, list.len())
+                } else {
+                    (list.len(), 0)
+                };
+                let patch = ListPatch {
+                    at: 0,
+                    deleted,
+                    inserted,
+                };
+                ChangeKind::List(Some(patch).filter(|_| list.len() > 0).into_iter().collect())
+            }
+            Body::Text(text) => {
+                let at = Extent::default();
+                let (deleted, inserted) = if appears {
+                    (at, text.to_string())
+                } else {
+                    (text.extent(), String::new())
+                };
+                let patch = Some(TextPatch {
+                    at,
+                    deleted,
+                    inserted,
+                })
+                .filter(|it| !it.is_of_marks());
+                let marks =
+                    (appears && !text.marks.is_empty()).then(|| TextPatch::of_marks(text.whole()));
+                ChangeKind::Text(
+                    patch
+                        .into_iter()
+                        .chain(marks.into_iter().flatten())
+                        .collect(),
+                )
+            }
+            Body::Tree(tree) => {
+                let tops = tree.shape().children(None).iter();
+                ChangeKind::Tree(tops.flat_map(|&top| tree.shape().subtree(top)).collect())
+            }
+            Body::Set(_) => ChangeKind::Set,
+            Body::Counter(_) => ChangeKind::Counter,
+        }
+    }
+
+    fn report_all(&self, events: EventLog) -> Changes {
         let Some(containers) = events.containers.filter(|it| !it.is_empty()) else {
             return Changes::default();
         };

@@ -59,7 +59,12 @@ impl DocState {
             };
             id = named[next].1;
             let segment = self.containers.segment_of(id).clone();
-            table.push(TableEntry { parent, segment });
+            let generation = self.get(id).generation;
+            table.push(TableEntry {
+                parent,
+                generation,
+                segment,
+            });
             number = table.len() as u32;
         }
     }
@@ -85,11 +90,11 @@ impl DocState {
             }
             return named;
         }
-        let mut named: Vec<(ContainerId, &PathSegment, ContainerId)> = Vec::new();
+        let mut named: Vec<(ContainerId, (&PathSegment, u32), ContainerId)> = Vec::new();
         let mut known = BTreeSet::new();
         for &(mut id) in ids {
             while let Some(segment) = self.get(id).segment.as_ref().filter(|_| known.insert(id)) {
-                named.push((self.get(id).parent, segment, id));
+                named.push((self.get(id).parent, (segment, self.get(id).generation), id));
                 id = self.get(id).parent;
             }
         }
@@ -100,7 +105,7 @@ impl DocState {
 
     /// Encodes a delta and appends it to `out`. `head` is the delta without its content, which is read from this state.
     pub(crate) fn encode_with(&self, mut head: Delta, out: &mut Vec<u8>) {
-        head.items.erasures = self.erased(head.interval());
+        head.items = self.records(head.interval());
         let ids = self.containers_in(head.interval());
         if let ([id], false) = (&ids[..], head.from.is_empty()) {
             head.items = self.collect_one(*id, head.interval());
@@ -159,14 +164,19 @@ impl DocState {
         let mut table = Vec::with_capacity(depth as usize);
         while let Some(segment) = self.get(id).segment.clone() {
             let parent = depth - 1 - table.len() as u32;
-            table.push(TableEntry { parent, segment });
+            let generation = self.get(id).generation;
+            table.push(TableEntry {
+                parent,
+                generation,
+                segment,
+            });
             id = self.get(id).parent;
         }
         table.reverse();
         DeltaPayload {
             table,
             bodies: vec![(depth, items)],
-            erasures: Vec::new(),
+            ..DeltaPayload::default()
         }
     }
 
@@ -174,13 +184,26 @@ impl DocState {
         self.erasures.collect(all)
     }
 
+    /// Returns the erasures and deletion markers in `interval`, as a payload without content.
+    pub(crate) fn records(&self, interval: Interval<'_>) -> DeltaPayload {
+        DeltaPayload {
+            erasures: self.erasures.collect(interval),
+            markers: self.containers.deletions.markers.collect(interval),
+            ..DeltaPayload::default()
+        }
+    }
+
     /// Like [`DotStore::collect`], if only this container has dots in `interval`.
     fn collect_one(&self, id: ContainerId, interval: Interval<'_>) -> DeltaPayload {
         let found = self.get(id).body.collect(interval);
         let found = Some(found).filter(|found| !found.is_empty());
         let items = found.map(|found| self.tabulate_one(id, found));
-        let mut items = items.unwrap_or_default();
-        items.erasures = self.erasures.collect(interval);
+        let DeltaPayload { table, bodies, .. } = items.unwrap_or_default();
+        let mut items = DeltaPayload {
+            table,
+            bodies,
+            ..self.records(interval)
+        };
         items.omit_path();
         items
     }
@@ -226,7 +249,7 @@ impl DocState {
         let mut items = DeltaPayload {
             table,
             bodies: bodies.collect(),
-            erasures: self.erasures.collect(interval),
+            ..self.records(interval)
         };
         items.omit_path();
         items

@@ -36,7 +36,7 @@ impl DocState {
             ROOT => 0,
             parent => self.write_path(parent, false, op, out)? + 1,
         };
-        op.write_place(step, at, is_last, out);
+        op.write_place((step, container.generation), at, is_last, out);
         Some(at)
     }
 
@@ -58,9 +58,9 @@ impl DocState {
                 parent, segment, ..
             } = self.get(id);
             let (step, map) = (segment.as_ref()?, self.containers.map_body(*parent));
-            if let Some(((name, kind), mark)) = map.and_then(|map| map.children.written(dots.start))
+            if let Some(((name, slot), mark)) = map.and_then(|map| map.children.written(dots.start))
             {
-                if *kind != step.kind || !step.key.is_name(name) {
+                if *slot != self.get(id).slot() || !step.key.is_name(name) {
                     return None;
                 }
                 made.add(at, &step.key, mark.stamp)?;
@@ -190,7 +190,7 @@ impl DocState {
         let [(number, BodyPayload::Map { values, children })] = &delta.items.bodies[..] else {
             return None;
         };
-        let is_plain = delta.complete && delta.items.erasures.is_empty() && children.is_empty();
+        let is_plain = delta.complete && delta.items.is_only_content() && children.is_empty();
         if !is_plain || *number as usize != path.len() {
             return None;
         }
@@ -214,9 +214,8 @@ impl DocState {
         }
         // The general path removes first. If only these values keep the map in its parent, it also reports a change of the parent.
         let container = self.get(id);
-        let is_linked = |it: &PathSegment| {
-            matches!(it.key, Key::Name(_)) && self.containers.is_linked(container.parent, it)
-        };
+        let is_linked =
+            |it: &PathSegment| matches!(it.key, Key::Name(_)) && self.containers.is_linked(id);
         if container.live == removals.len() && !container.segment.as_ref().is_some_and(is_linked) {
             return None;
         }
@@ -261,12 +260,12 @@ impl DocState {
             parent,
             Some(PathSegment {
                 key: Key::Name(name),
-                kind,
+                ..
             }),
         ) = (self.get(id).parent, &self.get(id).segment)
         {
             let map = self.containers.map_body(parent);
-            let marks = map.and_then(|map| map.mark(name, *kind));
+            let marks = map.and_then(|map| map.mark(name, self.get(id).slot()));
             if marks.is_some_and(|marks| marks.siblings().len() >= limits::SIBLINGS_MAX) {
                 return false;
             }
@@ -292,8 +291,8 @@ impl DocState {
             let key = match &self.get(inside).segment {
                 Some(PathSegment {
                     key: Key::Name(name),
-                    kind,
-                }) if made.has(at) => (KeyString::from(&**name), *kind),
+                    ..
+                }) if made.has(at) => (KeyString::from(&**name), self.get(inside).slot()),
                 _ => continue,
             };
             let before = self.get(id).body.live_len();
@@ -316,17 +315,17 @@ impl DocState {
         }
     }
 
-    /// Returns the container at a path if it is known and its enclosing elements are visible.
+    /// Returns the container at a path if it is known and its enclosing elements are known.
     fn resolve_path(&mut self, path: &[TableEntry]) -> Option<ContainerId> {
         let (mut id, mut in_element) = (ROOT, false);
-        for (above, TableEntry { parent, segment }) in (0..).zip(path) {
-            if *parent != above {
+        for (above, entry) in (0..).zip(path) {
+            if entry.parent != above {
                 return None;
             }
-            in_element |= matches!(segment.key, Key::Element(_));
-            id = self.containers.seek_child(id, segment)?;
+            in_element |= matches!(entry.segment.key, Key::Element(_));
+            id = self.containers.seek_child(id, entry)?;
         }
-        // Inside a list element or tree node, require live content, which guarantees that the enclosing element is visible.
+        // Inside a list element or tree node, require live content, which guarantees that the enclosing element is known.
         (!in_element || self.containers.has_live_dots(id)).then_some(id)
     }
 }
@@ -386,7 +385,7 @@ pub(crate) struct SingleOp<'a> {
 impl<'a> SingleOp<'a> {
     /// Returns the single operation of a delta, if it has only one.
     pub(crate) fn of(delta: &'a Delta) -> Option<Self> {
-        if !delta.complete || !delta.items.erasures.is_empty() || delta.removals.len() > 1 {
+        if !delta.complete || !delta.items.is_only_content() || delta.removals.len() > 1 {
             return None;
         }
         let removed = match delta.removals.values().next() {

@@ -80,6 +80,12 @@ impl DocState {
     }
 
     fn sweep_candidates(&mut self) {
+        if self.containers.has_deletions() {
+            self.containers.take_changed();
+            self.containers.deletions.looked = 0;
+            self.copies.is_unchecked |=
+                self.has_erasures() && !self.containers.deletions.remains.is_empty();
+        }
         while let Some(id) = self.containers.gc_candidates.pop() {
             if !self.is_needed(id) {
                 self.release(id);
@@ -103,7 +109,7 @@ impl DocState {
         if container.live > 0 || !container.children.is_empty() {
             return true;
         }
-        let held = self.containers.is_linked(container.parent, segment);
+        let held = self.containers.is_linked(id);
         // An empty container inside a live list element or tree node is needed only while `recent_deletes` refers to it.
         if held && (matches!(segment.key, Key::Name(_)) || self.recent_deletes.any_in(id).is_some())
         {

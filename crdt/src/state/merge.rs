@@ -7,7 +7,7 @@ use super::erasures::Erasures;
 use super::events::EventLog;
 use super::{ContainerId, DocState, ROOT};
 use crate::causal::{DotStore, Removals};
-use crate::container::{Body, BodyPayload, ChangeKind, DeltaPayload, MergePlan, TableEntry};
+use crate::container::{Body, BodyPayload, ChangeKind, DeltaPayload, MergePlan};
 use crate::model::{Dot, DotRun, DotSet, Interval, Kind, MarkSpan, MergeError, ReplicaId};
 use crate::model::{Timestamp, VersionVector};
 use crate::types::MapItem;
@@ -90,6 +90,9 @@ impl DocState {
         items: &DeltaPayload,
         seen: &VersionVector,
     ) -> (Vec<ContainerId>, bool) {
+        for &marker in items.markers.iter().filter(|it| !seen.contains(it.by)) {
+            self.add_marker(marker);
+        }
         let ids = self.containers.ensure_all(&items.table);
         let runs = || items.bodies().map(BodyPayload::run_count).sum::<usize>();
         let is_first = self.dot_index.is_empty() && runs() > BULK_THRESHOLD;
@@ -137,7 +140,10 @@ impl DocState {
             // Even if events are off, the changed keys of a map show which children to garbage-collect, and the patches of a
             // text shift its cached mark positions.
             let uses_events = items.kind() == Kind::Map || self.mark_cache.contains(id);
-            let emits_events = !events.is_silent() || uses_events && self.get(id).live > 0;
+            let emits_events = !events.is_silent()
+                || uses_events
+                    && (self.get(id).live > 0
+                        || self.containers.has_deletions() && !seen.is_empty());
             if !are_indexed {
                 items.for_each_sorted_run(&mut |run| self.dot_index.insert(id, new_of(run, seen)));
             }
@@ -166,6 +172,7 @@ impl DocState {
                 self.unindex(gone.runs(), Some(id));
             }
             self.recount(id, before, events);
+            self.note_returns(id);
             if self.get(id).live == 0 {
                 self.containers.gc_candidates.push(id);
             }
@@ -191,6 +198,10 @@ impl DocState {
         }
         self.copies.is_unchecked |= !items.erasures.is_empty();
         self.erasures.join(&items.erasures, (), seen, &mut ());
+        if !seen.is_empty() {
+            let new = items.markers.iter().filter(|it| !seen.contains(it.by));
+            self.apply_markers(&new.copied().collect::<Vec<_>>(), events);
+        }
         self.flush_deferred(events);
     }
 
@@ -227,14 +238,14 @@ impl DocState {
             // container are grouped.
             let mut next = ChildCursor::default();
             for payload in children.chunk_by(|a, b| a.key == b.key) {
-                let (name, kind) = &payload[0].key;
+                let (name, slot) = &payload[0].key;
                 let name = name.as_str().into();
                 if self
                     .containers
-                    .child_along(&mut next, id, name, *kind)
+                    .child_along(&mut next, id, name, *slot)
                     .is_none()
                 {
-                    self.containers.ensure_child_at(id, name, *kind);
+                    self.containers.ensure_slot(id, name, *slot);
                 }
             }
         }
@@ -364,9 +375,9 @@ impl DotStore for DocState {
         let items = named.as_ref().unwrap_or(items);
         let mut ids = Vec::with_capacity(items.table.len() + 1);
         ids.push(Some(ROOT));
-        for TableEntry { parent, segment } in &items.table {
-            let parent: Option<ContainerId> = ids[*parent as usize];
-            ids.push(parent.and_then(|parent| self.containers.child(parent, segment)));
+        for entry in &items.table {
+            let parent: Option<ContainerId> = ids[entry.parent as usize];
+            ids.push(parent.and_then(|parent| self.containers.listed_child(parent, entry)));
         }
         let mut wanted = items.wanted();
         if self.keeps_tombstones {

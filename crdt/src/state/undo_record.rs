@@ -1,7 +1,9 @@
 //! Records the dots that a write created and the content that it removed, for undo.
 
 use crate::container::{Body, Cell, Cells, TextBody};
-use crate::model::{Anchor, Dot, DotRun, DotSet, Kind, MarkSpan, Path, Side, Timestamp, Value};
+use crate::model::{
+    Address, Anchor, Dot, DotRun, DotSet, Kind, MarkSpan, Side, Slot, Timestamp, Value,
+};
 use crate::sequence::{Chars, Content, RestorePoint, Sequence, Visibility};
 use crate::types::{MapItem, Tally};
 use crate::util::{ordered, plain, KeyString};
@@ -15,7 +17,7 @@ pub(crate) struct RecordedWrite {
 /// The effect of a write on one container.
 #[derive(Clone, Debug)]
 pub(crate) struct ContainerWrite {
-    pub(crate) at: Path,
+    pub(crate) at: Address,
     /// The dots that the write created.
     pub(crate) made: DotSet,
     /// The content that the write removed.
@@ -23,8 +25,8 @@ pub(crate) struct ContainerWrite {
     /// Whether the write made the container invisible by emptying it. Undo may refill such a
     /// container, unlike one that another replica deleted.
     pub(crate) vanished: bool,
-    /// Used only if the write deleted an ancestor container. Some containers, from this one upwards, may already have
-    /// been deleted and visible only because they had content. This is their number. Undo may refill this container
+    /// Used only if the write deleted an ancestor container. One of the containers in between may already have
+    /// been deleted. This is the number of containers from this one up to that one. Undo may refill this container
     /// once the next ancestor above them is visible again.
     pub(crate) kept: u8,
     /// Whether the write added the map entry of a deleted container that its content had kept visible. That is no creation.
@@ -85,7 +87,7 @@ impl From<ContainerWrite> for RecordedWrite {
 }
 
 impl ContainerWrite {
-    pub(crate) fn new(at: Path, made: DotSet, lost: RemovedContent) -> Self {
+    pub(crate) fn new(at: Address, made: DotSet, lost: RemovedContent) -> Self {
         Self {
             at,
             made,
@@ -152,7 +154,7 @@ pub(crate) struct RemovedEntry {
 #[derive(Clone, Debug)]
 pub(crate) enum EntryContent {
     Value(Value),
-    Child(Kind),
+    Child(Slot),
 }
 
 impl RemovedContent {
@@ -251,8 +253,8 @@ impl RemovedContent {
                 });
                 let children = map.children.items_of(dots).into_iter();
                 let children = children.map(|item| {
-                    let (key, kind) = item.key;
-                    (item.sibling.rank(), key, EntryContent::Child(kind))
+                    let (key, slot) = item.key;
+                    (item.sibling.rank(), key, EntryContent::Child(slot))
                 });
                 let mut all: Vec<_> = values.chain(children).collect();
                 ordered::sort_by_key(&mut all, |&(rank, ..)| rank);
@@ -417,7 +419,7 @@ pub(crate) struct UndoRecord {
 
 impl UndoRecord {
     /// Removes the data recorded for the current write to the container at `at`, and returns it as a `ContainerWrite`.
-    pub(crate) fn take_part(&mut self, at: Path, made: DotSet) -> ContainerWrite {
+    pub(crate) fn take_part(&mut self, at: Address, made: DotSet) -> ContainerWrite {
         let mut lost = std::mem::take(&mut self.lost);
         if !self.marks.is_empty() {
             let dropped = std::mem::take(&mut self.marks);

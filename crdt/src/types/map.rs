@@ -15,6 +15,10 @@ use crate::util::ordered::BTreeSet;
 use crate::util::{ordered, plain, KeyPrefix, Position};
 use table::KeyTable;
 
+/// The slot of a key, or its insertion point. It is valid until the map changes.
+#[derive(Clone, Copy)]
+pub(crate) struct Found(Result<u32, Position>);
+
 /// A map of [`MvRegister`]s. Reads return the last writer's value, and concurrent values are kept.
 /// Deleting a key leaves no tombstone, and a concurrent write survives (add-wins).
 ///
@@ -58,16 +62,30 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
     }
 
     /// Like [`Self::set`], but copies the key only if it is new.
-    pub(crate) fn write<'k, Q>(&mut self, key: &'k Q, value: V, change: &mut Change) -> Dot
+    pub(crate) fn write<'k, Q>(
+        &mut self,
+        found: Found,
+        key: &'k Q,
+        value: V,
+        change: &mut Change,
+    ) -> Dot
     where
         K: std::borrow::Borrow<Q> + From<&'k Q>,
         Q: KeyPrefix + ?Sized,
     {
-        let slot = match self.entries.find(key) {
-            Ok((_, slot)) => slot,
-            Err(place) => self.entries.put(place, key.into()),
-        };
+        let slot = (found.0).unwrap_or_else(|place| self.entries.put(place, key.into()));
         self.overwrite(slot, value, change)
+    }
+
+    /// Finds a key for [`Self::write`], and returns its concurrent values.
+    pub(crate) fn find<Q>(&self, key: &Q) -> (Found, &[Sibling<V>])
+    where
+        K: std::borrow::Borrow<Q>,
+        Q: KeyPrefix + ?Sized,
+    {
+        let found = self.entries.find(key).map(|(_, slot)| slot);
+        let values = found.map(|slot| self.entries.get(slot).1.siblings());
+        (Found(found), values.unwrap_or_default())
     }
 
     fn overwrite(&mut self, slot: u32, value: V, change: &mut Change) -> Dot {

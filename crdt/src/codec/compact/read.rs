@@ -388,6 +388,12 @@ fn read_path(
         if code == IMPLICIT_PATH && table.is_empty() {
             return Ok((table, 0));
         }
+        let (code, generation) = match code.checked_sub(super::GENERATIONS) {
+            None | Some(0) => (code, 0),
+            Some(generation) => (input.varint()?, generation),
+        };
+        let generation =
+            u32::try_from(generation).map_err(|_| input.error("invalid generation"))?;
         let is_last = code & 1 == 0;
         // Codes 2 and 3 mean that the key is the dot of a list element or tree node. All other codes hold a name's length.
         let key = if code & 2 == 0 || code > 3 {
@@ -410,10 +416,15 @@ fn read_path(
         };
         let place = TableEntry {
             parent: table.len() as u32,
+            generation,
             segment: PathSegment { key, kind },
         };
         // A path that consists of one root container is always valid, so skip `OrderCheck`.
-        if is_last && table.is_empty() && matches!(place.segment.key, Key::Name(_)) {
+        if is_last
+            && table.is_empty()
+            && generation == 0
+            && matches!(place.segment.key, Key::Name(_))
+        {
             return Ok((vec![place], made));
         }
         order.add(input, &table, &place, is_last)?;

@@ -6,7 +6,7 @@
 use super::inverse::{self, CounterUndo, Moves};
 use crate::container::{Body, Cell, CellRef, MapBody};
 use crate::doc::undo::Aliases;
-use crate::model::{Dot, DotSet, Key, Kind, PathSegment, ReplicaId};
+use crate::model::{Dot, DotSet, Key, KeyRef, Kind, ReplicaId, Slot};
 use crate::sequence::Content as _;
 use crate::state::{ContainerId, ContainerWrite, DocState, EntryContent, RecordedWrite};
 use crate::state::{RemovedContent, RemovedEntry, Visible, ROOT};
@@ -34,7 +34,7 @@ pub(crate) fn is_overwritten(state: &DocState, write: &RecordedWrite, names: &Al
     };
     let is_register = matches!(part.at.kind(), Kind::Map | Kind::Set);
     let may_restore = part.made.is_empty() || !(is_register || part.lost.is_empty());
-    let id = state.containers.find(names.path(&part.at).segments());
+    let id = state.containers.find_address(&names.address(&part.at));
     let is_alive = |id| !(state.get(id).body.alive_of(&names.dots(&part.made))).is_empty();
     !may_restore && !id.is_some_and(is_alive)
 }
@@ -49,9 +49,15 @@ struct Target<'a> {
 impl<'a> Target<'a> {
     /// Returns `None` if the container is deleted and undo may not refill it.
     fn find(state: &'a DocState, part: &ContainerWrite, names: &Aliases) -> Option<Self> {
-        let path = names.path(&part.at);
+        let path = names.address(&part.at);
         let (mut id, mut visible, mut is_known) = (Some(ROOT), 0, true);
-        for (depth, segment) in path.segments().iter().enumerate() {
+        for (depth, (segment, generation)) in path.steps().enumerate() {
+            let (key, kind) = (segment.key.borrowed(), segment.kind);
+            let child = id.and_then(|it| {
+                state
+                    .containers
+                    .child_in(it, key, Slot { kind, generation })
+            });
             let (is_visible, has_place) = match (&segment.key, id.map(|id| &state.get(id).body)) {
                 (Key::Element(dot), Some(Body::List(list))) => {
                     (list.by_dot(*dot).is_some(), list.cells.knows(*dot))
@@ -61,13 +67,14 @@ impl<'a> Target<'a> {
                 }
                 (Key::Element(_), _) => (false, false),
                 (Key::Name(_), _) => {
-                    let has_slot = |map| state.containers.has_slot(map, segment);
-                    (id.is_some_and(has_slot), true)
+                    let is_shown =
+                        |it| state.containers.is_standing(it) && state.containers.is_current(it);
+                    (child.is_some_and(is_shown), true)
                 }
             };
             visible += usize::from(is_visible && visible == depth);
             is_known &= has_place;
-            id = id.and_then(|parent| state.containers.child(parent, segment));
+            id = child;
         }
         let hidden = path.segments().len() - visible;
         let may_be_filled = part.vanished || hidden <= usize::from(part.kept);
@@ -121,8 +128,8 @@ impl<'a> Target<'a> {
         by_key.iter().flat_map(|(_, all)| all).any(|entry| {
             let shown = (self.id).and_then(|id| self.state.containers.visible_at(id, &entry.key));
             match (&entry.what, shown) {
-                (EntryContent::Child(kind), Some(Visible::Container(id))) => {
-                    *kind != self.state.get(id).body.kind()
+                (EntryContent::Child(slot), Some(Visible::Container(id))) => {
+                    *slot != self.state.get(id).slot()
                 }
                 _ => true,
             }
@@ -131,28 +138,27 @@ impl<'a> Target<'a> {
 
     /// Whether `dot` is the map entry or list element of a container that would stay visible without it.
     fn outlasts(&self, body: &Body, dot: Dot) -> bool {
-        let has_content = |key: Key, kind: Kind| {
-            let segment = PathSegment { key, kind };
-            let containers = &self.state.containers;
-            let child = self.id.and_then(|id| containers.child(id, &segment));
-            child.is_some_and(|child| containers.has_live_dots(child))
+        let (containers, Some(id)) = (&self.state.containers, self.id) else {
+            return false;
         };
         match body {
-            Body::Map(map) => {
-                let entries = map.children.items_of(&[dot].into_iter().collect());
-                entries.into_iter().any(|entry| {
-                    let (name, kind) = entry.key;
-                    // Another replica's entry for the same container keeps it too. Any other item could take its place.
-                    let own = map.children.dots_at(&(name.clone(), kind)).count();
-                    let is_alone = own == map.dots_at(&name).count();
-                    let mut kinds = Kind::ALL.into_iter();
-                    let is_only_content =
-                        kinds.all(|it| has_content(name.as_str().into(), it) == (it == kind));
-                    own > 1 || is_alone && is_only_content
-                })
-            }
+            Body::Map(map) => map.children.written(dot).is_some_and(|(link, _)| {
+                let (name, slot) = (link.0.as_str(), link.1);
+                // Another replica's entry for the same container keeps it too. Any other item could take its place.
+                let own = map.children.dots_at(link).count();
+                let is_alone = own == map.dots_at(name).count();
+                let filled = containers.standing_at(id, name).into_iter();
+                let filled = filled.filter(|&it| containers.has_live_dots(it));
+                let is_only_content = filled.map(|it| containers.get(it).slot()).eq([slot]);
+                let is_unmarked = containers.first_unmarked(id, name, slot.kind) == slot.generation;
+                own > 1 || is_alone && is_only_content && is_unmarked
+            }),
             Body::List(list) => match list.cells.cell(dot).and_then(CellRef::other) {
-                Some(Cell::Child(kind)) => has_content(dot.into(), *kind),
+                Some(Cell::Child(kind)) => {
+                    let child = containers.child_in(id, KeyRef::Element(dot), (*kind).into());
+                    child.is_some_and(|it| containers.has_live_dots(it))
+                        && !containers.deletions.markers.has_element(dot)
+                }
                 _ => false,
             },
             _ => false,

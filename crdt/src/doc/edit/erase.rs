@@ -16,7 +16,9 @@ use super::tree::TreeEdit;
 use super::unordered::{MapEdit, SetEdit};
 use super::{list, text, tree, Edit, NodeEdit};
 use crate::container::Body;
-use crate::model::{Dot, DotRun, DotSet, EditError, Key, Kind, Path, PathSegment, Value};
+use crate::model::{
+    Deleted, Dot, DotRun, DotSet, EditError, Key, Kind, Path, PathSegment, Slot, Value,
+};
 use crate::sequence::{Content, Sequence, Unit};
 use crate::state::ContainerId;
 
@@ -25,7 +27,7 @@ impl Edit<'_> {
     /// that merges the change. Returns whether there was anything to erase.
     ///
     /// A path into a list erases the element, and a path into a tree erases the subtree. Concurrent
-    /// writes survive.
+    /// writes inside a root container survive.
     ///
     /// ```
     /// use driftwood_crdt::{Doc, Kind, Path, ReplicaId};
@@ -99,6 +101,13 @@ impl NodeEdit<'_> {
     pub(super) fn erased(&mut self, first: u64, mut dots: DotSet) -> Result<bool, EditError> {
         let removed = self.change.removed_after(0, first);
         removed.for_each(|run| dots.insert_run(run));
+        // An erased marker tells writers to remove the concurrent edits that it hides.
+        let markers = &self.state.containers.deletions.markers;
+        for marker in markers.from(Dot::new(self.change.replica(), first + 1)) {
+            if matches!(marker.deleted, Deleted::Named { .. }) {
+                dots.insert(marker.by);
+            }
+        }
         let mut all = self.state.with_copies(&dots);
         if self.change.defers_copies {
             let live = self.state.alive(&all.difference(&dots));
@@ -147,50 +156,49 @@ impl NodeEdit<'_> {
     }
 
     fn erase_slot(&mut self, name: &str, kind: Kind) -> Result<bool, EditError> {
-        let segment = PathSegment {
-            key: name.into(),
-            kind,
-        };
-        let Some(id) = self.state.containers.child(self.at, &segment) else {
-            return Ok(false);
-        };
-        let (first, known) = (
-            self.change.last(),
-            self.state
-                .containers
-                .known_in(&self.state.containers.subtree(id)),
-        );
-        self.delete_slot(name, kind)?;
+        let (first, containers) = (self.change.last(), &self.state.containers);
+        let mut known = DotSet::new();
+        for id in containers.children_at(self.at, name.into()) {
+            if containers.get(id).body.kind() == kind {
+                known.extend(&containers.known_in(&containers.subtree(id)));
+            }
+        }
+        self.delete_slots(name, &|slot| slot.kind == kind)?;
         self.erased(first, known)
     }
 
-    /// Deletes one child container of this map. Values and containers of other kinds at the key remain.
-    pub(super) fn delete_slot(&mut self, name: &str, kind: Kind) -> Result<(), EditError> {
-        let slot = (name.into(), kind);
-        let segment = PathSegment {
-            key: name.into(),
-            kind,
-        };
-        let inside = self.state.containers.child(self.at, &segment);
-        let mut inside = inside.map_or(Vec::new(), |id| self.state.containers.subtree(id));
-        inside.retain(|&id| self.state.get(id).body.live_len() > 0);
-        let map = self.state.containers.map_body(self.at);
-        let marked = map.is_some_and(|map| map.children.register(&slot).is_some());
-        if !marked && inside.is_empty() {
+    /// Deletes the child containers at a key that `goes` selects. Values and other containers at the key remain.
+    pub(super) fn delete_slots(
+        &mut self,
+        name: &str,
+        goes: &dyn Fn(Slot) -> bool,
+    ) -> Result<(), EditError> {
+        let containers = &self.state.containers;
+        let slots = containers.standing_at(self.at, name).into_iter();
+        let slots = slots
+            .map(|id| containers.get(id).slot())
+            .filter(|&it| goes(it));
+        let links: Vec<_> = slots.map(|slot| (name.into(), slot)).collect();
+        if links.is_empty() {
             return Ok(());
         }
+        self.check_writable()?;
+        let doomed = self.doom(name, goes);
         self.record_removal(|body| match body {
-            Body::Map(map) => map.children.dots_at(&slot).collect(),
+            Body::Map(map) => links
+                .iter()
+                .flat_map(|it| map.children.dots_at(it))
+                .collect(),
             _ => DotSet::new(),
         });
         let by = self.write(|body, change| {
             let by = change.dot();
             if let Body::Map(map) = body {
-                change.removed(by, map.children.take(&slot));
+                change.removed(by, links.iter().flat_map(|it| map.children.take(it)));
             }
             Ok((by, super::key_changed(name)))
         })?;
-        self.clear_after(inside, by);
+        self.bury(name, doomed, by);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@
 use super::Edit;
 use crate::container::Cell;
 use crate::doc::undo::Aliases;
-use crate::model::{DotSet, Kind, Path};
+use crate::model::{Address, DotSet, Kind};
 use crate::state::{ContainerWrite, EntryContent, RecordedWrite, RemovedContent};
 use crate::util::ordered::BTreeSet;
 
@@ -25,11 +25,11 @@ impl Edit<'_> {
         let (remnants, mut removals) = (self.remnants(inverse), Vec::new());
         let parts = step.iter().flat_map(|write| &write.parts);
         for part in parts.filter(|it| !it.new_keys.is_empty() && !remnants.is_empty()) {
-            let path = names.path(&part.at);
+            let path = names.address(&part.at);
             if !remnants.contains(&path) {
                 continue;
             }
-            let mut node = self.at(&path);
+            let mut node = self.at_address(&path);
             let mut values = DotSet::new();
             if let Some(map) = node.state.containers.map_body(node.at) {
                 let dots = part.new_keys.iter().flat_map(|key| map.values.dots_at(key));
@@ -47,18 +47,16 @@ impl Edit<'_> {
     }
 
     /// Returns the nested maps whose creation the inverse has removed, and which still have content.
-    fn remnants(&self, inverse: &[RecordedWrite]) -> BTreeSet<Path> {
+    fn remnants(&self, inverse: &[RecordedWrite]) -> BTreeSet<Address> {
         let containers = &self.inner.store().containers;
         let mut remnants = BTreeSet::new();
-        let mut add = |path: Path| {
-            let [_, .., segment] = path.segments() else {
-                return;
+        let mut add = |path: Address| {
+            let is_left = |id| {
+                containers.has_live_dots(id)
+                    && !containers.is_linked(id)
+                    && containers.is_current(id)
             };
-            let is_left = containers.find(path.segments()).is_some_and(|id| {
-                let parent = containers.get(id).parent;
-                containers.has_live_dots(id) && !containers.is_linked(parent, segment)
-            });
-            if is_left {
+            if path.segments().len() > 1 && containers.find_address(&path).is_some_and(is_left) {
                 remnants.insert(path);
             }
         };
@@ -66,8 +64,11 @@ impl Edit<'_> {
             match &part.lost {
                 RemovedContent::Map(entries) if !part.relinks => {
                     for entry in entries {
-                        if let EntryContent::Child(Kind::Map) = entry.what {
-                            add(part.at.key(&entry.key, Kind::Map));
+                        match entry.what {
+                            EntryContent::Child(slot) if slot.kind == Kind::Map => {
+                                add(part.at.inside(entry.key.as_str().into(), slot));
+                            }
+                            _ => {}
                         }
                     }
                 }
@@ -75,7 +76,7 @@ impl Edit<'_> {
                     for (spot, cell) in cells {
                         if let Some(Cell::Child(Kind::Map) | Cell::Node { .. }) = cell.made() {
                             let element = cell.about().unwrap_or(spot.dot);
-                            add(part.at.element(element, Kind::Map));
+                            add(part.at.inside(element.into(), Kind::Map.into()));
                         }
                     }
                 }

@@ -40,7 +40,7 @@ impl Edit<'_> {
         let mut done: Vec<Option<Restored>> = Vec::new();
         let with_contents = write.parts.len() > 1;
         for part in &write.parts {
-            let mut node = self.at(&names.path(&part.at));
+            let mut node = self.at_address(&names.address(&part.at));
             let restored = node.reinsert(part, with_contents, names);
             if restored.is_none() && done.is_empty() {
                 return None;
@@ -49,7 +49,7 @@ impl Edit<'_> {
         }
         let mut parts: Vec<ContainerWrite> = Vec::new();
         for (part, restored) in write.parts.iter().zip(done).rev() {
-            let at = names.path(&part.at);
+            let at = names.address(&part.at);
             let Some(Restored {
                 new,
                 gone,
@@ -58,7 +58,7 @@ impl Edit<'_> {
             else {
                 continue;
             };
-            let mut node = self.at(&at);
+            let mut node = self.at_address(&at);
             let taken = node.remove_created(&gone);
             let lost = if replaced.is_empty() { taken } else { replaced };
             let mut inverse = ContainerWrite {
@@ -70,7 +70,7 @@ impl Edit<'_> {
         }
         parts.reverse();
         for part in &mut parts {
-            let node = self.at(&part.at);
+            let node = self.at_address(&part.at);
             part.vanished = !node.is_found();
         }
         let done = parts.iter().any(|part| !part.is_empty());
@@ -132,13 +132,9 @@ impl NodeEdit<'_> {
             return Some(self.reinsert_in_counter(plan, names));
         }
         let gone = removable(body, part, names)?;
-        let written = self.write_at(self.at, |body, change| {
-            Ok(back(body, (part, with_contents), &gone, names, change))
+        let new = self.write_unrecorded(|body, change| {
+            back(body, (part, with_contents), &gone, names, change)
         });
-        let Ok((seen, new)) = written else {
-            unreachable!("reinserting removed content cannot fail")
-        };
-        self.state.containers.note(self.at, seen, self.events);
         match &part.lost {
             RemovedContent::Text { pieces, .. } => self.move_marks(pieces, names),
             RemovedContent::Map(entries) => self.ensure_children(entries),
@@ -158,17 +154,13 @@ impl NodeEdit<'_> {
     }
 
     fn reinsert_in_counter(&mut self, plan: CounterUndo, names: &mut Aliases) -> Restored {
-        let written = self.write_at(self.at, |body, change| {
+        let new = self.write_unrecorded(|body, change| {
             let Body::Counter(counter) = body else {
                 unreachable!("the container is a counter")
             };
             plan.write(counter, names, change);
-            Ok(ChangeKind::Counter)
+            ChangeKind::Counter
         });
-        let Ok((seen, new)) = written else {
-            unreachable!("rewriting a counter entry cannot fail")
-        };
-        self.state.containers.note(self.at, seen, self.events);
         Restored {
             new: new.into(),
             gone: plan.gone,
@@ -179,10 +171,8 @@ impl NodeEdit<'_> {
     /// Allocates the child containers of the restored map entries, including containers that stay empty.
     fn ensure_children(&mut self, entries: &[RemovedEntry]) {
         for entry in entries {
-            if let EntryContent::Child(kind) = entry.what {
-                self.state
-                    .containers
-                    .ensure_child_at(self.at, entry.key.as_str().into(), kind);
+            if let EntryContent::Child(slot) = entry.what {
+                self.child_in(&entry.key, slot);
             }
         }
     }
@@ -200,7 +190,7 @@ impl NodeEdit<'_> {
             return;
         }
         let marks = text.marks.items_of(&old);
-        let moved = self.write_at(self.at, |body, change| {
+        self.write_unrecorded(|body, change| {
             let Body::Text(text) = body else {
                 unreachable!("the container is a text")
             };
@@ -208,12 +198,8 @@ impl NodeEdit<'_> {
             let by = change.dot();
             change.removed(by, old.runs());
             text.remove(&old);
-            Ok(ChangeKind::Text(TextPatch::of_marks(text.whole()).into()))
+            ChangeKind::Text(TextPatch::of_marks(text.whole()).into())
         });
-        let Ok((seen, _)) = moved else {
-            unreachable!("re-anchoring marks cannot fail")
-        };
-        self.state.containers.note(self.at, seen, self.events);
     }
 
     /// Removes the surviving dots of a write and returns their content.
@@ -230,15 +216,11 @@ impl NodeEdit<'_> {
             return lost;
         }
         self.state.record_deletes(self.at, &dots);
-        let written = self.write_at(self.at, |body, change| {
+        self.write_unrecorded(|body, change| {
             let by = change.dot();
             change.removed(by, dots.runs());
-            Ok(body.remove(&dots))
+            body.remove(&dots)
         });
-        let Ok((seen, _)) = written else {
-            unreachable!("removing live dots cannot fail")
-        };
-        self.state.containers.note(self.at, seen, self.events);
         lost
     }
 }
@@ -361,8 +343,8 @@ fn reinsert_entries(
                 EntryContent::Value(value) => {
                     map.values.add(key.into(), value.clone(), *stamp, change)
                 }
-                EntryContent::Child(kind) => {
-                    map.children.add((key.into(), *kind), (), *stamp, change)
+                EntryContent::Child(slot) => {
+                    map.children.add((key.into(), *slot), (), *stamp, change)
                 }
             };
             names.add(*dot, new);

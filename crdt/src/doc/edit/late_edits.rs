@@ -103,8 +103,8 @@ impl Edit<'_> {
         );
         let (mut deleted, mut secret, mut sequences) = (DotSet::new(), DotSet::new(), Vec::new());
         for id in now.containers.subtree(ROOT) {
-            let (body, path) = (&now.get(id).body, now.containers.path(id));
-            let then = copy.containers.find(path.segments());
+            let (body, path) = (&now.get(id).body, now.containers.address(id));
+            let then = copy.containers.find_address(&path);
             let then = then.filter(|&it| copy.containers.has_live_dots(it));
             // An addition replaces a tally, which is no deletion.
             if body.kind() == Kind::Counter && then.is_some() {
@@ -125,8 +125,10 @@ impl Edit<'_> {
         }
         for (path, then, renamed) in sequences {
             match then {
-                Body::Text(then) => self.at(&path).move_late_text(renamed, then, late.base)?,
-                Body::List(then) => self.at(&path).move_late_elements(then, late)?,
+                Body::Text(then) => self
+                    .at_address(&path)
+                    .move_late_text(renamed, then, late.base)?,
+                Body::List(then) => self.at_address(&path).move_late_elements(then, late)?,
                 _ => {}
             }
         }

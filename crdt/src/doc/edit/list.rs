@@ -66,7 +66,7 @@ impl ListEdit<'_> {
         Ok(ListEdit(self.0.child(dot.into(), Kind::List)))
     }
 
-    /// Deletes a range of elements with their contents.
+    /// Deletes a range of elements with their contents. Concurrent edits inside them are hidden.
     ///
     /// # Errors
     /// If the range is reversed or out of bounds. See also [`MapEdit::set`].
@@ -90,15 +90,14 @@ impl ListEdit<'_> {
         let list = list(&self.0);
         let first = list.cells.dot_at(range.start);
         let first = first.expect("the range is in bounds and not empty");
-        let elements: Vec<Dot> = range
-            .filter_map(|i| list.get(i))
-            .map(|(dot, _)| dot)
-            .collect();
-        let dots = list.dots_of_elements(elements.iter().copied());
-        let (alive, kept) = elements.iter().partition(|&&dot| list.is_alive(dot));
-        self.0.delete_cells(&dots, alive, kept, |body| {
-            ChangeKind::List(list_mut(body).remove(&dots))
-        })?;
+        let (mut elements, mut holders) = (Vec::new(), Vec::new());
+        for (dot, element) in range.filter_map(|i| list.get(i)) {
+            elements.push(dot);
+            holders.extend(matches!(element, Element::Child(_)).then_some(dot));
+        }
+        self.0.restore_remains(&holders);
+        let dots = self::list(&self.0).dots_of_elements(elements.into_iter());
+        self.0.delete_cells(&dots, &holders)?;
         self.0.change.note_deletion(first);
         Ok(())
     }

@@ -5,7 +5,7 @@ use super::NodeEdit;
 use crate::causal::DotStore as _;
 use crate::container::{Body, Cell, ChangeKind, ListBody, RestoreOp, TextBody, TextPatch};
 use crate::doc::Doc;
-use crate::model::{Dot, DotRun, DotSet, EditError, Kind};
+use crate::model::{DotRun, DotSet, EditError, Kind};
 use crate::sequence::{Extent, RestorePoint};
 use crate::state::{EventLog, ROOT};
 
@@ -45,15 +45,6 @@ impl Doc {
     }
 }
 
-/// The position of a known tombstone.
-fn at(dot: Dot) -> RestorePoint {
-    RestorePoint {
-        dot,
-        left: None,
-        right: None,
-    }
-}
-
 impl NodeEdit<'_> {
     /// As [`Self::reinsert_at_tombstones`], for the elements of a list that were never moved.
     pub(super) fn reinsert_elements_at_tombstones(
@@ -73,7 +64,8 @@ impl NodeEdit<'_> {
                     let Body::List(list) = body else {
                         unreachable!("the container is a list")
                     };
-                    let patches = list.restore_element(at(of), &cell, &mut before, change);
+                    let patches =
+                        list.restore_element(RestorePoint::at(of), &cell, &mut before, change);
                     Ok(((), ChangeKind::List(patches)))
                 })?;
             }
@@ -103,9 +95,12 @@ impl NodeEdit<'_> {
                             unreachable!("the container is a text")
                         };
                         let chars = content.as_str().into();
-                        let new = text
-                            .chars
-                            .restore_element(at(dot), chars, &mut before, change);
+                        let new = text.chars.restore_element(
+                            RestorePoint::at(dot),
+                            chars,
+                            &mut before,
+                            change,
+                        );
                         let patch = TextPatch {
                             at: text.chars.offset_of(new).unwrap_or_default(),
                             deleted: Extent::default(),

@@ -11,7 +11,9 @@ impl Doc {
     /// Returns whether [`Edit::repair_copies`] has anything to do. O(erasures + copies).
     pub fn needs_repair(&self) -> bool {
         let state = self.inner.store();
-        !state.alive(&state.copies.late_deletions).is_empty() || !state.unerased_copies().is_empty()
+        !state.alive(&state.copies.late_deletions).is_empty()
+            || !state.unerased_copies().is_empty()
+            || !state.abandoned(None).is_empty()
     }
 
     /// Like [`Self::needs_repair`], but it returns `false` in O(1) unless a link or an erasure was merged since the last call.
@@ -22,7 +24,8 @@ impl Doc {
 }
 
 impl Edit<'_> {
-    /// Erases the copies of erased content that a concurrent undo, revert or move has made. Call it after a merge if
+    /// Erases the copies of erased content that a concurrent undo, revert or move has made. It also removes the [hidden edits](Doc::hidden_edits) in
+    /// containers that were erased, or deleted a week ago. Call it after a merge if
     /// [`Doc::needs_repair`]. The npm package and the Rust client do so themselves.
     ///
     /// ```
@@ -47,13 +50,16 @@ impl Edit<'_> {
     /// [`EditError::Limit`] if the document cannot take another change from this replica.
     pub fn repair_copies(&mut self) -> Result<(), EditError> {
         let state = self.inner.store();
-        let (late, mut erased) = (state.alive(&state.copies.late_deletions), DotSet::new());
+        let (mut late, mut erased) = (state.alive(&state.copies.late_deletions), DotSet::new());
         for text in state.texts_of(&late) {
             erased.extend(&text.copies(false).of(state.erased_dots()));
         }
         erased = erased.intersection(&late);
         erased.extend(&state.unerased_copies());
+        erased.extend(&state.abandoned(None));
         self.at(&Path::top()).erase_copies(erased)?;
+        let cutoff = crate::doc::hidden::cutoff(self.inner.change().stamp().millis());
+        late.extend(&self.inner.store().abandoned(Some(cutoff)));
         self.at(&Path::top()).delete_anywhere(&late).map(drop)
     }
 

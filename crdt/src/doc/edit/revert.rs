@@ -17,7 +17,7 @@ use crate::container::{Body, Cell, ChangeKind, Element, Expand, Hierarchy, ListB
 use crate::doc::read::NodeRef;
 use crate::doc::Doc;
 use crate::limits::Limit;
-use crate::model::{Dot, DotRun, DotSet, EditError, Kind, Path, PathSegment, Value};
+use crate::model::{Dot, DotRun, DotSet, EditError, Kind, Path, PathSegment, Slot, Value};
 use crate::replica::Delta;
 use crate::sequence::content::part;
 use crate::sequence::Unit;
@@ -79,7 +79,7 @@ impl Edit<'_> {
         let then = self.past(old, Purpose::Revert);
         let mut node = self.at(&Path::top());
         let first = node.change.last();
-        node.restore_key(name, then)?;
+        node.mixing_kinds(|node| node.restore_key(name, then))?;
         node.link_copies(then, first);
         node.erase_restored(first)
     }
@@ -88,7 +88,8 @@ impl Edit<'_> {
         let top = self.past(old, purpose);
         let mut node = self.at(path);
         let first = node.change.last();
-        node.restore(path.segments().iter().fold(top, PastContainer::child))?;
+        let then = path.segments().iter().fold(top, PastContainer::child);
+        node.mixing_kinds(|node| node.restore(then))?;
         node.erase_restored(first)
     }
 
@@ -154,9 +155,24 @@ impl<'a> PastContainer<'a> {
         self.state.containers.visible_at(self.at?, key)
     }
 
-    fn has(self, segment: &PathSegment) -> bool {
-        self.at
-            .is_some_and(|at| self.state.containers.has_slot(at, segment))
+    /// Returns the containers at a key that paths lead to, one of each kind at most.
+    fn containers_at(self, key: &str) -> Vec<(Slot, Self)> {
+        let containers = &self.state.containers;
+        let all = self
+            .at
+            .into_iter()
+            .flat_map(|at| containers.standing_at(at, key));
+        let all = all.filter(|&id| containers.is_current(id));
+        all.map(|id| {
+            (
+                containers.get(id).slot(),
+                Self {
+                    at: Some(id),
+                    ..self
+                },
+            )
+        })
+        .collect()
     }
 
     fn to_value(self) -> Value {
@@ -165,6 +181,16 @@ impl<'a> PastContainer<'a> {
 }
 
 impl NodeEdit<'_> {
+    fn mixing_kinds(
+        &mut self,
+        write: impl FnOnce(&mut Self) -> Result<(), EditError>,
+    ) -> Result<(), EditError> {
+        self.change.mixes_kinds = true;
+        let written = write(self);
+        self.change.mixes_kinds = false;
+        written
+    }
+
     /// Reverts the container recursively. The container depth limit bounds the recursion.
     fn restore(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
         let first = self.change.last();
@@ -186,7 +212,7 @@ impl NodeEdit<'_> {
         if places.is_empty() {
             return Ok(());
         }
-        self.delete_cells(places, Vec::new(), Vec::new(), |body| body.remove(places))
+        self.delete_cells(places, &[])
     }
 
     fn now(&self) -> PastContainer<'_> {
@@ -225,18 +251,32 @@ impl NodeEdit<'_> {
             }
             Some(Visible::Container(id)) => then.state.get(id).body.kind(),
         };
-        for kind in Kind::ALL {
-            let segment = PathSegment {
-                key: key.into(),
-                kind,
-            };
-            if then.has(&segment) {
-                self.child(key.into(), kind).restore(then.child(&segment))?;
-                if !self.now().has(&segment) {
-                    MapEdit(self.again()).create(key, kind)?;
+        let mut containers = then.containers_at(key);
+        // A container returns in its own generation, where its tombstones are. One that has taken its place with equal content stays.
+        for (slot, now) in self.now().containers_at(key) {
+            let earlier = containers
+                .iter_mut()
+                .find(|it| it.0.kind == slot.kind && it.0 != slot);
+            if let Some((earlier, then)) = earlier {
+                if then.purpose == Purpose::Recover || then.to_value() == now.to_value() {
+                    *earlier = slot;
                 }
-            } else if self.now().has(&segment) {
-                self.delete_slot(key, kind)?;
+            }
+        }
+        let stays = |slot: Slot| {
+            containers
+                .iter()
+                .any(|(it, _)| it.kind == slot.kind && it.generation >= slot.generation)
+        };
+        self.delete_slots(key, &|slot| !stays(slot))?;
+        for &(slot, then) in &containers {
+            let mut child = self.child_in(key, slot);
+            if !child.state.containers.is_current(child.at) {
+                child.create()?;
+            }
+            child.restore(then)?;
+            if !child.state.containers.is_standing(child.at) {
+                child.create()?;
             }
         }
         self.show(key, wanted);
@@ -261,38 +301,23 @@ impl NodeEdit<'_> {
 
     /// Makes the container of kind `wanted` the visible item at `key`.
     fn show(&mut self, key: &str, wanted: Kind) {
-        let steps = Kind::ALL.map(|kind| PathSegment {
-            key: key.into(),
-            kind,
-        });
-        let (wanted, others): (Vec<PathSegment>, _) = steps
-            .into_iter()
-            .partition(|segment| segment.kind == wanted);
         let is_seen = |node: &Self| match node.now().visible_at(key) {
-            Some(Visible::Container(id)) => node.state.get(id).segment.as_ref() == wanted.first(),
+            Some(Visible::Container(id)) => node.state.get(id).body.kind() == wanted,
             _ => false,
         };
-        if is_seen(self) {
-            return;
+        let slots = self.now().containers_at(key).into_iter().map(|it| it.0);
+        let (wanted, others): (Vec<Slot>, _) = slots.partition(|slot| slot.kind == wanted);
+        // If a replica whose clock runs ahead has linked another container, the first pass is not enough. The second rewrites all
+        // links, and the wanted one last.
+        for pass in [wanted.clone(), [others, wanted].concat()] {
+            if is_seen(self) {
+                return;
+            }
+            for slot in pass {
+                let marked = self.mark(self.at, key.into(), slot);
+                self.with_record(|record, _| record.writes.extend(marked.map(RecordedWrite::from)));
+            }
         }
-        for segment in &wanted {
-            self.relink(segment.clone());
-        }
-        if is_seen(self) {
-            return;
-        }
-        // Another container at the key is still the visible one, because a replica whose clock runs ahead wrote its map
-        // entry. Rewrite the entries of all containers at the key, and write the wanted one last so that it wins.
-        let marked = others.into_iter().filter(|segment| self.now().has(segment));
-        let marked: Vec<PathSegment> = marked.collect();
-        for segment in marked.into_iter().chain(wanted) {
-            self.relink(segment);
-        }
-    }
-
-    fn relink(&mut self, segment: PathSegment) {
-        let marked = self.mark(self.at, segment);
-        self.with_record(|record, _| record.writes.extend(marked.map(RecordedWrite::from)));
     }
 
     fn restore_set(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {

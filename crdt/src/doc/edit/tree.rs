@@ -71,12 +71,9 @@ impl TreeEdit<'_> {
     /// Deletes nodes with their data, as one change.
     pub(super) fn delete_all(&mut self, nodes: &[Dot]) -> Result<(), EditError> {
         self.0.check_writable()?;
-        let tree = tree(&self.0);
-        let dots = tree.dots_of_nodes(nodes);
-        let (alive, kept) = nodes.iter().partition(|&&node| tree.is_alive(node));
-        self.0.delete_cells(&dots, alive, kept, |body| {
-            ChangeKind::Tree(tree_mut(body).remove(&dots))
-        })
+        self.0.restore_remains(nodes);
+        let dots = tree(&self.0).dots_of_nodes(nodes);
+        self.0.delete_cells(&dots, nodes)
     }
 
     /// Returns the data map of a node.

@@ -1,5 +1,6 @@
 //! Editing maps, sets and counters.
 
+use super::deletion::Doomed;
 use super::list::ListEdit;
 use super::text::TextEdit;
 use super::tree::TreeEdit;
@@ -14,21 +15,36 @@ use crate::types::Tally;
 pub struct MapEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
 impl MapEdit<'_> {
-    /// Sets `key` to `value`, replacing any values and containers at that key.
+    /// Sets `key` to `value`, replacing any values and containers at that key. It changes nothing if the key holds only
+    /// that value.
     ///
     /// # Errors
-    /// [`EditError::Limit`] if the write exceeds a limit, or [`EditError::Deleted`] if the
-    /// container is inside a deleted element. A failed write changes nothing.
+    /// [`EditError::Limit`] if the write exceeds a limit, [`EditError::Deleted`] if the container is inside a deleted element, or
+    /// [`EditError::OtherKind`] if it would be created beside one of another kind. A failed write changes nothing.
     pub fn set(&mut self, key: &str, value: impl Into<Value>) -> Result<(), EditError> {
         let value = value.into();
         value.check()?;
         check_key(key)?;
+        let containers = &self.0.state.containers;
+        let map = containers
+            .map_body(self.0.at)
+            .expect("the container is a map");
+        let (found, values) = map.values.find(key);
+        let is_equal = matches!(values, [only] if only.value == value);
+        let mut doomed = Doomed::default();
+        if containers.has_children(self.0.at) && !containers.standing_at(self.0.at, key).is_empty()
+        {
+            self.0.check_writable()?;
+            doomed = self.0.doom(key, &|_| true);
+        } else if is_equal {
+            return self.0.check_writable();
+        }
         self.0.record_removal(|body| dots_at(body, key));
         let changes = self.0.changes_at(self.0.at, key);
         let by = self.0.write_made(
             |body, change| {
-                let map = map(body);
-                let by = map.values.write(key, value, change);
+                let map = self::map(body);
+                let by = map.values.write(found, key, value, change);
                 change.made = Some(DotRun { start: by, len: 1 });
                 if !map.children.is_empty() {
                     change.removed(by, map.take_marks(key));
@@ -37,10 +53,7 @@ impl MapEdit<'_> {
             },
             |_| changes,
         )?;
-        if self.0.state.containers.has_children(self.0.at) {
-            let inside = self.0.state.containers.subtrees_at(self.0.at, key);
-            self.0.clear_after(inside, by);
-        }
+        self.0.bury(key, doomed, by);
         Ok(())
     }
 
@@ -50,7 +63,7 @@ impl MapEdit<'_> {
         self.0.events.omitted = self.0.at;
     }
 
-    /// Deletes a key with its contents, and returns whether it existed.
+    /// Deletes a key with its contents, and returns whether it existed. Concurrent edits inside a container at that key are hidden.
     ///
     /// # Errors
     /// See [`Self::set`].
@@ -59,6 +72,7 @@ impl MapEdit<'_> {
         if self.0.state.containers.visible_at(self.0.at, key).is_none() {
             return Ok(false);
         }
+        let doomed = self.0.doom(key, &|_| true);
         let dots = dots_at(&self.0.state.get(self.0.at).body, key);
         self.0.state.record_deletes(self.0.at, &dots);
         self.0.record_removal(|_| dots);
@@ -69,8 +83,7 @@ impl MapEdit<'_> {
             change.removed(by, map(body).take_marks(key));
             Ok((by, changes))
         })?;
-        let inside = self.0.state.containers.subtrees_at(self.0.at, key);
-        self.0.clear_after(inside, by);
+        self.0.bury(key, doomed, by);
         Ok(true)
     }
 
@@ -138,14 +151,16 @@ fn map(body: &mut Body) -> &mut MapBody {
 pub struct SetEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
 impl SetEdit<'_> {
-    /// Adds a value. It survives a concurrent removal, even if it was already present.
+    /// Adds a value. It changes nothing if the value is present.
     ///
     /// # Errors
     /// See [`MapEdit::set`].
     pub fn add(&mut self, value: impl Into<Value>) -> Result<(), EditError> {
         let value = value.into();
         value.check()?;
-        self.0.record_removal(|body| dots_of(body, &value));
+        if matches!(&self.0.state.get(self.0.at).body, Body::Set(set) if set.has(&value)) {
+            return self.0.check_writable();
+        }
         self.0.write(|body, change| {
             let Body::Set(set) = body else {
                 unreachable!("the container is a set")
@@ -203,12 +218,15 @@ impl NodeEdit<'_> {
 }
 
 impl CounterEdit<'_> {
-    /// Adds a number, which may be negative.
+    /// Adds a number, which may be negative. Adding 0 only creates the counter.
     ///
     /// # Errors
     /// [`EditError::Limit`] if this replica's total would exceed
     /// [`COUNTER_MAX`](crate::limits::COUNTER_MAX). See also [`MapEdit::set`].
     pub fn add(&mut self, by: i64) -> Result<(), EditError> {
+        if by == 0 && self.0.is_found() {
+            return self.0.check_writable();
+        }
         let replica = self.0.change.replica();
         let own = |body: &Body| match body {
             Body::Counter(counter) => counter.tally_of(replica),
