@@ -98,7 +98,7 @@ impl Change {
     pub(crate) fn renew(&mut self, replica: ReplicaId, last: u64, stamp: Timestamp) {
         (self.replica, self.last, self.stamp) = (replica, last, stamp);
         (self.full, self.made, self.keeps_values) = (None, None, false);
-        self.defers_copies = false;
+        (self.defers_copies, self.mixes_kinds) = (false, false);
     }
 
     /// Remembers `first` as the start of this replica's last deletion.

@@ -191,6 +191,12 @@ impl<'a> Edit<'a> {
         self.inner.change().keeps_values = true;
     }
 
+    /// Lets later writes in this edit create a container beside one of another kind, as concurrent edits can.
+    #[doc(hidden)]
+    pub fn mix_kinds(&mut self) {
+        self.inner.change().mixes_kinds = true;
+    }
+
     /// Starts collecting change events for [`Self::commit_with_changes`].
     pub fn watch(mut self) -> Self {
         self.events = EventLog::default();

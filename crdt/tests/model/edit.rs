@@ -4,7 +4,9 @@ use std::ops::Range;
 
 use driftwood_crdt::{limits, Kind, Value};
 
-use super::{Dot, History, Holds, Key, Op, OpId, Place, Replica, Timestamp, View, What};
+use super::{
+    Dot, Hidden, History, Holds, Key, Name, Op, OpId, Place, Replica, Timestamp, View, What, TOP,
+};
 
 /// The error for an invalid edit, which changed nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,6 +40,18 @@ impl<'w> Edit<'w> {
         self.history
     }
 
+    /// The container that a name leads to.
+    pub(crate) fn named(&mut self, parent: Place, name: String, kind: Kind) -> Place {
+        let key = Key::Name(name);
+        let generation = self.view().generation(parent, &key, kind);
+        self.history.place_of(Name {
+            parent,
+            key,
+            kind,
+            generation,
+        })
+    }
+
     /// Records an operation under the next dot.
     pub(super) fn note(&mut self, what: What, removes: Vec<OpId>) -> OpId {
         let dot = Dot {
@@ -49,6 +63,7 @@ impl<'w> Edit<'w> {
             stamp: self.replica.stamp,
             what,
             removes,
+            hides: Vec::new(),
             seen: self.replica.known.clone(),
         });
         self.replica.learn(self.history, op);
@@ -79,12 +94,36 @@ impl<'w> Edit<'w> {
         }
     }
 
-    /// The live operations at a map key, including nested ones.
-    fn all_at(&self, map: Place, key: &str) -> Vec<OpId> {
+    /// Records an operation that removes the `values` and the `containers` at a map key. It hides the latter unless they are roots.
+    fn remove_entries(&mut self, what: What, mut values: Vec<OpId>, containers: Vec<Place>) {
+        for &place in &containers {
+            if self.view().marks(place).next().is_none() {
+                self.note(What::Mark(place), Vec::new());
+            }
+            values.extend(self.view().marks(place));
+        }
+        values.extend(self.view().all_in(containers.clone()));
+        let op = self.note(what, values);
+        let nested = containers
+            .into_iter()
+            .filter(|&it| self.history.names[it].parent != TOP);
+        self.history.ops[op].hides = nested.map(Hidden::Container).collect();
+    }
+
+    /// Records an operation that removes list elements or tree nodes, and hides those that hold containers.
+    pub(super) fn remove_elements(&mut self, place: Place, elements: &[OpId]) {
         let view = self.view();
-        let mut all = view.siblings(map, key);
-        all.extend(view.all_at(map, &Key::Name(key.to_owned())));
-        all
+        let removed = elements
+            .iter()
+            .flat_map(|&it| view.all_of(place, it))
+            .collect();
+        let holders = elements
+            .iter()
+            .filter(|&&it| !matches!(view.holds(it), Holds::Value(_)));
+        let hides = holders.map(|&it| Hidden::Element(it)).collect();
+        let op = self.note(What::Nothing, removed);
+        self.history.ops[op].hides = hides;
+        self.mark(place);
     }
 
     pub(crate) fn set(&mut self, map: Place, key: &str, value: Value) -> Done {
@@ -92,8 +131,16 @@ impl<'w> Edit<'w> {
         if key.len() > limits::KEY_BYTES_MAX || depth(&value) > limits::DEPTH_MAX {
             return Err(Refused);
         }
-        let replaced = self.all_at(map, key);
-        self.note(What::Value(map, key.to_owned(), value), replaced);
+        let (values, containers) = (
+            self.view().siblings(map, key),
+            self.view().standing(map, key),
+        );
+        let is_equal =
+            |op: OpId| matches!(&self.history.ops[op].what, What::Value(.., old) if *old == value);
+        if containers.is_empty() && matches!(values[..], [only] if is_equal(only)) {
+            return Ok(());
+        }
+        self.remove_entries(What::Value(map, key.to_owned(), value), values, containers);
         self.mark(map);
         Ok(())
     }
@@ -101,8 +148,11 @@ impl<'w> Edit<'w> {
     pub(crate) fn delete(&mut self, map: Place, key: &str) -> Done {
         self.check_writable(map)?;
         if self.view().seen(map, key).is_some() {
-            let removed = self.all_at(map, key);
-            self.note(What::Nothing, removed);
+            let (values, containers) = (
+                self.view().siblings(map, key),
+                self.view().standing(map, key),
+            );
+            self.remove_entries(What::Nothing, values, containers);
             self.mark(map);
         }
         Ok(())
@@ -119,17 +169,35 @@ impl<'w> Edit<'w> {
         self.note(What::Nothing, Vec::new());
     }
 
+    /// Deletes the hidden edits in the containers at a key, as an erasure of that key does.
+    pub(crate) fn delete_hidden(&mut self, parent: Place, key: &Key, kind: Option<Kind>) {
+        let view = self.view();
+        let mut all = view.at_key(parent, key);
+        all.retain(|&it| kind.is_none_or(|kind| self.history.names[it].kind == kind));
+        let removed = view.all_in(all);
+        if !removed.is_empty() {
+            self.note(What::Nothing, removed);
+        }
+    }
+
     /// Deletes a container from a map, and keeps anything else at the same key.
     pub(crate) fn delete_container(&mut self, place: Place) -> Done {
-        let map = self.history.names[place].parent;
-        let view = self.view();
-        let mut removed: Vec<OpId> = view.marks(place).collect();
-        removed.extend(view.all_in(vec![place]));
-        if removed.is_empty() {
+        let Name {
+            parent: map,
+            key: Key::Name(key),
+            kind,
+            ..
+        } = self.history.names[place].clone()
+        else {
+            unreachable!("the container is in a map")
+        };
+        let mut containers = self.view().standing(map, &key);
+        containers.retain(|&it| self.history.names[it].kind == kind);
+        if containers.is_empty() {
             return Ok(());
         }
         self.check_writable(map)?;
-        self.note(What::Nothing, removed);
+        self.remove_entries(What::Nothing, Vec::new(), containers);
         self.mark(map);
         Ok(())
     }
@@ -228,14 +296,16 @@ impl<'w> Edit<'w> {
             return Ok(());
         }
         let first = elements[range.start].cell;
-        let removed = elements[range]
-            .iter()
-            .flat_map(|element| view.all_of(list, element.op))
-            .collect();
+        let elements: Vec<OpId> = elements[range.clone()].iter().map(|it| it.op).collect();
         self.check_writable(list)?;
+        for (&element, index) in elements.iter().zip(range) {
+            if !self.view().living.contains(element) {
+                let (left, right) = self.around(list, index)?;
+                self.insert_all(list, left, right, vec![Holds::Again(element)]);
+            }
+        }
         self.note_deletion(first);
-        self.note(What::Nothing, removed);
-        self.mark(list);
+        self.remove_elements(list, &elements);
         Ok(())
     }
 
@@ -269,9 +339,10 @@ impl<'w> Edit<'w> {
 
     pub(crate) fn add(&mut self, set: Place, value: Value) -> Done {
         self.check_writable(set)?;
-        let replaced = self.members(set, &value);
-        self.note(What::Member(set, value), replaced);
-        self.mark(set);
+        if self.members(set, &value).is_empty() {
+            self.note(What::Member(set, value), Vec::new());
+            self.mark(set);
+        }
         Ok(())
     }
 
@@ -288,6 +359,14 @@ impl<'w> Edit<'w> {
     pub(crate) fn count(&mut self, counter: Place, by: i64) -> Done {
         self.check_writable(counter)?;
         let view = self.view();
+        let exists = |it: Place| {
+            view.alive[it]
+                || view.marks(it).next().is_some()
+                || matches!(self.history.names[it].key, Key::Element(_))
+        };
+        if by == 0 && self.history.upwards(counter).into_iter().all(exists) {
+            return Ok(());
+        }
         let own = view
             .inside(counter)
             .find(|&(op, _)| self.history.ops[op].dot.replica == self.replica.id);

@@ -67,12 +67,13 @@ pub(crate) enum Key {
     Element(OpId),
 }
 
-/// A container's identity: its parent, its key in the parent, and its kind.
+/// A container's identity: its parent, its key in the parent, its kind, and how often that name was deleted before.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Name {
     pub parent: Place,
     pub key: Key,
     pub kind: Kind,
+    pub generation: u32,
 }
 
 /// What an element of a list, text or tree holds.
@@ -90,6 +91,8 @@ pub(crate) enum Holds {
         of: OpId,
         under: Option<OpId>,
     },
+    /// A new position for a deleted list element that its content keeps visible. Any move outranks it.
+    Again(OpId),
 }
 
 /// The start or end of a formatting mark: directly before or after a character.
@@ -135,6 +138,13 @@ pub(crate) enum What {
     },
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Hidden {
+    /// A container in a map, and the earlier generations of its name.
+    Container(Place),
+    Element(OpId),
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
     pub dot: Dot,
@@ -142,6 +152,8 @@ pub(crate) struct Op {
     pub what: What,
     /// The live operations that this one removed.
     pub removes: Vec<OpId>,
+    /// The containers, list elements and tree nodes whose concurrent edits this deletion hides.
+    pub hides: Vec<Hidden>,
     /// The operations that the replica had already applied when it made this one.
     pub seen: OpSet,
 }
@@ -163,6 +175,7 @@ impl History {
             parent: TOP,
             key: Key::Name(String::new()),
             kind: Kind::Map,
+            generation: 0,
         };
         Self {
             ops: Vec::new(),
@@ -208,13 +221,24 @@ impl History {
         own.map(|op| op.stamp).max().unwrap_or_default()
     }
 
-    /// Returns a container's index, and assigns one on first use.
+    /// Returns the index of a container in generation 0, and assigns one on first use.
     pub(crate) fn place(&mut self, parent: Place, key: Key, kind: Kind) -> Place {
-        if let Some(place) = self.find(parent, &key, kind) {
+        let generation = 0;
+        self.place_of(Name {
+            parent,
+            key,
+            kind,
+            generation,
+        })
+    }
+
+    fn place_of(&mut self, name: Name) -> Place {
+        let (parent, mut children) = (name.parent, self.children[name.parent].iter());
+        if let Some(&place) = children.find(|&&child| self.names[child] == name) {
             return place;
         }
         let place = self.names.len();
-        self.names.push(Name { parent, key, kind });
+        self.names.push(name);
         self.children.push(Vec::new());
         self.roots.push(Vec::new());
         self.children[parent].push(place);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_crdt::{Kind, Value};
 
-use super::{Dot, History, Holds, Key, Op, OpId, OpSet, Place, Replica, Timestamp, What};
+use super::{Dot, Hidden, History, Holds, Key, Op, OpId, OpSet, Place, Replica, Timestamp, What};
 
 /// The state computed from a set of operations.
 pub(crate) struct View<'h> {
@@ -16,6 +16,8 @@ pub(crate) struct View<'h> {
     inside: Vec<(Place, OpId)>,
     /// For each container, whether it or a descendant holds a live operation.
     pub(super) alive: Vec<bool>,
+    /// What the known deletions hide.
+    hidden: Vec<Hidden>,
 }
 
 /// A visible element.
@@ -55,6 +57,9 @@ impl<'h> View<'h> {
             living,
             inside,
             alive,
+            hidden: (replica.known.iter())
+                .flat_map(|op| history.ops[op].hides.clone())
+                .collect(),
         }
     }
 
@@ -119,16 +124,55 @@ impl<'h> View<'h> {
             .collect()
     }
 
+    /// The generation that a name leads to: the latest whose creation is live, or else the one after the latest deleted one.
+    pub(super) fn generation(&self, map: Place, key: &Key, kind: Kind) -> u32 {
+        let names = &self.history.names;
+        let mut all = self.at_key(map, key);
+        all.retain(|&place| names[place].kind == kind);
+        let created = all.iter().filter(|&&it| self.marks(it).next().is_some());
+        let deleted = (all.iter()).filter(|&&it| self.hidden.contains(&Hidden::Container(it)));
+        let next = deleted.map(|&it| names[it].generation + 1).max();
+        created
+            .map(|&it| names[it].generation)
+            .max()
+            .or(next)
+            .unwrap_or(0)
+    }
+
+    /// Whether a container's key leads to it.
+    fn is_current(&self, place: Place) -> bool {
+        let name = &self.history.names[place];
+        match name.key {
+            Key::Name(_) => self.generation(name.parent, &name.key, name.kind) == name.generation,
+            Key::Element(op) => {
+                self.living.contains(op) || !self.hidden.contains(&Hidden::Element(op))
+            }
+        }
+    }
+
+    /// Whether a container's path leads to it.
+    pub(crate) fn is_reachable(&self, place: Place) -> bool {
+        let way = self.history.upwards(place);
+        way.into_iter().all(|it| self.is_current(it))
+    }
+
+    /// The containers at a map key whose creation is live, or that have content which no deletion hides.
+    pub(crate) fn standing(&self, map: Place, key: &str) -> Vec<Place> {
+        let mut all = self.at_key(map, &Key::Name(key.to_owned()));
+        all.retain(|&it| self.marks(it).next().is_some() || self.alive[it] && self.is_current(it));
+        all
+    }
+
     /// The newest entry at a map key. A container that was removed, and survives only through concurrently written
     /// content, loses to every other entry. Among such containers, the highest `Kind` wins.
     pub(crate) fn seen(&self, map: Place, key: &str) -> Option<Seen<'h>> {
         let rank = |op: OpId| self.rank(op);
         let values = self.siblings(map, key).into_iter();
         let value = values.max_by_key(|&op| rank(op));
-        let containers = self.at_key(map, &Key::Name(key.to_owned())).into_iter();
+        let containers = self.standing(map, key).into_iter();
         let newest = containers
             .map(|place| (self.marks(place).map(rank).max(), place))
-            .filter(|&(mark, place)| mark.is_some() || self.alive[place])
+            .filter(|&(_, place)| self.is_current(place))
             .max_by_key(|&(mark, place)| (mark, self.history.names[place].kind));
         let value = value.map(|op| match &self.op(op).what {
             What::Value(_, _, value) => (rank(op), value),
@@ -154,22 +198,22 @@ impl<'h> View<'h> {
             _ => None,
         });
         let children = history.children[map].iter().copied();
-        let survivors = children.filter(|&child| self.alive[child]);
+        let survivors = children.filter(|&child| self.alive[child] && self.is_current(child));
         here.chain(survivors.filter_map(name)).collect()
     }
 
-    /// Whether the container of an element or node has live content.
+    /// Whether the container of an element or node has live content that no deletion hides.
     pub(super) fn lives_inside(&self, place: Place, element: OpId) -> bool {
         let children = self.history.children[place].iter();
         let mut inside =
             children.filter(|&&child| self.history.names[child].key == Key::Element(element));
-        inside.any(|&child| self.alive[child])
+        inside.any(|&child| self.alive[child]) && !self.hidden.contains(&Hidden::Element(element))
     }
 
     /// The live moves of an element or node.
     pub(super) fn places_of(&self, place: Place, element: OpId) -> Vec<OpId> {
         let here = self.inside(place);
-        here.filter(|(_, what)| matches!(what, What::Element { holds: Holds::Place { of, .. }, .. } if *of == element))
+        here.filter(|(_, what)| matches!(what, What::Element { holds: Holds::Place { of, .. } | Holds::Again(of), .. } if *of == element))
             .map(|(op, _)| op)
             .collect()
     }
@@ -180,14 +224,16 @@ impl<'h> View<'h> {
         let order = self.walk(place);
         let mut places: BTreeMap<OpId, OpId> = BTreeMap::new();
         for &cell in order.iter().filter(|&&cell| self.living.contains(cell)) {
-            if let Holds::Place { of, .. } = self.holds(cell) {
+            if let Holds::Place { of, .. } | Holds::Again(of) = self.holds(cell) {
                 let last = places.entry(*of).or_insert(cell);
-                *last = std::cmp::max_by_key(*last, cell, |&place| self.rank(place));
+                let rank =
+                    |&it: &OpId| (matches!(self.holds(it), Holds::Place { .. }), self.rank(it));
+                *last = std::cmp::max_by_key(*last, cell, rank);
             }
         }
         let shown = order.into_iter().filter_map(|cell| {
             let op = match self.holds(cell) {
-                Holds::Place { of, .. } => *of,
+                Holds::Place { of, .. } | Holds::Again(of) => *of,
                 _ => cell,
             };
             let here = places.get(&op).copied().unwrap_or(op) == cell;
@@ -259,12 +305,17 @@ impl<'h> View<'h> {
             .collect()
     }
 
-    /// Whether a container is writable: every element on its path is visible, and every key is within the limit.
+    /// Whether a container is writable: every element on its path is visible, every key is within the limit, and none holds
+    /// only containers of other kinds.
     pub(super) fn is_writable(&self, place: Place) -> bool {
         self.history.upwards(place).into_iter().all(|place| {
             let name = &self.history.names[place];
             match name.key {
-                Key::Name(ref name) => name.len() <= driftwood_crdt::limits::KEY_BYTES_MAX,
+                Key::Name(ref key) => {
+                    let standing = self.standing(name.parent, key);
+                    key.len() <= driftwood_crdt::limits::KEY_BYTES_MAX
+                        && (standing.is_empty() || standing.contains(&place))
+                }
                 Key::Element(op) => self.living.contains(op) || self.lives_inside(name.parent, op),
             }
         })

@@ -230,6 +230,15 @@ impl Edit<'_> {
             .filter(|(_, m)| m.name == name && at(start) <= at(m.end) && at(m.start) <= at(end))
             .collect();
         let level = touched.iter().map(|(_, m)| m.level + 1).max().unwrap_or(0);
+        let top: Vec<_> = touched
+            .iter()
+            .filter(|(_, m)| m.level + 1 == level)
+            .collect();
+        let is_equal =
+            |m: &Mark| m.value == value && at(m.start) <= at(start) && at(end) <= at(m.end);
+        if !name.is_empty() && matches!(top[..], [(_, only)] if is_equal(only)) {
+            return Ok(());
+        }
         let covered = |m: &Mark| at(start) <= at(m.start) && at(m.end) <= at(end);
         let beyond = touched.iter().any(|(_, m)| !covered(m));
         let covered = touched.iter().filter(|(_, m)| covered(m));

@@ -209,10 +209,16 @@ impl Edit<'_> {
         if !shape.has(node) {
             return Ok(());
         }
-        let nodes = shape.subtree(node).into_iter();
-        let removed = nodes.flat_map(|node| view.all_of(tree, node)).collect();
-        self.note(What::Nothing, removed);
-        self.mark(tree);
+        let nodes = shape.subtree(node);
+        // The engine first restores each node that only its data keeps visible, for a later undo.
+        for _ in 0..nodes
+            .iter()
+            .filter(|&&it| !view.living.contains(it))
+            .count()
+        {
+            self.note(What::Nothing, Vec::new());
+        }
+        self.remove_elements(tree, &nodes);
         Ok(())
     }
 }

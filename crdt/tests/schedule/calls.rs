@@ -74,7 +74,15 @@ fn walk(edit: &mut model::Edit<'_>, draw: &Draw) -> Place {
                 if draw.what == 999 {
                     name = name.repeat(limits::KEY_BYTES_MAX + 1);
                 }
-                at = edit.history().place(at, Key::Name(name), kind);
+                // A key takes a second kind only concurrently, so most edits follow the kinds that are there.
+                let standing = edit.view().standing(at, &name);
+                let kind = match standing.get(draw.at % standing.len().max(1)) {
+                    Some(&there) if !draw.content.is_multiple_of(8) => {
+                        edit.history().names[there].kind
+                    }
+                    _ => kind,
+                };
+                at = edit.named(at, name, kind);
             }
             Kind::List => {
                 let Some((element, kind)) = child_of(edit, at, draw) else {
@@ -252,7 +260,7 @@ pub(crate) fn on_model(edit: &mut model::Edit<'_>, place: Place, what: &Do) -> R
         Do::Set(key, value) => edit.set(place, &key, value),
         Do::Delete(key) => edit.delete(place, &key),
         Do::Create(key, kind) => {
-            let child = edit.history().place(place, Key::Name(key), kind);
+            let child = edit.named(place, key, kind);
             edit.create(child)
         }
         Do::Insert(index, value) => edit.insert(place, index, Holds::Value(value)),
@@ -274,13 +282,23 @@ pub(crate) fn on_model(edit: &mut model::Edit<'_>, place: Place, what: &Do) -> R
         Do::DeleteNode(node) => edit.delete_node(place, node),
         Do::Mark(range, name, value, expand) => edit.format(place, range, name, value, expand),
         Do::Embed(at, value) => edit.embed(place, at, value),
-        Do::Erase(what) => on_model(edit, place, &what),
+        Do::Erase(what) => {
+            on_model(edit, place, &what)?;
+            match *what {
+                Do::Delete(key) => edit.delete_hidden(place, &Key::Name(key), None),
+                Do::DeleteNode(node) => edit.delete_hidden(place, &Key::Element(node), None),
+                _ => {}
+            }
+            Ok(())
+        }
         Do::EraseContainer => {
             let name = edit.history().names[place].clone();
             match name.key {
                 Key::Name(_) => edit.delete_container(place),
                 Key::Element(op) => edit.delete_element(name.parent, op),
-            }
+            }?;
+            edit.delete_hidden(name.parent, &name.key, Some(name.kind));
+            Ok(())
         }
     }
 }

@@ -101,7 +101,7 @@ impl World {
             doc.to_value(),
             "the canonical bytes give the same value"
         );
-        for place in 1..self.history.names.len() {
+        for place in (1..self.history.names.len()).filter(|&it| view.is_reachable(it)) {
             let path = path_of(&self.history, place);
             let found = doc.at(&path);
             let shown = found.to_value();
@@ -114,8 +114,27 @@ impl World {
                 let keys = map.keys().len();
                 assert_eq!((map.len(), map.is_empty()), (keys, keys == 0), "{path}");
                 for key in self.keys_ever(place) {
-                    let found: Vec<_> = map
+                    let (found, containers): (Vec<_>, Vec<_>) = map
                         .conflicts(key)
+                        .into_iter()
+                        .partition(|it| it.kind.is_none());
+                    let mut containers: Vec<_> =
+                        containers.into_iter().map(|it| it.value).collect();
+                    let mut standing: Vec<_> = view
+                        .standing(place, key)
+                        .into_iter()
+                        .map(|it| view.value(it))
+                        .collect();
+                    if found.len() + standing.len() == 1 {
+                        standing.clear();
+                    }
+                    containers.sort();
+                    standing.sort();
+                    assert_eq!(
+                        containers, standing,
+                        "conflicting containers at {path}/{key}"
+                    );
+                    let found: Vec<_> = found
                         .into_iter()
                         .map(|sibling| (sibling.dot, stamp_of(Some(sibling.stamp)), sibling.value))
                         .collect();

@@ -74,9 +74,13 @@ impl World {
     }
 
     fn calls_of(&mut self, which: usize) -> Vec<(Place, Do)> {
-        let mut root = |kind| self.history.place(TOP, Key::Name("a".to_owned()), kind);
-        let (text, list, map) = (root(Kind::Text), root(Kind::List), root(Kind::Map));
-        let (tree, counter) = (root(Kind::Tree), root(Kind::Counter));
+        let mut root = |name: &str, kind| self.history.place(TOP, Key::Name(name.to_owned()), kind);
+        let (text, list, map) = (
+            root("a", Kind::Text),
+            root("b", Kind::List),
+            root("c", Kind::Map),
+        );
+        let (tree, counter) = (root("a", Kind::Tree), root("d", Kind::Counter));
         if which == 0 {
             let inner = self
                 .history

@@ -10,7 +10,7 @@ pub(super) fn check(history: &History, view: &View<'_>, doc: &Doc) {
     let dot = |op: OpId| dot_of(history, op);
     for place in 1..history.names.len() {
         let kind = history.names[place].kind;
-        if !matches!(kind, Kind::List | Kind::Tree | Kind::Text) {
+        if !matches!(kind, Kind::List | Kind::Tree | Kind::Text) || !view.is_reachable(place) {
             continue;
         }
         let path = path_of(history, place);

@@ -138,8 +138,8 @@ fn corrupted_compact_deltas_are_rejected_or_keep_invariants() {
 fn timestamp_counter_of_zero_is_omitted_from_the_encoding() {
     let mut ada = doc(ADA);
     write(&mut ada, NOW, |e| e.map("m").set("k", 1).unwrap());
-    let [first, second] = [1, 1].map(|after| {
-        let delta = write(&mut ada, NOW + after, |e| e.map("m").set("k", 2).unwrap());
+    let [first, second] = [2, 3].map(|value| {
+        let delta = write(&mut ada, NOW + 1, |e| e.map("m").set("k", value).unwrap());
         let bytes = delta.encode();
         assert!(is_compact(&bytes));
         assert_eq!(Delta::decode(&bytes).unwrap(), delta);

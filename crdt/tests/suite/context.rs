@@ -30,7 +30,7 @@ fn merge_does_not_advance_local_clock_to_remote_timestamps() {
     // A reload clears the removal log, so the next delta is a full state that includes a's own changes.
     let b = Doc::load(b.replica(), &b.save()).unwrap();
     a.merge(&b.delta_since(a.version())).unwrap();
-    let delta = write(&mut a, 1_001, |e| e.map("m").set("k", "a").unwrap());
+    let delta = write(&mut a, 1_001, |e| e.map("m").set("k", "c").unwrap());
     assert_eq!(delta.max_stamp().unwrap().millis(), 1_001);
 }
 
@@ -41,7 +41,7 @@ fn reloaded_replica_does_not_advance_its_clock_to_remote_timestamps() {
     let ahead = write(&mut b, 9_000_000, |e| e.map("m").set("l", "b").unwrap());
     a.merge(&ahead).unwrap();
     let mut a = Doc::load(a.replica(), &a.save()).unwrap();
-    let delta = write(&mut a, 1_001, |e| e.map("m").set("k", "a").unwrap());
+    let delta = write(&mut a, 1_001, |e| e.map("m").set("k", "c").unwrap());
     assert_eq!(delta.max_stamp().unwrap().millis(), 1_001);
 }
 

@@ -62,3 +62,15 @@ pub(crate) fn assert_behaves_like_original<E>(
     assert_eq!(loaded.canonical(), kept.canonical());
     assert_eq!(loaded.save(), kept.save());
 }
+
+/// Removes what `delete` would remove, but leaves no deletion marker, like the deletions that releases before 0.2 have stored.
+pub(crate) fn delete_unmarked(
+    doc: &mut Doc,
+    now: u64,
+    delete: impl FnOnce(&mut Edit<'_>),
+) -> Delta {
+    let mut after = doc.clone();
+    write(&mut after, now, delete);
+    let dots = doc.live_dots(false).difference(&after.live_dots(false));
+    write(doc, now, |edit| edit.delete_dots(&dots).unwrap())
+}

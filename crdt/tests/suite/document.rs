@@ -1,5 +1,6 @@
 //! The guarantees of a document under concurrent editing.
 
+use crate::docs::delete_unmarked;
 use crate::docs::{doc, exchange, write};
 use crate::testing::test;
 use driftwood_crdt::{
@@ -23,32 +24,6 @@ fn concurrently_created_containers_at_one_key_merge() {
     let trip = a.map("notes").map_at("trip");
     assert_eq!(trip.get("title"), Some(Item::Value("Rome".into())));
     assert_eq!(trip.text_at("body").to_string(), "Pack");
-}
-
-#[test]
-fn concurrent_write_survives_map_deletion() {
-    let (mut a, mut b) = (doc(1), doc(2));
-    write(&mut a, 1, |e| {
-        let mut notes = e.map("notes");
-        let mut trip = notes.map("trip");
-        trip.set("title", "Rome").unwrap();
-        trip.set("year", 2026).unwrap();
-    });
-    exchange(&mut a, &mut b);
-    write(&mut a, 2, |e| {
-        assert!(e.map("notes").delete("trip").unwrap());
-    });
-    write(&mut b, 3, |e| {
-        e.map("notes").map("trip").set("year", 2027).unwrap();
-    });
-    exchange(&mut a, &mut b);
-    let trip = a.map("notes").map_at("trip");
-    assert_eq!(trip.keys(), ["year"]);
-    assert_eq!(
-        a.map("notes").keys(),
-        ["trip"],
-        "the map reappears with the concurrently written content"
-    );
 }
 
 #[test]
@@ -114,7 +89,7 @@ fn deleted_node_kept_by_concurrent_write_disappears_when_that_value_is_deleted()
     let node = edit.tree("t").create(None, 0).unwrap();
     let _ = edit.commit();
     exchange(&mut a, &mut b);
-    write(&mut a, 2, |e| assert!(e.tree("t").delete(node).unwrap()));
+    delete_unmarked(&mut a, 2, |e| assert!(e.tree("t").delete(node).unwrap()));
     write(&mut b, 3, |e| {
         e.tree("t").data(node).set("title", "Rome").unwrap();
     });

@@ -256,19 +256,16 @@ fn erasure_still_syncs_after_thousands_of_later_removals() {
 }
 
 #[test]
-fn concurrent_write_survives_erase() {
+fn concurrent_write_in_an_erased_container_is_hidden_and_then_erased() {
     let (mut here, mut there) = (doc(1), doc(2));
     here.edit(0).map("m").text("k").insert(0, "secret").unwrap();
     exchange(&mut here, &mut there);
     here.edit(1).map("m").erase("k").unwrap();
     there.edit(1).map("m").text("k").insert(3, "!").unwrap();
     exchange(&mut here, &mut there);
-    assert_eq!(here.map("m").text_at("k").to_string(), "!");
-    here.edit(2).map("m").text("k").insert(1, "?").unwrap();
-    exchange(&mut here, &mut there);
-    assert_eq!(there.map("m").text_at("k").to_string(), "!?");
-    // Deleting the surviving text also drops the container.
-    there.edit(3).map("m").delete("k").unwrap();
+    assert!(here.map("m").is_empty() && there.map("m").is_empty());
+    assert!(there.newly_needs_repair());
+    there.edit(3).repair_copies().unwrap();
     exchange(&mut here, &mut there);
     assert_eq!((here.container_count(), there.container_count()), (2, 2));
 }
@@ -290,7 +287,7 @@ fn erasing_nothing_is_a_no_op() {
 }
 
 #[test]
-fn creating_and_deleting_containers_does_not_grow_the_document() {
+fn deleted_containers_leave_only_their_markers() {
     let mut doc = doc(1);
     doc.edit(0).map("m").set("stays", 1).unwrap();
     let mut other = Doc::new(ReplicaId::new(2));
@@ -317,7 +314,7 @@ fn creating_and_deleting_containers_does_not_grow_the_document() {
         doc.save().len() - empty
     );
     assert_eq!((doc.container_count(), other.container_count()), (2, 2));
-    assert!(doc.save().len() < empty + 100);
+    assert!(doc.save().len() < empty + 20_000 * 12);
     assert_eq!(other.canonical(), doc.canonical());
 
     // A deleted text keeps its tombstones, which concurrent edits may refer to. An erased text does not.
@@ -479,6 +476,7 @@ fn erase_some(world: &mut World, who: usize, what: usize, a: usize, b: usize) {
     let (text, list) = (doc.text(name).len(), doc.list(name).len());
     let nodes = doc.tree(name).nodes();
     let mut edit = doc.edit(5_000_000);
+    edit.mix_kinds();
     let done = match what % 6 {
         0 => edit.erase(&Path::root(name, Kind::ALL[b % 6])).map(drop),
         1 => edit.map(name).erase(key).map(drop),

@@ -2,7 +2,7 @@
 
 use crate::docs::{doc, exchange, write};
 use crate::testing::test;
-use driftwood_crdt::{Doc, Edit, EditError, Expand, Item, MapRef, TextRef, Unit, Value};
+use driftwood_crdt::{Doc, Edit, EditError, Expand, Item, TextRef, Unit, Value};
 
 /// Runs `then` on two replicas with the same initial state, once for each order of their replica IDs.
 fn both_ways(start: impl Fn(&mut Edit<'_>), then: impl Fn(&mut Doc, &mut Doc)) {
@@ -284,32 +284,6 @@ fn deleted_element_stays_deleted_despite_concurrent_move() {
     );
 }
 
-#[test]
-fn element_survives_deletion_if_concurrently_written_to() {
-    both_ways(
-        |e| {
-            push(e, "AB");
-            let mut list = e.list("l");
-            let mut map = list.insert_map(1).unwrap();
-            map.set("text", "milk").unwrap();
-            map.set("done", false).unwrap();
-        },
-        |a, b| {
-            write(a, 2, |e| e.list("l").delete(1..2).unwrap());
-            write(b, 3, |e| {
-                e.list("l").map(1).unwrap().set("done", true).unwrap();
-            });
-            exchange(a, b);
-            assert_eq!(a.list("l").len(), 3, "where it was");
-            let survivor: MapRef<'_> = a.list("l").map(1);
-            assert_eq!(survivor.keys(), ["done"]);
-            write(a, 4, |e| e.list("l").delete(1..2).unwrap());
-            exchange(a, b);
-            assert_eq!(items(b), "AB");
-        },
-    );
-}
-
 // Kleppmann, Mulligan, Gomes, Beresford, "A Highly-Available Move Operation for Replicated Trees",
 // TPDS 2022, figures 1 and 2.
 
@@ -444,44 +418,3 @@ fn child_of_concurrently_deleted_node_survives() {
 }
 
 // Add-wins, nested: Rinberg et al., "DSON", VLDB 2022, §2.
-
-#[test]
-fn nested_write_survives_parent_deletion() {
-    both_ways(
-        |e| {
-            let mut trip = e.map("notes");
-            let mut trip = trip.map("trip");
-            trip.set("title", "Rome").unwrap();
-            trip.map("cost").set("hotel", 100).unwrap();
-            trip.text("body").insert(0, "Pack").unwrap();
-            trip.set_at("tags").add("hot").unwrap();
-            trip.counter("likes").add(2).unwrap();
-        },
-        |a, b| {
-            write(a, 2, |e| assert!(e.map("notes").delete("trip").unwrap()));
-            write(b, 3, |e| {
-                let mut notes = e.map("notes");
-                let mut trip = notes.map("trip");
-                trip.map("cost").set("train", 40).unwrap();
-                trip.text("body").insert(4, " light").unwrap();
-                trip.set_at("tags").add("cheap").unwrap();
-                trip.counter("likes").add(1).unwrap();
-            });
-            exchange(a, b);
-            let trip = a.map("notes").map_at("trip");
-            assert_eq!(
-                trip.keys(),
-                ["body", "cost", "likes", "tags"],
-                "the title had no concurrent write, so it is deleted"
-            );
-            assert_eq!(trip.map_at("cost").keys(), ["train"]);
-            assert_eq!(trip.text_at("body").to_string(), " light");
-            assert_eq!(trip.set_at("tags").values(), ["cheap".into()]);
-            assert_eq!(
-                trip.counter_at("likes").value(),
-                1,
-                "only the concurrent increment survives"
-            );
-        },
-    );
-}

@@ -14,7 +14,9 @@ fn gc_shrinks_snapshot_after_many_inserts_and_deletes() {
         println!(
             "5,000 x create and delete a {what}: saved in {before} bytes, {after} after reclaiming"
         );
-        assert!(after <= 100, "{what}: {after} bytes");
+        // Each deleted tree node leaves a marker. These are regular, and compress well.
+        let limit = if what == "tree node" { 500 } else { 100 };
+        assert!(after <= limit, "{what}: {after} bytes");
         doc.assert_invariants();
     };
     for n in 0..5_000 {
@@ -202,14 +204,12 @@ fn offline_replica_merges_after_many_collections() {
         " very".len() + "round 99".len(),
         "nothing else came back: {text}"
     );
-    let list = home.list("l");
+    assert_eq!(home.list("l").len(), 1, "the last round's item");
+    let hidden = home.hidden_edits().remove(0).content;
     assert_eq!(
-        list.len(),
-        2,
-        "the last round's item, and what survived of the first"
+        hidden.as_map().and_then(|it| it.get("n")),
+        Some(&"away".into())
     );
-    let survivor = (0..2).find_map(|i| list.map(i).get("n")).unwrap();
-    assert_eq!(survivor, driftwood_crdt::Item::Value("away".into()));
     assert_eq!(home.map("m").map_at("k2").len(), 1);
     assert_eq!(
         home.map("m").get("k"),
@@ -218,10 +218,10 @@ fn offline_replica_merges_after_many_collections() {
     let tree = home.tree("tree");
     assert_eq!(
         tree.nodes().len(),
-        3,
-        "the last round's, the one whose data survived, its child"
+        2,
+        "the last round's, and the child of a deleted one"
     );
-    assert_eq!(tree.parent(tree.children(Some(node))[0]), Some(node));
+    assert!(!tree.has(node) && tree.children(None).len() == 2);
     assert_eq!(
         home.root().get("t"),
         Some(driftwood_crdt::Item::Container(Kind::Text))

@@ -239,6 +239,7 @@ proptest! {
             let (name, key) = (NAMES[a % 3], NAMES[b % 3]);
             let len = kept.doc.text(name).len();
             let mut edit = kept.doc.edit(7_000_000);
+            edit.mix_kinds();
             match a / 3 % 4 {
                 0 => drop(edit.map(name).erase(key).unwrap()),
                 1 => drop(edit.erase(&Path::root(name, Kind::ALL[b % 6])).unwrap()),
@@ -291,6 +292,7 @@ proptest! {
 
 fn committed(kept: &mut Kept, edit: impl FnOnce(&mut driftwood_crdt::Edit<'_>)) -> Delta {
     let mut open = kept.doc.edit(60_000);
+    open.mix_kinds();
     edit(&mut open);
     let delta = open.commit();
     kept.note(&delta);
@@ -567,12 +569,12 @@ fn erasing_list_element_also_erases_its_deleted_neighbour_from_journal() {
         edit.list("a").map(0).unwrap().set("k", value).unwrap();
         kept.merge(&edit.commit());
     }
-    committed(&mut kept, |edit| edit.list("a").erase(2..3).unwrap());
+    committed(&mut kept, |edit| edit.list("a").erase(1..2).unwrap());
     assert!(
         has(&kept.journal.to_bytes(), NEEDLE),
         "the journal still holds the overwritten value"
     );
-    committed(&mut kept, |edit| edit.list("a").delete(0..1).unwrap());
+    committed(&mut kept, |edit| edit.repair_copies().unwrap());
     committed(&mut kept, |edit| edit.list("a").erase(0..1).unwrap());
     assert!(!has(&kept.journal.to_bytes(), NEEDLE));
 }
@@ -580,19 +582,21 @@ fn erasing_list_element_also_erases_its_deleted_neighbour_from_journal() {
 #[test]
 fn journal_matches_document_after_erasing_a_remote_insert_into_an_erased_list() {
     fn inner<'e>(edit: &'e mut Edit<'_>, element: Dot) -> ListEdit<'e> {
-        let outer = Path::root("a", Kind::Map).key("k", Kind::List);
+        let outer = Path::root("a", Kind::List);
         edit.at(&outer.element(element, Kind::List)).into()
     }
     let (mut kept, mut other) = (Kept::new(1), Doc::new(ReplicaId::new(2)));
     committed(&mut kept, |edit| {
-        edit.map("a").list("k").insert_list(0).unwrap();
+        edit.list("a").insert_list(0).unwrap();
     });
     other.merge(&kept.doc.whole()).unwrap();
-    let element = other.map("a").list_at("k").ids()[0];
-    committed(&mut kept, |edit| assert!(edit.map("a").erase("k").unwrap()));
+    let element = other.list("a").ids()[0];
+    committed(&mut kept, |edit| {
+        assert!(edit.erase(&Path::root("a", Kind::List)).unwrap())
+    });
     inner(&mut other.edit(1), element).push(7).unwrap();
     bring(&other, &mut kept);
-    other.edit(2).map("a").list("k").push(8).unwrap();
+    other.edit(2).list("a").push(8).unwrap();
     bring(&other, &mut kept);
     committed(&mut kept, |edit| inner(edit, element).erase(0..1).unwrap());
     let now = kept.journal.at(kept.doc.version()).unwrap();

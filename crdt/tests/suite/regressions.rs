@@ -1,5 +1,6 @@
 //! Minimal reproductions of bugs that the random schedules found.
 
+use crate::docs::delete_unmarked;
 use crate::docs::{doc, sync};
 use crate::testing::test;
 use driftwood_crdt::codec::Writer;
@@ -110,11 +111,12 @@ fn undo_does_not_reveal_value_that_lost_a_conflict() {
     let shown = a.to_value();
     assert_eq!(a.map("m").get("k"), Some(Item::Container(Kind::List)));
     let mut edit = a.edit_recorded(3_000, &mut undo);
+    edit.mix_kinds();
     edit.map("m").text("k").insert(0, "text").unwrap();
     let _ = edit.commit();
     assert_eq!(a.map("m").get("k"), Some(Item::Container(Kind::Text)));
     let _ = undo.undo(&mut a, 4_000).expect("the text");
-    assert_eq!(a.map("m").conflicts("k").len(), 1, "the value is back");
+    assert_eq!(a.map("m").conflicts("k").len(), 2, "the value is back");
     sync(&a, &mut b);
     assert_eq!((a.to_value(), b.to_value()), (shown.clone(), shown));
     let _ = undo.redo(&mut a, 5_000).expect("the text");
@@ -215,7 +217,7 @@ fn counter_undo_works_across_replica_id_change() {
     };
     let mut shown = vec![a.to_value(), add(&mut a, -3, &mut undo)];
     let mut a = Doc::load(ReplicaId::new(2), &a.save()).unwrap();
-    shown.push(add(&mut a, 0, &mut undo));
+    shown.push(add(&mut a, 2, &mut undo));
     shown.push(add(&mut a, -1, &mut undo));
     for _ in 0..2 {
         for before in shown.iter().rev().skip(1) {
@@ -319,7 +321,7 @@ fn moved_element_that_survived_a_concurrent_delete_stays_after_a_large_merge() {
         list.push("last").unwrap();
     });
     sync(&a, &mut b);
-    write(&mut b, 1, |e| e.list("l").delete(0..2).unwrap());
+    delete_unmarked(&mut b, 1, |e| e.list("l").delete(0..2).unwrap());
     write(&mut a, 1, |e| {
         let mut list = e.list("l");
         list.text(0).unwrap().insert(0, "typed").unwrap();
@@ -353,7 +355,7 @@ fn element_that_survived_a_concurrent_delete_stays_visible_when_overwritten() {
     write(&mut a, 1, |e| {
         e.list("l").map(1).unwrap().set("done", true).unwrap();
     });
-    write(&mut b, 1, |e| e.list("l").delete(1..2).unwrap());
+    delete_unmarked(&mut b, 1, |e| e.list("l").delete(1..2).unwrap());
     sync(&a, &mut b);
     sync(&b, &mut a);
     for times in [1, 2] {
@@ -361,7 +363,7 @@ fn element_that_survived_a_concurrent_delete_stays_visible_when_overwritten() {
         write(&mut a, 2, |e| {
             let mut list = e.list("l");
             let mut map = list.map(1).unwrap();
-            (0..times).for_each(|time| map.set("done", time).unwrap());
+            (0..times).for_each(|time| map.set("done", times * 2 + time).unwrap());
         });
         let changes = b.merge(&a.delta_since(b.version())).unwrap();
         let kinds: Vec<&ChangeKind> = changes.iter().map(|(_, kind)| kind).collect();
@@ -406,7 +408,7 @@ fn element_that_survived_a_concurrent_delete_can_be_emptied() {
                 inner.map(0).unwrap().set("k", 1).unwrap();
             }
         });
-        write(&mut b, 1, |e| e.list("l").delete(0..1).unwrap());
+        delete_unmarked(&mut b, 1, |e| e.list("l").delete(0..1).unwrap());
         sync(&b, &mut a);
         let mut edit = a.edit(2);
         let mut outer = edit.list("l");
@@ -503,7 +505,9 @@ fn merge_emits_change_event_when_concurrent_write_restores_a_deleted_key() {
     write(&mut a, 0, |e| MapEdit::from(e.at(&milk)).set("done", false)).unwrap();
     sync(&a, &mut b);
     // One replica deletes the map while the other writes to it.
-    write(&mut a, 1, |e| e.map("todos").delete("milk")).unwrap();
+    delete_unmarked(&mut a, 1, |e| {
+        assert!(e.map("todos").delete("milk").unwrap())
+    });
     write(&mut b, 1, |e| MapEdit::from(e.at(&milk)).set("done", true)).unwrap();
     let changes = a.merge(&b.delta_since(a.version())).unwrap();
     assert!(a.map("todos").has("milk"));

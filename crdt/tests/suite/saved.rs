@@ -286,7 +286,7 @@ fn timestamps_keep_increasing_after_loading_large_map() {
             .set(&key.to_string(), 1)
             .expect("a short key");
     }
-    let in_the_middle = doc.edit(9_000).map("m").set("33", 1);
+    let in_the_middle = doc.edit(9_000).map("m").set("33", 2);
     in_the_middle.expect("a short key");
     let mut loaded = Doc::load(ReplicaId::new(1), &doc.save()).expect("just saved");
     loaded.edit(0).map("m").set("0", 2).expect("a short key");
@@ -456,7 +456,8 @@ fn pages_of(saved: &[u8]) -> (&[u8], Vec<&[u8]>, &[u8]) {
 fn map_chunks_out_of_order_or_newer_than_the_snapshot_are_rejected() {
     let mut doc = doc(1);
     let set = |doc: &mut Doc, key: usize| {
-        let written = doc.edit(0).map("m").set(&format!("{key:05}"), 1);
+        let (key, value) = (format!("{key:05}"), doc.map("m").has(&format!("{key:05}")));
+        let written = doc.edit(0).map("m").set(&key, value);
         written.expect("a short key");
     };
     (0..KEYS).for_each(|key| set(&mut doc, key));

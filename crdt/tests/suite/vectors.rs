@@ -1,7 +1,7 @@
-//! The test vectors in `tests/vectors/data-v1.json`: bytes that every later version must read, and that another
+//! The test vectors in `tests/vectors/data-v*.json`: bytes that every later version must read, and that another
 //! implementation must write. The npm package's tests read the same file.
 //!
-//! `cargo test -p driftwood-crdt --test suite vectors -- --ignored` rewrites the file. Released bytes must never
+//! `cargo test -p driftwood-crdt --test suite vectors -- --ignored` rewrites the newest file. Released bytes must never
 //! change, so run it only to add cases.
 #![cfg(not(target_arch = "wasm32"))]
 
@@ -13,7 +13,7 @@ use driftwood_crdt::{
 };
 use serde_json::{json, Value as Json};
 
-const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/vectors/data-v1.json");
+const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/vectors/data-v2.json");
 
 /// The replica IDs of the two writers and the reader.
 const ADA: u64 = 0x0ada;
@@ -97,8 +97,26 @@ fn cases() -> Vec<Case> {
     let mut cases = Vec::from(small());
     cases.extend(sequences());
     cases.extend([tree(), erasure(), removals()]);
-    cases.extend([seed(), skeletons(), page(), copies()]);
+    cases.extend([seed(), skeletons(), page(), copies(), deletions()]);
     cases
+}
+
+fn deletions() -> Case {
+    Case::new("deletions hide concurrent edits, and a deleted name starts a new generation")
+        .ada(|e| {
+            e.map("m").map("a").set("title", "Milk")?;
+            e.list("l").insert_map(0)?.set("title", "Eggs")
+        })
+        .meet()
+        .ada(|e| {
+            e.map("m").delete("a")?;
+            e.list("l").delete(0..1)
+        })
+        .ben(|e| {
+            e.map("m").map("a").set("done", true)?;
+            e.list("l").map(0)?.set("done", true)
+        })
+        .ada(|e| e.map("m").map("a").set("title", "Tea"))
 }
 
 fn small() -> [Case; 4] {
@@ -130,7 +148,10 @@ fn small() -> [Case; 4] {
             e.set("s").add(7)
         })
         .meet()
-        .ada(|e| e.set("s").add("stays"))
+        .ada(|e| {
+            e.set("s").delete(&"stays".into())?;
+            e.set("s").add("stays")
+        })
         .ben(|e| {
             e.set("s").delete(&"stays".into())?;
             e.set("s").delete(&"goes".into()).map(drop)
@@ -443,18 +464,30 @@ fn rich(doc: &Doc) -> Json {
     ops.collect()
 }
 
-fn golden() -> Vec<Json> {
-    let file: Json =
-        serde_json::from_str(include_str!("../../../tests/vectors/data-v1.json")).unwrap();
+fn cases_in(file: &str) -> Vec<Json> {
+    let file: Json = serde_json::from_str(file).unwrap();
     file["cases"].as_array().unwrap().clone()
+}
+
+fn released() -> Vec<Json> {
+    cases_in(include_str!("../../../tests/vectors/data-v1.json"))
+}
+
+fn golden() -> Vec<Json> {
+    [
+        released(),
+        cases_in(include_str!("../../../tests/vectors/data-v2.json")),
+    ]
+    .concat()
 }
 
 #[test]
 #[ignore = "writes the vectors"]
 fn regenerate_test_vector_file() {
-    let cases: Vec<Json> = cases().iter().map(Case::to_json).collect();
+    let mut cases: Vec<Json> = cases().iter().map(Case::to_json).collect();
+    cases.retain(|case| !released().contains(case));
     let file = json!({
-        "about": "Deltas, documents and what they say, in version 1 of the data format. Bytes are in hex.",
+        "about": "Deltas, documents and what they say, where version 2 of the data format differs from version 1. Bytes are in hex.",
         "cases": cases,
     });
     std::fs::write(PATH, format!("{file:#}\n")).unwrap();
@@ -534,10 +567,11 @@ fn read_as_today(before: &Json, golden: &[Json]) {
 /// The edits of each case still produce the bytes and the result that the vector file records.
 #[test]
 fn generated_cases_match_the_stored_test_vectors() {
-    for (case, golden) in cases().iter().zip(golden()) {
-        assert_eq!(case.to_json(), golden, "{}", case.name);
+    let golden = golden();
+    for case in cases() {
+        let newest = golden.iter().rfind(|it| it["name"] == case.name);
+        assert_eq!(Some(&case.to_json()), newest, "{}", case.name);
     }
-    assert_eq!(cases().len(), golden().len());
 }
 
 #[test]

@@ -150,6 +150,7 @@ impl World {
             Step::Seed(who) => {
                 let doc = &mut self.docs[who % count];
                 let seed = |edit: &mut Edit<'_>| -> Result<(), EditError> {
+                    edit.mix_kinds();
                     edit.text("a").insert(0, "seed")?;
                     edit.list("a").push("seed")?;
                     edit.counter("a").add(5)?;
@@ -224,6 +225,8 @@ pub(crate) fn edit<'a>(
     let nodes = doc.tree(name).nodes();
     let node = |n: usize| (!nodes.is_empty()).then(|| nodes[n % nodes.len()]);
     let mut edit = begin(doc);
+    // All kinds share a few names, so that the replicas get the states that concurrent creations lead to.
+    edit.mix_kinds();
     let what = what % 28;
     let result = match what {
         0..=3 => edit.text(name).insert(b % (text_len + 1), word),

@@ -30,6 +30,35 @@ impl TextBody {
         (start, end)
     }
 
+    /// Whether one mark with this name and value covers the range and outranks all others there.
+    pub(crate) fn is_marked(
+        &self,
+        places: &mut MarkPositions,
+        range: (Extent, Extent),
+        (start, end): (Anchor, Anchor),
+        (name, value): (&str, &Value),
+    ) -> bool {
+        let (start, end) = ((range.0.chars, start), (range.1.chars, end));
+        let order = |(at, a): (usize, Anchor), (other, b): (usize, Anchor)| {
+            at.cmp(&other).then_with(|| self.compare(a, b))
+        };
+        let (mut level, mut is_marked) = (None, false);
+        places.take_near((start.0, end.0), |(from, to), span| {
+            let (from, to) = ((from, span.start), (to, span.end));
+            let is_apart = order(to, start).is_lt() || order(end, from).is_lt();
+            if !is_apart && span.name == name && Some(span.level) >= level {
+                let values = self.marks.register(span).map(|it| it.siblings());
+                is_marked = Some(span.level) > level
+                    && matches!(values, Some([only]) if only.value == *value)
+                    && order(from, start).is_le()
+                    && order(end, to).is_le();
+                level = Some(span.level);
+            }
+            false
+        });
+        is_marked
+    }
+
     /// Sets a mark on a range, or removes it if the value is [`Value::Null`]. A removal writes nothing if no
     /// mark of that name touches the range. `places` must hold at least the marks called `name`, and is kept
     /// up to date.

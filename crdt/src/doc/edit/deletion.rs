@@ -62,27 +62,31 @@ impl NodeEdit<'_> {
     /// Restores the deleted list elements or tree nodes among `elements` that only their content keeps visible. A deletion then
     /// treats them like the others.
     pub(super) fn restore_remains(&mut self, elements: &[Dot]) {
-        let mut before = None;
         for &of in elements {
-            let cell = match &self.state.get(self.at).body {
-                Body::List(list) if !list.is_alive(of) => list.by_dot(of).map(|it| it.to_cell()),
-                Body::Tree(tree) if !tree.is_alive(of) => Some(Cell::Node { under: None }),
-                _ => None,
-            };
-            let Some(cell) = cell else { continue };
-            let cell = Cell::Restore(Box::new(RestoreOp { of, cell }));
-            self.write_unrecorded(|body, change| match body {
-                Body::List(list) => {
-                    let spot = RestorePoint::at(of);
-                    ChangeKind::List(list.restore_element(spot, &cell, &mut before, change))
+            let again = |cell| Cell::Restore(Box::new(RestoreOp { of, cell }));
+            let (cell, index) = match &self.state.get(self.at).body {
+                Body::List(list) if !list.is_alive(of) => {
+                    (list.by_dot(of).map(|it| it.to_cell()), list.index_of(of))
                 }
-                Body::Tree(tree) => {
+                Body::Tree(tree) if !tree.is_alive(of) => (Some(Cell::Node { under: None }), None),
+                _ => continue,
+            };
+            let Some(cell) = cell.map(again) else {
+                continue;
+            };
+            self.write_unrecorded(|body, change| match (body, index) {
+                (Body::List(list), Some(index)) => {
+                    let new = list.insert(index, vec![cell], change);
+                    list.show_restored(new, of);
+                    ChangeKind::none(Kind::List)
+                }
+                (Body::Tree(tree), _) => {
                     // Such a node shows last, wherever its tombstone is.
                     let end = RestorePoint::at(Dot::new(change.replica(), change.last() + 1));
                     let node = tree.restore_element(end, &cell, &mut None, change);
                     ChangeKind::Tree(node.into_iter().collect())
                 }
-                _ => unreachable!("only lists and trees have elements"),
+                (body, _) => ChangeKind::none(body.kind()),
             });
         }
     }

@@ -52,8 +52,8 @@ impl Edit<'_> {
         self.restore_for(Purpose::Revert, &Path::top(), old)
     }
 
-    /// Like [`Self::restore`], for the container at `path`. A counter that the earlier state lacks is set to 0 if its map stays.
-    /// Deleting it would let one concurrent addition bring back its author's whole tally.
+    /// Like [`Self::restore`], for the container at `path`. A counter that the earlier state lacks is set to 0 if its map stays,
+    /// so that concurrent additions still count.
     ///
     /// # Errors
     /// See [`Doc::revert_to`]. It also fails if the container is inside a deleted list element or tree node.
@@ -76,20 +76,22 @@ impl Edit<'_> {
     /// # Errors
     /// See [`Doc::revert_to`].
     pub fn restore_root(&mut self, name: &str, old: &Doc) -> Result<(), EditError> {
+        self.mix_kinds();
         let then = self.past(old, Purpose::Revert);
         let mut node = self.at(&Path::top());
         let first = node.change.last();
-        node.mixing_kinds(|node| node.restore_key(name, then))?;
+        node.restore_key(name, then)?;
         node.link_copies(then, first);
         node.erase_restored(first)
     }
 
     fn restore_for(&mut self, purpose: Purpose, path: &Path, old: &Doc) -> Result<(), EditError> {
+        self.mix_kinds();
         let top = self.past(old, purpose);
         let mut node = self.at(path);
         let first = node.change.last();
         let then = path.segments().iter().fold(top, PastContainer::child);
-        node.mixing_kinds(|node| node.restore(then))?;
+        node.restore(then)?;
         node.erase_restored(first)
     }
 
@@ -181,16 +183,6 @@ impl<'a> PastContainer<'a> {
 }
 
 impl NodeEdit<'_> {
-    fn mixing_kinds(
-        &mut self,
-        write: impl FnOnce(&mut Self) -> Result<(), EditError>,
-    ) -> Result<(), EditError> {
-        self.change.mixes_kinds = true;
-        let written = write(self);
-        self.change.mixes_kinds = false;
-        written
-    }
-
     /// Reverts the container recursively. The container depth limit bounds the recursion.
     fn restore(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
         let first = self.change.last();

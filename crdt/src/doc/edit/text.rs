@@ -84,7 +84,14 @@ impl TextEdit<'_> {
         if start == end {
             return self.0.check_writable();
         }
-        self.put_mark((start, end), name, (value, expand))
+        let (range, mut places) = ((start, end), self.places());
+        let anchors = self.body().anchors_of(range, expand);
+        let is_equal = (self.body()).is_marked(&mut places, range, anchors, (name, &value));
+        self.0.state.mark_cache.put(self.0.at, places);
+        if is_equal {
+            return self.0.check_writable();
+        }
+        self.put_mark_between(range, anchors, name, value)
     }
 
     fn put_mark(

@@ -1,6 +1,7 @@
 //! Undoing the latest step restores the previous state, whatever history led to that state.
 
 use super::copies::{bring, exchange, Copy};
+use crate::docs::delete_unmarked;
 use crate::testing::test;
 use driftwood_crdt::Edit;
 
@@ -42,7 +43,10 @@ fn undo_restores_list_whose_deleted_element_was_kept_by_a_concurrent_write() {
 fn revert_that_replaces_value_with_containers_can_be_undone() {
     let mut ann = Copy::new(1);
     ann.edit(|e| e.map("m").text("k").insert(0, "t").unwrap());
-    ann.edit(|e| e.map("m").list("k").push(1).unwrap());
+    ann.edit(|e| {
+        e.mix_kinds();
+        e.map("m").list("k").push(1).unwrap();
+    });
     let old = ann.doc.clone();
     ann.edit(|e| e.map("m").set("k", "a value").unwrap());
     assert_undoes(&mut ann, |e| e.restore(&old).unwrap());
@@ -113,7 +117,7 @@ fn undo_restores_moved_element_that_had_survived_a_concurrent_delete() {
         e.list("l").map(0).unwrap().set("k", 1).unwrap();
         e.tree("t").data(nodes[0]).set("k", 1).unwrap();
     });
-    b.edit(|e| {
+    delete_unmarked(&mut b.doc, 1, |e| {
         e.list("l").delete(0..1).unwrap();
         e.tree("t").delete(nodes[0]).unwrap();
     });

@@ -218,6 +218,7 @@ fn dots_of_others(doc: &Doc) -> BTreeSet<Dot> {
     for name in ["a", "b", "c"] {
         for key in ["a", "b", "c"] {
             let siblings = doc.map(name).conflicts(key).into_iter();
+            let siblings = siblings.filter(|it| it.kind.is_none());
             dots.extend(siblings.map(|sibling| sibling.dot));
         }
     }

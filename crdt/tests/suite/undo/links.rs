@@ -16,6 +16,8 @@ fn repair(copy: &mut Copy) {
 
 fn reload(copy: &mut Copy) {
     copy.doc = Doc::load(copy.doc.replica(), &copy.doc.save()).unwrap();
+    // Undo stacks are not saved.
+    copy.undo.clear();
 }
 
 /// The characters that stand for one piece of content each.

@@ -11,6 +11,7 @@ mod order;
 mod others;
 mod records;
 
+use crate::docs::delete_unmarked;
 use std::collections::BTreeSet;
 
 use crate::testing::test;
@@ -381,8 +382,6 @@ fn undo_reverses_only_own_set_and_counter_edits() {
     a.undo().unwrap();
     assert!(has(&a, "there") && has(&a, "new"));
     a.undo().unwrap();
-    assert!(has(&a, "there") && has(&a, "new"), "it was there before");
-    a.undo().unwrap();
     assert!(has(&a, "there") && !has(&a, "new"));
     exchange(&mut a, &mut b);
 }
@@ -585,7 +584,7 @@ fn write_in_deleted_element_can_be_undone_and_redone() {
         e.list("l").insert_map(0).unwrap();
     });
     a.edit(|e| e.list("l").map(0).unwrap().set("note", "mine").unwrap());
-    b.edit(|e| e.list("l").delete(0..1).unwrap());
+    delete_unmarked(&mut b.doc, 1, |e| e.list("l").delete(0..1).unwrap());
     exchange(&mut a, &mut b);
     let before = a.doc.to_value();
     assert_eq!(
@@ -620,7 +619,7 @@ fn undo_restores_element_that_had_survived_a_concurrent_delete() {
             e.list("l").map(0).unwrap().set("note", "mine").unwrap();
             e.tree("t").data(node).set("note", "mine").unwrap();
         });
-        b.edit(|e| {
+        delete_unmarked(&mut b.doc, 1, |e| {
             e.list("l").delete(0..1).unwrap();
             e.tree("t").delete(node).unwrap();
         });
@@ -657,7 +656,10 @@ fn undoing_a_revert_restores_the_previous_container_at_a_key() {
     let mut a = Copy::new(1);
     a.edit(|e| e.map("m").list("k").push("old").unwrap());
     let old = a.doc.clone();
-    a.edit(|e| e.map("m").text("k").insert(0, "new").unwrap());
+    a.edit(|e| {
+        e.mix_kinds();
+        e.map("m").text("k").insert(0, "new").unwrap();
+    });
     let before = a.doc.to_value();
     a.edit(|e| e.restore(&old).unwrap());
     assert_eq!(a.doc.to_value(), old.to_value());

@@ -1,5 +1,6 @@
 //! Undoing the creation of a record removes the later values of its fields. What other replicas have added stays.
 
+use crate::docs::delete_unmarked;
 use crate::testing::test;
 use driftwood_crdt::{Doc, Edit, Kind, MapEdit, Value};
 
@@ -181,7 +182,9 @@ fn undoing_a_creation_keeps_a_collection_inside_it_that_others_have_filled() {
 fn undoing_writes_to_a_map_that_survived_a_deletion_keeps_its_older_entries() {
     let value = Value::from(1);
     let (mut a, mut b) = pair(fill(&["old"], &value));
-    a.edit(|e| assert!(e.map("m").delete("all").unwrap()));
+    delete_unmarked(&mut a.doc, 1, |e| {
+        assert!(e.map("m").delete("all").unwrap())
+    });
     b.edit(fill(&["theirs"], &value));
     exchange(&mut a, &mut b);
     a.edit(fill(&["a", "b"], &value));
