@@ -92,7 +92,7 @@ export interface DocMap<T = MapSnapshot> extends Observable<T, MapChange> {
   keys(): string[];
   entries(): [string, Item][];
   /**
-   * The values written concurrently to `key`, the shown one first; fewer than two means no conflict.
+   * The values and containers written concurrently to `key`, the shown one first; fewer than two means no conflict.
    *
    * ```js
    * for (const { value, time } of doc.map("meta").conflicts("title")) offer(value, new Date(time));

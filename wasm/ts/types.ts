@@ -132,9 +132,12 @@ export interface Differences {
 /** What {@link Doc.seed} writes to: an empty document. */
 export type Seed<S = DocSnapshot> = Pick<Doc<S>, Kind>;
 
-/** One of the values that were written to a key at the same time. */
+/** One of the values or containers that were written to a key at the same time. */
 export interface Conflict<V = Value> {
+  /** The value, or the content of the container. */
   readonly value: V;
+  /** The kind of the container. A plain value has none. */
+  readonly kind?: Kind;
   /** Which replica wrote it: a copy of the document, in a tab of a device. */
   readonly replica: string;
   /** When, by the clock of who wrote it, in milliseconds since 1970. */

@@ -621,15 +621,15 @@ mod tests {
     /// general path must agree.
     #[test]
     fn fast_and_general_merges_agree_on_corrupt_single_operations() {
-        type Do = fn(&mut Edit<'_>) -> Result<(), EditError>;
+        type Do = fn(&mut Edit<'_>, i64) -> Result<(), EditError>;
         let changes: [Do; 7] = [
-            |edit| edit.map("m").set("k", "new"),
-            |edit| edit.map("m").set("other", 2),
-            |edit| edit.list("page").map(0)?.set("level", 1),
-            |edit| edit.list("page").push(4),
-            |edit| edit.set("s").add(1),
-            |edit| edit.counter("c").add(-5),
-            |edit| edit.text("t").insert(0, "né"),
+            |edit, n| edit.map("m").set("k", format!("new {n}")),
+            |edit, n| edit.map("m").set("other", n),
+            |edit, n| edit.list("page").map(0)?.set("level", n),
+            |edit, _| edit.list("page").push(4),
+            |edit, n| edit.set("s").add(n),
+            |edit, _| edit.counter("c").add(-5),
+            |edit, _| edit.text("t").insert(0, "né"),
         ];
         let mut docs = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
         let mut edit = docs[0].edit(NOW);
@@ -639,7 +639,7 @@ mod tests {
             .set("a", 0)
             .unwrap();
         for change in changes {
-            change(&mut edit).unwrap();
+            change(&mut edit, -1).unwrap();
         }
         let start = edit.commit();
         for doc in &mut docs {
@@ -652,7 +652,7 @@ mod tests {
             .flat_map(|who| changes.map(|change| (who, change)));
         for (number, (who, change)) in turns.enumerate() {
             let mut edit = docs[who].edit(NOW);
-            change(&mut edit).unwrap();
+            change(&mut edit, number as i64).unwrap();
             let bytes = edit.commit_encoded();
             let reader = &docs[2];
             assert!(reader.clone().merge_compact(&bytes).is_some(), "{number}");

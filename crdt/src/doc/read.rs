@@ -34,6 +34,8 @@ pub struct Conflict {
     pub value: Value,
     /// The kind of the container, or `None` for a plain value.
     pub kind: Option<Kind>,
+    /// Whether this is the item that the key shows.
+    pub is_shown: bool,
 }
 
 impl From<ItemRef<'_>> for Item {
@@ -393,6 +395,7 @@ impl<'a> MapRef<'a> {
         else {
             return Vec::new();
         };
+        let shown = self.seen(key);
         let values = map
             .values
             .register(key)
@@ -403,6 +406,7 @@ impl<'a> MapRef<'a> {
             stamp: it.stamp,
             value: it.value.clone(),
             kind: None,
+            is_shown: matches!(shown, Some(Visible::Value(value)) if std::ptr::eq(value, &raw const it.value)),
         });
         let mut all: Vec<Conflict> = values.collect();
         let standing = containers.standing_at(at, key);
@@ -423,6 +427,7 @@ impl<'a> MapRef<'a> {
                     stamp,
                     value,
                     kind: Some(slot.kind),
+                    is_shown: matches!(shown, Some(Visible::Container(it)) if it == id),
                 });
             }
         }

@@ -710,14 +710,14 @@ mod tests {
     fn overwritten_writes_are_examined_only_once() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut undo = UndoManager::default();
-        let fill = |mut edit: crate::Edit<'_>| {
+        let fill = |mut edit: crate::Edit<'_>, value: i64| {
             for key in ["a", "b", "c"] {
-                edit.map("m").set(key, 1).expect("the key is short");
+                edit.map("m").set(key, value).expect("the key is short");
             }
         };
-        fill(doc.edit(0));
-        fill(doc.edit_recorded(1, &mut undo));
-        fill(doc.edit(2));
+        fill(doc.edit(0), 0);
+        fill(doc.edit_recorded(1, &mut undo), 1);
+        fill(doc.edit(2), 2);
         assert!(!undo.can_undo_in(&doc));
         assert_eq!(undo.undo[0].candidates, Some((0, Vec::new())));
     }

@@ -3,7 +3,7 @@
 use driftwood_crdt::ordered;
 use std::cmp::Reverse;
 
-use driftwood_crdt::{primitives::Sibling, Kind, MapEdit, NodeEdit, Value};
+use driftwood_crdt::{Kind, MapEdit, NodeEdit, Value};
 use js_sys::{Array, JsString};
 use wasm_bindgen::prelude::*;
 
@@ -18,6 +18,8 @@ use crate::runtime::document::handles::Handle;
 struct Conflict {
     #[serde(with = "serde_wasm_bindgen::preserve")]
     value: JsValue,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kind: Option<String>,
     replica: String,
     time: f64,
     id: String,
@@ -132,7 +134,7 @@ impl RawDocument {
         self.read(handle, Kind::Map, |node| node.as_map().len())
     }
 
-    /// The concurrently written values of a key, starting with the visible one.
+    /// The concurrently written values and containers of a key, starting with the visible one.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -140,11 +142,18 @@ impl RawDocument {
     pub fn conflicts(&self, handle: Handle, key: &str) -> Result<Array, Failure> {
         let mut siblings = self.read(handle, Kind::Map, |node| node.as_map().conflicts(key))?;
         ordered::sort_by_key(&mut siblings, |sibling| {
-            Reverse((sibling.stamp, sibling.dot))
+            Reverse((sibling.is_shown, sibling.stamp, sibling.dot))
         });
-        let conflict = |Sibling { dot, stamp, value }: &_| {
+        let conflict = |driftwood_crdt::Conflict {
+                            dot,
+                            stamp,
+                            value,
+                            kind,
+                            ..
+                        }: &_| {
             convert::serialize(&Conflict {
                 value: convert::to_js(value),
+                kind: kind.map(|it| format!("{it:?}").to_lowercase()),
                 replica: dot.replica.to_string(),
                 time: stamp.millis() as f64,
                 id: crate::platform::convert::format_dot(*dot),

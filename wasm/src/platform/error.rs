@@ -96,7 +96,9 @@ impl From<EditError> for Failure {
         let code = match &error {
             EditError::OutOfBounds { .. } | EditError::BadRange { .. } => "OUT_OF_RANGE",
             EditError::SplitsCharacter { .. } => "SPLIT_SURROGATE",
-            EditError::WrongKind { .. } | EditError::ValueThere | EditError::OtherKind { .. } => "WRONG_KIND",
+            EditError::WrongKind { .. } | EditError::ValueThere | EditError::OtherKind { .. } => {
+                "WRONG_KIND"
+            }
             EditError::Deleted => "DELETED",
             EditError::Cycle => "CYCLE",
             EditError::Limit { .. } => limit_code(error.exceeded()),
