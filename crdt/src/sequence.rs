@@ -14,6 +14,7 @@
 //! - [`SpanTree`] holds the content in document order as *spans* of equal visibility.
 //! - [`LazyIdIndex`] maps an element's ID to its leaf in the span tree.
 
+mod ancestry;
 mod btree;
 mod bulk_load;
 mod bulk_merge;
@@ -41,6 +42,7 @@ use std::cmp::Ordering;
 
 use crate::model::{Dot, DotRun, EditError, LocalId, Minute, ReplicaId};
 use crate::util::{plain, ChunkedVec};
+pub(crate) use ancestry::{Ancestry, Descent};
 use btree::{SpanPos, SpanRef, SpanTree};
 pub(crate) use bulk_load::Prebuilt;
 pub use content::{Chars, Content, Extent, Unit};

@@ -3,6 +3,7 @@
 use super::Doc;
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::model::{Dot, ReplicaId, Side, VersionVector};
+use crate::sequence::{Ancestry, Descent};
 
 /// A stable position in a text or list, anchored to an element. If the element is deleted, the
 /// cursor stays in the gap that it leaves.
@@ -31,13 +32,18 @@ pub struct Cursor {
     pub(crate) at: Option<Dot>,
     /// Whether the cursor is directly before or directly after the element.
     pub(crate) side: Side,
-    /// The original offset in characters or elements. It is the fallback if the anchor is garbage-collected.
+    /// The original offset in characters or elements. It is the last resort if the anchor is garbage-collected.
     pub(crate) offset: u64,
+    /// Places the cursor if the anchor is garbage-collected.
+    pub(crate) ancestry: Ancestry,
 }
 
 const AFTER: u8 = 1;
 
 const AT: u8 = 2;
+
+/// Flag of an ancestor: it has the replica ID of the element before it, which is not repeated.
+const SAME_REPLICA: u8 = 4;
 
 impl Cursor {
     /// Creates a cursor that only identifies an element, without a fallback offset.
@@ -46,6 +52,7 @@ impl Cursor {
             at: Some(element),
             side: Side::Left,
             offset: 0,
+            ancestry: Ancestry::default(),
         }
     }
 
@@ -54,7 +61,7 @@ impl Cursor {
         self.at
     }
 
-    /// Encodes the cursor in about twelve bytes.
+    /// Encodes the cursor in about twenty bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         let side = if self.side == Side::Right { AFTER } else { 0 };
@@ -64,6 +71,29 @@ impl Cursor {
             out.varint(dot.seq);
         }
         out.varint(self.offset);
+        let mut replica = self.at.map(|it| it.replica);
+        for Descent {
+            before,
+            parent,
+            side,
+        } in self.ancestry.into_iter().flatten()
+        {
+            let is_same = parent.is_some() && parent.map(|it| it.replica) == replica;
+            let flags = [
+                (AFTER, side == Side::Right),
+                (AT, parent.is_some()),
+                (SAME_REPLICA, is_same),
+            ];
+            out.byte(flags.iter().filter(|it| it.1).map(|it| it.0).sum());
+            out.varint(before);
+            if let Some(dot) = parent {
+                if !is_same {
+                    out.u64_le(dot.replica.get());
+                }
+                out.varint(dot.seq);
+                replica = Some(dot.replica);
+            }
+        }
         out.into_vec()
     }
 
@@ -83,14 +113,39 @@ impl Cursor {
             let replica = ReplicaId::new(input.u64_le()?);
             Some(Dot::new(replica, input.seq()?))
         };
-        let side = if flags & AFTER == 0 {
-            Side::Left
-        } else {
-            Side::Right
+        let side_of = |flags: u8| {
+            if flags & AFTER == 0 {
+                Side::Left
+            } else {
+                Side::Right
+            }
         };
-        let offset = input.varint()?;
+        let (side, offset) = (side_of(flags), input.varint()?);
+        let (mut ancestry, mut last) = (Ancestry::default(), at);
+        for descent in &mut ancestry {
+            let Some(Dot { replica, .. }) = last.filter(|_| input.remaining() > 0) else {
+                break;
+            };
+            let (flags, before) = (input.byte()?, input.varint()?);
+            last = match flags & !AFTER {
+                0 => None,
+                AT => Some(Dot::new(ReplicaId::new(input.u64_le()?), input.seq()?)),
+                flags if flags == AT | SAME_REPLICA => Some(Dot::new(replica, input.seq()?)),
+                _ => return Err(input.error("invalid cursor")),
+            };
+            *descent = Some(Descent {
+                before,
+                parent: last,
+                side: side_of(flags),
+            });
+        }
         input.finish()?;
-        Ok(Self { at, side, offset })
+        Ok(Self {
+            at,
+            side,
+            offset,
+            ancestry,
+        })
     }
 }
 

@@ -593,19 +593,32 @@ impl<'a> ListRef<'a> {
             Side::Right => (self.id(index), Side::Left),
         };
         let side = if at.is_some() { edge } else { side };
-        let offset = index as u64;
-        Ok(Cursor { at, side, offset })
+        let ancestry = self.list().map(|it| it.cells.ancestry_of(at));
+        let (offset, ancestry) = (index as u64, ancestry.unwrap_or_default());
+        Ok(Cursor {
+            at,
+            side,
+            offset,
+            ancestry,
+        })
     }
 
     /// Returns the current position of a cursor. O(log n).
     ///
-    /// A deleted anchor resolves to the gap that it left. An unknown anchor resolves to the
-    /// cursor's original position, clamped to the length.
+    /// A deleted anchor resolves to the gap that it left. If its tombstone is gone, the elements that it was
+    /// inserted beside place it. If those are unknown too, it resolves to its original position, clamped to the length.
     pub fn resolve(&self, cursor: &Cursor) -> usize {
         let place = match (cursor.at, cursor.side) {
             (None, Side::Left) => Some(0),
             (None, Side::Right) => Some(self.len()),
-            (Some(dot), side) => self.list().and_then(|list| list.edge_of(dot, side)),
+            (Some(dot), side) => self.list().and_then(|list| {
+                list.edge_of(dot, side).or_else(|| {
+                    let Anchor { at, side } = list.cells.nearest_ancestor(dot, cursor.ancestry)?;
+                    let (start, end) =
+                        at.map_or(Some(Default::default()), |it| list.cells.span_of(it))?;
+                    Some(if side == Side::Left { start } else { end }.chars)
+                })
+            }),
         };
         place.unwrap_or((cursor.offset as usize).min(self.len()))
     }
@@ -682,26 +695,39 @@ impl<'a> TextRef<'a> {
         let text = self.text().unwrap_or(&empty);
         let offset = text.chars.resolve(unit, offset)?.chars;
         let Anchor { at, side } = text.anchor_at(offset, side);
-        let offset = offset as u64;
-        Ok(Cursor { at, side, offset })
+        let (offset, ancestry) = (offset as u64, text.chars.ancestry_of(at));
+        Ok(Cursor {
+            at,
+            side,
+            offset,
+            ancestry,
+        })
     }
 
     /// Returns the current position of a cursor. O(log n).
     ///
-    /// A deleted anchor resolves to the gap that it left. An unknown anchor resolves to the
-    /// cursor's original position, clamped to the length.
+    /// A deleted anchor resolves to the gap that it left. If its tombstone is gone, the elements that it was
+    /// inserted beside place it. If those are unknown too, it resolves to its original position, clamped to the length.
     pub fn resolve(&self, cursor: &Cursor) -> Extent {
         let Some(text) = self.text() else {
             return Extent::default();
         };
-        let Cursor { at, side, offset } = *cursor;
-        text.resolve(Anchor { at, side }).unwrap_or_else(|| {
-            let end = text.chars.extent();
-            let near = text
-                .chars
-                .resolve(Unit::Chars, (offset as usize).min(end.chars));
-            near.unwrap_or(end)
-        })
+        let Cursor {
+            at,
+            side,
+            offset,
+            ancestry,
+        } = *cursor;
+        let by_ancestry = || text.resolve(text.chars.nearest_ancestor(at?, ancestry)?);
+        text.resolve(Anchor { at, side })
+            .or_else(by_ancestry)
+            .unwrap_or_else(|| {
+                let end = text.chars.extent();
+                let near = text
+                    .chars
+                    .resolve(Unit::Chars, (offset as usize).min(end.chars));
+                near.unwrap_or(end)
+            })
     }
 
     /// Splits a range by author and minute of insertion. O(range).

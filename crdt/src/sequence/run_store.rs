@@ -272,6 +272,13 @@ impl RunStore {
             .any(|&slot| self.first_child(slot, Some(id)).is_some())
     }
 
+    /// Returns the whole run that holds an element.
+    pub(super) fn around(&self, Dot { replica, seq }: Dot) -> Option<RunLink> {
+        let runs = self.runs(self.agents.find(replica)?)?;
+        let (_, run) = runs.last_before(|run| run.seq <= seq)?;
+        (seq < run.end()).then(|| self.link(replica, run, run.seq, run.len))
+    }
+
     /// Iterates in dot order over the runs of `replica`, clipped to `first..=last`.
     pub(super) fn between(
         &self,

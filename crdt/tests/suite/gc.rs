@@ -253,3 +253,31 @@ fn insert_into_erased_list_element_merges_after_one_retry() {
     there.merge(&delta).expect("the delta includes its anchors");
     assert_eq!(there.list("page").len(), 1);
 }
+
+#[test]
+fn cursor_stays_in_its_gap_after_its_tombstone_is_collected() {
+    // The deletion takes the whole inserted run, or only its end.
+    for (deleted, gap) in [(7..15, 7), (9..15, 9)] {
+        let mut doc = doc(1);
+        for (at, words) in [(0, "First. Third."), (7, "Second. ")] {
+            write(&mut doc, 0, |e| {
+                e.text("t").insert(at, words).unwrap();
+                for (at, letter) in (at..).zip(words.chars()) {
+                    e.list("l").insert(at, letter.to_string()).unwrap();
+                }
+            });
+        }
+        let in_text = doc.text("t").cursor(Unit::Chars, 12, Side::Left).unwrap();
+        let in_list = doc.list("l").cursor(12, Side::Left).unwrap();
+        let [in_text, in_list] = [in_text, in_list].map(|it| Cursor::decode(&it.encode()).unwrap());
+        write(&mut doc, 0, |e| {
+            e.text("t").delete(deleted.clone()).unwrap();
+            e.list("l").delete(deleted.clone()).unwrap();
+            e.text("t").insert(0, "!").unwrap();
+            e.list("l").insert(0, "!").unwrap();
+        });
+        assert_eq!(doc.collect_garbage(0, 0, &[]), 2 * deleted.len() as u64);
+        assert_eq!(doc.text("t").resolve(&in_text).chars, gap + 1);
+        assert_eq!(doc.list("l").resolve(&in_list), gap + 1);
+    }
+}
