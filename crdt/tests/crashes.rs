@@ -94,6 +94,7 @@ fn write_seeds_to_fuzz_corpus() {
 /// The hex-encoded deltas and saved documents in the test vectors.
 fn golden() -> impl Iterator<Item = Vec<u8>> {
     let now = include_str!("../../tests/vectors/data-v1.json").split('"');
+    let now = now.chain(include_str!("../../tests/vectors/data-v2.json").split('"'));
     let before = include_str!("../../tests/vectors/data-v1-in-full.json").split('"');
     let named = include_str!("../../tests/vectors/data-v1-named.json").split('"');
     let strings = now.chain(before).chain(named);

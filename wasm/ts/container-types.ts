@@ -76,7 +76,7 @@ export interface DocMap<T = MapSnapshot> extends Observable<T, MapChange> {
   create<K extends KeyOf<T, readonly unknown[]>>(key: K, kind: "set"): DocSet<AsElement<T[K]>>;
   create(key: KeyOf<T, number>, kind: "counter"): DocCounter;
   create<K extends KeyOf<T, TreeSnapshot<any>>>(key: K, kind: "tree"): DocTree<AsNode<T[K]>>;
-  /** Removes `key` with everything in it; what others write inside concurrently survives. */
+  /** Removes `key` with everything in it; what others write inside concurrently is hidden until an undo. */
   delete(key: Key<T>): Write;
   /** Deletes `key` for good; see {@link Doc.erase}. */
   erase(key: Key<T>): Write;
@@ -289,8 +289,8 @@ export interface DocTree<T = MapSnapshot> extends Observable<TreeSnapshot<T>, Tr
    */
   move(id: string, parent: string | null, index?: number): Write;
   /**
-   * Deletes a node with its data and all under it. What others write in its data at the same time survives, alone: the node is then
-   * at the top, with nothing but that.
+   * Deletes a node with its data and all under it. What others write in its data at the same time is hidden until an undo. A child
+   * that they add moves to the top.
    */
   delete(id: string): Write;
   /** Deletes for good; see {@link Doc.erase}. */
