@@ -135,7 +135,7 @@ impl ContainerTree {
     }
 
     /// Updates the sight of the containers that the current edit or merge has touched.
-    fn look(&mut self) {
+    pub(crate) fn look(&mut self) {
         let first = std::mem::replace(&mut self.deletions.looked, self.gc_candidates.len());
         // New containers come last, when the sight of their older ancestors is final.
         for takes_new in [false, true] {

@@ -208,15 +208,24 @@ impl Fork {
         let Undo {
             manager, own, back, ..
         } = undo;
-        let (there, typed) = written(doc, &self.paths, own, true);
-        let version = doc.version().clone();
-        let mut theirs = written(doc, &self.paths, own, false).0;
-        theirs.retain(|dot| !back.contains(dot));
+        let (before, version) = (doc.clone(), doc.version().clone());
         let done = if is_undo {
             manager.undo(doc, self.now)
         } else {
             manager.redo(doc, self.now)
         };
+        let (there, mut typed) = written(&before, &self.paths, own, true);
+        // A deletion that is redone wins like the first one.
+        let hidden = if is_undo {
+            Vec::new()
+        } else {
+            doc.hidden_edits()
+        };
+        let stays = |path: &Path| !hidden.iter().any(|it| it.path.contains(path));
+        typed.retain(|&(path, _), _| stays(&self.paths[path]));
+        let paths: Vec<Path> = self.paths.iter().filter(|it| stays(it)).cloned().collect();
+        let mut theirs = written(&before, &paths, own, false).0;
+        theirs.retain(|dot| !back.contains(dot));
         let after = written(doc, &self.paths, own, true);
         assert!(
             theirs.is_subset(&after.0),
@@ -309,7 +318,8 @@ fn written(doc: &Doc, paths: &[Path], own: &[ReplicaId], full: bool) -> Written 
             Kind::Map => {
                 let map = found.as_map();
                 let values = ["a", "b", "ü"].map(|key| map.conflicts(key)).into_iter();
-                dots.extend(values.flatten().map(|sibling| sibling.dot));
+                let values = values.flatten().filter(|it| it.kind.is_none());
+                dots.extend(values.map(|sibling| sibling.dot));
             }
             Kind::Text => {
                 let text = found.as_text();

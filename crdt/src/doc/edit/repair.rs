@@ -56,8 +56,14 @@ impl Edit<'_> {
         }
         erased = erased.intersection(&late);
         erased.extend(&state.unerased_copies());
-        erased.extend(&state.abandoned(None));
         self.at(&Path::top()).erase_copies(erased)?;
+        let state = self.inner.store_mut();
+        if state.containers.has_deletions() {
+            // Erasing the copy of a link may have hidden more.
+            state.containers.look();
+            let hidden = state.abandoned(None);
+            self.at(&Path::top()).erase_copies(hidden)?;
+        }
         let cutoff = crate::doc::hidden::cutoff(self.inner.change().stamp().millis());
         late.extend(&self.inner.store().abandoned(Some(cutoff)));
         self.at(&Path::top()).delete_anywhere(&late).map(drop)
