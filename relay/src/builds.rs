@@ -21,7 +21,7 @@ use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::DocumentName;
 
 use self::first_download::FirstDownloads;
-use self::kept::Kept;
+use self::kept::{Kept, Occupied};
 use self::lanes::Lanes;
 pub(crate) use self::lanes::Reservation;
 use self::measure::{measure, DecodedSize};
@@ -61,7 +61,7 @@ pub(crate) struct Builds {
     /// Serializes checkpoints and trial merges, because both write the same crash-detection record for a document (see
     /// `set_aside`).
     maintenance: Mutex<()>,
-    pub(crate) kept: Kept,
+    pub(crate) kept: Arc<Kept>,
     pub(crate) set_aside: SetAside,
     pub(crate) first_downloads: FirstDownloads,
     pub(crate) stopped_histories: StoppedHistories,
@@ -132,7 +132,7 @@ impl Builds {
             budget: memory / 16 * 9,
             decoded_max,
             maintenance: Mutex::default(),
-            kept: Kept::new(memory),
+            kept: Arc::new(Kept::new(memory)),
             set_aside,
             first_downloads: FirstDownloads::new(memory),
             stopped_histories: StoppedHistories::default(),
@@ -165,17 +165,26 @@ impl Builds {
 
     /// Reserves `bytes`, capped at the budget, and waits until they are free. The caller must hold no other reservation.
     pub(crate) fn reserve(&self, bytes: u64) -> Reservation {
-        let reservation = self.lanes.reserve(bytes.min(self.budget));
-        if bytes > self.memory / 4 {
-            self.kept.clear();
-        }
+        let bytes = bytes.min(self.budget);
+        let mut reservation = self.lanes.reserve(bytes);
+        self.occupy(&mut reservation, bytes);
         reservation
+    }
+
+    /// Takes memory back from the kept documents, until they leave at least `bytes` to a reservation.
+    fn occupy(&self, reservation: &mut Reservation, bytes: u64) {
+        if reservation.occupied.as_ref().map_or(0, Occupied::bytes) < bytes {
+            reservation.occupied = None;
+            reservation.occupied = Some(self.kept.occupy(bytes));
+        }
     }
 
     /// Reserves the worst-case memory for merging `log`. Returns `None` instead of waiting if that much is not free.
     pub(crate) fn try_reserve(&self, log: &[Arc<[u8]>]) -> Option<Reservation> {
         let bound = upper_bound(uncompressed_bytes(log.iter().map(|it| &**it)));
-        self.lanes.try_reserve(bound * BUILD_FACTOR)
+        let mut reservation = self.lanes.try_reserve(bound * BUILD_FACTOR)?;
+        self.occupy(&mut reservation, bound * BUILD_FACTOR);
+        Some(reservation)
     }
 
     /// Reads a document's log and reserves the memory to merge it.
@@ -188,11 +197,16 @@ impl Builds {
         if self.set_aside.is_too_large(name, self.budget) {
             return Err(BuildError::TooLarge(self.budget));
         }
-        self.load_with(store, name, needs, &mut |_| Ok(()))
+        let mut build = self.load_with(store, name, needs, &mut |_| Ok(()))?;
+        let bytes = build.reservation.bytes();
+        self.occupy(&mut build.reservation, bytes);
+        Ok(build)
     }
 
     /// Reads a document's log and reserves the memory to merge it, like [`Self::load`]. Before decoding the log, calls
     /// `before_decoding` with its uncompressed length, possibly more than once.
+    ///
+    /// The reservation occupies only what the merge itself takes, so that an estimate evicts no kept document.
     fn load_with(
         &self,
         store: &dyn Store,
@@ -219,7 +233,8 @@ impl Builds {
         // Measuring takes memory too. Try it in the lane for small builds first, where no large build is waited for.
         let mut is_small = wanted <= small_max;
         loop {
-            let mut reservation = self.reserve(wanted);
+            let mut reservation = self.lanes.reserve(wanted);
+            self.occupy(&mut reservation, stored);
             let log = store.load(name)?;
             let uncompressed = uncompressed_bytes(log.iter().map(|it| &**it).chain(needs.delta));
             let held = held_bytes(&log, needs.delta).min(stored);
@@ -234,11 +249,18 @@ impl Builds {
                     continue;
                 };
                 reservation = larger;
+                self.occupy(&mut reservation, stored);
             }
             before_decoding(uncompressed)?;
             let size = if needs.exact || need(bound) > UNMEASURED_BYTES_MAX.min(small_max / 2) {
                 let max = room.saturating_sub(held) / BUILD_FACTOR;
-                measure(&log, needs.delta, max, !is_small)
+                let summed = measure(&log, needs.delta, max, false);
+                if summed.is_none() && !is_small {
+                    self.occupy(&mut reservation, room);
+                    measure(&log, needs.delta, max, true)
+                } else {
+                    summed
+                }
             } else {
                 let (log, merged) = (bound, bound);
                 Some(DecodedSize { log, merged })
@@ -246,6 +268,7 @@ impl Builds {
             if let Some(size) = size.filter(|it| need(it.merged) <= room) {
                 // A checkpoint also holds the new log.
                 reservation.shrink_to(need(size.merged) + stored);
+                self.occupy(&mut reservation, size.merged * BUILD_FACTOR + held + stored);
                 return Ok(Build {
                     log,
                     size,
@@ -267,7 +290,9 @@ impl Builds {
         stored: u64,
         needs: Needs<'_>,
     ) -> Result<Option<Build>, StoreError> {
-        let reservation = self.reserve((needs.memory)(stored).max(stored * SEALED_FACTOR));
+        let bytes = (needs.memory)(stored).max(stored * SEALED_FACTOR);
+        let mut reservation = self.lanes.reserve(bytes.min(self.budget));
+        self.occupy(&mut reservation, stored * SEALED_FACTOR);
         let log = store.load(name)?;
         let records = log.iter().map(|it| &**it);
         let size = DecodedSize {

@@ -2,8 +2,12 @@
 //!
 //! A document is taken out while it is used, so each has one user at a time. The store stays the source of truth: a document is used
 //! only if the store has all of its changes.
+//!
+//! Kept documents have a share of `--memory` to themselves, and borrow what running builds leave of theirs. A build takes that back
+//! when it states its real need with [`Kept::occupy`].
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -43,16 +47,70 @@ struct Entry {
 pub(crate) struct Kept {
     /// The least recently used entry comes first.
     entries: Mutex<VecDeque<Entry>>,
-    decoded_max: u64,
+    /// A sixteenth of `--memory`.
+    share: u64,
+    /// The memory that running builds occupy.
+    occupied: AtomicU64,
+}
+
+/// Memory that kept documents leave to a running build until this is dropped.
+pub(super) struct Occupied {
+    kept: Arc<Kept>,
+    bytes: u64,
+}
+
+impl Occupied {
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+}
+
+impl Drop for Occupied {
+    fn drop(&mut self) {
+        self.kept.occupied.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.kept.evict();
+    }
 }
 
 impl Kept {
-    /// The documents may take a sixteenth of `memory`.
     pub(super) fn new(memory: u64) -> Self {
         Self {
             entries: Mutex::default(),
-            decoded_max: memory / 16 / BUILD_FACTOR,
+            share: memory / 16,
+            occupied: AtomicU64::new(0),
         }
+    }
+
+    /// Drops the documents that do not fit beside a build of `bytes`.
+    pub(super) fn occupy(self: &Arc<Self>, bytes: u64) -> Occupied {
+        self.occupied.fetch_add(bytes, Ordering::Relaxed);
+        self.evict();
+        let kept = Arc::clone(self);
+        Occupied { kept, bytes }
+    }
+
+    /// Drops the least recently used documents until the rest fit. Several documents borrow only the quarter of `--memory` that
+    /// builds share. A single one borrows the 9/16 of a build that runs alone, so every document that accepts writes can be kept.
+    fn evict(&self) {
+        let (mut entries, mut evicted) = (self.entries(), Vec::new());
+        let occupied = self.occupied.load(Ordering::Relaxed);
+        loop {
+            let sizes = (entries.iter()).map(|it| it.merged.decoded_bytes * BUILD_FACTOR);
+            let (total, largest) = (sizes.clone().sum::<u64>(), sizes.max().unwrap_or(0));
+            let borrowed = if total - largest <= self.share { 9 } else { 4 };
+            if total <= self.share + (borrowed * self.share).saturating_sub(occupied) {
+                break;
+            }
+            evicted.extend(entries.pop_front());
+        }
+        // Freeing a large document takes too long to hold the lock.
+        drop(entries);
+    }
+
+    fn decoded_bytes(&self, name: &DocumentName) -> Option<u64> {
+        let (key, entries) = ((PurgeId::of(name), State::Present), self.entries());
+        let entry = entries.iter().find(|it| it.key == key)?;
+        Some(entry.merged.decoded_bytes)
     }
 
     fn entries(&self) -> MutexGuard<'_, VecDeque<Entry>> {
@@ -65,15 +123,17 @@ impl Kept {
         entries.remove(index).map(|it| it.merged)
     }
 
+    /// Adds a document that the caller's reservation covers. The end of that reservation evicts what does not fit.
     pub(crate) fn put(&self, name: &DocumentName, state: State, merged: Merged) {
-        if merged.decoded_bytes > self.decoded_max {
+        // A large version would displace its own document, which is used far more often.
+        if state != State::Present && merged.decoded_bytes * BUILD_FACTOR > self.share {
             return;
         }
         let (key, since) = ((PurgeId::of(name), state), monotonic());
         let mut entries = self.entries();
         entries.retain(|it| it.key != key);
         entries.push_back(Entry { key, merged, since });
-        while entries.len() > DOCUMENTS_MAX || decoded_bytes(&entries) > self.decoded_max {
+        if entries.len() > DOCUMENTS_MAX {
             entries.pop_front();
         }
     }
@@ -86,14 +146,6 @@ impl Kept {
         let now = monotonic();
         self.entries().retain(|it| now < it.since + IDLE_MAX);
     }
-
-    pub(super) fn clear(&self) {
-        self.entries().clear();
-    }
-}
-
-fn decoded_bytes(entries: &VecDeque<Entry>) -> u64 {
-    entries.iter().map(|it| it.merged.decoded_bytes).sum()
 }
 
 impl Merged {
@@ -123,7 +175,7 @@ impl Builds {
     ) -> Result<Option<T>, BuildError> {
         // The result of `read` may be as large as the document.
         let memory = &|size: u64| (size * (BUILD_FACTOR + 1)).min(self.budget);
-        let (merged, _reservation) = if let Some(kept) = self.resume(store, name, memory)? {
+        let (merged, reservation) = if let Some(kept) = self.resume(store, name, memory)? {
             kept
         } else {
             let needs = Needs {
@@ -139,34 +191,51 @@ impl Builds {
             (Merged { doc, decoded_bytes }, build.reservation)
         };
         let result = read(&merged.doc);
-        if !merged.doc.version().is_empty() {
-            self.kept.put(name, State::Present, merged);
-        }
+        self.keep(name, merged, reservation);
         Ok(Some(result))
     }
 
+    /// Ends a build, and keeps its document for the next one.
+    pub(crate) fn keep(&self, name: &DocumentName, merged: Merged, mut reservation: Reservation) {
+        // Otherwise the document would count twice for a moment, and another build could evict it.
+        reservation.occupied = None;
+        if !merged.doc.version().is_empty() {
+            self.kept.put(name, State::Present, merged);
+            self.kept.evict();
+        }
+    }
+
     /// Returns a kept document at the store's version, and reserves the memory for it; see [`Needs::memory`](super::Needs::memory).
-    /// Returns `None` if the document must be built. It never waits.
+    /// Returns `None` if the document must be built. The caller must hold no other reservation.
     pub(crate) fn resume(
         &self,
         store: &dyn Store,
         name: &DocumentName,
         memory: &dyn Fn(u64) -> u64,
     ) -> Result<Option<(Merged, Reservation)>, StoreError> {
+        let Some(size) = self.kept.decoded_bytes(name) else {
+            return Ok(None);
+        };
+        let stored_bytes = store.document(name)?.map_or(0, |it| it.bytes);
+        let need = |size: u64| memory(size).max(size * BUILD_FACTOR + stored_bytes);
+        let mut sizes = [size + NEWS_BYTES + size / 4, size + NEWS_BYTES].into_iter();
+        let Some(size_max) = sizes.find(|&it| need(it) <= self.budget) else {
+            drop(self.kept.take(name, State::Present));
+            return Ok(None);
+        };
+        // The document is taken after the wait, so that the builds ahead of this one can still evict it.
+        let (lanes, need) = (&self.lanes, need(size_max));
+        let mut reservation = (lanes.try_reserve(need)).unwrap_or_else(|| lanes.reserve(need));
         // The version is read first. A kept document may hold a refused write, whose dots the next write uses again.
         let stored = store.document(name)?.filter(|it| !it.damaged);
         let Some((kept, stored)) = self.kept.take(name, State::Present).zip(stored) else {
             return Ok(None);
         };
-        if !stored.version.includes(kept.doc.version()) {
-            return Ok(None);
-        }
-        let room = NEWS_BYTES + kept.decoded_bytes / 4;
-        let size = kept.decoded_bytes + room;
-        let need = memory(size).max(size * BUILD_FACTOR + stored.bytes);
-        let Some(reservation) = self.lanes.try_reserve(need) else {
+        let room = size_max.checked_sub(kept.decoded_bytes);
+        let Some(room) = room.filter(|_| stored.version.includes(kept.doc.version())) else {
             return Ok(None);
         };
+        self.occupy(&mut reservation, need);
         if *kept.doc.version() == stored.version {
             return Ok(Some((kept, reservation)));
         }

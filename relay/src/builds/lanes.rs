@@ -9,6 +9,8 @@ use std::sync::Arc;
 use futures_executor::block_on;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::kept::Occupied;
+
 /// The number of bytes that one semaphore permit stands for.
 const UNIT: u64 = 1 << 10;
 
@@ -75,6 +77,7 @@ impl Lanes {
     fn reservation(&self, permit: OwnedSemaphorePermit, bytes: u64) -> Reservation {
         self.reserved.fetch_add(bytes, Ordering::Relaxed);
         Reservation {
+            occupied: None,
             permit,
             bytes,
             reserved: Arc::clone(&self.reserved),
@@ -84,6 +87,8 @@ impl Lanes {
 
 /// Memory that is reserved for a build until this is dropped.
 pub(crate) struct Reservation {
+    /// The part that kept documents may not borrow.
+    pub(super) occupied: Option<Occupied>,
     permit: OwnedSemaphorePermit,
     bytes: u64,
     reserved: Arc<AtomicU64>,

@@ -166,14 +166,12 @@ fn write_record(
 fn keep(builds: &Builds, store: &MemoryStore, name: &DocumentName) -> anyhow::Result<()> {
     let decoded_bytes = builds.decoded_size(store, name)?;
     let doc = store.merged(name)?;
-    let merged = kept::Merged { doc, decoded_bytes };
-    builds.kept.put(name, kept::State::Present, merged);
+    builds.keep(name, kept::Merged { doc, decoded_bytes }, builds.reserve(0));
     Ok(())
 }
 
 #[test]
-fn a_kept_document_follows_the_store_and_yields_to_erasures_and_large_builds() -> anyhow::Result<()>
-{
+fn a_kept_document_follows_the_store_and_yields_to_erasures() -> anyhow::Result<()> {
     let ((store, name), builds) = (store(2)?, builds(80 * MIB, Place::Memory));
     let resumed = || {
         anyhow::Ok(
@@ -199,18 +197,44 @@ fn a_kept_document_follows_the_store_and_yields_to_erasures_and_large_builds() -
     keep(&builds, &store, &name)?;
     write(&|edit| edit.text("t").erase(0..6).unwrap())?;
     assert_eq!(resumed()?, None);
-
-    keep(&builds, &store, &name)?;
-    drop(builds.reserve(30 * MIB));
-    assert_eq!(resumed()?, None);
     assert_eq!(builds.reserved(), 0);
     Ok(())
 }
 
 #[test]
-fn a_document_beyond_the_share_of_kept_ones_is_not_kept() -> anyhow::Result<()> {
-    let ((store, name), builds) = (store(8)?, builds(80 * MIB, Place::Memory));
-    keep(&builds, &store, &name)?;
+fn the_largest_document_is_kept_until_a_build_needs_its_memory() -> anyhow::Result<()> {
+    let ((large, name), (other, _)) = (store(30)?, store(4)?);
+    let builds = builds(80 * MIB, Place::Memory);
+    assert!(builds.decoded_size(&large, &name)? > builds.decoded_max() / 10 * 9);
+    let is_kept = || {
+        let resumed = builds.resume(&large, &name, &|_| 0)?;
+        let put_back = |(merged, reservation)| builds.keep(&name, merged, reservation);
+        anyhow::Ok(resumed.map(put_back).is_some())
+    };
+
+    keep(&builds, &large, &name)?;
+    assert!(is_kept()?);
+    drop(builds.load(&other, &name, Needs::default())?);
+    builds.checkpoint(&other, &name, || other.compact(&name))?;
+    assert!(is_kept()?, "these builds reserve much, but need little");
+
+    let running = builds.reserve(25 * MIB);
     assert!(builds.kept.take(&name, kept::State::Present).is_none());
+    drop(running);
+    assert_eq!(builds.reserved(), 0);
+    Ok(())
+}
+
+#[test]
+fn several_kept_documents_borrow_only_the_share_of_builds() -> anyhow::Result<()> {
+    let ((store, name), builds) = (store(8)?, builds(80 * MIB, Place::Memory));
+    let decoded_bytes = builds.decoded_size(&store, &name)?;
+    let names = ["a", "b", "c", "d", "e"].map(|it| DocumentName::new(it).expect("a name"));
+    for key in &names {
+        let doc = store.merged(&name)?;
+        builds.keep(key, kept::Merged { doc, decoded_bytes }, builds.reserve(0));
+    }
+    let kept = names.map(|it| builds.kept.take(&it, kept::State::Present).is_some());
+    assert_eq!(kept, [false, false, true, true, true]);
     Ok(())
 }

@@ -45,6 +45,7 @@ use self::last_writes::LastWrites;
 use self::problem::Problem;
 use super::proxy::Remote;
 use super::HttpState;
+use crate::builds::kept::Merged;
 use crate::builds::{sealed_log, Builds, Needs, Reservation};
 use crate::history::History;
 use crate::pipeline::event_loop::Budgets;
@@ -120,8 +121,11 @@ async fn preflight(headers: HeaderMap) -> Answer {
     }
 }
 
+/// A web page may read the status, which tells its client that the relay's address has a wrong path.
 pub(crate) async fn not_found() -> Answer {
-    Problem::NoRoute.answer()
+    let mut answer = Problem::NoRoute.answer();
+    cors::allow_any_origin(&mut answer);
+    answer
 }
 
 #[derive(Debug, Deserialize)]
@@ -491,7 +495,17 @@ struct Built {
     /// `None` if the document is unknown.
     doc: Option<Doc>,
     decoded_bytes: u64,
-    _reservation: Reservation,
+    reservation: Reservation,
+}
+
+impl Built {
+    /// Keeps the document for the next write.
+    fn keep(self, builds: &Builds, name: &DocumentName) {
+        if let Some(doc) = self.doc {
+            let decoded_bytes = self.decoded_bytes;
+            builds.keep(name, Merged { doc, decoded_bytes }, self.reservation);
+        }
+    }
 }
 
 /// Merges a stored document in memory. See [`Needs::memory`].
@@ -519,7 +533,7 @@ fn resume(
         return Ok(Built {
             doc: Some(kept.doc),
             decoded_bytes: kept.decoded_bytes,
-            _reservation: reservation,
+            reservation,
         });
     }
     let needs = Needs {
@@ -547,7 +561,7 @@ fn build(
     Ok(Built {
         doc,
         decoded_bytes: build.size.merged,
-        _reservation: build.reservation,
+        reservation: build.reservation,
     })
 }
 

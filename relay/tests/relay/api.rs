@@ -3,8 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
+use clap::Parser as _;
 use driftwood_crdt::{Expand, Kind, Unit};
-use driftwood_relay::config::{Config, Rates};
+use driftwood_relay::config::{Args, Config, Rates};
 use driftwood_store::{MemoryStore, Store};
 use driftwood_sync::PurgeId;
 use serde_json::{json, Value};
@@ -834,4 +835,42 @@ async fn a_refused_write_leaves_no_trace_in_later_ones() {
         assert_eq!(post(&relay, "trip", &[], changes).await.status, status);
     }
     assert_eq!(get(&relay, "trip", &[]).await.body["body"], "cba");
+}
+
+/// Counts the loads of the log, because a write that needs none does no work that depends on the document's size.
+#[tokio::test]
+async fn a_write_does_not_load_a_document_of_any_admitted_size() {
+    let store = Arc::new(Staged::default());
+    let args = Args::parse_from(["driftwood-relay", "--memory", "64MiB"]);
+    let (config, options) = (Config::default(), args.into_parts().expect("valid").1);
+    let listen = "127.0.0.1:0".into();
+    let config = Config { listen, ..config };
+    let relay = Relay::start_with_options(&config, &options, store.clone()).await;
+    let set =
+        |key: &str, value: Value| json!({ "op": "set", "at": ["m"], "key": key, "value": value });
+    let write = async |changes: Value| post(&relay, "board", &[], changes).await.status;
+    let refused = json!({ "op": "text", "at": ["body"], "index": 9, "insert": "x" });
+
+    // Each step adds 0.8 MB to the decoded size, whose limit is 12 MiB.
+    for step in 0..15 {
+        let ballast = set(&format!("ballast {step}"), "x".repeat(400_000).into());
+        assert_eq!(write(json!([ballast])).await, 200, "step {step}");
+        assert_eq!(write(json!([set("n", (-1).into())])).await, 200);
+        let loads = store.loads.load(Ordering::Relaxed);
+        for number in 0..3 {
+            assert_eq!(write(json!([set("n", number.into())])).await, 200);
+            assert_eq!(write(json!([{ "op": "unknown" }])).await, 400);
+            assert_eq!(write(json!([refused])).await, 422);
+            let outdated = post(&relay, "board", &["If-Match: \"0\""], json!([])).await;
+            assert_eq!(outdated.status, 412);
+        }
+        assert_eq!(store.loads.load(Ordering::Relaxed), loads, "step {step}");
+    }
+
+    assert_eq!(write(json!([set("half", 1.into()), refused])).await, 422);
+    assert_eq!(write(json!([set("n", 7.into())])).await, 200);
+    let stored = store.merged(&name("board")).expect("a valid log");
+    assert!(stored.map("m").get("half").is_none());
+    let ballast = set("beyond", "x".repeat(400_000).into());
+    assert_eq!(write(json!([ballast])).await, 507, "the limit was near");
 }

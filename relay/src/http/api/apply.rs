@@ -15,8 +15,7 @@ use tokio::time::Instant;
 use super::change::Changes;
 use super::etag::EntityTags;
 use super::last_writes::LastWrites;
-use super::{change_memory, resume, tag, written, Answer, Problem, TURN_TIME_MAX};
-use crate::builds::kept::{Merged, State};
+use super::{change_memory, resume, tag, written, Answer, Built, Problem, TURN_TIME_MAX};
 use crate::builds::{Builds, BUILD_FACTOR};
 use crate::http::HttpState;
 use crate::pipeline::handle::Commit;
@@ -93,7 +92,24 @@ impl Write {
     ) -> Result<(Option<Commit>, HeaderValue), Problem> {
         let extra = change_memory::estimate(&self.body);
         let memory = |size: u64| size * BUILD_FACTOR + extra;
-        let built = resume(store, builds, &self.name, &memory)?;
+        let mut built = resume(store, builds, &self.name, &memory)?;
+        let version = |built: &Built| built.doc.as_ref().map(|it| it.version().clone());
+        let stored = version(&built);
+        let result = self.edit(&mut built, before, is_serial);
+        // A request that has failed halfway leaves changes in the document which no store will have.
+        if result.is_ok() || version(&built) == stored {
+            built.keep(builds, &self.name);
+        }
+        result
+    }
+
+    /// Checks the request's conditions, and applies its changes to the built document.
+    fn edit(
+        &self,
+        built: &mut Built,
+        before: Option<Dot>,
+        is_serial: bool,
+    ) -> Result<(Option<Commit>, HeaderValue), Problem> {
         let changes = serde_json::from_str::<Changes>(&self.body);
         let changes = changes.map_err(|error| Problem::Bad(error.to_string()))?;
         let now = built.doc.as_ref().map(Doc::version).map(tag);
@@ -103,7 +119,7 @@ impl Write {
         {
             return Err(Problem::Changed);
         }
-        let mut doc = built.doc.unwrap_or_else(empty_document);
+        let doc = built.doc.get_or_insert_with(empty_document);
         let only_at = self.is_exact().then(|| doc.version().clone());
         let serial_base = (is_serial && only_at.is_none()).then(|| doc.version().clone());
         // If the store lost our last change, peers may still have it, so the replica ID cannot be reused.
@@ -113,7 +129,7 @@ impl Write {
             None => ReplicaId::new(random()),
         };
         let _nothing = doc.set_replica(replica);
-        let delta = changes.apply(&mut doc, clock::system().as_millis())?;
+        let delta = changes.apply(doc, clock::system().as_millis())?;
         let commit = (!delta.is_empty()).then(|| Commit {
             document: self.name.clone(),
             delta: delta.encode().into(),
@@ -126,11 +142,7 @@ impl Write {
         drop(delta);
         let decoded = |it: &Commit| Delta::decode_within(&it.delta, usize::MAX).ok()?;
         let added = commit.as_ref().and_then(decoded).map_or(0, |it| it.1);
-        let decoded_bytes = built.decoded_bytes + added as u64;
-        if !doc.version().is_empty() {
-            let merged = Merged { doc, decoded_bytes };
-            builds.kept.put(&self.name, State::Present, merged);
-        }
+        built.decoded_bytes += added as u64;
         Ok((commit, tag))
     }
 }
