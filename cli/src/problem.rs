@@ -97,7 +97,7 @@ pub(crate) fn log_event(relay: &str, event: &Event) {
             ));
         }
         Event::Connection(Connection::Refused(error))
-            if error.code == ErrorCode::UnsupportedVersion =>
+            if error.code == ErrorCode::UnsupportedVersion || error.code.concerns_address() =>
         {
             complain(format_args!(
                 "{}; changes stay on this device until then",

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use driftwood_client_core::address::{self, Endpoint, RelayAddress};
 pub(crate) use driftwood_client_core::driver::{Login, Owner, Setup};
 use driftwood_sync::Time;
-use wasm_bindgen::JsValue;
+use wasm_bindgen::prelude::*;
 
 use crate::platform::error::Failure;
 use crate::platform::fields::{field, option, FromJs};
@@ -15,6 +16,26 @@ pub(crate) const DATABASE: &str = "driftwood";
 
 /// The prefix of every database name on a storage adapter.
 pub(crate) const ADAPTER_PREFIX: &str = "driftwood-adapter:";
+
+#[wasm_bindgen]
+extern "C" {
+    #[wasm_bindgen(js_name = URL)]
+    type Url;
+    #[wasm_bindgen(constructor, catch, js_class = URL)]
+    fn new(text: &str) -> Result<Url, JsValue>;
+}
+
+/// Returns where the WebSocket of the relay with this address may be.
+pub(crate) fn endpoints(text: &str) -> Result<Vec<Endpoint>, Failure> {
+    let serialize = |url: &str| host::member(&Url::new(url).ok()?.into(), "href").as_string();
+    match RelayAddress::parse(text, &serialize) {
+        Some(address) => Ok(address.endpoints()),
+        None => Err(Failure::argument(format!(
+            "relay \"{text}\" {}",
+            address::MALFORMED
+        ))),
+    }
+}
 
 /// See `ts/login.ts`.
 impl FromJs for Login {
@@ -50,7 +71,7 @@ pub(crate) struct Selection {
 
 impl Selection {
     /// # Errors
-    /// `INVALID_ARGUMENT` if a property has the wrong type.
+    /// `INVALID_ARGUMENT` if a property has the wrong type, or a relay's address is malformed.
     pub(crate) fn read(options: &JsValue) -> Result<Self, Failure> {
         let namespace: Option<String> = option(options, "namespace")?;
         let flag = |name| option::<Option<bool>>(options, name).map(Option::unwrap_or_default);
@@ -78,6 +99,9 @@ impl Selection {
             new_relay: flag("newRelay")?,
             ..Setup::default()
         };
+        for relay in &setup.relays {
+            endpoints(relay)?;
+        }
         Ok(Self {
             setup,
             provider,

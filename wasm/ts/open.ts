@@ -7,7 +7,7 @@ import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { guardedAsync, load, type Locate } from "./load.js";
 import { firstLogin, fixedLogin, parseToken, verification } from "./login.js";
 import { claimFreshName } from "./random-id.js";
-import { socketUrl } from "./relay-url.js";
+import { relayKey } from "./relay-url.js";
 import { isRemovedWith } from "./reserved-names.js";
 import { prepareSchema } from "./schema-hooks.js";
 import type { SchemaOptions } from "./schema-types.js";
@@ -306,14 +306,11 @@ export function relayAddresses(relay: OpenOptions["relay"]): string[] {
 }
 
 function relayAddress(address: unknown): string {
-  let url: URL;
+  const text = checkedText(address, "relay");
   try {
-    url = socketUrl(checkedText(address, "relay"));
-  } catch (error) {
-    throw new DriftwoodError("INVALID_ARGUMENT", `"${String(address)}" is not a valid relay URL`, { cause: error });
+    return relayKey(text);
+  } catch {
+    // The module's parser refuses it, with the message that all clients share.
+    return text;
   }
-  if (url.protocol !== "ws:" && url.protocol !== "wss:") {
-    throw new DriftwoodError("INVALID_ARGUMENT", "the relay URL must begin with ws:// or wss://");
-  }
-  return url.href;
 }

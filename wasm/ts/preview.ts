@@ -11,7 +11,7 @@ import type {
   WorkspacePreview,
   WorkspacePreviewOptions,
 } from "./preview/types.js";
-import { apiUrl, socketUrl } from "./relay-url.js";
+import { apiUrl, relayKey } from "./relay-url.js";
 import { isReserved } from "./reserved-names.js";
 import type { DocSnapshot } from "./types.js";
 import type { HiddenRow } from "./workspace/hidden-names.js";
@@ -141,7 +141,7 @@ async function attempt<R>(
     const { relay, token, namespace, storage } = options;
     // A storage adapter may hold changes that no relay has.
     if (storage && typeof storage !== "string") return undefined;
-    const relays = [...new Set([relay ?? []].flat().map((address) => socketUrl(address).href))].sort();
+    const relays = [...new Set([relay ?? []].flat().map(relayKey))].sort();
     let pending: Promise<string | undefined> | undefined;
     const getToken = (): Promise<string | undefined> =>
       (pending ??= Promise.resolve(typeof token === "function" ? token() : token));

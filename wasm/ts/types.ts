@@ -219,7 +219,7 @@ export interface Status {
   readonly upload?: { readonly sent: number; readonly total: number };
   /** What the relay allows. It is `"unknown"` until a relay has answered, which is before `synced`, and `"write"` without a relay. */
   readonly access: "read" | "write" | "none" | "unknown";
-  /** The reason while `state` is `"refused"`, such as `UNAUTHENTICATED`, `FORBIDDEN`, `ORIGIN_REFUSED` or `CONNECTION_BLOCKED`. */
+  /** The reason while `state` is `"refused"`, such as `UNAUTHENTICATED`, `FORBIDDEN`, `ORIGIN_REFUSED` or `WRONG_ADDRESS`. */
   readonly refusal: { readonly code: string; readonly message: string } | undefined;
 }
 
@@ -466,7 +466,7 @@ export interface RemovalOptions extends StorageOptions {
 
 /** How to open a document. */
 export interface OpenOptions<P = unknown> {
-  /** WebSocket address(es) of relays, such as `ws://localhost:4455`; `/sync` is added where no path is given. */
+  /** The address of a relay, or of several, such as `ws://localhost:4455`, or `https://example.org/team` behind a proxy. */
   readonly relay?: string | readonly string[];
   /** What relays that ask for a login want to see; {@link Doc.setToken} replaces it. */
   readonly token?: string | TokenProvider;

@@ -177,6 +177,9 @@ async fn download_notebook(repo: &Repo, url: &str) -> Result<Result<Doc, Absence
     };
     Ok(tokio::select! {
         result = download(&notebook) => match result {
+            Some(Err(Error::Protocol(error))) if error.code.concerns_address() => {
+                Err(Absence::Silent(describe(&Error::Protocol(error))))
+            }
             Some(result) => result.map_err(|_| Absence::Refused),
             None => Err(Absence::Silent("it did not answer".into())),
         },

@@ -256,13 +256,20 @@ fn forget_deletes_the_local_copy() {
 fn invalid_relay_address_is_rejected() {
     let device = Device::new();
     device.run(&["new", "trip"]);
-    for bad in ["localhost", "http://localhost", "wss://"] {
+    for bad in ["localhost", "ftp://localhost", "wss://"] {
         let said = device.fails(2, &["sync", "--relay", bad]);
         assert!(said.contains("is not an address"), "{said}");
     }
     let said = device.fails(2, &["sync", "ws://localhost"]);
     assert!(said.contains("--relay"), "{said}");
     let relay = Relay::start();
+    let said = device.fails(3, &["sync", "--relay", &(relay.url() + "/notes")]);
+    assert!(said.contains("no relay at this path"), "{said}");
+    assert!(!said.contains("sync again later"), "{said}");
+    for spelling in [relay.url(), relay.url().replace("ws:", "HTTP:")] {
+        device.write("trip", &spelling);
+        device.run(&["sync", "--relay", &spelling]);
+    }
     let said = device.fails(3, &["sync", "--relay", &(relay.url() + "/notes")]);
     assert!(said.contains("no relay at this path"), "{said}");
 }

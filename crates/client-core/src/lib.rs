@@ -30,6 +30,7 @@
 //! The policies that work on a document's content are separate modules, which a shell calls while it holds the document.
 
 pub mod account;
+pub mod address;
 pub mod attachments;
 mod client;
 mod clock;

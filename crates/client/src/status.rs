@@ -27,8 +27,9 @@ pub enum Connection {
         /// The delay before the next attempt, if there is one.
         retry_in: Option<Duration>,
     },
-    /// The relay refused the token or the protocol version. After a refused token, a new one starts another attempt. After a
-    /// refused version, the repo keeps redialling and goes online once the relay speaks its version.
+    /// The relay refused the token or the protocol version, or the address leads to a wrong path or through a proxy that blocks
+    /// WebSockets. After a refused token, a new one starts another attempt. Otherwise the repo keeps redialling, and goes online
+    /// once the cause is gone.
     Refused(ProtocolError),
 }
 

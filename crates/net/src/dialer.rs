@@ -1,4 +1,4 @@
-//! Outgoing connections: URL parsing, reconnection with backoff, and fallback from QUIC to WebSocket.
+//! Outgoing connections: reconnection with backoff, and fallback from QUIC to WebSocket.
 
 mod diagnosis;
 mod tunnel;
@@ -6,13 +6,14 @@ mod tunnel;
 use std::error::Error;
 use std::fmt;
 use std::future::Future;
+use std::ops::Deref;
 use std::time::Duration;
 
-use driftwood_sync::{Backoff, ErrorCode, LinkKind};
+use driftwood_client_core::address::{self, RelayAddress};
+use driftwood_sync::{Backoff, ErrorCode, LinkKind, ProtocolError};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout, Instant};
-use tokio_tungstenite::tungstenite::http::Uri;
 use tokio_tungstenite::{client_async_with_config, WebSocketStream};
 
 use crate::connection::send_queue::{Close, Transport, GOING_AWAY};
@@ -46,83 +47,50 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 /// An invalid relay address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
-    /// The text is not a `ws://`, `wss://` or `quic://` URL.
-    #[error("`{0}` is not an address such as ws://localhost:4455, wss://relay.example or quic://relay.example")]
+    /// The text is not a `ws://`, `wss://`, `http://`, `https://` or `quic://` URL.
+    #[error("`{0}` {problem}", problem = address::MALFORMED)]
     Malformed(String),
 }
 
 /// A relay's address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Address {
-    /// The WebSocket URL, which is also the fallback for QUIC.
-    uri: Uri,
-    quic: bool,
-}
+pub struct Address(RelayAddress);
 
 impl Address {
-    /// Parses `ws://host:port`, `wss://host` or `quic://host`. The path defaults to `/sync`.
+    /// Parses a `ws://`, `wss://`, `http://`, `https://` or `quic://` URL. Its path is the one under which a proxy serves the relay.
     ///
     /// # Errors
     /// If the text is not such a URL.
     pub fn parse(text: &str) -> Result<Self, DialError> {
-        let malformed = || DialError::Malformed(text.to_owned());
-        let uri: Uri = text.trim().parse().map_err(|_| malformed())?;
-        let scheme = match uri.scheme_str() {
-            Some("ws") => "ws",
-            Some("wss" | "quic") => "wss",
-            _ => return Err(malformed()),
-        };
-        let quic = uri.scheme_str() == Some("quic");
-        let authority = uri.authority().ok_or_else(malformed)?.as_str();
-        let path = match uri.path() {
-            "" | "/" => "/sync",
-            path => path,
-        };
-        let uri = format!("{scheme}://{authority}{path}")
-            .parse()
-            .map_err(|_| malformed())?;
-        Ok(Self { uri, quic })
+        let serialize = |url: &str| reqwest::Url::parse(url).ok().map(String::from);
+        let address = RelayAddress::parse(text, &serialize).map(Self);
+        address.ok_or_else(|| DialError::Malformed(text.to_owned()))
     }
 
-    /// Whether connections use TLS.
-    pub fn is_secure(&self) -> bool {
-        self.uri.scheme_str() == Some("wss")
+    /// Opens a WebSocket at the first endpoint that has one.
+    async fn dial(&self, trust: Option<&Trust>, links: &Links) -> Result<Socket, Failure> {
+        let (mut statuses, mut first_error) = (Vec::new(), None);
+        for endpoint in self.endpoints() {
+            let error = match self.dial_at(&endpoint.socket_url, trust, links).await {
+                Ok(socket) => return Ok(socket),
+                Err(error) => error,
+            };
+            statuses.push(diagnosis::status(&*error).unwrap_or(0));
+            first_error.get_or_insert(error);
+            if statuses.contains(&0) {
+                break;
+            }
+        }
+        let error = first_error.expect("an address has an endpoint");
+        Err(address::refusal(&statuses).map_or(error, |it| Box::new(it)))
     }
 
-    /// The host name or IP address, without brackets.
-    pub fn host(&self) -> &str {
-        let host = self.uri.host().unwrap_or_default();
-        let inner = host
-            .strip_prefix('[')
-            .and_then(|rest| rest.strip_suffix(']'));
-        inner.unwrap_or(host)
-    }
-
-    /// The URL under which the relay serves its HTTP routes, without a trailing slash.
-    pub fn http_base(&self) -> String {
-        let scheme = if self.is_secure() { "https" } else { "http" };
-        let (host, path) = (
-            self.uri.host().unwrap_or_default(),
-            self.uri.path().trim_end_matches('/'),
-        );
-        format!(
-            "{scheme}://{host}:{}{}",
-            self.port(),
-            path.strip_suffix("/sync").unwrap_or(path)
-        )
-    }
-
-    fn port(&self) -> u16 {
-        let default = if self.is_secure() { 443 } else { 80 };
-        self.uri.port_u16().unwrap_or(default)
-    }
-
-    /// Opens a WebSocket.
-    async fn dial(
+    async fn dial_at(
         &self,
+        url: &str,
         trust: Option<&Trust>,
         links: &Links,
-    ) -> Result<Socket, Box<dyn Error + Send + Sync>> {
+    ) -> Result<Socket, Failure> {
         let stream = tunnel::connect(self).await?;
         links.count_handshake_step();
         prepare(&stream);
@@ -132,24 +100,27 @@ impl Address {
         };
         links.count_handshake_step();
         let config = Some(links.socket_config());
-        let (socket, _response) = client_async_with_config(&self.uri, stream, config).await?;
+        let (socket, _response) = client_async_with_config(url, stream, config).await?;
         Ok(socket)
+    }
+}
+
+impl Deref for Address {
+    type Target = RelayAddress;
+
+    fn deref(&self) -> &RelayAddress {
+        &self.0
     }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.quic {
-            let authority = self
-                .uri
-                .authority()
-                .expect("a parsed address has an authority");
-            write!(f, "quic://{authority}")
-        } else {
-            self.uri.fmt(f)
-        }
+        self.0.fmt(f)
     }
 }
+
+/// Why a connection attempt has failed.
+type Failure = Box<dyn Error + Send + Sync>;
 
 /// A TCP or TLS stream.
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -174,6 +145,8 @@ pub enum LinkState {
         reason: String,
         /// The delay before the next attempt; `None` if the dialer has given up.
         retry_in: Option<Duration>,
+        /// Set if a server has answered, and has shown that the address cannot work.
+        refusal: Option<ProtocolError>,
     },
 }
 
@@ -209,7 +182,7 @@ impl Route {
             .is_secure()
             .then(|| trust.unwrap_or_else(Trust::public));
         Self {
-            quic_at: (address.quic && cfg!(feature = "quic")).then(Instant::now),
+            quic_at: (address.is_quic() && cfg!(feature = "quic")).then(Instant::now),
             address,
             trust,
             quic_pause: options.quic_pause,
@@ -217,7 +190,7 @@ impl Route {
     }
 
     /// Tries QUIC if it is due, then WebSocket.
-    async fn dial(&mut self, links: &Links) -> Result<Connection, Box<dyn Error + Send + Sync>> {
+    async fn dial(&mut self, links: &Links) -> Result<Connection, Failure> {
         if self.quic_at.is_some_and(|at| Instant::now() >= at) {
             if let Ok(dialled) = self.dial_quic().await {
                 return Ok(Connection::Quic(dialled));
@@ -354,6 +327,7 @@ pub async fn keep_connected(
                 _ = stopped(&mut stop) => return,
             }
         };
+        let mut refusal = None;
         let reason = match dialled {
             Ok(Ok(line)) => {
                 let over = line.transport();
@@ -386,22 +360,24 @@ pub async fn keep_connected(
                 }
                 let ourselves = ErrorCode::NodeIdClash.as_str();
                 if ended.close.is_some_and(|close| close.reason == ourselves) {
-                    let reason = "the address points to this process itself".to_owned();
-                    report(LinkState::Offline {
-                        reason,
+                    return report(LinkState::Offline {
+                        reason: "the address points to this process itself".to_owned(),
                         retry_in: None,
+                        refusal: None,
                     });
-                    return;
                 }
                 if better.is_some() {
                     next = better;
                     continue;
                 }
-                let refusal = mesh_refusal(&ended).filter(|_| kind == LinkKind::Mesh);
-                refused = refusal.is_some();
-                refusal.unwrap_or("the connection ended").to_owned()
+                let cause = mesh_refusal(&ended).filter(|_| kind == LinkKind::Mesh);
+                refused = cause.is_some();
+                cause.unwrap_or("the connection ended").to_owned()
             }
-            Ok(Err(error)) => diagnosis::explain(&*error),
+            Ok(Err(error)) => {
+                refusal = error.downcast_ref().copied();
+                diagnosis::explain(&*error)
+            }
             Err(_elapsed) => "connection timed out".to_owned(),
         };
         let now = Instant::now();
@@ -415,6 +391,7 @@ pub async fn keep_connected(
         report(LinkState::Offline {
             reason,
             retry_in: Some(due - now),
+            refusal,
         });
         tokio::select! {
             () = wait_out(skippable, due) => {}
@@ -444,46 +421,36 @@ async fn stopped(stop: &mut watch::Receiver<Option<Close>>) -> Close {
 mod tests {
     use super::*;
 
+    /// The npm package's tests read the same file.
     #[test]
-    fn http_base_url_keeps_the_path_prefix_of_the_address() {
-        for (text, base) in [
-            ("ws://[::1]:4455", "http://[::1]:4455"),
-            ("wss://a.example/team/sync", "https://a.example:443/team"),
-            ("quic://sync", "https://sync:443"),
-        ] {
-            assert_eq!(Address::parse(text).expect(text).http_base(), base);
+    fn addresses_match_the_test_vectors() {
+        let text = include_str!("../../../tests/vectors/addresses.json");
+        let vectors: serde_json::Value = serde_json::from_str(text).expect("JSON");
+        for vector in vectors["valid"].as_array().expect("a list") {
+            let address = Address::parse(vector["text"].as_str().expect("a text")).expect("valid");
+            let sockets = address.endpoints().into_iter().map(|it| it.socket_url);
+            assert_eq!(sockets.collect::<serde_json::Value>(), vector["sockets"]);
+            assert_eq!(address.http_base(), vector["http"]);
         }
+        for text in vectors["invalid"].as_array().expect("a list") {
+            assert!(
+                Address::parse(text.as_str().expect("a text")).is_err(),
+                "{text}"
+            );
+        }
+        assert!(Address::parse("ws:///sync").is_err());
     }
 
     #[test]
-    fn parse_adds_the_default_path_and_rejects_invalid_urls() {
-        for (text, wanted) in [
-            ("ws://localhost:4455", "ws://localhost:4455/sync"),
-            ("ws://localhost:4455/", "ws://localhost:4455/sync"),
-            ("ws://[::1]:4455/sync", "ws://[::1]:4455/sync"),
-            (
-                " ws://relay.example/team/sync ",
-                "ws://relay.example/team/sync",
-            ),
-            ("quic://relay.example:4455/", "quic://relay.example:4455"),
+    fn all_spellings_of_an_address_are_displayed_alike() {
+        let shown = |text| Address::parse(text).expect("an address").to_string();
+        for text in [
+            "wss://a.example/team/sync",
+            "HTTPS://u:p@A.example:443/team/?key=1",
         ] {
-            assert_eq!(
-                Address::parse(text).map(|address| address.to_string()),
-                Ok(wanted.into())
-            );
+            assert_eq!(shown(text), "wss://a.example/team/sync");
         }
-        for bad in [
-            "",
-            "localhost:4455",
-            "http://localhost",
-            "ws://",
-            "ws:///sync",
-        ] {
-            assert!(
-                matches!(Address::parse(bad), Err(DialError::Malformed(_))),
-                "{bad}"
-            );
-        }
+        assert_eq!(shown("QUIC://a.example:4455/"), "quic://a.example:4455");
     }
 
     #[test]
@@ -491,6 +458,7 @@ mod tests {
         for (text, host, port, secure) in [
             ("ws://localhost", "localhost", 80, false),
             ("ws://[::1]:4455", "::1", 4455, false),
+            ("https://[::1]", "::1", 443, true),
             ("wss://relay.example", "relay.example", 443, true),
             ("wss://127.0.0.1:8443/team/sync", "127.0.0.1", 8443, true),
             ("quic://relay.example", "relay.example", 443, true),

@@ -16,7 +16,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
-/// Creates a client for the routes under [`Address::http_base`]. Without `trust`, it trusts the public roots.
+/// Creates a client for the relay's HTTP routes. Without `trust`, it trusts the public roots.
 ///
 /// It follows no redirects, because its requests carry a token. The caller sets a timeout on each request.
 pub fn client(address: &Address, trust: Option<Trust>) -> Client {

@@ -156,7 +156,9 @@ fn log_peer_state(peer: &Address, state: &LinkState, peer_states: &PeerStates) {
             peer_states.note(name, None);
             tracing::info!(%peer, %over, "linked");
         }
-        LinkState::Offline { reason, retry_in } => {
+        LinkState::Offline {
+            reason, retry_in, ..
+        } => {
             // A dialer gives up only on the address of its own process.
             if retry_in.is_none() {
                 peer_states.note_own(name.clone());

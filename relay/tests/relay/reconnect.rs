@@ -17,7 +17,10 @@ fn outages(guest: &Guest) -> Vec<(&str, Duration)> {
     notices
         .filter_map(|notice| match notice {
             Notice::Link {
-                state: LinkState::Offline { reason, retry_in },
+                state:
+                    LinkState::Offline {
+                        reason, retry_in, ..
+                    },
                 ..
             } => Some((reason.as_str(), (*retry_in)?)),
             _ => None,

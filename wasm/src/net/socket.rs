@@ -6,23 +6,16 @@ use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use driftwood_client_core::address::Endpoint;
 use driftwood_sync::Backoff;
-use js_sys::{ArrayBuffer, Function, Promise, Uint8Array};
+use js_sys::{ArrayBuffer, Function, Uint8Array};
 use wasm_bindgen::prelude::*;
-use wasm_bindgen_futures::JsFuture;
 use web_sys::{BinaryType, MessageEvent, WebSocket};
 
+use super::probe;
 use crate::platform::error::{describe, Failure};
 use crate::platform::host::{self, Listener, Timer};
-
-#[wasm_bindgen]
-extern "C" {
-    type Response;
-    #[wasm_bindgen(catch)]
-    fn fetch(url: &str) -> Result<Promise, JsValue>;
-    #[wasm_bindgen(method)]
-    fn json(this: &Response) -> Promise;
-}
+use crate::setup;
 
 thread_local! {
     /// The function that opens a relay connection shared by all tabs: `openSharedSocket` in `ts/shared-socket/socket.ts`.
@@ -54,7 +47,7 @@ pub(crate) enum Event {
     Closed,
     /// A connection attempt failed. The socket retries automatically.
     Failed,
-    /// Why the last attempt failed, if the browser blocks the address or the relay refuses this origin.
+    /// Why the last attempt failed, if the browser blocks the address or a server has refused the attempt.
     Explained(Option<Failure>),
     /// A connection attempt is due. The socket's owner calls [`Socket::connect`] once it has a token for that attempt.
     Dialling,
@@ -66,12 +59,19 @@ struct Connection {
     /// When the connection was established, in Unix milliseconds.
     since: u64,
     congested: bool,
-    _listeners: [Listener; 3],
+    /// Whether a server may have answered the failed attempt. `None` until the attempt fails.
+    was_answered: Option<bool>,
+    /// Whether a probe had reached the relay before this attempt began.
+    follows_probe: bool,
+    _listeners: [Listener; 4],
 }
 
 /// A connection to one relay. It reconnects automatically until it is stopped.
 pub(crate) struct Socket {
-    url: String,
+    endpoints: Vec<Endpoint>,
+    /// The index of the endpoint that the current or next attempt uses, and how many others the attempt has tried.
+    endpoint: Cell<usize>,
+    endpoints_tried: Cell<usize>,
     /// The name of the database whose tabs share this connection, or `None` if the connection is not shared.
     database: Option<String>,
     connection: RefCell<Option<Connection>>,
@@ -87,6 +87,8 @@ pub(crate) struct Socket {
     /// When the backoff delay ends, on the clock of [`host::monotonic_ms`].
     due_ms: Cell<f64>,
     is_probing: Cell<bool>,
+    /// Whether the last probe has reached the relay, and no connection has opened since.
+    has_probe_reached: Cell<bool>,
     /// The earliest time for the next connection attempt, as the relay has requested. It uses the clock of
     /// [`host::monotonic_ms`].
     not_before_ms: Cell<f64>,
@@ -106,7 +108,9 @@ impl Socket {
         Rc::new_cyclic(|weak: &Weak<Self>| {
             let (dialler, drainer) = (weak.clone(), weak.clone());
             Self {
-                url: url.to_owned(),
+                endpoints: setup::endpoints(url).expect("the setup has checked the address"),
+                endpoint: Cell::new(0),
+                endpoints_tried: Cell::new(0),
                 database,
                 connection: RefCell::new(None),
                 backoff: RefCell::new(Backoff::new(host::random_u64())),
@@ -116,6 +120,7 @@ impl Socket {
                 is_early: Cell::new(false),
                 due_ms: Cell::new(0.0),
                 is_probing: Cell::new(false),
+                has_probe_reached: Cell::new(false),
                 not_before_ms: Cell::new(0.0),
                 dial: Timer::new(move || {
                     if let Some(socket) = dialler.upgrade() {
@@ -130,6 +135,10 @@ impl Socket {
                 emit: Box::new(emit),
             }
         })
+    }
+
+    fn url(&self) -> &str {
+        &self.endpoints[self.endpoint.get()].socket_url
     }
 
     /// Whether the connection is established.
@@ -162,6 +171,8 @@ impl Socket {
     pub(crate) fn stop(&self) {
         self.wanted.set(false);
         self.is_early.set(false);
+        self.has_probe_reached.set(false);
+        self.endpoints_tried.set(0);
         self.dial.cancel();
         self.close_connection(None);
     }
@@ -252,7 +263,7 @@ impl Socket {
 
     fn dial_timer(self: &Rc<Self>) {
         if self.connection.borrow().is_some() {
-            // The connection attempt has timed out.
+            // The connection attempt has failed or timed out.
             self.closed();
         } else {
             self.dial_now();
@@ -312,6 +323,7 @@ impl Socket {
         let listeners = [
             listen("open", |link, _| link.opened()),
             listen("message", Self::message),
+            listen("error", |link, event| link.on_error(event)),
             listen("close", Self::on_close),
         ];
         // The `ws` package ends the Node process on an unhandled `error` event, even after `close()`. This no-op listener is
@@ -323,6 +335,8 @@ impl Socket {
             open: false,
             since: 0,
             congested: false,
+            was_answered: None,
+            follows_probe: self.has_probe_reached.get(),
             _listeners: listeners,
         });
         self.dial.set(DIAL_MS);
@@ -331,18 +345,29 @@ impl Socket {
     fn open_socket(&self) -> Result<WebSocket, JsValue> {
         let opener = SHARED_OPENER.with_borrow(Clone::clone);
         if let (Some(open), Some(database)) = (opener, &self.database) {
-            let shared = open.call2(&JsValue::UNDEFINED, &(&self.url).into(), &database.into())?;
+            let shared = open.call2(&JsValue::UNDEFINED, &self.url().into(), &database.into())?;
             if shared.is_object() {
                 return Ok(shared.unchecked_into());
             }
         }
-        WebSocket::new(&self.url)
+        WebSocket::new(self.url())
     }
 
     fn constructor_threw(&self, error: &JsValue) {
         self.close_connection(None);
         self.dial_later();
-        (self.emit)(Event::Explained(blocked(&self.url, error)));
+        (self.emit)(Event::Explained(blocked(self.url(), error)));
+    }
+
+    /// Ends a failed attempt, because Node's own `WebSocket` may emit no `close` event for it.
+    fn on_error(&self, event: &JsValue) {
+        // The `ws` package reports a network failure as an error with a code, such as `ECONNREFUSED`.
+        let error = host::member(event, "error");
+        let is_outage = host::member(&error, "code").is_string();
+        if let Some(attempt) = self.connection.borrow_mut().as_mut().filter(|it| !it.open) {
+            attempt.was_answered = Some(!is_outage);
+            self.dial.set(0.0);
+        }
     }
 
     /// Handles a `close` event. For a connection shared between tabs, the event has extra properties that describe the failure.
@@ -359,6 +384,9 @@ impl Socket {
             (self.emit)(Event::Closed);
             self.dial_now();
         } else {
+            if let Some(connection) = self.connection.borrow_mut().as_mut() {
+                connection.was_answered.get_or_insert(true);
+            }
             self.closed();
         }
     }
@@ -366,6 +394,8 @@ impl Socket {
     fn opened(self: &Rc<Self>) {
         self.dial.cancel();
         self.due_ms.set(0.0);
+        self.has_probe_reached.set(false);
+        self.endpoints_tried.set(0);
         if let Some(connection) = self.connection.borrow_mut().as_mut() {
             connection.open = true;
             connection.since = host::now_ms();
@@ -383,8 +413,19 @@ impl Socket {
     }
 
     fn closed(self: &Rc<Self>) {
-        let was_open = self.is_open();
+        let facts = |it: &Connection| (it.open, it.was_answered == Some(true), it.follows_probe);
+        let facts = self.connection.borrow().as_ref().map(facts);
+        let (was_open, was_answered, follows_probe) = facts.unwrap_or_default();
         self.close_connection(None);
+        let tried = self.endpoints_tried.take() + 1;
+        if !was_open && (was_answered || tried > 1) {
+            self.endpoint
+                .set((self.endpoint.get() + 1) % self.endpoints.len());
+            if tried < self.endpoints.len() {
+                self.endpoints_tried.set(tried);
+                return self.connect();
+            }
+        }
         self.dial_later();
         (self.emit)(if was_open {
             Event::Closed
@@ -392,14 +433,24 @@ impl Socket {
             Event::Failed
         });
         if !was_open && !self.is_probing.replace(true) {
-            let socket = self.clone();
-            host::spawn(async move {
-                let refusal = probe_refusal(&socket.url).await;
-                socket.is_probing.set(false);
-                if socket.wanted.get() && !socket.is_open() {
-                    (socket.emit)(Event::Explained(refusal));
-                }
-            });
+            host::spawn(self.clone().explain(was_answered, follows_probe));
+        }
+    }
+
+    /// Reports why an attempt has failed.
+    async fn explain(self: Rc<Self>, was_answered: bool, follows_probe: bool) {
+        let mut refusal = None;
+        if was_answered && self.wanted.get() {
+            refusal = probe::refusal(&self.endpoints).await;
+        }
+        self.is_probing.set(false);
+        if self.wanted.get() && !self.is_open() {
+            // A proxy is at fault only if the relay was reachable both before and after the attempt.
+            let has_reached = (refusal.as_ref()).is_some_and(|it| it.code == "UPGRADE_BLOCKED");
+            self.has_probe_reached.set(has_reached);
+            (self.emit)(Event::Explained(
+                refusal.filter(|_| follows_probe || !has_reached),
+            ));
         }
     }
 
@@ -433,21 +484,4 @@ fn blocked(url: &str, error: &JsValue) -> Option<Failure> {
         let message = format!("the browser blocked the connection to {url}; an https:// page needs a wss:// address ({cause})");
         Failure::new("CONNECTION_BLOCKED", message)
     })
-}
-
-/// Browsers hide the status of a failed WebSocket upgrade, so this asks the relay over HTTP for its reason.
-async fn probe_refusal(url: &str) -> Option<Failure> {
-    let origin = host::member(&host::global("location"), "origin").as_string()?;
-    let request = fetch(&format!("http{}", url.strip_prefix("ws")?)).ok()?;
-    let response: Response = JsFuture::from(request).await.ok()?.unchecked_into();
-    let body = JsFuture::from(response.json()).await.ok()?;
-    let field = |name| host::member(&body, name).as_string();
-    match &*field("code")? {
-        "ORIGIN_REFUSED" => {
-            let message = format!("the relay does not allow this page's origin; start it with --allow-origin {origin}");
-            Some(Failure::new("ORIGIN_REFUSED", message))
-        }
-        "REMOTE_REFUSED" => Some(Failure::new("REMOTE_REFUSED", field("error")?)),
-        _ => None,
-    }
 }

@@ -1,3 +1,7 @@
+import { once } from "node:events";
+import { createServer, request } from "node:http";
+import type { AddressInfo } from "node:net";
+
 import { browserType, inFirefox, launchOptions } from "../support/browser";
 import { expect, respond, Tab, test } from "./fixtures";
 
@@ -141,6 +145,30 @@ test("a refused origin and a blocked ws:// address are reported as such", async 
     await expect.poll(tab.codes).toEqual(["CONNECTION_BLOCKED"]);
   } finally {
     await browser.close();
+  }
+});
+
+test("a wrong path and a proxy that drops the upgrade are reported, and a proxy's 502 is an outage", async ({
+  tab,
+  relay,
+}) => {
+  const proxy = createServer((incoming, response) => {
+    const headers = { ...incoming.headers, upgrade: "", connection: "close" };
+    const forwarded = request(`http://127.0.0.1:${relay.port}${incoming.url}`, { headers }, (answer) =>
+      answer.pipe(response.writeHead(answer.statusCode!, answer.headers)),
+    );
+    incoming.pipe(forwarded.on("error", () => response.writeHead(502).end()));
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  try {
+    await tab.open("note", { relay: `http://127.0.0.1:${relay.port}/notes`, namespace: "path" });
+    expect(await tab.synced()).toBe("WRONG_ADDRESS");
+    await tab.open("note", { relay: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` });
+    expect(await tab.synced()).toBe("UPGRADE_BLOCKED");
+    await relay.kill();
+    await expect.poll(tab.status).toMatchObject({ state: "offline" });
+  } finally {
+    proxy.close().closeAllConnections();
   }
 });
 

@@ -162,6 +162,14 @@ impl<S: Shell> Driver<S> {
         }
     }
 
+    /// Like [`Self::set_refusal`], for a shell that reports the refusal as the state of its connection and calls this only for a change.
+    pub fn replace_refusal(&self, relay: usize, refusal: Option<S::Error>) {
+        let mut relays = self.connection.relays.borrow_mut();
+        (relays[relay].refusal, relays[relay].refused_version) = (refusal, None);
+        drop(relays);
+        self.pump();
+    }
+
     /// Returns why a relay or the host has refused the last attempt.
     pub fn refusal(&self) -> Option<S::Error> {
         let relays = self.connection.relays.borrow();

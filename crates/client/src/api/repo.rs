@@ -75,7 +75,8 @@ impl Repo {
 
     /// Starts syncing with a relay, in place of any previous one. It does not wait for the network.
     ///
-    /// The URL starts with `ws://`, `wss://` or `quic://`. QUIC needs the `quic` feature and falls back to `wss://`.
+    /// The URL starts with `ws://`, `wss://`, `http://`, `https://` or `quic://`, and may have a proxy's path.
+    /// QUIC needs the `quic` feature and falls back to `wss://`.
     /// The repo reconnects with exponential backoff.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use super::shell::{login, Shell};
 use super::{ready, Engine};
 use crate::driver::connections::{at, Incoming};
 use crate::driver::LinkState;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::status::Connection;
 
@@ -105,6 +105,12 @@ fn catch_up(shell: &Shell, incoming: &mut Incoming) {
 }
 
 fn on_state(shell: &Shell, url: String, state: LinkState) {
+    let refusal = match state {
+        LinkState::Connecting => return,
+        LinkState::Online { .. } => None,
+        LinkState::Offline { refusal, .. } => refusal,
+    };
+    let is_current = shell.uplink.borrow().url.as_ref() == Some(&url);
     // A probe's connection syncs nothing, and does not make its relay the folder's.
     let state = match state {
         LinkState::Online { .. } if shell.probes_relays() => LinkState::Connecting,
@@ -112,6 +118,13 @@ fn on_state(shell: &Shell, url: String, state: LinkState) {
     };
     if shell.uplink.borrow_mut().on_link(&url, state) {
         shell.cache.borrow_mut().reached = Some(url);
+    }
+    let known = match shell.refusal() {
+        Some(Error::Protocol(error)) if error.code.concerns_address() => Some(error),
+        _ => None,
+    };
+    if is_current && known != refusal {
+        shell.replace_refusal(0, refusal.map(Error::from));
     }
 }
 

@@ -21,7 +21,9 @@ impl Uplink {
             _ if self.url.as_deref() != Some(url) => return false,
             LinkState::Connecting => return false,
             LinkState::Online { over } => Connection::Online(over),
-            LinkState::Offline { reason, retry_in } => Connection::Offline { reason, retry_in },
+            LinkState::Offline {
+                reason, retry_in, ..
+            } => Connection::Offline { reason, retry_in },
         };
         self.is_early = false;
         matches!(self.link, Connection::Online(_))

@@ -1,5 +1,6 @@
 //! Tests the public API against real relays.
 
+mod addresses;
 mod attachment_faults;
 mod attachment_references;
 mod attachments;

@@ -3,10 +3,22 @@
 use std::error::Error;
 use std::io;
 
+use driftwood_sync::ProtocolError;
 use tokio_rustls::rustls::{CertificateError, Error as TlsError};
 use tokio_tungstenite::tungstenite::Error as SocketError;
 
+/// The HTTP status with which a server has answered the WebSocket request, if it has.
+pub(super) fn status(error: &(dyn Error + Send + Sync + 'static)) -> Option<u16> {
+    match error.downcast_ref()? {
+        SocketError::Http(answer) => Some(answer.status().as_u16()),
+        _ => None,
+    }
+}
+
 pub(super) fn explain(error: &(dyn Error + Send + Sync + 'static)) -> String {
+    if let Some(refusal) = error.downcast_ref::<ProtocolError>() {
+        return refusal.explanation();
+    }
     let tls = error.downcast_ref::<io::Error>();
     let tls = tls.and_then(|error| error.get_ref()?.downcast_ref());
     let words = match (tls, error.downcast_ref()) {
@@ -17,8 +29,9 @@ pub(super) fn explain(error: &(dyn Error + Send + Sync + 'static)) -> String {
         (_, Some(SocketError::Protocol(_))) => Some(
             "WebSocket handshake failed; use wss:// for a relay with a certificate",
         ),
-        (_, Some(SocketError::Http(answer))) if answer.status() == 404 => {
-            Some("no relay at this path (HTTP 404); try the address without a path") } (_, Some(SocketError::Http(answer))) if answer.status() == 403 => Some("connection refused (HTTP 403); behind a proxy, the relay needs authentication or --insecure-allow-anyone"),
+        _ if status(error) == Some(403) => Some(
+            "connection refused (HTTP 403); behind a proxy, the relay needs authentication or --insecure-allow-anyone",
+        ),
         _ => None,
     };
     words.map_or_else(|| error.to_string(), str::to_owned)

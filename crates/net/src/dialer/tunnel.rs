@@ -13,8 +13,8 @@ use super::Address;
 use crate::util::is_loopback;
 
 pub(super) async fn connect(address: &Address) -> Result<TcpStream, Box<dyn Error + Send + Sync>> {
-    let (host, port) = (address.uri.host().unwrap_or_default(), address.port());
-    let target: Uri = format!("https://{host}:{port}").parse()?;
+    let (base, port) = (address.http_base().parse::<Uri>()?, address.port());
+    let target: Uri = format!("https://{}:{port}", base.host().unwrap_or_default()).parse()?;
     let proxy = Matcher::from_env().intercept(&target).filter(|proxy| {
         proxy.uri().scheme_str() == Some("http")
             && address.is_secure()

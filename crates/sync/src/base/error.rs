@@ -129,6 +129,10 @@ codes! {
     ENCRYPTION_UNSUPPORTED = 25;
     /// The client's documents belong to another relay, with which this one shares no history.
     UNRELATED_RELAY = 26;
+    /// A server answers at the address, but has no relay at that path; the value is the HTTP status.
+    WRONG_ADDRESS = 27;
+    /// The relay is reachable over HTTP, but a proxy does not pass the WebSocket upgrade on.
+    UPGRADE_BLOCKED = 28;
     /// A write would exceed the document size limit; the value is the limit in bytes.
     LIMIT_DOCUMENT_SIZE = 43;
     /// A write would exceed a quota on stored bytes; the value is the quota.
@@ -145,6 +149,11 @@ impl ErrorCode {
     /// Whether a client has failed to seal or read an encrypted document. It tries again when its keys change.
     pub const fn depends_on_keys(self) -> bool {
         matches!(self, Self::KEY_MISSING | Self::DECRYPTION_FAILED)
+    }
+
+    /// Whether a client cannot open a connection at the relay's address, although a server answers there. It keeps trying.
+    pub const fn concerns_address(self) -> bool {
+        matches!(self, Self::WRONG_ADDRESS | Self::UPGRADE_BLOCKED)
     }
 
     /// The WebSocket close code, if this error closes the connection.
@@ -286,6 +295,8 @@ impl ProtocolError {
             ErrorCode::QUOTA_BYTES => "the change exceeds the storage quota of # bytes; delete content, or raise the relay's --quota",
             ErrorCode::QUOTA_DOCUMENTS => "a quota or the relay's memory allows no more than # documents; discard this one, purge a document, or raise the relay's --quota or --memory",
             ErrorCode::UNRELATED_RELAY => "the stored documents belong to another relay, so nothing was sent; check the address, or confirm the new relay",
+            ErrorCode::WRONG_ADDRESS => "no relay at this path (HTTP #); check the relay's address, and the routes of its proxy",
+            ErrorCode::UPGRADE_BLOCKED => "the relay is reachable, but a proxy does not pass the WebSocket upgrade on; make it forward the Upgrade and Connection headers",
             ErrorCode::NOT_REPLICATED => "the relay has no peer, or its database has no synchronous standby; add one, or wait for the level `relay`",
             ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
             ErrorCode::LIMIT_MEMORY => "the user's share of the relay's memory, or the total for all users, is full (# bytes); close connections or documents, or raise the relay's --user-memory or --memory",
