@@ -111,7 +111,7 @@ test("a deletion hides a shape that was moved concurrently, and concurrent shape
 
   await expectShapes([ada, ben], [{}, {}]);
   await expect(async () => expect(await ada.shapes()).toEqual(await ben.shapes())).toPass();
-  expect(await ada.records("shapes")).toContainEqual({ position: [300, 350] });
+  expect(await ada.records("shapes")).toHaveLength(2);
   // Both new shapes had the same index. Renumbering one of them is not an undo step.
   await ada.undo.click();
   await expectShapes([ada, ben], [{ x: 300, y: 350, width: 100 }, {}, {}]);

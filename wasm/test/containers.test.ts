@@ -338,7 +338,7 @@ describe("of many containers inside", () => {
       }
     });
     const ids = Array.from({ length: 101 }, () => [tree.create(), doc.tree("small").create()] as const);
-    expect(slower(ids, () => map.set("x", 1), () => doc.map("small").set("x", 1))).toBeLessThan(10);
+    expect(slower(ids, ([id]) => map.set("x", id), ([id]) => doc.map("few").set("x", id))).toBeLessThan(10);
     expect(slower(ids, ([id]) => tree.delete(id), ([, id]) => doc.tree("small").delete(id))).toBeLessThan(10);
   });
 

@@ -78,7 +78,8 @@ test("a subscriber gets all keys of a remote transaction, whatever their length"
   const heard = [];
   reader.map("shape").subscribe((_, { keys }) => heard.push([...keys]));
   const written = [240, 241, 242, 243, 244].map((length) => ["", "k".repeat(length), "😀"]);
-  for (const keys of written) writer.transact(() => keys.forEach((key) => writer.map("shape").set(key, key.length)));
+  for (const keys of written)
+    writer.transact(() => keys.forEach((key) => writer.map("shape").set(key, keys.join().length)));
   expect(heard).toEqual(written);
   expect(reader.toJSON()).toEqual(writer.toJSON());
 });

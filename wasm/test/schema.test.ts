@@ -104,9 +104,11 @@ describe.each(Object.entries(validators))("with %s", (_name, schema) => {
 
   test("an invalid merge is kept and reported once, and can be repaired step by step", async () => {
     const [ann, ben] = [await device({ schema }), await device({ schema })];
+    const undo = ann.undoManager();
     addTodo(ann, "a");
     sync(ann, ben);
-    ann.map("todos").delete("a");
+    // The undo of a record's creation leaves the fields that others write.
+    undo.undo();
     ben.map("todos").map("a").set("done", true);
     for (const doc of [ann, ben]) doc.text("body").insert(0, "four");
     sync(ann, ben);

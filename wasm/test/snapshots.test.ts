@@ -176,20 +176,20 @@ describe("snapshots", () => {
       const key = `k${random(4)}`;
       const list = at.list("l");
       const map = at.map("m");
-      /** The map, with no plain value at the key. */
-      const free = () => {
-        if (!(map.get<{ kind?: Kind }>(key)?.kind)) map.delete(key);
+      /** The map, with nothing of another kind at the key. */
+      const free = (kind: Kind) => {
+        if (map.get<{ kind?: Kind }>(key)?.kind !== kind) map.delete(key);
         return map;
       };
       [
         () => map.set(key, { step }),
         () => map.delete(key),
-        () => free().map(key).set(`s${random(3)}`, step),
-        () => free().text(key).insert(0, `${step} `),
+        () => free("map").map(key).set(`s${random(3)}`, step),
+        () => free("text").text(key).insert(0, `${step} `),
         () => list.insert(random(list.length + 1), step, { step }),
         () => list.length > 0 && list.delete(random(list.length)),
         () => list.insertMap(random(list.length + 1)).set("step", step),
-        () => free().list(key).push(step),
+        () => free("list").list(key).push(step),
         () => at.set("s").add(random(5)),
         () => at.set("s").delete(random(5)),
         () => at.counter("c").add(random(9) - 4),
@@ -279,6 +279,7 @@ describe("snapshots", () => {
     expect(doc.toJSON()).toEqual({ m: { again: { old: 1 }, kind: "abc", plain: { x: 1 } } });
     other.map("m").delete("again");
     other.map("m").map("again").set("new", 2);
+    other.map("m").delete("kind");
     other.map("m").list("kind").push(1);
     pull();
     expect(doc.map("m").map("again").toJSON()).toEqual({ new: 2 });
@@ -328,17 +329,18 @@ describe("snapshots", () => {
     }
   });
 
-  test("have nothing of a deleted element but what somebody wrote in it meanwhile", () => {
+  test("have nothing of a deleted element, and only the others' keys of one whose creation was undone", () => {
     const board = doc.list("board");
-    board.insertMap(0).set("title", "Card");
     board.push("last");
+    const undo = doc.undoManager({ groupMs: 0 });
+    doc.transact(() => board.insertMap(0).set("title", "Card"));
     other.import(doc.export());
     let mirror = board.toJSON().length;
     board.subscribe((_, { patches }) => { for (const { deleted, inserted } of patches) mirror += inserted - deleted; });
     const card = other.list("board").map(0);
-    board.delete(0);
     card.set("note", "mine");
     pull();
+    undo.undo();
     expect(board.toJSON()).toEqual([{ note: "mine" }, "last"]);
     // It goes with the last that is in it.
     board.map(0).delete("note");
@@ -349,8 +351,9 @@ describe("snapshots", () => {
     board.delete(0);
     card.set("again", true);
     pull();
-    expect(board.toJSON()).toEqual([{ again: true }, "last"]);
-    expect(mirror).toBe(2);
+    expect([board.toJSON(), mirror]).toEqual([["last"], 1]);
+    undo.undo();
+    expect([board.toJSON(), mirror]).toEqual([[{ again: true, tags: ["new"] }, "last"], 2]);
   });
 
   test("of a fresh copy are the same as those that were amended", async () => {

@@ -102,14 +102,14 @@ describe("two copies", () => {
 
   test("what was written where others erased comes with all there is", async () => {
     const [a, b] = [await open("erased a"), await open("erased b")];
-    a.map("notes").text("n").insert(0, "Hello");
+    a.text("n").insert(0, "Hello");
     b.import(a.export());
-    a.map("notes").erase("n");
-    b.map("notes").text("n").insert(5, " Ada");
+    a.erase(a.text("n"));
+    b.text("n").insert(5, " Ada");
     expect(() => a.import(b.export({ since: a.version() }))).toThrow(code("NEED_SKELETON"));
     a.import(b.export());
     b.import(a.export());
-    expect([a.toJSON(), b.toJSON()]).toEqual([{ notes: { n: " Ada" } }, { notes: { n: " Ada" } }]);
+    expect([a.toJSON(), b.toJSON()]).toEqual([{ n: " Ada" }, { n: " Ada" }]);
     await Promise.all([a.close(), b.close()]);
   });
 

@@ -207,13 +207,14 @@ describe("trees", () => {
     await other.close();
   });
 
-  test("lose a node that was deleted with the last that somebody wrote in it meanwhile", async () => {
-    const page = node("Page");
+  test("lose a node whose creation was undone with the last that another replica wrote in it", async () => {
+    const undo = doc.undoManager();
+    const page = doc.transact(() => node("Page"));
     const other = await open(`tree-other-${count++}`);
     other.import(doc.export());
-    tree.delete(page);
     other.tree("outline").data(page).set("note", "mine");
     doc.import(other.export({ since: doc.version() }));
+    undo.undo();
     expect(tree.toJSON()).toEqual([{ id: page, data: { note: "mine" }, children: [] }]);
     const heard: unknown[] = [];
     tree.subscribe((nodes, change) => heard.push([nodes, [...change.nodes]]));

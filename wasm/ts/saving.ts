@@ -36,12 +36,14 @@ export class Saving {
     return new LocalWrite(this, mark);
   }
 
-  /** Waits until a local change is saved. */
+  /** Waits until a local change is saved. A write that changed nothing also waits for the document, which may hold an equal, unsaved write. */
   change(mark: Mark, level: Level, options?: SavedOptions): Promise<void> {
-    return this.#wait(level, Math.floor(mark / MARK_SEQ), mark, (n) => {
+    const saved = this.#wait(level, Math.floor(mark / MARK_SEQ), mark, (n) => {
       if (this.session.raw.isDiscarded(mark)) throw new DriftwoodError("DISCARDED", "the change was discarded by discardUnsent(), or refused by the schema");
       return this.session.raw.isSaved(n, mark);
     }, options);
+    if (Number.isInteger(mark)) return saved;
+    return saved.then(() => this.version(this.session.askState((raw) => raw.version()), level, options));
   }
 
   /** Waits until the document is saved as far as it is now. */

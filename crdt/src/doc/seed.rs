@@ -3,7 +3,7 @@
 use super::edit::Edit;
 use super::Doc;
 use crate::container::Changes;
-use crate::model::{EditError, MergeError, ReplicaId};
+use crate::model::{Dot, EditError, MergeError, ReplicaId};
 use crate::replica::Delta;
 use crate::util::hash;
 
@@ -50,23 +50,37 @@ impl Doc {
         name: &str,
         fill: impl FnMut(Doc) -> Result<Doc, E>,
     ) -> Result<Option<(Delta, Changes)>, E> {
-        self.seed_masked(name, 0, fill)
+        self.seed_masked(name, 0, false, fill)
     }
 
     /// Like [`Self::seed_by`], but XORs `mask` into the hash of the content. If the name and the mask are derived from the content
     /// under a key, the replica ID reveals nothing.
+    ///
+    /// With `follows_deletions`, the seed writes to the generations that an edit would, so its content also depends on the deletions
+    /// that this document has. `fill` may then run a fourth time.
     #[doc(hidden)]
     pub fn seed_masked<E: From<SeedError>>(
         &mut self,
         name: &str,
         mask: u32,
+        follows_deletions: bool,
         mut fill: impl FnMut(Doc) -> Result<Doc, E>,
     ) -> Result<Option<(Delta, Changes)>, E> {
-        let mut run = |replica| -> Result<Delta, E> {
-            let mut doc = fill(Doc::new(replica))?;
-            Ok(doc.edit(0).commit())
-        };
         let draft = ReplicaId::new(hash(name.as_bytes()) & NAME_HALF);
+        let (containers, mut markers) = (&self.inner.store().containers, Vec::new());
+        if follows_deletions && containers.has_deletions() {
+            let filled = fill(Doc::new(draft))?;
+            // The markers are another replica's, so the seed's delta leaves them out.
+            let by = Dot::new(ReplicaId::new(!draft.get()), 1);
+            markers = containers.markers_for(&filled.inner.store().containers, by);
+        }
+        let mut run = |replica| -> Result<Delta, E> {
+            let mut empty = Doc::new(replica);
+            for &marker in &markers {
+                empty.inner.store_mut().add_marker(marker);
+            }
+            Ok(fill(empty)?.edit(0).commit())
+        };
         let written = run(draft)?;
         if run(draft)? != written {
             return Err(SeedError::NotTheSame.into());

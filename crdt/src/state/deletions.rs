@@ -110,6 +110,29 @@ impl ContainerTree {
         marker.map_or(0, |(generation, ..)| generation.saturating_add(1))
     }
 
+    /// Returns the markers with which an empty document gives the containers of `draft` the generations that their paths have here.
+    pub(crate) fn markers_for(&self, draft: &Self, by: Dot) -> Vec<Marker> {
+        let marker = |id: ContainerId| {
+            let path = draft.path(id);
+            let (last, outer) = path.segments().split_last()?;
+            let (Key::Name(name), parent) = (&last.key, self.find(outer)?) else {
+                return None;
+            };
+            let generation = self.generation(parent, last.key.borrowed(), last.kind);
+            let deleted = Deleted::Named {
+                generation: generation.checked_sub(1)?,
+                hash: self.name_hash(parent, name, last.kind),
+            };
+            let minute = Minute::default();
+            Some(Marker {
+                by,
+                deleted,
+                minute,
+            })
+        };
+        draft.subtree(ROOT).into_iter().filter_map(marker).collect()
+    }
+
     /// Whether the container's key leads to it. Its ancestors are not checked.
     #[inline]
     pub(crate) fn is_current(&self, id: ContainerId) -> bool {

@@ -31,7 +31,7 @@ export function toShape({ x, y, width, height, ...others }: ExcalidrawElement): 
   return structuredClone({ ...(Object.fromEntries(fields) as Shape), position: [x, y], size: [width, height] });
 }
 
-/** Returns one element, or none for a deleted shape. An edit that was concurrent with the deletion leaves a record with only the edited fields. */
+/** Returns one element, or none for a deleted shape. The undo of a shape's creation leaves only the fields that others have added. */
 export function toElements(id: string, shape: Shape): OrderedExcalidrawElement[] {
   // Snapshots are frozen, and Excalidraw mutates its elements.
   const { position, size, ...fields } = structuredClone(shape);

@@ -12,6 +12,7 @@ use crate::platform::convert;
 use crate::platform::error::Failure;
 use crate::platform::shared_buffer;
 use crate::runtime::document::handles::Handle;
+use crate::runtime::document::is_change;
 
 /// One of the concurrently written values of a key; see `Conflict` in `ts/types.ts`.
 #[derive(serde::Serialize)]
@@ -68,8 +69,12 @@ impl RawDocument {
         for (key, value) in keys.iter().zip(values.iter()) {
             entries.push(checked_entry(key.unchecked_ref(), &value)?);
         }
-        let mut entries = entries.into_iter();
-        entries.try_fold(0.0, |_, (key, value)| self.map_put(handle, &key, value))
+        let (mut last, mut last_change) = (0.0, None);
+        for (key, value) in entries {
+            last = self.map_put(handle, &key, value)?;
+            last_change = is_change(last).then_some(last).or(last_change);
+        }
+        Ok(last_change.unwrap_or(last))
     }
 
     /// Checks that a map could store this key and value.
@@ -171,7 +176,7 @@ impl RawDocument {
             map.set(key, value)
         };
         let (receipt, document) = (self.write(handle, Kind::Map, edit)?, self.document());
-        if document.is_observed() && !document.seeding.get() {
+        if document.is_observed() && is_change(receipt) && !document.seeding.get() {
             (document.observation.borrow_mut()).note_key(&document.handles.borrow(), handle, key);
         }
         Ok(receipt)

@@ -504,7 +504,7 @@ impl Document {
     }
 
     /// Runs `fill` on a temporary empty document and merges the result. Returns the changes, unless the seed already
-    /// exists. With `is_undoable`, undo managers record it like an edit.
+    /// exists. With `is_undoable`, it is like an edit: undo managers record it, and under a deleted name it starts a new container.
     ///
     /// # Errors
     /// As for [`Doc::seed`], or the error that `fill` returns.
@@ -520,13 +520,13 @@ impl Document {
             ));
         }
         self.commit_or_hold();
-        let (version, mut runs) = (self.version().clone(), 0);
+        let (version, mut draft) = (self.version().clone(), None);
         let nothing = || Doc::new(ReplicaId::new(0));
         let mut doc = self.doc.replace(nothing());
-        let seeded = doc.seed_masked(name, mask, |empty| {
-            // Only the third run writes the final dots.
-            runs += 1;
-            let is_new = runs == 3 && version.get(empty.replica()) == 0;
+        let seeded = doc.seed_masked(name, mask, is_undoable, |empty| {
+            // Only the last run writes the final dots, under an ID of its own.
+            let is_last = *draft.get_or_insert(empty.replica()) != empty.replica();
+            let is_new = is_last && version.get(empty.replica()) == 0;
             self.records_seed.set(is_undoable && is_new);
             self.doc.replace(empty);
             fill()?;
@@ -586,6 +586,11 @@ impl Document {
         let (index, seq) = parse_receipt(receipt)?;
         Some((*self.ids.borrow().used().get(index)?, seq))
     }
+}
+
+/// Whether the edit that returned a receipt has changed the document.
+pub(crate) fn is_change(receipt: f64) -> bool {
+    receipt.fract() < RECEIPT_UNCHANGED
 }
 
 /// Splits an edit's receipt into an index into the document's replica IDs and a sequence number.

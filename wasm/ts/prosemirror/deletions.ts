@@ -68,7 +68,11 @@ export function deleteLines(
     ]);
     text.mark(from, to, name!, { ...deletion, ...fields }, { expand: at > 0 ? "none" : "before" });
     // Any deletion drops an empty mark that is anchored to the text's start. Only an adjacent one drops this duplicate, which keeps the links.
-    if (at === 0 && own.length > 0) text.mark(from, to, name!, { ...deletion, ...fields }, { expand: "none" });
+    if (at === 0 && own.length > 0) {
+      // The engine skips a mark that repeats the visible one.
+      text.mark(from, to, name!, true, { expand: "none" });
+      text.mark(from, to, name!, { ...deletion, ...fields }, { expand: "none" });
+    }
   } else text.mark(from, to, name!, deletion);
   if (gap && second) text.mark(from, boundary(text, at + 1, 1), second, gap);
   text.delete(at, length);

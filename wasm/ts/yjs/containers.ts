@@ -20,6 +20,7 @@ import {
   rootsOf,
   type StoredItem,
   type Target,
+  setAnew,
   valuesAt,
 } from "./target.js";
 import { mergeText } from "./text.js";
@@ -246,7 +247,7 @@ export class ContainerMerger {
       return run.lost(id);
     }
     const value = this.#valueOf(piece, path);
-    map.set(key, value);
+    setAnew(map, key, value);
     for (const rival of rivals) run.lost(rival);
     const [stored] = valuesAt(map, key);
     this.#confirm(id, stored!);

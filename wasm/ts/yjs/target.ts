@@ -58,7 +58,18 @@ export function plainItem({ container, value }: StoredItem = {}): unknown {
 
 /** The concurrent values of a key, starting with the visible one. */
 export function valuesAt(map: DocMap, key: string): (Dot & { readonly value: Value })[] {
-  return map.conflicts(key).map(({ replica, id, value }) => ({ replica, seq: Number(id.split(":")[1]), value }));
+  const values = map.conflicts(key).filter(({ kind }) => kind === undefined);
+  return values.map(({ replica, id, value }) => ({ replica, seq: Number(id.split(":")[1]), value }));
+}
+
+/** Sets a key under a new dot even if it has that value, because the ledger links each Yjs item to a dot of its own. */
+export function setAnew(map: DocMap, key: string, value: Value): void {
+  const [before] = valuesAt(map, key);
+  map.set(key, value);
+  const [after] = before ? valuesAt(map, key) : [];
+  if (!after || after.replica !== before?.replica || after.seq !== before.seq) return;
+  map.delete(key);
+  map.set(key, value);
 }
 
 export function elementDot(list: DocList, index: number): Dot {

@@ -79,7 +79,7 @@ function append(doc: Doc, name: string, fields: Record<string, string>): void {
   });
 }
 
-/** Skips an element without text, which is what a move leaves of a card that another user deleted concurrently. */
+/** Skips the elements of another shape, which another program may have written. */
 function itemsOf(list: DocList): Item[] {
   return list.toJSON().flatMap((_, index) => {
     const fields = list.get(index);
