@@ -72,6 +72,10 @@ pub(crate) fn warning(event: &Event) -> Option<String> {
         Event::Expired(document) => Some(format!(
             "warning: `{document}` was deleted elsewhere and has expired, so only its newest edits remain; `driftwood recover {document}` brings back the rest"
         )),
+        Event::EditHidden { document, edit } => Some(format!(
+            "warning: an edit of `{document}` is hidden, because `{}` was deleted elsewhere",
+            edit.path
+        )),
         Event::ReplicaChanged {
             forked: Some(document),
             ..

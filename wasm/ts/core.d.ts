@@ -28,10 +28,11 @@ export function onPanic(report: (message: string) => void): void;
  * - `evicted`: the module has closed the document: code, message
  * - `resetting`: the document is about to be emptied; it may be read during this call
  * - `identity`: the connection's token has a new identity: the identity
+ * - `hidden`: a concurrent deletion has hidden an edit of this device: a {@link RawHiddenEdit}
  * - `hashes`: a local change with the hash of a file is about to be stored
  */
 export interface Sink {
-  tell(event: "changes" | "status" | "presence" | "storage" | "error" | "delta" | "warning" | "evicted" | "resetting" | "identity" | "hashes", a: unknown, b: unknown): void;
+  tell(event: "changes" | "status" | "presence" | "storage" | "error" | "delta" | "warning" | "evicted" | "resetting" | "identity" | "hashes" | "hidden", a: unknown, b: unknown): void;
   /**
    * One change from elsewhere, of a container that was described. What it did is in the hatch: of a text where, how much is
    * deleted, and what is inserted; of a list the same in elements; of a map the keys.
@@ -240,10 +241,14 @@ export interface WorkspaceSink {
   readonly hasTransfers: boolean;
   /** This tab has kept a copy of a document that a relay has expired. */
   expired(name: string): void;
+  /** A concurrent deletion has hidden an edit of this device. */
+  editHidden(edit: RawHiddenEdit): void;
   /** Decodes the document snapshot of this length from the shared buffer. */
   content(length: number): unknown;
   error(error: unknown, isFatal?: boolean): void;
 }
+
+export type RawHiddenEdit = [document: string, path: (string | number)[], kind: RawKind, content: import("./types.js").Value, isOwn: boolean];
 
 export type WorkspaceAction = "store" | "read" | "edit" | "create" | "delete" | "discard" | "restore" | "recover";
 export type StorageWrite = [key: unknown, value: unknown];
@@ -491,6 +496,7 @@ export class RawDocument {
   /** Erases the live copies of what the last call has erased. */
   eraseCopies(): Changes | undefined;
   repairCopies(): void;
+  hiddenEdits(): RawHiddenEdit[];
   mapErase(handle: Handle, key: string): Mark;
   listErase(handle: Handle, index: number, count: number): Mark;
   textErase(handle: Handle, at: number, count: number): Mark;

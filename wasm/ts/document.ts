@@ -2,10 +2,11 @@ import { attachmentHooks } from "./attachment-hooks.js";
 import type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 import type { DocumentAttachments } from "./attachments/document.js";
 import { checkedBytes, checkedCharacters, checkedFunction, checkedName } from "./check.js";
-import type { Changes, Handle, Login, RawDocument, Sink } from "./core.js";
+import type { Changes, Handle, Login, RawDocument, RawHiddenEdit, Sink } from "./core.js";
 import { editWatchers } from "./edit-watchers.js";
 import { type Audience, Listeners } from "./emitter.js";
 import { DriftwoodError, linkError } from "./error.js";
+import { hiddenEditOf, warningOf } from "./hidden-edits.js";
 import { isHiddenRoot } from "./hidden-roots.js";
 import { JournalFace } from "./journal.js";
 import { guardedAsync } from "./load.js";
@@ -21,7 +22,7 @@ import { put } from "./snapshot.js";
 import { onPoison, untilPoisoned } from "./trap.js";
 import { TreeContainer } from "./tree.js";
 import type {
-  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, Journal, Level, Observer, Origin, Presence, SavedOptions, Seed,
+  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, HiddenEdit, Journal, Level, Observer, Origin, Presence, SavedOptions, Seed,
   Status, StorageReport, TokenProvider, TransactOptions, UndoManager, UndoOptions, Unsubscribe, Value, Write,
 } from "./types.js";
 import { UndoFace } from "./undo.js";
@@ -76,7 +77,7 @@ export class DocumentFace implements Doc {
   #isOpening = true;
   /** Waits for the changes and files of the closed document that exist only in memory. */
   #finishUploads: (() => Promise<void>) | undefined;
-  /** The `error` and `storage` events from while `open` was waiting for the journal or the attachments. */
+  /** The errors, storage reports and hidden edits from while `open` was waiting for the journal, the attachments or a download. */
   readonly #heldEvents: (() => void)[] = [];
 
   constructor(
@@ -120,10 +121,16 @@ export class DocumentFace implements Doc {
     else if (event === "delta") this.#deltaNews(a as Uint8Array);
     else if (event === "storage") this.#storageNews(a as StorageReport["code"], b as string);
     else if (event === "warning") queueMicrotask(() => this.#events.warning.call(new DriftwoodError(a as string, b as string)));
+    else if (event === "hidden") this.#editHidden(a as RawHiddenEdit);
     else if (event === "evicted") this.#evicted(new DriftwoodError(a as string, b as string));
     else if (event === "resetting") this.#resetting();
     else if (event === "hashes") (this.#session.closed ? this.#session.attachments : this.attachments())?.review();
     else this.report(linkError(a as string, b as string));
+  }
+
+  #editHidden(edit: RawHiddenEdit): void {
+    const warning = warningOf(edit, this.name);
+    if (warning !== undefined) queueMicrotask(() => this.#emitOrHold(() => this.#events.warning.call(warning)));
   }
 
   #evicted(reason: DriftwoodError): void {
@@ -424,6 +431,10 @@ export class DocumentFace implements Doc {
       containers.push(Object.freeze({ kind: node.kind, path: Object.freeze(node.path()), differences }));
     }
     return Object.freeze({ complete: complete as boolean, containers: Object.freeze(containers) });
+  }
+
+  hiddenEdits(): HiddenEdit[] {
+    return this.#session.ask((raw) => raw.hiddenEdits()).flatMap((edit) => hiddenEditOf(edit) ?? []);
   }
 
   offline(off: boolean): void {

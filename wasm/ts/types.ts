@@ -263,9 +263,28 @@ export interface DocEvents<P = unknown> {
   status: Status;
   presence: ReadonlyMap<string, P>;
   storage: StorageReport;
-  /** The document has reached 75 % of a limit: `LIMIT_DOCUMENT_SIZE` or `LIMIT_REPLICAS`. */
-  warning: DriftwoodErrorShape;
+  warning: Warning;
   error: DriftwoodErrorShape;
+}
+
+/** Something that the user may need to know, although nothing has failed: `EDIT_HIDDEN`, or a limit that is 75 % used, for example. */
+export interface Warning extends DriftwoodErrorShape {
+  /** For `EDIT_HIDDEN`, this device's edit that a concurrent deletion has hidden. */
+  readonly edit?: HiddenEdit;
+}
+
+/** The edits in a container that another replica deleted without having seen them. An undo of the deletion shows them again. */
+export interface HiddenEdit {
+  /** The document's name. */
+  readonly document: string;
+  /** The path of the deleted container. A deleted list element has the index -1. */
+  readonly path: readonly (string | number)[];
+  /** The kind of that container. */
+  readonly kind: Kind;
+  /** The content that the deletion has missed, such as the changed fields of a record or the typed part of a text. */
+  readonly content: Value;
+  /** Whether this device wrote any of that content. */
+  readonly isOwn: boolean;
 }
 
 /** The shape of every error thrown, rejected or reported: an `Error` with a `code` that stays the same. */
@@ -378,6 +397,14 @@ export interface Doc<S = DocSnapshot, P = unknown> {
    * ```
    */
   changesSince(version: Uint8Array): Differences;
+  /**
+   * The edits that concurrent deletions hide, of all authors. A client with the right to write removes them a week after the deletion.
+   *
+   * ```js
+   * for (const { path, content, isOwn } of doc.hiddenEdits()) if (isOwn) offer(path, content);
+   * ```
+   */
+  hiddenEdits(): HiddenEdit[];
   readonly journal: Journal;
   /**
    * Makes the document what it was at a version of its {@link Journal}, as one new change; no undo manager takes it

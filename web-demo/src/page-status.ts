@@ -74,6 +74,7 @@ export class PageStatusStore {
       else if (code !== "STORAGE_UNAVAILABLE") this.error = error;
       this.update();
     });
+    workspace.on("warning", this.showError);
     workspace.on("status", () => void refresh());
     await refresh();
   }

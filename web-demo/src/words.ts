@@ -124,6 +124,11 @@ export function relayTrouble(error: unknown): Trouble {
       };
     case "UNSUPPORTED_VERSION":
       return { title: "The relay speaks another version", advice: messageOf(error) };
+    case "EDIT_HIDDEN":
+      return {
+        title: "Another user deleted an item that you changed",
+        advice: "Your change is hidden with the item. It returns if they undo the deletion within a week.",
+      };
     case "CLOCK_AHEAD":
       return {
         title: "This device’s clock is ahead of the relay’s",

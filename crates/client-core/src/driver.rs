@@ -29,6 +29,7 @@ mod drafts;
 mod durability;
 mod encryption;
 mod error;
+mod hidden_edits;
 mod identity;
 pub mod io;
 mod lifetime;

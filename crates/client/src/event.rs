@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use driftwood_crdt::{Changes, ReplicaId, VersionVector};
+use driftwood_crdt::{Changes, HiddenEdit, ReplicaId, VersionVector};
 use driftwood_sync::{ChangeKind, DocumentName, ErrorCode, PeerId};
 use tokio::sync::mpsc;
 
@@ -65,6 +65,14 @@ pub enum Event {
     /// A relay has removed a deleted document's content, and an edit that it had not seen lists the document again. See
     /// [`Workspace::recover`](crate::Workspace::recover).
     Expired(DocumentName),
+    /// Another device has deleted a container concurrently with this device's edit inside it, and the deletion has won. Each such
+    /// container is reported once. [`Doc::hidden_edits`](driftwood_crdt::Doc::hidden_edits) lists it until a week after the deletion.
+    EditHidden {
+        /// The document, which may be open or syncing in the background.
+        document: DocumentName,
+        /// The container's path and the hidden content.
+        edit: HiddenEdit,
+    },
     /// A document's download state, durability level or upload progress changed.
     Status(DocumentName),
     /// A peer updated its presence.

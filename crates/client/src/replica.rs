@@ -31,7 +31,9 @@ pub(crate) struct Replica {
 }
 
 impl SharedReplica {
-    pub(crate) fn new(doc: Doc) -> Self {
+    pub(crate) fn new(mut doc: Doc) -> Self {
+        // The cache loads a document at any time, and that repeats the merges which have reported these edits.
+        doc.take_newly_hidden();
         Self(Arc::new(Mutex::new(Replica {
             doc,
             outbox: Vec::new(),

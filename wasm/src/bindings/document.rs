@@ -262,6 +262,13 @@ impl RawDocument {
         self.0.set_delta_events(wanted);
     }
 
+    /// The edits that concurrent deletions hide.
+    #[wasm_bindgen(js_name = hiddenEdits)]
+    pub fn hidden_edits(&self) -> js_sys::Array {
+        let edits = self.0.doc.borrow().hidden_edits();
+        (edits.iter().map(|it| self.0.hidden_edit_to_js(it))).collect()
+    }
+
     /// Merges a delta from [`Self::export_changes`].
     ///
     /// # Errors

@@ -6,6 +6,7 @@ pub(crate) mod events;
 mod expired;
 pub(crate) mod gc;
 pub(crate) mod handles;
+mod hidden_edits;
 pub(crate) mod journal;
 pub(crate) mod merging;
 pub(crate) mod observation;

@@ -36,6 +36,8 @@ extern "C" {
     pub(crate) fn closing(this: &WorkspaceSink, copy: Array, is_draft: bool);
     #[wasm_bindgen(method)]
     pub(crate) fn expired(this: &WorkspaceSink, name: &str);
+    #[wasm_bindgen(method, js_name = editHidden)]
+    pub(crate) fn edit_hidden(this: &WorkspaceSink, edit: &Array);
     #[wasm_bindgen(method)]
     pub(crate) fn content(this: &WorkspaceSink, len: usize) -> JsValue;
     #[wasm_bindgen(method)]

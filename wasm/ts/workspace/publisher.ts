@@ -4,6 +4,7 @@ import type { WorkspaceAttachments } from "../attachments/workspace.js";
 import {
   type CopyInfo,
   openWorkspace,
+  type RawHiddenEdit,
   type RawOutcome,
   type RawWorkspace,
   type Setup,
@@ -13,6 +14,7 @@ import {
 import { editWatchers } from "../edit-watchers.js";
 import { Listeners } from "../emitter.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
+import { warningOf } from "../hidden-edits.js";
 import { withoutHiddenRoots } from "../hidden-roots.js";
 import { guardedAsync } from "../load.js";
 import { parseToken } from "../login.js";
@@ -50,6 +52,7 @@ export class Publisher implements WorkspaceSink {
     change: new Listeners(),
     status: new Listeners(),
     expired: new Listeners(),
+    warning: new Listeners(),
     error: new Listeners(),
   };
   readonly functions = new RunningFunctions();
@@ -66,8 +69,8 @@ export class Publisher implements WorkspaceSink {
   readonly #unwatchPanic = onPoison((error) => this.error(error, true));
   /** Each rejects a call of `synced`. */
   readonly #waiters = new Set<(error: DriftwoodError) => void>();
-  /** Errors from before the app could add a listener. */
-  #earlyErrors: DriftwoodError[] | undefined = [];
+  /** The errors and warnings from before the app could add a listener. */
+  #earlyEvents: (() => void)[] | undefined = [];
   #lastError: DriftwoodError | undefined;
   /** Why the workspace has ended. */
   #reason: DriftwoodError | undefined;
@@ -126,9 +129,9 @@ export class Publisher implements WorkspaceSink {
       this.publish();
     }
     setTimeout(() => {
-      const errors = this.#earlyErrors ?? [];
-      this.#earlyErrors = undefined;
-      for (const error of errors) this.events.error.call(error);
+      const events = this.#earlyEvents ?? [];
+      this.#earlyEvents = undefined;
+      for (const emit of events) emit();
     });
   }
 
@@ -175,6 +178,16 @@ export class Publisher implements WorkspaceSink {
     setTimeout(() => {
       if (this.#isRunning) this.events.expired.call(name);
     });
+  }
+
+  editHidden(edit: RawHiddenEdit): void {
+    const warning = warningOf(edit);
+    if (warning !== undefined) this.#emitOrHold(() => this.events.warning.call(warning));
+  }
+
+  #emitOrHold(emit: () => void): void {
+    if (this.#earlyEvents === undefined) queueMicrotask(emit);
+    else this.#earlyEvents.push(emit);
   }
 
   /** Call it when the transfers of attachments have changed. */
@@ -252,8 +265,7 @@ export class Publisher implements WorkspaceSink {
     if (isFatal && this.#reason?.code === "CLOSED") this.#work.abort((this.#reason = error));
     if (this.#reason !== undefined) return;
     this.#lastError = error;
-    if (this.#earlyErrors === undefined) queueMicrotask(() => this.events.error.call(error));
-    else this.#earlyErrors.push(error);
+    this.#emitOrHold(() => this.events.error.call(error));
     if (!isFatal) return;
     this.#stop(error);
     this.#work.abort(error);

@@ -1,5 +1,5 @@
 import type { DriftwoodError } from "../error.js";
-import type { Doc, DocSnapshot, OpenOptions, Status, Unsubscribe } from "../types.js";
+import type { Doc, DocSnapshot, OpenOptions, Status, Unsubscribe, Warning } from "../types.js";
 
 /** The options of `workspace()`. `S` is the content of a document, and `T` is its summary. */
 export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<
@@ -68,6 +68,8 @@ export interface WorkspaceEvents {
   status: WorkspaceStatus;
   /** The name of a document that was listed again by an edit, after the relay had removed its content. See {@link Workspace.recover}. */
   expired: string;
+  /** `EDIT_HIDDEN`: a concurrent deletion has hidden an edit of this device, in an open or a closed document. */
+  warning: Warning;
   /** A connection, storage or summary error. After `DESTROYED` or `ACCOUNT_CHANGED` the workspace is closed. */
   error: DriftwoodError;
 }

@@ -233,6 +233,7 @@ impl<S: Shell> Driver<S> {
     pub fn copy_changed(&self, name: &DocumentName, copy: &LocalCopy) {
         if let Some(document) = self.document(name) {
             document.open_in_core(copy);
+            document.report_hidden_edits();
         }
         self.update(|core| core.copy_changed(name, copy));
     }

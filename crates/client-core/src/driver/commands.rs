@@ -33,10 +33,12 @@ impl<S: Shell> Driver<S> {
             Command::Merge {
                 document, delta, ..
             } => {
-                if let Some(Err(refusal)) =
-                    self.document(&document).map(|it| it.merge_remote(&delta))
-                {
-                    self.core_mut().refuse(refusal, None);
+                let Some(document) = self.document(&document) else {
+                    return;
+                };
+                match document.merge_remote(&delta) {
+                    Ok(()) => document.report_hidden_edits(),
+                    Err(refusal) => self.core_mut().refuse(refusal, None),
                 }
             }
             Command::Store {

@@ -55,6 +55,8 @@ pub struct Document<S: Shell> {
     pub(super) needs_repair: Cell<bool>,
     /// Whether that repair is scheduled.
     pub(super) is_repairing: Cell<bool>,
+    /// The system time of the last search for [old hidden edits](super::hidden_edits).
+    pub(super) hidden_search_ms: Cell<u64>,
     /// The keys of the stored outbox entries whose changes this document contains.
     pub(super) outbox: RefCell<Vec<Rc<str>>>,
     /// The keys of such entries for other relays. Only an acknowledgement ends them, and this client needs an entry of its own too.
@@ -122,6 +124,7 @@ impl<S: Shell> Document<S> {
             has_withdrawal: Cell::new(false),
             needs_repair: Cell::new(false),
             is_repairing: Cell::new(false),
+            hidden_search_ms: Cell::new(0),
             outbox: RefCell::default(),
             foreign_entries: RefCell::default(),
             origin: RefCell::default(),

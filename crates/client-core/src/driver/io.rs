@@ -12,7 +12,9 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use driftwood_crdt::{Delta, Doc, Dot, EditError, MergeError, ReplicaId, VersionVector};
+use driftwood_crdt::{
+    Delta, Doc, Dot, EditError, HiddenEdit, MergeError, ReplicaId, VersionVector,
+};
 use driftwood_sync::{
     ChangeKind, Channel, DocumentName, ErrorCode, Frame, LinkId, ProtocolError, Time,
     WorkspaceEntry,
@@ -517,6 +519,8 @@ pub enum Event<E> {
     Error(E),
     /// The document was closed without the app asking for it.
     Evicted(E),
+    /// A concurrent deletion has hidden an edit of this device. The app must learn of it even if the document is closed.
+    EditHidden(HiddenEdit),
     /// The document is about to be emptied.
     Resetting,
     /// The token was replaced by one with this [`Login::identity`].
@@ -561,8 +565,8 @@ pub trait Content<S: Shell>: Deref<Target = Document<S>> + 'static {
     /// Merges a peer's delta, with [`Doc::merge_as_writer`].
     fn merge_remote(&self, delta: &Arc<[u8]>) -> Result<(), MergeRefusal>;
 
-    /// Calls [`Doc::newly_needs_repair`].
-    fn newly_needs_repair(&self) -> bool;
+    /// Asks the content what earlier merges have left to do, unless it is not in memory. `ask` must not edit it.
+    fn with_doc<T>(&self, ask: impl FnOnce(&mut Doc) -> T) -> Option<T>;
 
     /// Merges a stored copy.
     fn merge_decoded(&self, decoded: S::Decoded) -> Result<(), S::Error>;

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use driftwood_crdt::Doc;
 use driftwood_sync::{DocumentName, Input, Level};
 
 use super::drafts::Draft;
@@ -126,6 +127,8 @@ impl<S: Shell> Driver<S> {
 
         let document = self.create_document(name, ids, decoded.content, handle);
         document.set_replica(replica);
+        // Loading has repeated the merges of earlier sessions, which have reported these edits.
+        document.with_doc(Doc::take_newly_hidden);
         document.persistent.set(persistent);
         document.remembers_ids.set(remembers_ids);
         document.has_metadata.set(has_metadata);

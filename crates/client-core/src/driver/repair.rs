@@ -1,4 +1,5 @@
-//! Repeats erasures and deletions in the copies that other replicas have made concurrently; see [`Edit::repair_copies`].
+//! Repeats erasures and deletions in the copies that other replicas have made concurrently, and removes old hidden edits; see
+//! [`Edit::repair_copies`].
 //!
 //! It happens here and not in an editor binding, because offline edits usually sync while no editor is open.
 //!
@@ -13,7 +14,7 @@ use crate::progress::Access;
 use crate::status::Goal;
 
 fn repair_delta(doc: &Doc, now_ms: u64) -> Result<Option<Delta>, EditError> {
-    if !doc.needs_repair() {
+    if !doc.needs_repair() && !doc.has_old_hidden_edits(now_ms) {
         return Ok(None);
     }
     let mut repaired = doc.clone();
@@ -25,9 +26,18 @@ fn repair_delta(doc: &Doc, now_ms: u64) -> Result<Option<Delta>, EditError> {
 impl<S: Shell> Document<S> {
     /// A relay would refuse a reader's edit, and all later ones with it. An edit also lists a deleted document again, so the repair waits
     /// for a running download, which may bring a deletion.
-    fn must_repair(&self) -> bool {
+    ///
+    /// `has_merged` is whether a peer's changes have just arrived, which is all that a client without a relay knows of them.
+    fn must_repair(&self, has_merged: bool) -> bool {
         let (client, content) = (&self.client, self.content());
-        if content.newly_needs_repair() {
+        let is_current = if client.options.settings.has_relay {
+            self.has_synced.get() && client.has_relay_link() && client.node().is_synced(&self.name)
+        } else {
+            has_merged
+        };
+        if content.with_doc(Doc::newly_needs_repair) == Some(true)
+            || is_current && self.finds_old_hidden_edits() && self.status().access == Access::Write
+        {
             self.needs_repair.set(true);
         }
         self.needs_repair.get()
@@ -37,9 +47,11 @@ impl<S: Shell> Document<S> {
             && !deletion::is_deleted(&content.version())
     }
 
-    /// Repairs the document, outside undo, if that is due and allowed. The driver must not be running.
+    /// Completes a merge: reports the edits that it has hidden, and repairs the document, outside undo, if that is due and allowed. The
+    /// driver must not be running.
     pub fn repair_copies(&self) {
-        if !self.must_repair() {
+        self.report_hidden_edits();
+        if !self.must_repair(true) {
             return;
         }
         let (content, now_ms) = (self.content(), self.client.system_time().as_millis());
@@ -54,7 +66,8 @@ impl<S: Shell> Document<S> {
 
     /// Schedules [`Self::repair_copies`], and keeps a background document open for it.
     pub(super) fn repair_soon(&self) {
-        if !self.must_repair() || self.is_repairing.replace(true) {
+        self.report_hidden_edits();
+        if !self.must_repair(false) || self.is_repairing.replace(true) {
             return;
         }
         let (client, document) = (self.client.retain(), self.content());

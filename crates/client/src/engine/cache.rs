@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use driftwood_client_core::driver::Download;
 use driftwood_client_core::{Acks, ComparisonState, LocalCopy, MergeRefusal, Notice};
-use driftwood_crdt::{Delta, Doc, Dot, VersionVector};
+use driftwood_crdt::{Delta, Doc, Dot, HiddenEdit, VersionVector};
 use driftwood_sync::{deletion, expiry, DocumentName, ErrorCode};
 
 use crate::error::{Error, Result};
@@ -169,6 +169,7 @@ pub(super) enum Report {
     /// Another transaction has removed the stored copy of a document whose content is in memory.
     RemovedWhileLoaded(DocumentName),
     Expired(DocumentName),
+    EditHidden(DocumentName, HiddenEdit),
     /// The document has merged another device's recovery.
     Recovered(DocumentName),
 }

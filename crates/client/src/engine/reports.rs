@@ -32,6 +32,9 @@ impl Engine {
                 }
             }
             Report::Expired(name) => self.events.send(&Event::Expired(name)),
+            Report::EditHidden(document, edit) => {
+                self.events.send(&Event::EditHidden { document, edit });
+            }
             Report::Recovered(name) => {
                 if let Some(document) = self.shell.document(&name) {
                     document.on_recovery();

@@ -9,6 +9,7 @@ mod dependencies;
 mod discarded;
 mod encryption;
 mod expiry;
+mod hidden_edits;
 mod history;
 mod interruptions;
 mod journal;

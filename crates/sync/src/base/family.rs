@@ -15,7 +15,7 @@ pub fn member(relative: ReplicaId, random: ReplicaId) -> ReplicaId {
 }
 
 /// Whether two IDs belong to one family. Small IDs have none, because apps and imports choose them.
-pub(crate) fn are_related(a: ReplicaId, b: ReplicaId) -> bool {
+pub fn are_related(a: ReplicaId, b: ReplicaId) -> bool {
     let [a, b] = [a, b].map(|id| id.get() >> OWN_BITS);
     a == b && a != 0
 }

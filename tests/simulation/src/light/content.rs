@@ -53,8 +53,8 @@ impl io::Content<Client> for Content {
 
     /// No other client writes to the storage.
     /// The ledger would not learn of a repair.
-    fn newly_needs_repair(&self) -> bool {
-        false
+    fn with_doc<T>(&self, _: impl FnOnce(&mut Doc) -> T) -> Option<T> {
+        None
     }
 
     fn merge_decoded(&self, _: Doc) -> Result<(), Failure> {

@@ -128,6 +128,13 @@ impl Document {
     }
 }
 
+/// Converts one path as [`Paths`] does.
+pub(super) fn path_to_js(doc: &Doc, path: &Path) -> JsValue {
+    let mut paths = Paths::new(doc);
+    paths.add(path);
+    paths.all.get(0)
+}
+
 /// Converts container paths to the form that apps see: map keys, tree node IDs and current list indexes.
 struct Paths<'d> {
     doc: &'d Doc,

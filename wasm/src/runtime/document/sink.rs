@@ -44,11 +44,13 @@ pub(crate) enum Event {
     Identity(String),
     /// A local change with the hash of a file is about to be stored.
     Hashes,
+    /// A concurrent deletion has hidden an edit of this device.
+    EditHidden(Array),
 }
 
 thread_local! {
     /// The names of the events, in the order of their numbers in [`Sink::send`]. Converting one for each event would be slow.
-    static NAMES: Vec<JsValue> = "changes status presence storage error delta warning evicted resetting identity hashes".split(' ').map(JsValue::from).collect();
+    static NAMES: Vec<JsValue> = "changes status presence storage error delta warning evicted resetting identity hashes hidden".split(' ').map(JsValue::from).collect();
 }
 
 impl Sink {
@@ -69,6 +71,7 @@ impl Sink {
             Event::Resetting => (8, JsValue::UNDEFINED, none),
             Event::Identity(identity) => (9, identity.into(), none),
             Event::Hashes => (10, JsValue::UNDEFINED, none),
+            Event::EditHidden(edit) => (11, edit.into(), none),
         };
         NAMES.with(|names| self.tell(&names[name], &a, &b));
     }

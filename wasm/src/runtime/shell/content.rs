@@ -51,8 +51,8 @@ impl Content<Client> for Document {
         Ok(())
     }
 
-    fn newly_needs_repair(&self) -> bool {
-        self.doc.borrow_mut().newly_needs_repair()
+    fn with_doc<T>(&self, ask: impl FnOnce(&mut Doc) -> T) -> Option<T> {
+        Some(ask(&mut self.doc.borrow_mut()))
     }
 
     fn merge_decoded(&self, decoded: Box<Decoded>) -> Result<(), Failure> {
@@ -225,6 +225,7 @@ impl Content<Client> for Document {
             }
             DriverEvent::Error(failure) => Event::Error(failure),
             DriverEvent::Evicted(failure) => Event::Evicted(failure),
+            DriverEvent::EditHidden(edit) => return self.warn_of_hidden_edit(&edit),
             DriverEvent::Resetting => Event::Resetting,
             DriverEvent::Identity(identity) => Event::Identity(identity),
         });

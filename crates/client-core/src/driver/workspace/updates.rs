@@ -2,7 +2,8 @@
 //!
 //! The shell reads the copies, passes each to [`Workspace::merge_update`] and appends the results, all in one transaction. It then
 //! reports every document to [`Workspace::download_ended`]. Only plain edits take this path. A document that needs any decision
-//! is opened instead: one with unsent changes, a deletion, an erasure, an expiry, a repair or a missing tombstone.
+//! is opened instead: one with unsent changes, a deletion, an erasure, an expiry, a repair, a hidden edit or a missing
+//! tombstone.
 
 use std::sync::Arc;
 
@@ -58,6 +59,8 @@ impl<S: Shell> Workspace<S> {
             return None;
         }
         doc.keep_tombstones(true);
+        // These are from loading the copy.
+        doc.take_newly_hidden();
         let mut deltas = Vec::new();
         for delta in fetched.deltas {
             let (_, to) = Delta::span(&delta).ok()?;
@@ -72,7 +75,9 @@ impl<S: Shell> Workspace<S> {
             deltas.push(delta);
         }
         acks.add(Level::Relay, &fetched.version);
-        let is_done = *doc.version() == fetched.version && !doc.newly_needs_repair();
+        let is_done = *doc.version() == fetched.version
+            && !doc.newly_needs_repair()
+            && doc.take_newly_hidden().is_empty();
         (is_done && !deltas.is_empty()).then_some(deltas)
     }
 }

@@ -12,6 +12,7 @@ use driftwood_crdt::{Doc, Dot, ReplicaId, VersionVector};
 use driftwood_sync::expiry;
 
 use super::Shell;
+use crate::engine::cache::Report;
 use crate::error::{Error, Result};
 use crate::event::{authors, Change, Origin};
 use crate::replica::SharedReplica;
@@ -90,8 +91,8 @@ impl io::Content<Shell> for Content {
         self.client.cache.borrow_mut().merge(&self.name, delta)
     }
 
-    fn newly_needs_repair(&self) -> bool {
-        (self.loaded()).is_some_and(|it| it.lock().doc.newly_needs_repair())
+    fn with_doc<T>(&self, ask: impl FnOnce(&mut Doc) -> T) -> Option<T> {
+        self.loaded().map(|it| ask(&mut it.lock().doc))
     }
 
     fn merge_decoded(&self, version: VersionVector) -> Result<()> {
@@ -169,6 +170,10 @@ impl io::Content<Shell> for Content {
         Ok(Some(copy))
     }
 
-    /// The engine builds the app's events from the core's notices, also for closed documents.
-    fn emit(&self, _: Event<Error>) {}
+    /// The engine builds the app's other events from the core's notices, also for closed documents.
+    fn emit(&self, event: Event<Error>) {
+        if let Event::EditHidden(edit) = event {
+            (self.client).report(Report::EditHidden(self.name.clone(), edit));
+        }
+    }
 }

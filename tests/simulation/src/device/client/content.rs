@@ -165,8 +165,8 @@ impl io::Content<Client> for Content {
         Ok(self.merge(&Delta::decode(delta).map_err(ImportError::from)?)?)
     }
 
-    fn newly_needs_repair(&self) -> bool {
-        self.doc.borrow_mut().newly_needs_repair()
+    fn with_doc<T>(&self, ask: impl FnOnce(&mut Doc) -> T) -> Option<T> {
+        Some(ask(&mut self.doc.borrow_mut()))
     }
 
     fn merge_decoded(&self, copy: StoredCopy) -> Result<(), Failure> {
