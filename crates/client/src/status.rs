@@ -28,7 +28,7 @@ pub enum Connection {
         retry_in: Option<Duration>,
     },
     /// The relay refused the token or the protocol version, or the address leads to a wrong path or through a proxy that blocks
-    /// WebSockets. After a refused token, a new one starts another attempt. Otherwise the repo keeps redialling, and goes online
+    /// the WebSocket. After a refused token, a new one starts another attempt. Otherwise the repo keeps redialling, and goes online
     /// once the cause is gone.
     Refused(ProtocolError),
 }
