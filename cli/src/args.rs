@@ -203,7 +203,7 @@ pub(crate) enum Command {
         /// Exit once the folder, the notes and the relay are in sync
         #[arg(long)]
         once: bool,
-        /// Confirm that most of the folder's files were deleted or emptied on purpose
+        /// Confirm that most files of the folder or of a subfolder were deleted or emptied on purpose
         #[arg(long)]
         allow_mass_deletion: bool,
         /// Scan the folder regularly instead of relying on notifications, which network drives may not send

@@ -227,8 +227,8 @@ pub(crate) fn loses_text(old: &str, new: &str) -> bool {
     })
 }
 
-/// Returns whether `saved` looks like an edit of `earlier` instead of `current`: it has a line that neither has, but none of
-/// the lines that `current` added. If `current` only edited lines, `saved` has none of those edits.
+/// Returns whether `saved` has none of the lines that `current` added to `earlier`. If `current` only edited lines, `saved` has none
+/// of those edits. If it only deleted lines, `saved` has them all.
 pub(crate) fn skips_update(earlier: &str, current: &str, saved: &str) -> bool {
     let [earlier, current, saved] =
         [earlier, current, saved].map(|text| text.lines().collect::<Vec<_>>());
@@ -249,11 +249,15 @@ pub(crate) fn skips_update(earlier: &str, current: &str, saved: &str) -> bool {
         (_, Fate::Edited(to)) => known.contains(saved[*to]),
         _ => !forward.moved.contains(&at),
     };
-    let is_skipped = |lines: &[usize]| !lines.is_empty() && lines.iter().all(is_lacking);
-    is_skipped(if added.is_empty() { &edited } else { &added })
-        && saved
-            .iter()
-            .any(|line| is_new(line) && !shown.contains(line))
+    let changed = if added.is_empty() { edited } else { added };
+    if changed.is_empty() {
+        let mut deleted = known
+            .difference(&shown)
+            .filter(|it| has_words(it))
+            .peekable();
+        return deleted.peek().is_some() && deleted.all(|it| saved.contains(it));
+    }
+    changed.iter().all(is_lacking)
 }
 
 #[cfg(test)]
@@ -290,10 +294,10 @@ mod tests {
     }
 
     #[test]
-    fn only_a_save_that_lacks_the_whole_update_and_adds_text_looks_outdated() {
+    fn only_a_save_that_lacks_the_whole_update_looks_outdated() {
         let skips = |saved| skips_update("Plan\n", "Plan\nCall Ann\n", saved);
         assert!(skips("Plan\nOrder tiles\n"));
-        assert!(!skips("Plan\n"));
+        assert!(skips_update("Plan\nHall\n", "Plan\n", "Plan B\nHall\n"));
         assert!(!skips("Plan\nCall Ann today\n"));
         assert!(!skips("Plan\nCall Ann\nOrder tiles\n"));
     }

@@ -2,11 +2,12 @@
 //!
 //! Paths are relative and use `/`. Hidden entries are ignored, and symbolic links are never followed.
 
+pub(crate) mod git;
 pub(crate) mod ignore;
 pub(crate) mod paths;
 pub(crate) mod rename;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::{Component, Path, PathBuf};
@@ -92,6 +93,8 @@ pub(crate) struct Listing {
     pub(crate) skipped: BTreeMap<String, String>,
     /// The files and subfolders that `rules` leaves out.
     pub(crate) excluded: Vec<String>,
+    /// The subfolders that are on another drive than their parent.
+    pub(crate) mounts: BTreeSet<String>,
     /// The number of files outside the scope.
     pub(crate) ignored: u64,
 }
@@ -164,6 +167,13 @@ impl Folder {
         );
         ensure!(!kind.is_symlink(), "symbolic links are not followed");
         if is_folder {
+            #[cfg(unix)]
+            {
+                use std::os::unix::fs::MetadataExt as _;
+                if entry.metadata()?.dev() != fs::metadata(entry.path().with_file_name(""))?.dev() {
+                    listing.mounts.insert(path.to_owned());
+                }
+            }
             return self.list_into(&format!("{path}/"), listing);
         }
         ensure!(kind.is_file(), "it is not a regular file");
@@ -175,6 +185,19 @@ impl Folder {
             .files
             .insert(path.to_owned(), Metadata::of(&entry.metadata()?));
         Ok(())
+    }
+
+    /// Returns the files that a process has open for writing. Only Linux tells, and only for the processes of this user.
+    pub(crate) fn open_for_writing(&self) -> BTreeSet<String> {
+        let children = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten();
+        let descriptors = children("/proc".into()).flat_map(|it| children(it.path().join("fd")));
+        let paths = descriptors.filter_map(|link| {
+            let target = fs::read_link(link.path()).ok()?;
+            let path = target.strip_prefix(&self.root).ok()?.to_str()?;
+            // The permissions of the link show the descriptor's mode.
+            (!link.metadata().ok()?.permissions().readonly()).then(|| path.to_owned())
+        });
+        paths.collect()
     }
 
     /// Returns an absolute path, after checking that it cannot lead outside the folder.
@@ -280,7 +303,7 @@ impl Folder {
             .flat_map(|path| Path::new(path).ancestors().skip(1));
         // Only Unix can open a folder in order to fsync it.
         for parent in parents
-            .collect::<std::collections::BTreeSet<_>>()
+            .collect::<BTreeSet<_>>()
             .into_iter()
             .filter(|_| cfg!(unix))
         {

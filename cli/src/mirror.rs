@@ -10,15 +10,18 @@
 //! 3. A file is replaced only if its content is already in the note, and never deleted, only moved to the trash.
 //! 4. Each merge and replacement is recorded before it happens, so a crash neither loses nor repeats it (`state`).
 //! 5. A change can still cross another on its way to the relay, and then gets the same merge afterwards (`crossing`).
+//! 6. Only edits are published: what a finished file has changed in the version that it was made from (`origin`, `checkout`).
 //!
 //! This module reads no clock, and reaches the disk only through [`Files`] and [`Batch`]. The `simulation` runs it in memory.
 
+mod checkout;
 mod crossing;
 mod displaced;
 mod files;
 mod identity;
 mod inbound;
 mod log;
+mod origin;
 mod outbound;
 mod refill;
 mod scanner;
@@ -26,6 +29,7 @@ mod scanner;
 mod simulation;
 mod state;
 mod trash;
+mod vanished;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +42,7 @@ use self::outbound::Outbound;
 use self::scanner::{Scanner, SETTLE_MS};
 use self::state::State;
 pub(crate) use self::state::{has_notes, incoming_path, lock, predates_sources, LOCK};
+pub(crate) use self::vanished::MassDeletion;
 use crate::batch::Batch;
 use crate::folder::paths::LayoutCache;
 use crate::note;
@@ -144,8 +149,8 @@ pub(crate) struct Outcome {
     /// Documents to sync, although the notebook does not list them.
     pub(crate) wanted: Vec<DocumentName>,
     pub(crate) transfers: Vec<Transfer>,
-    /// How many files of how many are gone, if the pass was refused for that reason.
-    pub(crate) mass_deletion: Option<(usize, usize)>,
+    /// The loss for which the pass was refused.
+    pub(crate) mass_deletion: Option<MassDeletion>,
 }
 
 /// After any error, a mirror must be dropped and opened again. It then recovers as it would after a crash.
@@ -202,8 +207,14 @@ impl Mirror {
             self.checked_ms = now_ms;
             displaced::check(&self.state, log, now_ms)?;
         }
-        Ok(self.scanner.scan(&mut self.state, is_quiet, log, now_ms)?
-            && (self.outbound.is_blocked || self.is_refilling))
+        let has_changed = self.scanner.scan(&mut self.state, is_quiet, log, now_ms)?;
+        Ok(std::mem::take(&mut self.scanner.has_reverted)
+            || (has_changed && (self.outbound.is_blocked || self.is_refilling)))
+    }
+
+    /// Returns whether files wait for git, whose changes the system does not announce.
+    pub(crate) fn waits_for_git(&self) -> bool {
+        self.scanner.is_paused || !self.scanner.held.is_empty()
     }
 
     /// Returns whether the last scan found a file created, changed or removed since the scan before it.
@@ -237,6 +248,10 @@ impl Mirror {
             ..
         } = self;
         let (entries, messages) = (state.entries().len(), log.messages.len());
+        if scanner.is_paused || scanner.is_losing_drive(state) {
+            outbound.is_blocked = true;
+            return Ok(pass.outcome);
+        }
         log.begin_pass();
         for document in pass.purged {
             let entry = state.entries().get(document);
@@ -252,12 +267,9 @@ impl Mirror {
         let has_work =
             !scanner.changes.is_empty() || !state.unconfirmed().is_empty() || !crossed.is_empty();
         if has_work && pass.relay.is_current(&note::notebook()) {
-            if !pass.allows_mass_deletion {
-                pass.outcome.mass_deletion =
-                    inbound::mass_deletion(state.entries(), &scanner.changes);
-                if pass.outcome.mass_deletion.is_some() {
-                    return Ok(pass.outcome);
-                }
+            pass.outcome.mass_deletion = check_losses(&pass, state, scanner);
+            if pass.outcome.mass_deletion.is_some() {
+                return Ok(pass.outcome);
             }
             let revision = state.revision();
             let changes = &scanner.changes;
@@ -294,4 +306,32 @@ impl Mirror {
         self.state.remove_unused()?;
         trash::expire(&*self.state.files, self.state.expiring_since_ms, now_ms)
     }
+}
+
+/// Shows the deleted and emptied files to the guard. A confirmation makes it start afresh.
+fn check_losses(pass: &Pass<'_>, state: &mut State, scanner: &Scanner) -> Option<MassDeletion> {
+    let (mut surroundings, mounts) = (state.surroundings().clone(), &scanner.listing.mounts);
+    let (guard, entries) = (&mut surroundings.guard, state.entries());
+    let edited = scanner.changes.edited.iter();
+    let emptied =
+        edited.filter_map(|(document, saved)| (saved.metadata.length == 0).then_some(document));
+    let lost = scanner.changes.deleted.iter().chain(emptied);
+    let lost = lost
+        .filter_map(|it| Some(&*entries.get(it)?.path))
+        .collect();
+    let loss = if pass.allows_mass_deletion {
+        *guard = vanished::Guard::default();
+        None
+    } else {
+        guard.admit(
+            &lost,
+            entries
+                .values()
+                .map(|it| (&*it.path, it.metadata.is_some_and(|it| it.length == 0))),
+            mounts,
+            pass.now_ms,
+        )
+    };
+    state.set_surroundings(surroundings);
+    loss
 }

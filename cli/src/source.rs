@@ -105,6 +105,8 @@ pub(crate) struct Choice {
     pub(crate) is_upgrade: bool,
     /// Whether the folder has just been given its own data folder.
     pub(crate) is_separated: bool,
+    /// The relay that stays recorded until the chosen one has answered.
+    proven: Option<String>,
     folder: Folder,
     main: Storage,
 }
@@ -151,7 +153,7 @@ impl Choice {
         if used.is_some() && !needs_data && (source.relay.is_none() || has_moved()) {
             source.relay = used;
         }
-        let mut previous = source.relay.clone();
+        let (mut previous, proven) = (source.relay.clone(), source.relay.clone());
         source.relay = relay.or(source.relay);
         if let Some(last) = last.filter(|_| is_new && source.relay.is_none()) {
             ensure!(
@@ -206,6 +208,7 @@ impl Choice {
             previous,
             is_upgrade,
             is_separated,
+            proven,
             folder,
             main: main.clone(),
         })
@@ -219,8 +222,12 @@ impl Choice {
         self.main.path()
     }
 
-    /// Records the choice. The caller must hold the mirror's lock.
-    pub(crate) fn save(&self) -> Result<()> {
+    /// Records the choice, but a new relay only if it has answered. The caller must hold the mirror's lock.
+    pub(crate) fn save(&self, has_answered: bool) -> Result<()> {
+        let mut source = self.source.clone();
+        if !has_answered {
+            source.relay.clone_from(&self.proven);
+        }
         let _lock = self.main.transaction()?;
         let mut list = read_list(self.main.path());
         // JSON cannot hold a path that is not Unicode.
@@ -228,8 +235,8 @@ impl Choice {
             make_folder(&self.main.path().join(FOLDERS))?;
             write(&Folder::open(self.main.path())?, LIST, &list)?;
         }
-        if Source::read(&self.folder)?.as_ref() != Some(&self.source) {
-            write(&self.folder, SOURCE, &self.source)?;
+        if Source::read(&self.folder)?.as_ref() != Some(&source) {
+            write(&self.folder, SOURCE, &source)?;
         }
         Ok(())
     }

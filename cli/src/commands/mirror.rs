@@ -21,7 +21,7 @@ use super::{interrupted, now_ms, preflight, sync, Outcome, Unreachable};
 use crate::access::{Access, TOKEN_POLL_PERIOD};
 use crate::batch::Batch;
 use crate::folder::Folder;
-use crate::mirror::{self, Files as _, Log, Message, Mirror, Pass, Relay};
+use crate::mirror::{self, Files as _, Log, MassDeletion, Message, Mirror, Pass, Relay};
 use crate::output::{complain, confirm, progress_bar, tell};
 use crate::source::Choice;
 
@@ -31,6 +31,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// How often files with a problem are tried again although nothing has changed.
 const PROBLEM_PERIOD: Duration = Duration::from_secs(10);
+/// How often git is read while files wait for it.
+const GIT_PERIOD: Duration = Duration::from_millis(250);
+/// How many files a message names.
+const NAMED_MAX: usize = 10;
 const TIDY_PERIOD: Duration = Duration::from_secs(300);
 /// `--once` stops waiting for the relay after this long without news.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -68,6 +72,7 @@ pub(super) async fn run(
     }
     let _lock = mirror::lock(&folder)?;
     confirm_source(storage, root, choice, access, &options).await?;
+    let _relay_lock = preflight::pin_relay(storage)?;
     // One save takes several transactions, by the mirror and by its repo.
     let kept_open = storage.clone().with_log_kept_open();
     let storage = if options.once { storage } else { &kept_open };
@@ -82,6 +87,7 @@ pub(super) async fn run(
     link.track(mirror.documents().cloned());
     let mut session = Session {
         storage,
+        unsaved: Some(choice),
         claimant: claimant(storage, &folder),
         watcher: if options.once || options.poll {
             Watcher::default()
@@ -153,11 +159,7 @@ async fn confirm_source(
             sleep(RETRY_PAUSE).await;
         }
     }
-    choice.save()?;
-    if let Some(relay) = (options.relay.as_ref()).filter(|it| choice.previous.as_ref() != Some(it))
-    {
-        tell(format_args!("{} now syncs with {relay}", root.display()));
-    }
+    choice.save(false)?;
     if options.once && options.relay.is_none() {
         tell("this folder has no relay, so its notes stay on this computer");
     }
@@ -184,6 +186,8 @@ fn claimant(storage: &Storage, folder: &Folder) -> String {
 
 struct Session<'a> {
     storage: &'a Storage,
+    /// The folder's source, until its relay has answered.
+    unsaved: Option<&'a Choice>,
     folder: Folder,
     options: Options,
     claimant: String,
@@ -194,7 +198,7 @@ struct Session<'a> {
     watcher: Watcher,
     log: Log,
     is_pass_due: bool,
-    mass_deletion: Option<(usize, usize)>,
+    mass_deletion: Option<MassDeletion>,
     passed: Instant,
     tidied: Option<Instant>,
     bar: Option<ProgressBar>,
@@ -290,13 +294,31 @@ impl Session<'_> {
     }
 
     fn check_mass_deletion(&self) -> Result<()> {
-        if let Some((lost, total)) = self.mass_deletion {
-            bail!(
-                "{lost} of {total} files in {} were deleted or emptied at once; the notes are unchanged. To apply this on all devices, run again with --allow-mass-deletion. To get deleted files back, delete .driftwood/state.json in that folder and run again",
-                self.folder.root.display()
-            );
+        let Some(loss) = &self.mass_deletion else {
+            return Ok(());
+        };
+        let name = |paths: &[String]| {
+            let rest = if paths.len() > NAMED_MAX {
+                " and others"
+            } else {
+                ""
+            };
+            paths[..paths.len().min(NAMED_MAX)].join(", ") + rest
+        };
+        if !loss.applied.is_empty() {
+            complain(format_args!(
+                "the deletion of {} has synced; to undo it, put the files back, or run `driftwood set NAME listed yes`",
+                name(&loss.applied)
+            ));
         }
-        Ok(())
+        bail!(
+            "{} of {} files in {} are gone or empty; the notes of {} are unchanged. If a drive is missing, mount it and run again. To apply this on all devices, run again with --allow-mass-deletion. To get deleted files back, delete {} and run again",
+            loss.pending.len() + loss.applied.len(),
+            loss.total,
+            self.folder.root.join(&loss.folder).display(),
+            name(&loss.pending),
+            self.folder.root.join(".driftwood/state.json").display()
+        )
     }
 
     /// Waits for a reason to take another step, at most for `pause`. Returns whether the relay had news.
@@ -337,6 +359,18 @@ impl Session<'_> {
             )?
         };
         self.is_pass_due |= self.link.has_changed() | self.transfers.has_changed();
+        if let Some(choice) = self.unsaved.filter(|_| self.link.is_online()) {
+            choice.save(true)?;
+            self.unsaved = None;
+            if let Some(relay) =
+                (self.options.relay.as_ref()).filter(|it| choice.previous.as_ref() != Some(it))
+            {
+                tell(format_args!(
+                    "{} now syncs with {relay}",
+                    self.folder.root.display()
+                ));
+            }
+        }
         self.watcher.scan(Instant::now(), |is_quiet| {
             self.is_pass_due |= mirror.scan(is_quiet, &mut self.log, now_ms())?;
             Ok(mirror.has_new_listing())
@@ -365,6 +399,9 @@ impl Session<'_> {
         }
         if self.link.is_catching_up() {
             pause = pause.min(RETRY_PAUSE);
+        }
+        if mirror.waits_for_git() {
+            pause = pause.min(GIT_PERIOD);
         }
         if let Some(due_ms) = mirror.next_scan_ms(now_ms()).filter(|_| !self.is_pass_due) {
             pause = pause.min(Duration::from_millis(due_ms.saturating_sub(now_ms())));

@@ -4,6 +4,7 @@
 //! folder, which has nothing to upload. If the relay is the usual one and no imported note awaits its first upload, there is nothing to check.
 
 use std::fmt;
+use std::fs::{File, TryLockError};
 use std::time::Duration;
 
 use anyhow::{bail, ensure, Context as _, Result};
@@ -22,6 +23,8 @@ use crate::{mirror, note, prefix};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 const DOWNLOADS_MAX: usize = 100;
+/// A file in the data folder, on which each running mirror holds a shared lock.
+const RELAY_LOCK: &str = "mirror.lock";
 
 /// The relay did not answer, so it is unknown whether it may have the notes.
 #[derive(Debug)]
@@ -110,6 +113,13 @@ pub(super) async fn run(
     result
 }
 
+/// Keeps other commands from moving the notes to another relay, until the result is dropped.
+pub(super) fn pin_relay(storage: &Storage) -> Result<File> {
+    let file = File::create(storage.path().join(RELAY_LOCK))?;
+    file.lock_shared().context("cannot lock the data folder")?;
+    Ok(file)
+}
+
 /// Connects the data folder without syncing a note, so that the repo accepts the relay as the folder's or refuses it.
 async fn move_data(
     storage: &Storage,
@@ -118,6 +128,11 @@ async fn move_data(
     url: &str,
     previous: &str,
 ) -> Result<()> {
+    let lock = File::create(storage.path().join(RELAY_LOCK))?;
+    ensure!(
+        !is_allowed || !matches!(lock.try_lock(), Err(TryLockError::WouldBlock)),
+        "a running `driftwood mirror` syncs these notes with {previous}; nothing was sent. Stop it, and run this command again"
+    );
     let repo = Repo::open_with(storage.path(), access.options()?.new_relay(is_allowed))?;
     let mut events = repo.events();
     let verdict = async {

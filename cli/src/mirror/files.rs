@@ -1,5 +1,6 @@
 //! The file operations that the mirror needs. The simulation implements them in memory.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -7,11 +8,16 @@ use std::io::Read as _;
 use anyhow::Result;
 use ring::digest::{digest, Context, Digest, SHA256};
 
+use crate::folder::git::{self, Repository};
 use crate::folder::{rename, Folder, Listing, Metadata, Scope};
 
 /// A folder. Paths are relative and use `/`. Operations that create a file also create its parent folders.
 pub(crate) trait Files {
     fn list(&self) -> Result<Listing>;
+    /// Returns the files that a program has open for writing, as far as the system tells.
+    fn open_for_writing(&self) -> BTreeSet<String>;
+    /// Returns the git repository that contains the folder.
+    fn git(&self) -> Result<Option<Box<dyn Repository>>>;
     /// Returns the metadata of a file, folder or symbolic link.
     fn metadata(&self, path: &str) -> Option<Metadata>;
     /// Returns the names in a subfolder.
@@ -55,6 +61,14 @@ fn hex(digest: Digest) -> String {
 impl Files for Folder {
     fn list(&self) -> Result<Listing> {
         Folder::list(self, Scope::AllFiles)
+    }
+
+    fn open_for_writing(&self) -> BTreeSet<String> {
+        Folder::open_for_writing(self)
+    }
+
+    fn git(&self) -> Result<Option<Box<dyn Repository>>> {
+        git::open(&self.root)
     }
 
     fn metadata(&self, path: &str) -> Option<Metadata> {

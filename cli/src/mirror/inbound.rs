@@ -17,38 +17,12 @@ use super::files::hash;
 use super::log::Log;
 use super::scanner::{Changes, Saved};
 use super::state::{Entries, Entry, Receipt, State, Unconfirmed};
-use super::{trash, Pass, Relay, Transfer, TransferKind};
+use super::{origin, trash, Pass, Relay, Transfer, TransferKind};
 use crate::batch::{Batch, Claims, BATCH_NOTES};
 use crate::folder::paths::{self, is_markdown, to_name, Layout, LayoutCache};
 use crate::markdown::{self, plain_text, Markdown};
 use crate::names::shorten;
 use crate::note;
-
-/// Deleting or emptying fewer files than this never needs a confirmation.
-const MASS_DELETION_MIN: usize = 5;
-
-/// Returns how many files of how many the user has deleted or emptied, if that is most of the notes or of all files.
-pub(super) fn mass_deletion(entries: &Entries, changes: &Changes) -> Option<(usize, usize)> {
-    let emptied = changes
-        .edited
-        .iter()
-        .filter(|(_, saved)| saved.metadata.length == 0);
-    let lost: Vec<&Entry> = (changes.deleted.iter())
-        .chain(emptied.map(|(document, _)| document))
-        .filter_map(|document| entries.get(document))
-        .collect();
-    if lost.len() < MASS_DELETION_MIN {
-        return None;
-    }
-    let is_note = |entry: &&Entry| is_markdown(&entry.path);
-    let notes = (
-        lost.iter().copied().filter(is_note).count(),
-        entries.values().filter(is_note).count(),
-    );
-    [(lost.len(), entries.len()), notes]
-        .into_iter()
-        .find(|&(lost, total)| lost >= MASS_DELETION_MIN && lost * 2 > total)
-}
 
 struct Inbound<'a, 'p> {
     pass: &'a mut Pass<'p>,
@@ -69,6 +43,8 @@ struct Inbound<'a, 'p> {
     repaired: BTreeSet<DocumentName>,
     /// The notes that this batch lists again, because their deletion crossed an edit.
     relisted: Vec<DocumentName>,
+    /// The notes whose saved file has erased text.
+    tainted: BTreeSet<DocumentName>,
     /// The paths of the conflict copies that this batch creates as notes.
     new_copies: BTreeSet<String>,
 }
@@ -92,6 +68,7 @@ pub(super) fn run(
         unconfirmed: BTreeMap::new(),
         repaired: BTreeSet::new(),
         relisted: Vec::new(),
+        tainted: BTreeSet::new(),
         new_copies: BTreeSet::new(),
         pass,
         batch,
@@ -193,6 +170,10 @@ impl Inbound<'_, '_> {
             Some(update) => update.as_ref(),
             None => self.state.entries().get(document),
         }
+    }
+
+    fn may_hold_erased(&self, document: &DocumentName, entry: &Entry, doc: &Doc) -> bool {
+        entry.predates_erasure(doc) || self.tainted.contains(document)
     }
 
     fn is_editable(&self, document: &DocumentName) -> bool {
@@ -410,7 +391,7 @@ impl Inbound<'_, '_> {
         let mut entry = Entry::new(path, saved.hash.clone(), doc.version());
         (entry.id, entry.metadata) = (saved.metadata.id, Some(saved.metadata));
         let old = self.entry(&document);
-        entry.has_erased_text = old.is_some_and(|it| it.predates_erasure(&doc));
+        entry.has_erased_text = old.is_some_and(|it| self.may_hold_erased(&document, it, &doc));
         entry.is_author = old.is_some_and(|it| it.is_author)
             || self
                 .batch
@@ -444,7 +425,7 @@ impl Inbound<'_, '_> {
         }
         let (path, mut doc) = (&entry.path, self.batch.load(document)?);
         let is_merged = if is_markdown(path) {
-            self.merge_note(document, entry, &mut doc, bytes)?
+            self.merge_note(document, entry, &mut doc, saved, bytes)?
         } else if note::attachment(&doc)
             .is_some_and(|it| it.sha256() != entry.base && it.sha256() != saved.hash)
         {
@@ -468,7 +449,7 @@ impl Inbound<'_, '_> {
             self.keep_copy(
                 path,
                 &saved.hash,
-                entry.predates_erasure(&doc),
+                self.may_hold_erased(document, entry, &doc),
                 cause,
                 |state, copy| {
                     if is_markdown(path) {
@@ -488,6 +469,7 @@ impl Inbound<'_, '_> {
         document: &DocumentName,
         entry: &Entry,
         doc: &mut Doc,
+        saved: &Saved,
         bytes: &[u8],
     ) -> Result<bool> {
         let note = Markdown::of(doc).render();
@@ -497,10 +479,54 @@ impl Inbound<'_, '_> {
             .state
             .base(&entry.base)
             .or_else(|| is_base.then(|| note.clone()));
-        let Some((merged, base)) =
-            base.and_then(|base| Some((markdown::merge(&base, bytes, &note)?, base)))
-        else {
-            return Ok(false);
+        let Some(base) = base else { return Ok(false) };
+        let [old, new] = [&base[..], bytes].map(|it| plain_text(it).unwrap_or_default());
+        let earlier = entry.earlier.iter();
+        let mut earlier: Vec<_> = earlier.filter_map(|it| self.state.base_text(it)).collect();
+        let mut likely = Vec::from_iter(saved.checkout.clone());
+        let cleaned = origin::without_erased(&new, &old, &entry.erased);
+        if cleaned.is_some() {
+            likely.append(&mut earlier);
+            self.log.warn(&entry.path, "the save has text that was erased, which stays out of the note; reload the file in your editor");
+        }
+        let text = cleaned.as_ref().unwrap_or(&new);
+        let origin = origin::find(&old, text, earlier, likely);
+        if cleaned.is_some() || (origin.is_some() && saved.checkout.is_some() && doc.has_erasures())
+        {
+            self.tainted.insert(document.clone());
+        }
+        let merged = if origin.is_some() || cleaned.is_some() {
+            // With plain text on both sides, the note keeps its encoding and line endings.
+            markdown::merge(
+                origin.as_ref().unwrap_or(&old).as_bytes(),
+                text.as_bytes(),
+                &note,
+            )
+        } else {
+            markdown::merge(&base, bytes, &note)
+        };
+        let merged = match (merged, &origin) {
+            (Some(merged), None) => {
+                self.keep_overwritten(entry, &base, bytes)?;
+                merged
+            }
+            (Some(merged), Some(_)) => {
+                self.log.warn(&entry.path, "the save was made from an older version, so the changes since then stay in the note");
+                merged
+            }
+            // A further change of a value that has just arrived looks the same.
+            (None, Some(_))
+                if !self.tainted.contains(document)
+                    && origin::differences(&old, &new) == [(1, 1)] =>
+            {
+                let Some(merged) = markdown::merge(&base, bytes, &note) else {
+                    return Ok(false);
+                };
+                let cause = "the save replaced a change that had just arrived, so the editor may not have reloaded the file";
+                self.keep_version(&entry.path, &base, entry.predates_erasure(doc), cause)?;
+                merged
+            }
+            (None, _) => return Ok(false),
         };
         if merged != note {
             let file = Markdown::parse(&merged)?;
@@ -514,7 +540,6 @@ impl Inbound<'_, '_> {
             crossing::save(doc, &file, self.pass.now_ms)?;
             self.await_relay(document, &entry.path, hash(bytes), Some(doc));
         }
-        self.keep_overwritten(entry, &base, bytes, entry.predates_erasure(doc))?;
         Ok(true)
     }
 

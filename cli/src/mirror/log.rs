@@ -22,6 +22,8 @@ pub(crate) struct Log {
     /// The files that could not be synced in the current pass and in the previous one.
     problems: BTreeMap<String, String>,
     previous_problems: BTreeMap<String, String>,
+    /// What the mirror is waiting for.
+    wait: Option<String>,
 }
 
 impl Log {
@@ -64,6 +66,13 @@ impl Log {
         }
     }
 
+    pub(super) fn set_wait(&mut self, wait: Option<String>) {
+        if self.wait != wait {
+            self.messages.extend(wait.clone().map(Message::Warning));
+            self.wait = wait;
+        }
+    }
+
     /// Starts a pass over the notes. A problem that does not recur in it is resolved.
     pub(super) fn begin_pass(&mut self) {
         self.previous_problems = std::mem::take(&mut self.problems);
@@ -94,6 +103,6 @@ impl Log {
     }
 
     pub(crate) fn has_problems(&self) -> bool {
-        !self.problems.is_empty() || !self.unusable.is_empty()
+        !self.problems.is_empty() || !self.unusable.is_empty() || self.wait.is_some()
     }
 }

@@ -22,7 +22,7 @@ use crate::markdown::Markdown;
 use crate::note;
 
 /// How many replaced bases are kept per file, to recognise a save from an outdated editor buffer.
-const EARLIER_BASES_MAX: usize = 4;
+const EARLIER_BASES_MAX: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Outbound {
@@ -295,12 +295,12 @@ impl Outbound {
         (entry.is_author, entry.has_erased_text) = (is_author, has_erased_text);
         entry.is_conflict = old.is_some_and(|old| note::has_concurrent_attachment(&doc, &old.base));
         if let Some(old) = old.filter(|_| bytes.is_some()) {
-            let kept = old.earlier.len().saturating_sub(EARLIER_BASES_MAX - 1);
-            entry.earlier = old.earlier[kept..]
-                .iter()
-                .chain([&old.base])
-                .cloned()
-                .collect();
+            entry.erased.clone_from(&old.erased);
+            entry.earlier = old.earlier.iter().chain([&old.base]).cloned().collect();
+            if entry.earlier.len() > EARLIER_BASES_MAX {
+                // The first is the user's last save, which an editor that never reloads still shows.
+                entry.earlier.remove(1);
+            }
         }
         Ok(Some(Update::Write(Box::new(Write {
             document: document.clone(),
@@ -345,7 +345,7 @@ pub(super) fn apply(plan: Plan, state: &mut State, log: &mut Log, now_ms: u64) -
         |state: &State, entry: &Entry| state.files.metadata(&entry.path) == entry.metadata;
     for (document, version) in &plan.erased {
         displaced::forget(&*state.files, document)?;
-        state.forget_earlier_texts(document, version);
+        state.forget_earlier_texts(document, version)?;
     }
     if !plan.erased.is_empty() {
         state.remove_unused()?;
@@ -431,6 +431,9 @@ fn stage(
     );
     if let Some(bytes) = bytes {
         state.store_base(&bytes)?;
+        if entry.has_erased_text {
+            state.redact(&mut entry)?;
+        }
         state.files.write(&staged, &bytes)?;
     } else {
         state

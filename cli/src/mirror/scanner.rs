@@ -2,15 +2,18 @@
 //!
 //! The scanner never touches a note, so it also runs offline. It records only where each mirrored file is now.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use driftwood_client::DocumentName;
 
+use super::checkout::{is_recent, Checkout, Verdict};
 use super::files::{hash, Files};
 use super::identity::{identify, File, Identity, Texts};
 use super::log::Log;
 use super::state::{Entry, State};
+use crate::folder::git::{Head, Repository, Status};
 use crate::folder::paths::{are_nested, is_conflict_copy, is_markdown};
 use crate::folder::{Listing, Metadata};
 use crate::markdown::{plain_text, Markdown};
@@ -19,6 +22,10 @@ use crate::markdown::{plain_text, Markdown};
 pub(super) const SETTLE_MS: u64 = 50;
 /// The same for a file that is empty or cut off, because a slow save passes through those states.
 const UNFINISHED_MS: u64 = 5_000;
+/// The same for an attachment, because the relay keeps each version of one that arrives in pieces.
+const ATTACHMENT_MS: u64 = 1_000;
+/// Git's files are judged once its state has been unchanged for this long, because one command takes several steps.
+const GIT_SETTLE_MS: u64 = 1_000;
 /// Files count as deleted once no further file has disappeared for this long. Editors move a file away while saving, and the
 /// guard against mass deletion must see the whole of a slow `rm -r`. A guessed rename waits as long.
 const MISSING_MS: u64 = 1_000;
@@ -28,6 +35,8 @@ const MISSING_MS: u64 = 1_000;
 pub(super) struct Saved {
     pub(super) metadata: Metadata,
     pub(super) hash: String,
+    /// The text of a version in git from which the file may have been made.
+    pub(super) checkout: Option<String>,
 }
 
 /// The user's changes that are not in the notes yet.
@@ -53,16 +62,53 @@ struct Observed {
     metadata: Metadata,
     since_ms: u64,
     content: Content,
+    checkout: Option<String>,
 }
 
 impl Observed {
-    fn next_read_ms(&self, now_ms: u64) -> u64 {
-        (self.since_ms + SETTLE_MS).max(now_ms + 1)
+    /// Returns when to look again at a file that has not been read.
+    fn next_read_ms(&self, now_ms: u64) -> Option<u64> {
+        match self.content {
+            Content::Unread => Some((self.since_ms + SETTLE_MS).max(now_ms + 1)),
+            Content::Open => Some(self.since_ms + UNFINISHED_MS).filter(|it| now_ms < *it),
+            _ => None,
+        }
+    }
+
+    fn set_checkout(&mut self, repo: &dyn Repository, path: &str, blob: Option<&str>) {
+        let blob = blob.filter(|_| is_markdown(path));
+        self.checkout = blob.and_then(|it| plain_text(&repo.read(it)?));
+    }
+
+    /// Returns the file as a save, once `has_passed` the time for which it must stay unchanged.
+    fn saved(
+        &self,
+        path: &str,
+        is_cut_off: bool,
+        has_passed: impl FnOnce(u64) -> bool,
+    ) -> Option<Saved> {
+        let Content::Read { hash, .. } = &self.content else {
+            return None;
+        };
+        let wait_ms = if is_cut_off || self.metadata.length == 0 {
+            UNFINISHED_MS
+        } else if is_markdown(path) {
+            0
+        } else {
+            ATTACHMENT_MS
+        };
+        has_passed(self.since_ms + wait_ms).then(|| Saved {
+            metadata: self.metadata,
+            hash: hash.clone(),
+            checkout: self.checkout.clone(),
+        })
     }
 }
 
 enum Content {
     Unread,
+    /// A program has the file open for writing.
+    Open,
     /// The file cannot be mirrored, for this reason.
     Unusable(String),
     Read {
@@ -79,7 +125,17 @@ pub(super) struct Scanner {
     pub(super) due_ms: Option<u64>,
     /// Whether the last scan listed other files, or other metadata, than the one before it.
     pub(super) has_new_listing: bool,
+    /// Whether git may be in the middle of an operation, during which no file syncs.
+    pub(super) is_paused: bool,
+    /// Whether a scan has found a file that git has reverted, and that a pass must write again.
+    pub(super) has_reverted: bool,
+    /// Git's status with whether it [`is_recent`], and since when the scans have found that.
+    git: Option<(Status, bool)>,
+    git_since_ms: u64,
+    git_error: Option<String>,
     observed: BTreeMap<String, Observed>,
+    /// The files that git has replaced or removed, and that wait for its return.
+    pub(super) held: BTreeSet<String>,
     missing_since_ms: BTreeMap<DocumentName, u64>,
     /// The revision of the state that `changes` refers to.
     revision: Option<u64>,
@@ -89,6 +145,17 @@ impl Scanner {
     /// Returns whether a file still has the content of its last sync.
     pub(super) fn is_clean(&self, entry: &Entry) -> bool {
         entry.metadata.is_some() && self.listing.files.get(&entry.path) == entry.metadata.as_ref()
+    }
+
+    /// Returns whether a drive is gone, and the guard has yet to see that. The drive's return would hide a file written meanwhile.
+    pub(super) fn is_losing_drive(&self, state: &State) -> bool {
+        let is_pending = !self.missing_since_ms.is_empty() && self.changes.deleted.is_empty();
+        is_pending
+            && !state
+                .surroundings()
+                .guard
+                .mounts
+                .is_subset(&self.listing.mounts)
     }
 
     /// Returns whether a file has changed or settled since the previous scan.
@@ -105,29 +172,179 @@ impl Scanner {
             let listing = state.files.list()?;
             self.has_new_listing = listing.files != self.listing.files;
             has_changed |= self.has_new_listing
+                || self
+                    .observed
+                    .values()
+                    .any(|it| matches!(it.content, Content::Open))
+                || listing.mounts != self.listing.mounts
                 || listing.skipped != self.listing.skipped
                 || listing.excluded != self.listing.excluded;
             self.listing = listing;
+        }
+        // Git is read after the files, so that it accounts for all that it has done to them.
+        let repo = state.files.git();
+        let error = repo.as_ref().err().map(|it| format!("{it:#}"));
+        if let Some(error) =
+            error.filter(|it| self.git_error.replace(it.clone()).as_ref() != Some(it))
+        {
+            log.warn(
+                ".git",
+                format_args!(
+                    "cannot read the repository ({error}), so git's changes count as edits"
+                ),
+            );
+        }
+        let repo = repo.unwrap_or_default();
+        let git = repo
+            .as_ref()
+            .map(|it| (it.status().clone(), is_recent(&it.status().head, now_ms)));
+        if git != self.git {
+            (self.git, self.git_since_ms, has_changed) = (git, now_ms, true);
         }
         if !has_changed && self.revision == Some(state.revision()) {
             return Ok(false);
         }
         (self.changes, self.due_ms) = (Changes::default(), None);
-        let changed = self.observe(state, now_ms);
-        let identities = self.identify(state, &changed, now_ms);
-        self.classify(state, changed.into_iter().zip(identities), now_ms);
+        (self.held, self.is_paused) = (BTreeSet::new(), false);
+        let mut changed = self.observe(state, now_ms);
+        let mut wait = None;
+        if let Some(repo) = repo {
+            wait = self.set_aside_checkouts(&*repo, state, &mut changed, log, now_ms)?;
+        }
+        log.set_wait(wait);
+        if self.is_paused {
+            self.missing_since_ms.clear();
+        } else {
+            let identities = self.identify(state, &changed, now_ms);
+            self.classify(state, changed.into_iter().zip(identities), now_ms);
+        }
+        let mut surroundings = state.surroundings().clone();
+        let mounts = &mut surroundings.guard.mounts;
+        mounts.retain(|mount| {
+            state
+                .entries()
+                .values()
+                .any(|it| are_nested(mount, &it.path))
+        });
+        mounts.extend(self.listing.mounts.iter().cloned());
+        state.set_surroundings(surroundings);
 
+        let open = "a program has it open for writing; it syncs once that closes it".to_owned();
         let unusable = self
             .observed
             .iter()
             .filter_map(|(path, it)| match &it.content {
                 Content::Unusable(reason) => Some((path, reason)),
+                Content::Open if it.next_read_ms(now_ms).is_none() => Some((path, &open)),
                 _ => None,
             });
         log.set_unusable(self.listing.skipped.iter().chain(unusable));
         state.save()?;
         self.revision = Some(state.revision());
         Ok(has_changed)
+    }
+
+    /// Keeps git's versions of files out of `changed` and of the new files. Returns what they wait for.
+    fn set_aside_checkouts(
+        &mut self,
+        repo: &dyn Repository,
+        state: &mut State,
+        changed: &mut Vec<DocumentName>,
+        log: &mut Log,
+        now_ms: u64,
+    ) -> Result<Option<String>> {
+        let (status, mut surroundings) = (repo.status(), state.surroundings().clone());
+        let settled_ms = self.git_since_ms.min(now_ms) + GIT_SETTLE_MS;
+        let unsettled_ms = Some(settled_ms).filter(|it| now_ms < *it);
+        if let Some(operation) = status.operation {
+            (self.is_paused, self.due_ms) = (true, unsettled_ms);
+            let wait = format!(
+                "waiting until git has finished {operation}; your edits stay in their files"
+            );
+            return Ok(unsettled_ms.is_none().then_some(wait));
+        }
+        // Before the first sync, every file is new.
+        let home = surroundings.home.clone().unwrap_or_else(|| Head {
+            branch: status.head.branch.clone(),
+            stash: status.head.stash.clone(),
+            moved_ms: status.head.moved_ms,
+            ..Head::default()
+        });
+        let checkout = Checkout::new(repo, &home, now_ms);
+        let mut paths: BTreeMap<_, _> = self.observed.keys().map(|it| (it.clone(), None)).collect();
+        paths.extend(
+            changed
+                .iter()
+                .map(|it| (state.entries()[it].path.clone(), Some(it.clone()))),
+        );
+        let (mut needs_home, mut waiting) = (checkout.expects_return(), Vec::new());
+        for (path, document) in paths {
+            let (file, entry) = (
+                self.observed.get_mut(&path),
+                document.as_ref().map(|it| &state.entries()[it]),
+            );
+            let content = match file.as_ref().map(|it| &it.content) {
+                Some(Content::Read { hash, .. }) if entry.is_none_or(|it| it.base != *hash) => {
+                    Some(hash.clone())
+                }
+                None if !self.listing.files.contains_key(&path) => None,
+                Some(Content::Unread) => {
+                    needs_home = true;
+                    continue;
+                }
+                _ => continue,
+            };
+            let verdict = checkout.judge(&path);
+            needs_home |= !matches!(verdict, Verdict::Edited(None)) && !log.had_problem(&path);
+            match (verdict, document) {
+                (Verdict::Edited(blob), _) => file
+                    .into_iter()
+                    .for_each(|it| it.set_checkout(repo, &path, blob.as_deref())),
+                _ if unsettled_ms.is_some() => (self.is_paused, self.due_ms) = (true, unsettled_ms),
+                (Verdict::Staged(blob) | Verdict::Committed(blob), _) => {
+                    file.into_iter()
+                        .for_each(|it| it.set_checkout(repo, &path, blob.as_deref()));
+                }
+                (Verdict::Held(until), _) => {
+                    waiting.push((path.clone(), until));
+                    self.held.insert(path);
+                }
+                (Verdict::Reverted, None) => {}
+                (Verdict::Reverted, Some(document)) => {
+                    // As the base, git's version is replaced like any outdated file.
+                    let mut entry = entry.cloned().filter(|_| content.is_some());
+                    if let (Some(entry), Some(file), Some(content)) = (&mut entry, file, content) {
+                        if is_markdown(&path) {
+                            state.store_base(&state.files.read(&path)?.unwrap_or_default())?;
+                        }
+                        (entry.base, entry.is_from_note) = (content, false);
+                        (entry.id, entry.metadata) = (file.metadata.id, Some(file.metadata));
+                    }
+                    log.warn(&path, "git has replaced or removed it, which is no edit; the note's version returns");
+                    changed.retain(|it| *it != document);
+                    state.set(document, entry);
+                    self.observed.remove(&path);
+                    self.has_reverted = true;
+                }
+            }
+        }
+        changed.retain(|it| !self.held.contains(&state.entries()[it].path));
+        if !needs_home && surroundings.home.as_ref() != Some(&status.head) {
+            // The listing may not show yet what git has just done.
+            self.due_ms = unsettled_ms;
+            if unsettled_ms.is_none() {
+                surroundings.home = Some(status.head.clone());
+                state.set_surroundings(surroundings);
+            }
+        }
+        Ok(waiting.first().map(|(path, until)| {
+            let others = if waiting.len() > 1 {
+                " and other files"
+            } else {
+                ""
+            };
+            format!("git has changed {path}{others}, which is no edit; waiting until {until}")
+        }))
     }
 
     /// Returns `false` if the listing may be outdated although no change was announced. Notifications can be late or missing, so
@@ -150,11 +367,20 @@ impl Scanner {
     /// Updates `observed`, and returns the notes whose file is not as the mirror left it.
     fn observe(&mut self, state: &State, now_ms: u64) -> Vec<DocumentName> {
         let (mut clean, mut changed) = (BTreeSet::new(), Vec::new());
+        let (mut written, open) = (
+            BTreeSet::new(),
+            LazyCell::new(|| state.files.open_for_writing()),
+        );
         for (document, entry) in state.entries() {
             if self.is_clean(entry) && self.returned_path(state, entry).is_none() {
                 clean.insert(entry.path.as_str());
             } else if !self.listing.hides(&entry.path) {
                 changed.push(document.clone());
+                // The mirror's own writes need no search for a writer.
+                let is_written = entry.metadata.is_none()
+                    && is_markdown(&entry.path)
+                    && state.files.hash(&entry.path).ok().flatten().as_ref() == Some(&entry.base);
+                written.extend(is_written.then_some(&entry.path));
             }
         }
         let mut previous = std::mem::take(&mut self.observed);
@@ -166,8 +392,17 @@ impl Scanner {
             let mut file = previous.remove(path).filter(is_same).unwrap_or(Observed {
                 metadata,
                 since_ms: now_ms,
-                content: Content::Unread,
+                // The search for writers runs while the file settles.
+                content: if written.contains(path) {
+                    Content::Unread
+                } else {
+                    Content::Open
+                },
+                checkout: None,
             });
+            if matches!(file.content, Content::Open) && !open.contains(path) {
+                file.content = Content::Unread;
+            }
             if matches!(file.content, Content::Unread) && now_ms >= file.since_ms + SETTLE_MS {
                 file.content = read(&*state.files, path, metadata)
                     .unwrap_or_else(|error| Content::Unusable(format!("{error:#}")));
@@ -187,20 +422,24 @@ impl Scanner {
                 hash: Some(&entry.base),
             }
         });
-        let current = self.observed.iter().map(|(path, file)| File {
-            path,
-            id: file.metadata.id,
-            hash: match &file.content {
-                Content::Unread => None,
-                Content::Unusable(_) => Some(""),
-                Content::Read { .. }
-                    if file.metadata.length == 0 && now_ms < file.since_ms + UNFINISHED_MS =>
-                {
-                    None
-                }
-                Content::Read { hash, .. } => Some(hash),
-            },
-        });
+        let current = self
+            .observed
+            .iter()
+            .filter(|it| !self.held.contains(it.0))
+            .map(|(path, file)| File {
+                path,
+                id: file.metadata.id,
+                hash: match &file.content {
+                    _ if file.next_read_ms(now_ms).is_some() => None,
+                    Content::Unread | Content::Open | Content::Unusable(_) => Some(""),
+                    Content::Read { .. }
+                        if file.metadata.length == 0 && now_ms < file.since_ms + UNFINISHED_MS =>
+                    {
+                        None
+                    }
+                    Content::Read { hash, .. } => Some(hash),
+                },
+            });
         let (old, current): (Vec<_>, Vec<_>) = (old.collect(), current.collect());
         identify(
             &old,
@@ -219,9 +458,10 @@ impl Scanner {
         identities: impl Iterator<Item = (DocumentName, Identity)>,
         now_ms: u64,
     ) {
-        let mut unclaimed: Vec<_> = self.observed.iter().map(Some).collect();
+        let unheld = self.observed.iter().filter(|it| !self.held.contains(it.0));
+        let mut unclaimed: Vec<_> = unheld.map(Some).collect();
         let (mut missing, mut away) = (BTreeMap::new(), BTreeSet::new());
-        let (mut due, mut has_undecided) = (BTreeSet::new(), false);
+        let (mut due, mut has_undecided) = (BTreeSet::from_iter(self.due_ms), false);
         let mut has_passed = |time_ms: u64| {
             if now_ms < time_ms {
                 due.insert(time_ms);
@@ -249,9 +489,9 @@ impl Scanner {
                 continue;
             };
             let mut entry = state.entries()[&document].clone();
-            if matches!(file.content, Content::Unread) {
+            if let Some(time_ms) = file.next_read_ms(now_ms) {
                 // The path may be one that an editor uses only during a save.
-                has_passed(file.next_read_ms(now_ms));
+                has_passed(time_ms);
                 away.insert(document);
                 continue;
             }
@@ -261,20 +501,13 @@ impl Scanner {
                     entry.metadata = Some(file.metadata);
                 }
                 Content::Read {
-                    hash,
-                    ends_with_break,
+                    ends_with_break, ..
                 } => {
                     let is_cut_off = !ends_with_break
                         && state.base_text(&entry.base).is_some_and(|base| {
                             base.ends_with('\n') && base.len() as u64 > file.metadata.length
                         });
-                    if !(is_cut_off || file.metadata.length == 0)
-                        || has_passed(file.since_ms + UNFINISHED_MS)
-                    {
-                        let saved = Saved {
-                            metadata: file.metadata,
-                            hash: hash.clone(),
-                        };
+                    if let Some(saved) = file.saved(path, is_cut_off, &mut has_passed) {
                         self.changes.edited.insert(document.clone(), saved);
                     }
                 }
@@ -287,19 +520,13 @@ impl Scanner {
         let are_all_accounted_for =
             latest_ms.is_none_or(|it| has_passed(it + MISSING_MS)) && !has_undecided;
         for (path, file) in unclaimed.into_iter().flatten() {
-            match &file.content {
-                Content::Unread => _ = has_passed(file.next_read_ms(now_ms)),
-                Content::Read { hash, .. }
-                    if (file.metadata.length > 0 || has_passed(file.since_ms + UNFINISHED_MS))
-                        && !has_undecided =>
-                {
-                    let saved = Saved {
-                        metadata: file.metadata,
-                        hash: hash.clone(),
-                    };
-                    self.changes.created.insert(path.clone(), saved);
-                }
-                _ => {}
+            if let Some(time_ms) = file.next_read_ms(now_ms) {
+                has_passed(time_ms);
+            } else if let Some(saved) = file
+                .saved(path, false, &mut has_passed)
+                .filter(|_| !has_undecided)
+            {
+                self.changes.created.insert(path.clone(), saved);
             }
         }
         if are_all_accounted_for {

@@ -2,7 +2,7 @@
 //!
 //! Users create, edit, tick, rename, swap, copy and delete files, also with stale and slow saves. They turn files into folders and
 //! back, and give one note two names at once. Computers go offline, and mirrors
-//! are killed at any write. In the end all folders must be equal, and `lines` checks that no text is lost, doubled or garbled.
+//! are killed at any write. Git, slow writers and unmounted drives change folders too (`tools`). In the end all folders must be equal, and `lines` checks that no text is lost, doubled or garbled.
 //!
 //! In every third story, stored changes reach the relay late and cross other edits, and users often change one line at the same moment.
 //! No file may ever have a garbled line. The live client can see one until a mirror has repaired it, and does not edit that note.
@@ -15,6 +15,7 @@ mod lines;
 mod memory;
 mod scenes;
 mod templates;
+mod tools;
 mod values;
 
 use std::collections::BTreeSet;
@@ -75,6 +76,8 @@ struct Story {
     relay: MemoryStore,
     blobs: Blobs,
     lines: Lines,
+    /// The texts that git has put into a folder, which may have conflict markers.
+    checked_out: BTreeSet<String>,
     trace: Vec<String>,
 }
 
@@ -91,6 +94,7 @@ impl Story {
             },
             blobs: Blobs::new(),
             lines: Lines::default(),
+            checked_out: BTreeSet::new(),
             trace: Vec::new(),
         }
     }
@@ -102,7 +106,7 @@ impl Story {
         self.settle()?;
         for _ in 0..STEPS {
             let at = self.random.usize(..3);
-            match self.random.u8(..42) {
+            match self.random.u8(..44) {
                 0 => {
                     self.computers[at].is_online ^= true;
                     self.trace
@@ -121,6 +125,7 @@ impl Story {
                 17 if self.has_late_uploads => self.cross(at)?,
                 18 => self.turn_box(at)?,
                 19 => self.rename_twice(at)?,
+                20 | 21 => self.use_tools(at)?,
                 _ => _ = self.step(at, true)?,
             }
         }
@@ -263,7 +268,11 @@ impl Story {
             "{at} syncs {:?}",
             &self.computers[at].actions[reported..]
         ));
-        for text in computer.files().values() {
+        for text in computer
+            .files()
+            .values()
+            .filter(|it| !self.checked_out.contains(*it))
+        {
             self.lines.check_text(text)?;
         }
         Ok(is_busy)

@@ -24,9 +24,11 @@ use serde::{Deserialize, Serialize};
 use super::crossing::{self, Memory, OwnEdit};
 use super::files::{hash, Files};
 use super::log::Log;
-use super::{displaced, trash};
+use super::vanished::Guard;
+use super::{displaced, origin, trash};
 use crate::batch::Batch;
 use crate::diff::loses_text;
+use crate::folder::git::Head;
 use crate::folder::paths::{self, is_markdown, FileSystem};
 use crate::folder::{FileId, Folder, Metadata};
 use crate::markdown::{plain_text, Markdown};
@@ -41,8 +43,8 @@ const STAGED: &str = ".driftwood/staged";
 const INCOMING: &str = ".driftwood/incoming";
 /// Format 2 adds attachments, and most fields that have defaults. Format 3 adds guessed renames. Format 4 adds `edits` and
 /// [`RECENT`]. Format 5 adds `refill_id`, `is_author` and `has_erased_text`. Format 6 has the same fields. It keeps out earlier
-/// releases, which would ignore the folder's source and mix its notes with others.
-const FORMAT: u32 = 6;
+/// releases, which would ignore the folder's source and mix its notes with others. Format 7 adds `erased` and `surroundings`.
+const FORMAT: u32 = 7;
 const FORMAT_WITH_SOURCE: u32 = 6;
 const FORMAT_WITH_RECENT: u32 = 4;
 
@@ -70,9 +72,12 @@ pub(super) struct Entry {
     pub(super) metadata: Option<Metadata>,
     /// The hash of the merge base: the content that was last read from the file or written to it.
     pub(super) base: String,
-    /// The latest bases that the mirror has replaced since the user's last save. An editor may still show one of them.
+    /// The first and the latest bases that the mirror has replaced since the user's last save. An editor may still show one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) earlier: Vec<String>,
+    /// The fingerprints of the passages that an erasure has removed from those bases.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) erased: BTreeSet<String>,
     /// Whether the last sync wrote the note to the file, rather than reading the file.
     pub(super) is_from_note: bool,
     /// Whether this write replaces a version that lost against a concurrent one, and that must become a conflict copy.
@@ -86,6 +91,14 @@ pub(super) struct Entry {
     pub(super) has_erased_text: bool,
     /// The note's version vector at a point when the note contained the file's last synced content.
     version: Vec<(u64, u64)>,
+}
+
+/// What the mirror remembers about the folder as a whole.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Surroundings {
+    /// See [`checkout`](super::checkout).
+    pub(super) home: Option<Head>,
+    pub(super) guard: Guard,
 }
 
 /// A rename that may be a misreading of the moment in which an editor has moved a file away to save it.
@@ -190,6 +203,8 @@ struct StateFile<M> {
     /// The [`Batch::refill_id`] for which all attachments were last offered to the relay.
     #[serde(default)]
     refill_id: Option<u64>,
+    #[serde(default)]
+    surroundings: Surroundings,
     entries: M,
     merges: M,
     writes: M,
@@ -240,6 +255,7 @@ pub(super) struct State {
     pub(super) file_system: FileSystem,
     pub(super) expiring_since_ms: u64,
     refill_id: Option<u64>,
+    surroundings: Surroundings,
     entries: Entries,
     /// Whether the texts of a note without an entry may still be stored.
     has_dropped_entry: bool,
@@ -359,6 +375,7 @@ impl State {
             files,
             expiring_since_ms: saved.expiring_since_ms.unwrap_or(now_ms),
             refill_id: saved.refill_id,
+            surroundings: saved.surroundings,
             has_dropped_entry: false,
             entries: parse(saved.entries)?,
             merges: parse(saved.merges)?,
@@ -386,6 +403,15 @@ impl State {
     pub(super) fn set_refill_id(&mut self, id: u64) {
         self.refill_id = Some(id);
         self.revision += 1;
+    }
+
+    pub(super) fn surroundings(&self) -> &Surroundings {
+        &self.surroundings
+    }
+
+    pub(super) fn set_surroundings(&mut self, surroundings: Surroundings) {
+        self.revision += u64::from(self.surroundings != surroundings);
+        self.surroundings = surroundings;
     }
 
     pub(super) fn writes(&self) -> &Entries {
@@ -421,19 +447,34 @@ impl State {
         Ok(())
     }
 
-    /// Forgets all texts of a note but its base, which equals the note at `version`. [`Self::remove_unused`] then deletes them.
+    /// Replaces the text that only the earlier bases have with fingerprints.
+    pub(super) fn redact(&self, entry: &mut Entry) -> Result<()> {
+        let base = self.base_text(&entry.base).unwrap_or_default();
+        for text in take(&mut entry.earlier)
+            .iter()
+            .filter_map(|it| self.base_text(it))
+        {
+            let rest = origin::redact(&text, &base, &mut entry.erased);
+            if rest != base {
+                self.store_base(rest.as_bytes())?;
+                entry.earlier.push(hash(rest.as_bytes()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets all text of a note that is not in its base, which equals the note at `version`. [`Self::remove_unused`] then deletes it.
     pub(super) fn forget_earlier_texts(
         &mut self,
         document: &DocumentName,
         version: &VersionVector,
-    ) {
-        let old = &self.entries[document];
-        let entry = Entry {
-            earlier: Vec::new(),
+    ) -> Result<()> {
+        let mut entry = Entry {
             has_erased_text: false,
             version: version.iter().map(|(id, seq)| (id.get(), seq)).collect(),
-            ..old.clone()
+            ..self.entries[document].clone()
         };
+        self.redact(&mut entry)?;
         if let Some(edits) = self.edits.get_mut(document.as_str()) {
             // An edit that resulted in the base may still cross another, so its result stays.
             edits.retain(|[_, after]| *after == entry.base);
@@ -442,6 +483,7 @@ impl State {
             }
         }
         self.set(document.clone(), Some(entry));
+        Ok(())
     }
 
     pub(super) fn remembers_edits(&self, document: &DocumentName) -> bool {
@@ -526,6 +568,7 @@ impl State {
             changed: self.changed.clone(),
             expiring_since_ms: Some(self.expiring_since_ms),
             refill_id: self.refill_id,
+            surroundings: self.surroundings.clone(),
             entries,
             merges: by_name(&self.merges),
             writes: by_name(&self.writes),

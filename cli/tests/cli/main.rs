@@ -24,5 +24,6 @@ mod support;
 mod sync;
 mod tombstones;
 mod tui;
+mod unedited;
 mod versions;
 mod watch;

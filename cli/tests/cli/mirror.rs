@@ -157,13 +157,7 @@ fn text_that_a_save_removes_right_after_it_arrived_is_kept() {
 
     // This save also adds text, as one from an editor that has not reloaded the file would.
     overwrite_update("Red Boots\n");
-    assert_files(
-        &files,
-        &[
-            ("trip (conflict).md", "Boots\nMap\n"),
-            ("trip.md", "Red Boots\n"),
-        ],
-    );
+    assert_files(&files, &[("trip.md", "Red Boots\nMap\n")]);
 }
 
 #[test]
@@ -205,6 +199,7 @@ fn killing_the_mirror_process_neither_loses_nor_duplicates_edits() {
             .open(files.path("log.md"))
             .expect("the file exists");
         writeln!(file, "{in_file}").expect("writable");
+        drop(file);
         device.write("log", &format!("{in_note}\n{}", device.body("log")));
         files.write(&format!("{in_new}.md"), format!("{in_new}\n"));
         expected.extend([in_file, in_note, in_new]);

@@ -178,6 +178,31 @@ fn erased_text_leaves_the_data_folder_and_the_state_of_a_mirror() -> Result<()> 
 }
 
 #[test]
+fn an_outdated_buffer_does_not_bring_erased_text_back() -> Result<()> {
+    let (relay, buffer) = (
+        Relay::start(),
+        format!("Bins\r\nDoor code {SECRET}\r\nShed\r\n"),
+    );
+    let here = Computer::new(&relay, &[("n/a.md", &buffer)]);
+    in_app(&relay, async |notes| {
+        let note = notes.open("n/a").await?;
+        note.edit(|edit| edit.text("body").erase(14..15 + SECRET.len()))?;
+        Ok(note.edit(|edit| edit.text("body").insert(0, "Post\n"))?)
+    })?;
+    here.mirror();
+    for added in ["", "Ferns\r\n", "Ferns\r\nCat\r\n"] {
+        here.files.write("n/a.md", format!("{buffer}{added}"));
+        here.mirror();
+        assert_eq!(here.secrets(), [] as [PathBuf; 0]);
+        assert_eq!(
+            here.files.read("n/a.md"),
+            format!("Post\r\nBins\r\nDoor code\r\nShed\r\n{added}")
+        );
+    }
+    Ok(())
+}
+
+#[test]
 fn an_erased_field_leaves_the_original_front_matter() -> Result<()> {
     let relay = Relay::start();
     let text = format!("---\ntitle:  T # draft\npin: {SECRET}\n---\ntext\n");

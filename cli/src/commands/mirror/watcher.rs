@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use notify::{Event, RecommendedWatcher, RecursiveMode, Watcher as _};
+use notify::event::{AccessKind, AccessMode};
+use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher as _};
 use tokio::sync::Notify;
 
 use crate::folder::ignore::IGNORE_FILE;
@@ -136,7 +137,9 @@ fn is_relevant(root: &Path, event: &Event) -> bool {
         let mut names = path.strip_prefix(root).into_iter().flatten();
         names.all(|name| name == IGNORE_FILE || !name.as_encoded_bytes().starts_with(b"."))
     };
-    event.need_rescan() || (!event.kind.is_access() && event.paths.iter().any(|it| is_visible(it)))
+    let ends_write = event.kind == EventKind::Access(AccessKind::Close(AccessMode::Write));
+    event.need_rescan()
+        || ((ends_write || !event.kind.is_access()) && event.paths.iter().any(|it| is_visible(it)))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 use anyhow::Result;
 
 use super::Inbound;
-use crate::diff::{loses_text, skips_update};
+use crate::diff::loses_text;
 use crate::folder::paths::{self, to_name};
 use crate::markdown::{plain_text, Markdown};
 use crate::mirror::files::hash;
@@ -48,27 +48,18 @@ impl Inbound<'_, '_> {
         Ok(false)
     }
 
-    /// Keeps the base if a save removes text that the user may never have seen, because the editor showed an older version.
+    /// Keeps the base if a save removes text that the user may never have seen.
     pub(super) fn keep_overwritten(
         &mut self,
         entry: &Entry,
         base: &[u8],
         saved: &[u8],
-        is_local: bool,
     ) -> Result<()> {
         let [old, new] = [base, saved].map(|it| plain_text(it).unwrap_or_default());
-        if !(entry.is_from_note || saved.is_empty()) || !loses_text(&old, &new) {
-            return Ok(());
+        if (entry.is_from_note || saved.is_empty()) && loses_text(&old, &new) {
+            self.keep_in_trash(&entry.path, base)?;
         }
-        let mut earlier = entry
-            .earlier
-            .iter()
-            .filter_map(|it| self.state.base_text(it));
-        if earlier.any(|earlier| skips_update(&earlier, &old, &new)) {
-            let cause = "the save removed all text that had just arrived, so the editor may not have reloaded the file";
-            return self.keep_version(&entry.path, base, is_local, cause);
-        }
-        self.keep_in_trash(&entry.path, base)
+        Ok(())
     }
 
     pub(super) fn keep_in_trash(&mut self, path: &str, bytes: &[u8]) -> Result<()> {

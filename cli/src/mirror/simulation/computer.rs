@@ -25,6 +25,8 @@ pub(super) struct Computer {
     wanted: BTreeSet<DocumentName>,
     pub(super) now_ms: u64,
     pub(super) is_online: bool,
+    /// Whether a mass deletion needs a confirmation.
+    pub(super) is_guarded: bool,
     /// Every action that the mirror has reported, with its path and its target.
     pub(super) actions: Vec<(&'static str, String, Option<String>)>,
 }
@@ -48,6 +50,7 @@ impl Computer {
             wanted: BTreeSet::new(),
             now_ms: 1_800_000_000_000,
             is_online: true,
+            is_guarded: false,
             actions: Vec::new(),
             folder,
         }
@@ -94,7 +97,7 @@ impl Computer {
             purged: &BTreeSet::new(),
             transfers: &self.transfers,
             claimant: &self.name,
-            allows_mass_deletion: true,
+            allows_mass_deletion: !self.is_guarded,
             on_stored: &|| {},
             now_ms: self.now_ms,
             outcome: Outcome::default(),

@@ -8,7 +8,9 @@ use anyhow::{ensure, Context as _, Result};
 use driftwood_client::DocumentName;
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 
+use super::tools::Git;
 use crate::batch::Store;
+use crate::folder::git::Repository;
 use crate::folder::paths::folders_of;
 use crate::folder::{FileId, Listing, Metadata};
 use crate::mirror::{hash, Files};
@@ -33,7 +35,7 @@ impl Lifetime {
 pub(super) struct Node {
     pub(super) bytes: Vec<u8>,
     pub(super) inode: u64,
-    stamp: u64,
+    pub(super) stamp: u64,
     /// Identifies the file as its user sees it. Unlike the inode, it survives a replacement by an editor or by the mirror.
     pub(super) lineage: u64,
 }
@@ -41,6 +43,10 @@ pub(super) struct Node {
 #[derive(Default)]
 pub(super) struct Disk {
     pub(super) nodes: BTreeMap<String, Node>,
+    /// The files that are open for writing.
+    pub(super) open: BTreeSet<String>,
+    pub(super) mounts: BTreeSet<String>,
+    pub(super) git: Option<Git>,
     counter: u64,
 }
 
@@ -117,7 +123,20 @@ impl Files for MemoryFolder {
             .visible()
             .filter_map(|it| Some((it.clone(), self.metadata(it)?)));
         listing.files.extend(files);
+        listing.mounts.clone_from(&disk.mounts);
         Ok(listing)
+    }
+
+    fn open_for_writing(&self) -> BTreeSet<String> {
+        self.disk.borrow().open.clone()
+    }
+
+    fn git(&self) -> Result<Option<Box<dyn Repository>>> {
+        let disk = self.disk.borrow();
+        Ok(disk.git.clone().map(|mut git| {
+            git.stamps = (disk.visible().map(|it| (it.clone(), disk.nodes[it].stamp))).collect();
+            Box::new(git) as _
+        }))
     }
 
     fn metadata(&self, path: &str) -> Option<Metadata> {

@@ -55,7 +55,7 @@ fn renamed_file_is_recognised_by_the_text_of_an_earlier_version() -> Result<()> 
 }
 
 #[test]
-fn stale_save_that_is_edited_again_before_the_merge_leaves_a_conflict_copy() -> Result<()> {
+fn stale_save_that_is_edited_again_before_the_merge_keeps_both_edits() -> Result<()> {
     let (mut story, old) = with_note()?;
     let ticked = old.replacen("[ ]", "[x]", 1);
     story.lines.add_facts(&ticked);
@@ -65,6 +65,6 @@ fn stale_save_that_is_edited_again_before_the_merge_leaves_a_conflict_copy() -> 
     story.lines.add_facts(&stale);
     story.save(0, "a.md", &stale);
     story.settle()?;
-    assert_eq!(texts(&story), [ticked, stale]);
+    assert_eq!(texts(&story), [stale.replacen("[ ]", "[x]", 1)]);
     Ok(())
 }

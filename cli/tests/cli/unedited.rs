@@ -1,0 +1,266 @@
+//! Changes in a mirrored folder that are no edits: git's, unfinished files, vanished folders and outdated buffers.
+
+use std::fs;
+use std::process::Command;
+
+use crate::folders::Files;
+use crate::mirror::assert_files;
+use crate::support::{until, Device, Relay};
+
+const PLAN: &str = "Book the hall\nOrder the chairs\nHire a band\n";
+
+/// Runs git in a subfolder, and returns whether it has succeeded.
+fn try_git(files: &Files, folder: &str, args: &str) -> bool {
+    let mut git = Command::new("git");
+    git.env_clear()
+        .envs(std::env::var_os("PATH").map(|it| ("PATH", it)));
+    git.env("GIT_CONFIG_NOSYSTEM", "1")
+        .current_dir(files.path(folder));
+    git.args(["-c", "user.name=Ada", "-c", "user.email=ada@example.com"]);
+    let output = git.args(args.split(' ')).output();
+    output.expect("git is installed").status.success()
+}
+
+fn git(files: &Files, folder: &str, commands: &[&str]) {
+    for args in commands {
+        assert!(try_git(files, folder, args), "git {args}");
+    }
+}
+
+fn once(device: &Device, files: &Files) -> String {
+    device.run(&["mirror", files.root(), "--once"])
+}
+
+#[test]
+fn git_beside_two_live_mirrors_publishes_only_edits() {
+    let (relay, a, b) = (Relay::start(), Files::new(), Files::new());
+    let (ada, ben) = (Device::new(), Device::new());
+    a.write("Plan.md", PLAN);
+    git(
+        &a,
+        "",
+        &[
+            "init -b main",
+            "add .",
+            "commit -m plan",
+            "checkout -b choir",
+        ],
+    );
+    a.write("Plan.md", PLAN.replace("band", "choir"));
+    git(&a, "", &["commit -am choir", "checkout main"]);
+    let mut plan = PLAN.replace("band", "pianist");
+    a.write("Plan.md", &plan);
+    a.write("Budget.md", "Hall 400\n");
+    git(&a, "", &["add .", "commit -m budget"]);
+    let near = ada.start(&["mirror", a.root(), "--relay", &relay.url()]);
+    let _far = ben.start(&["mirror", b.root(), "--relay", &relay.url()]);
+    // Once a later edit has arrived, so has everything that the mirror took for an edit before it.
+    let check = |mark: &str, plan: &str| {
+        a.write(".mark", format!("{mark}\n"));
+        a.rename(".mark", "Mark.md");
+        until(mark, || {
+            b.read("Mark.md").trim() == mark && [&a, &b].map(|it| it.read("Plan.md")) == [plan; 2]
+        });
+        assert_eq!(b.read("Budget.md"), "Hall 400\n");
+        assert!(
+            !b.path(".driftwood/trash").exists()
+                || b.all(".driftwood/trash/")
+                    .keys()
+                    .all(|it| it.ends_with("Mark.md"))
+        );
+    };
+    a.write(".git/info/exclude", "Mark.md\n");
+    until("the notes arrive", || b.read("Budget.md") == "Hall 400\n");
+    check("start", &plan);
+
+    git(&a, "", &["checkout choir"]);
+    near.says("back on the mirrored branch");
+    git(&a, "", &["checkout main"]);
+    assert!(!try_git(&a, "", "rebase choir"));
+    near.says("finished a rebase");
+    git(&a, "", &["rebase --abort"]);
+    check("rebased", &plan);
+
+    plan += "Buy flowers\n";
+    b.write("Plan.md", &plan);
+    b.write("Music.md", "A waltz\n");
+    until("Ben's edits arrive", || {
+        a.read("Plan.md") == plan && a.path("Music.md").exists()
+    });
+    git(&a, "", &["stash --include-untracked"]);
+    near.says("stash is popped");
+    git(&a, "", &["stash pop"]);
+    check("popped", &plan);
+
+    git(&a, "", &["add .", "reset --hard"]);
+    until("the note returns", || a.path("Music.md").exists());
+    check("reset", &plan);
+    assert_eq!(b.read("Music.md"), "A waltz\n");
+}
+
+#[test]
+fn commits_and_edits_on_an_old_branch_sync_from_a_subfolder_of_a_worktree() {
+    let (device, files) = (Device::new(), Files::new());
+    files.write("repo/notes/Plan.md", PLAN);
+    git(
+        &files,
+        "repo",
+        &[
+            "init -b main",
+            "add .",
+            "commit -m plan",
+            "branch old",
+            "worktree add -b work ../tree",
+        ],
+    );
+    let root = format!("{}/tree/notes", files.root());
+    let mirror = ["mirror", &root, "--once"];
+    device.run(&mirror);
+    files.write("tree/notes/Plan.md", PLAN.replace("Order the chairs\n", ""));
+    files.write("tree/notes/Budget.md", "Hall 400\n");
+    git(&files, "tree", &["add .", "commit -m budget"]);
+    device.run(&mirror);
+    assert_eq!(device.body("Plan"), "Book the hall\nHire a band\n");
+
+    git(&files, "tree", &["checkout old"]);
+    files.write("tree/notes/Plan.md", format!("{PLAN}Buy flowers\n"));
+    assert!(device
+        .fails(1, &mirror)
+        .contains("git has changed Budget.md"));
+    git(&files, "tree", &["checkout --force work"]);
+    device.run(&mirror);
+    for text in [device.body("Plan"), files.read("tree/notes/Plan.md")] {
+        assert_eq!(text, "Book the hall\nHire a band\nBuy flowers\n");
+    }
+
+    // What a merge brings to the mirrored branch is an edit.
+    files.write("repo/notes/Menu.md", "Soup\n");
+    git(&files, "repo", &["add .", "commit -m menu"]);
+    git(
+        &files,
+        "tree",
+        &["merge --no-edit main", "rm -q notes/Budget.md"],
+    );
+    let output = device.run(&mirror);
+    for action in ["unlisted Budget.md", "imported Menu.md"] {
+        assert!(output.contains(action), "{output}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn file_syncs_once_its_writer_has_closed_it() -> std::io::Result<()> {
+    use std::io::Write as _;
+    let (device, files) = (Device::new(), Files::new());
+    files.write("Plan.md", PLAN);
+    once(&device, &files);
+    let mut writer = fs::File::create(files.path("Plan.md"))?;
+    writer.write_all(b"Book the hall\n")?;
+    let mirror = device.start(&["mirror", files.root()]);
+    mirror.says("open for writing");
+    assert_eq!(device.body("Plan"), PLAN);
+    drop(writer);
+    mirror.prints("merged Plan.md");
+    assert_eq!(device.body("Plan"), "Book the hall\n");
+    Ok(())
+}
+
+#[test]
+fn subfolder_that_is_emptied_over_several_runs_stops_the_mirror() {
+    let (device, files) = (Device::new(), Files::new());
+    let path = |at: usize| format!("{}{at}.md", if at < 8 { "archive/" } else { "" });
+    (0..20).for_each(|at| files.write(&path(at), format!("Report {at}\n")));
+    once(&device, &files);
+    (0..3).for_each(|at| files.remove(&path(at)));
+    assert_eq!(once(&device, &files).matches("unlisted").count(), 3);
+    (3..6).for_each(|at| files.remove(&path(at)));
+    let errors = device.fails(1, &["mirror", files.root(), "--once"]);
+    for part in [
+        "6 of 8 files",
+        "archive/0.md",
+        "archive/5.md",
+        "--allow-mass-deletion",
+    ] {
+        assert!(errors.contains(part), "{errors}");
+    }
+    assert!(device.run(&["list"]).contains("archive/5"));
+}
+
+#[test]
+fn outdated_buffer_keeps_a_colleagues_line_in_every_encoding() {
+    type Encode = fn(&str) -> Vec<u8>;
+    let forms: [(&str, Encode); 5] = [
+        ("bom.md", |it| format!("\u{feff}{it}").into()),
+        ("crlf.md", |it| it.replace('\n', "\r\n").into()),
+        ("plain.md", |it| it.into()),
+        ("unended.md", |it| it.trim_end().into()),
+        ("utf16.md", |it| {
+            let text = format!("\u{feff}{}", it.replace('\n', "\r\n"));
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+        }),
+    ];
+    let relay = Relay::start();
+    let [ada, ben] = [(); 2].map(|()| (Device::new(), Files::new()));
+    let save = |(device, files): &(Device, Files), text: &str| {
+        forms
+            .iter()
+            .for_each(|(path, encode)| files.write(path, encode(text)));
+        device.run(&["mirror", files.root(), "--once", "--relay", &relay.url()]);
+    };
+    save(&ada, PLAN);
+    save(&ben, PLAN);
+    save(&ben, &format!("{PLAN}Buy flowers\n"));
+    once(&ada.0, &ada.1);
+    // The editor never reloads.
+    for hall in ["town hall", "old town hall"] {
+        save(&ada, &PLAN.replace("hall", hall));
+    }
+    once(&ben.0, &ben.1);
+    let merged = PLAN.replace("hall", "old town hall") + "Buy flowers\n";
+    let expected = forms.map(|(path, encode)| (path.to_owned(), encode(&merged)));
+    for (_, files) in [ada, ben] {
+        assert_eq!(files.all(""), expected.clone().into());
+    }
+}
+
+#[test]
+fn address_is_remembered_only_once_it_has_worked() {
+    let (relay, device, files) = (Relay::start(), Device::new(), Files::new());
+    files.write("Plan.md", PLAN);
+    device.fails(
+        3,
+        &[
+            "mirror",
+            files.root(),
+            "--once",
+            "--relay",
+            &Relay::down().url(),
+        ],
+    );
+    device.run(&["mirror", files.root(), "--once", "--relay", &relay.url()]);
+    assert!(files.read(".driftwood/source.json").contains(&relay.url()));
+    assert_files(&files, &[("Plan.md", PLAN)]);
+}
+
+#[test]
+fn notes_do_not_move_to_another_relay_while_their_mirror_runs() {
+    let ([old, new], device, files) = (
+        [(); 2].map(|()| Relay::start()),
+        Device::new(),
+        Files::new(),
+    );
+    files.write("Plan.md", PLAN);
+    let mirror = device.start(&["mirror", files.root(), "--relay", &old.url()]);
+    mirror.prints("imported");
+    let url = new.url();
+    let command = ["sync", "--relay", &url, "--new-relay"];
+    until("the relay is recorded", || {
+        device
+            .command(&["sync"])
+            .output()
+            .is_ok_and(|it| it.status.success())
+    });
+    assert!(device.fails(1, &command).contains("Stop it"));
+    drop(mirror);
+    device.run(&command);
+}
