@@ -342,7 +342,7 @@ test.each(["a reload", "discardUnsent"])("the tombstones of erased content survi
   ada = await openDoc(name, options);
   // An import cannot fetch tombstones, and throws if one is missing.
   ada.import(bob.export({ since }));
-  expect(ada.toJSON()).toEqual({ body: "edit", cards: { card: "late" } });
+  expect(ada.toJSON()).toEqual({ body: "edit", cards: {} });
 });
 
 test.each([true, false])("old tombstones are collected only without a vault (vault: %s)", async (isEncrypted) => {

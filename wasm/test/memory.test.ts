@@ -76,6 +76,7 @@ test.each(Object.keys(kinds))(
     title.insert(0, "Print");
     other.import(doc.export());
     doc.toJSON();
+    const undo = doc.undoManager({ scope: [doc[kind]("records")] });
     remove(doc);
     await churn(doc);
     collect();
@@ -84,8 +85,9 @@ test.each(Object.keys(kinds))(
     const same = kind === "tree" ? root.data(root.children()[0]) : root.map(kind === "map" ? "a" : 0);
     same.text("title").insert(0, "Now");
     doc.import(other.export());
+    undo.undo();
     title.subscribe((text) => seen.push(text));
-    expect([record.toJSON(), record.text("title") === title]).toEqual([{ title: "Now" }, true]);
+    expect([record.toJSON(), record.text("title") === title]).toEqual([{ title: "NowPrint" }, true]);
     remove(doc);
     expect([title.toString(), seen]).toEqual(["", [""]]);
   },
