@@ -451,7 +451,7 @@ impl Journal {
             });
         }
         let (checksum, content) = rest.split_at_checked(4).ok_or(JournalError::Damaged)?;
-        if format != FORMAT || crc32(&[content]).to_le_bytes() != checksum {
+        if format == 0 || crc32(&[content]).to_le_bytes() != checksum {
             return Err(JournalError::Damaged);
         }
         let mut input = Reader::new(content);
@@ -468,7 +468,8 @@ fn erased_by(delta: &Delta) -> DotSet {
 
 const MAGIC: &[u8; 4] = b"DWJ\x1a";
 
-const FORMAT: u8 = 1;
+/// Format 1 has the same layout, and its deltas have no deletion markers or generations.
+const FORMAT: u8 = 2;
 
 /// The minimum encoded sizes of a length-prefixed delta and of a named version.
 const ENTRY_BYTES: usize = 8;

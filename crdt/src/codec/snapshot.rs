@@ -16,11 +16,11 @@ use crate::replica::Delta;
 use crate::sequence::Chars;
 use crate::util::checksum::crc32;
 
-/// The format number of a snapshot that holds only the document state.
-const FORMAT: u8 = 1;
+/// The format that is written. A delta of removals, or an empty field, precedes the state.
+const FORMAT: u8 = 3;
 
-/// The newest format, in which a delta of removals precedes the state.
-const FORMAT_REMOVALS: u8 = 2;
+/// The format that holds only the state.
+const FORMAT_STATE: u8 = 1;
 
 const MAGIC: &[u8; 4] = b"DWD\x1a";
 
@@ -60,12 +60,10 @@ type RawChunk<'a> = (u32, Vec<u64>, &'a [u8]);
 /// the state delta that `write` appends.
 pub(crate) fn save(removals: Option<&Delta>, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut saved = Writer::after(MAGIC.to_vec());
-    saved.byte(removals.map_or(FORMAT, |_| FORMAT_REMOVALS));
+    saved.byte(FORMAT);
     saved.raw(&[0; 4]);
     let start = saved.len();
-    if let Some(removals) = removals {
-        saved.bytes(&removals.encode());
-    }
+    saved.bytes(&removals.map_or_else(Vec::new, Delta::encode));
     let mut saved = saved.into_vec();
     write(&mut saved);
     let checksum = crc32(&[&saved[start..]]);
@@ -147,13 +145,13 @@ pub(crate) fn load(saved: &[u8]) -> Result<(ChunkedDelta, Option<Delta>), LoadEr
 pub(super) fn split(saved: &[u8]) -> Result<(&[u8], Option<&[u8]>), LoadError> {
     let rest = saved.strip_prefix(MAGIC).ok_or(LoadError::NotADocument)?;
     let (&format, rest) = rest.split_first().ok_or(LoadError::Damaged)?;
-    if format > FORMAT_REMOVALS {
+    if format > FORMAT {
         return Err(LoadError::FormatTooNew {
             found: format,
-            newest: FORMAT_REMOVALS,
+            newest: FORMAT,
         });
     }
-    if format < FORMAT {
+    if format < FORMAT_STATE {
         return Err(LoadError::Damaged);
     }
     let (checksum, rest) = rest.split_at_checked(4).ok_or(LoadError::Damaged)?;
@@ -161,8 +159,9 @@ pub(super) fn split(saved: &[u8]) -> Result<(&[u8], Option<&[u8]>), LoadError> {
         return Err(LoadError::Damaged);
     }
     let mut input = Reader::new(rest);
-    let removals = (format == FORMAT_REMOVALS).then(|| input.bytes());
-    let removals = removals.transpose()?;
+    let removals = (format > FORMAT_STATE).then(|| input.bytes());
+    // Format 2 always has removals.
+    let removals = (removals.transpose()?).filter(|it| format < FORMAT || !it.is_empty());
     Ok((input.rest(), removals))
 }
 

@@ -311,11 +311,11 @@ fn merge_into(doc: &Doc, delta: &Delta, len: usize) {
         .expect("a delta that merged once merges again");
     assert!(twice.canonical() == after, "merging is not idempotent");
     let saved = merged.save();
-    // After the 9-byte header, a saved document equals its encoded full state, unless it stores large texts in chunks.
+    // After the header and the empty removal log, a saved document equals its encoded full state, unless it stores large texts in chunks.
     let nothing = VersionVector::new();
-    let is_paged = saved[9] == PAGED;
+    let is_paged = saved[10] == PAGED;
     assert!(
-        is_paged || saved[9..] == merged.whole().encode(),
+        is_paged || saved[10..] == merged.whole().encode(),
         "saved otherwise"
     );
     let written = Delta::decode(&merged.encode_since(&nothing));

@@ -205,7 +205,7 @@ fn load_detects_every_flipped_bit() {
         Doc::load(ReplicaId::new(2), &newer),
         Err(LoadError::FormatTooNew {
             found: 9,
-            newest: 2
+            newest: 3
         })
     ));
     assert_eq!(

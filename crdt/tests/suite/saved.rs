@@ -8,8 +8,8 @@ use crate::docs::{assert_behaves_like_original, doc};
 use driftwood_crdt::{Delta, Doc, LoadError, MergeError, ReplicaId, Side, Unit, VersionVector};
 use proptest::prelude::*;
 
-/// The offset of the first byte after the checksum.
-const START: usize = 9;
+/// The offset of the first byte after the checksum and the empty removal log.
+const START: usize = 10;
 /// The byte at [`START`] in a snapshot that has chunks.
 const PAGED: u8 = 0x20;
 
@@ -497,4 +497,27 @@ fn text_chunk_newer_than_snapshot_version_is_rejected() {
         let (_, later, _) = taken_apart(&docs[ahead].save());
         assert!(!try_it(&sealed((&head, &later, &rest))), "{ahead}");
     }
+}
+
+#[test]
+fn snapshots_and_journals_have_the_newest_format_and_earlier_ones_load() {
+    let mut doc = Doc::new(ReplicaId::new(1));
+    let story = "A long story. ".repeat(50);
+    doc.edit(0).text("t").insert(0, &story).expect("in range");
+    let behind = doc.edit(0).commit().to().clone();
+    doc.edit(0).text("t").delete(2..6).expect("in range");
+    doc.commit_without_delta();
+
+    let (plain, mut with_removals) = (doc.save(), doc.save_for(&behind));
+    assert_eq!([plain[4], with_removals[4]], [3, 3]);
+    with_removals[4] = 2;
+    let [first, second] = [with_checksum(&plain[START..]), with_removals]
+        .map(|it| Doc::load(ReplicaId::new(2), &it).expect("an earlier format"));
+    assert_eq!(first.canonical(), doc.canonical());
+    assert_eq!(second.encode_since(&behind), doc.encode_since(&behind));
+
+    let journal = driftwood_crdt::Journal::new(&doc);
+    let mut bytes = journal.to_bytes();
+    assert_eq!(std::mem::replace(&mut bytes[4], 1), 2);
+    assert_eq!(driftwood_crdt::Journal::from_bytes(&bytes), Ok(journal));
 }

@@ -481,11 +481,19 @@ fn golden() -> Vec<Json> {
     .concat()
 }
 
+/// Whether a case equals a released one, apart from its snapshot, whose released format is only read.
+fn is_released(case: &Json) -> bool {
+    released().into_iter().any(|mut it| {
+        it["saved"] = case["saved"].clone();
+        it == *case
+    })
+}
+
 #[test]
 #[ignore = "writes the vectors"]
 fn regenerate_test_vector_file() {
     let mut cases: Vec<Json> = cases().iter().map(Case::to_json).collect();
-    cases.retain(|case| !released().contains(case));
+    cases.retain(|case| !is_released(case));
     let file = json!({
         "about": "Deltas, documents and what they say, where version 2 of the data format differs from version 1. Bytes are in hex.",
         "cases": cases,
@@ -527,6 +535,9 @@ fn golden_bytes_round_trip() {
             assert_eq!(rich(doc), case["rich"], "{name}");
             assert_eq!(hex(&doc.version().encode()), case["version"], "{name}");
             assert_eq!(hex(&doc.canonical()), case["canonical"], "{name}");
+            assert_eq!(doc.save(), loaded.save(), "{name}");
+        }
+        if !is_released(case) {
             assert_eq!(hex(&doc.save()), case["saved"], "{name}");
         }
         let encoded = doc.delta_since(&VersionVector::new()).encode();
@@ -570,7 +581,11 @@ fn generated_cases_match_the_stored_test_vectors() {
     let golden = golden();
     for case in cases() {
         let newest = golden.iter().rfind(|it| it["name"] == case.name);
-        assert_eq!(Some(&case.to_json()), newest, "{}", case.name);
+        let (mut made, newest) = (case.to_json(), newest.expect(case.name));
+        if is_released(newest) {
+            made["saved"] = newest["saved"].clone();
+        }
+        assert_eq!(made, *newest, "{}", case.name);
     }
 }
 
