@@ -12,7 +12,7 @@
 //! `CHALLENGE` with `[lease, nonce]`, which `CONFIRM` echoes.
 //! An encrypted document uses `EARLY_ENCRYPTED`. A tab that has the name open as plain must not merge it, because it would upload the change.
 //!
-//! Each namespace has its own channel. The tabs of a signed-in user send `"2@user"` as the version, so that they link only
+//! Each namespace has its own channel. The tabs of a signed-in user send `"3@user"` as the version, so that they link only
 //! with each other. A [`Notice`] is `["notice", tab, content]` and is for all users.
 
 use std::cell::RefCell;
@@ -30,7 +30,7 @@ use crate::storage::record::Format;
 use crate::storage::removal::Removal;
 use crate::util::sorted_map::SortedMap;
 
-const VERSION: f64 = 2.0;
+const VERSION: f64 = 3.0;
 const HELLO: f64 = 0.0;
 const WELCOME: f64 = 1.0;
 const DATA: f64 = 2.0;
@@ -400,7 +400,7 @@ fn post_notice(channel: &BroadcastChannel, except: &str, notice: &Notice) {
 }
 
 fn version(user: Option<&str>) -> JsValue {
-    user.map_or(VERSION.into(), |user| format!("2@{user}").into())
+    user.map_or(VERSION.into(), |user| format!("3@{user}").into())
 }
 
 fn post(

@@ -89,9 +89,9 @@ fn load_records(
     with_backups: bool,
 ) -> Result<Loaded, Failure> {
     // An earlier release may have added plain records to an encrypted copy. They are skipped, because a relay can have forged them.
-    let is_encrypted = records.iter().any(|(_, bytes)| {
-        bytes.first() == Some(&(Format::Encrypted as u8)) && record::decode(bytes).is_ok()
-    });
+    let is_encrypted = records
+        .iter()
+        .any(|(_, bytes)| Format::Encrypted.matches(bytes) && record::decode(bytes).is_ok());
     let format = if is_encrypted {
         Format::Encrypted
     } else {

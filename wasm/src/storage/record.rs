@@ -20,19 +20,27 @@ pub(crate) const AWAITS_RELAY: &str = "e";
 /// The key prefix of backup snapshots; see [`crate::runtime::document::gc`]. They sort first, so version 0.1.0 loads their tombstones.
 const BACKUP: char = '0';
 
-/// The format version of a record. Both have the same layout, and neither encrypts its payload.
+/// The variant of a record. Both have the same layout, and neither encrypts its payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
     Plain = 1,
-    /// Content of an end-to-end encrypted document. Releases without encryption would upload it, and refuse this format as too new.
+    /// Content of an end-to-end encrypted document, which must not be uploaded as it is.
     Encrypted = 2,
 }
+
+/// Added to the format byte of a record with deltas. Releases before 0.2.0 then refuse it, instead of taking deletion markers for damage.
+const WITH_MARKERS: u8 = 2;
 
 impl Format {
     /// Encodes a record: a header with the format, kind and checksum, followed by the payload.
     pub(crate) fn encode(self, kind: Kind, payload: &[u8]) -> Vec<u8> {
         let mut record = Vec::with_capacity(HEADER + payload.len());
-        record.extend([self as u8, kind as u8, 0, 0, 0, 0]);
+        let has_deltas = matches!(
+            kind,
+            Kind::Delta | Kind::Snapshot | Kind::Journal | Kind::Stash
+        );
+        let format = self as u8 + u8::from(has_deltas) * WITH_MARKERS;
+        record.extend([format, kind as u8, 0, 0, 0, 0]);
         record.extend(payload);
         let crc = checksum(&record);
         record[2..HEADER].copy_from_slice(&crc.to_le_bytes());
@@ -42,9 +50,14 @@ impl Format {
     /// As [`decode`], but a record of the other format counts as damaged.
     pub(crate) fn decode(self, record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
         let decoded = decode(record)?;
-        (record[0] == self as u8)
+        self.matches(record)
             .then_some(decoded)
             .ok_or(Unreadable::Damaged)
+    }
+
+    /// Whether a record claims this format. Its checksum is not verified.
+    pub(crate) fn matches(self, record: &[u8]) -> bool {
+        (record.first()).is_some_and(|&it| it == self as u8 || it == self as u8 + WITH_MARKERS)
     }
 }
 
@@ -95,7 +108,7 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
     if record.len() < HEADER || record[2..HEADER] != checksum(record).to_le_bytes() {
         return Err(Unreadable::Damaged);
     }
-    if format > Format::Encrypted as u8 {
+    if format > Format::Encrypted as u8 + WITH_MARKERS {
         return Err(Unreadable::TooNew);
     }
     let kind = match rest[0] {

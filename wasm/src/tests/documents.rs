@@ -283,7 +283,7 @@ async fn opening_fails_if_a_record_has_a_newer_format() {
     stored(&document).await;
     close(&document).await;
     let mut later = record::encode(record::Kind::Delta, b"whatever it means");
-    later[0] = 3;
+    later[0] = 5;
     let checksum = crc32(&[&later[..2], &later[6..]]);
     later[2..6].copy_from_slice(&checksum.to_le_bytes());
     overwrite(&name, "zz", &later).await;

@@ -158,7 +158,7 @@ async fn data_from_an_earlier_tab_link_does_not_start_a_new_handshake() {
     for kind in [2.0, 1.0] {
         let (from, to) = ("busy".into(), "back again".into());
         let content = Array::of2(&to, &Uint8Array::new_with_length(1));
-        let message = Array::of5(&2.0.into(), &kind.into(), &from, &to, &content);
+        let message = Array::of5(&3.0.into(), &kind.into(), &from, &to, &content);
         sibling.post_message(&message).expect("the channel is open");
     }
     until("the link is established", || joined.get() == 1).await;
