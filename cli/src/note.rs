@@ -169,8 +169,8 @@ pub(crate) fn tags(doc: &Doc) -> Vec<String> {
         .collect()
 }
 
-/// Returns the to-dos in order. List elements that are not maps with a `text` are skipped. Such an element remains when one
-/// user marks a to-do as done while another deletes it.
+/// Returns the to-dos in order. List elements that are not maps with a `text` are skipped. Documents of releases before
+/// 0.2.0 have such an element where one user marked a to-do as done while another deleted it.
 pub(crate) fn todos(doc: &Doc) -> Vec<Todo> {
     let list = doc.list(TODOS);
     (0..list.len())
@@ -242,10 +242,12 @@ pub(crate) fn relist(
     now_ms: u64,
 ) -> Result<(), EditError> {
     match notebook.map(list_of(name)).get(name.as_str()) {
-        Some(Item::Value(entry)) => notebook
-            .edit(now_ms)
-            .map(list_of(name))
-            .set(name.as_str(), entry),
+        Some(Item::Value(entry)) => {
+            // Setting an equal value changes nothing.
+            let mut edit = notebook.edit(now_ms);
+            unlist(&mut edit, name)?;
+            edit.map(list_of(name)).set(name.as_str(), entry)
+        }
         _ => list(&mut notebook.edit(now_ms), name, now_ms),
     }
 }
