@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result};
-use driftwood_client::crdt::Doc;
+use driftwood_client::crdt::{Doc, EditError};
 use driftwood_client::{Error, ErrorCode, Event, Level, Options, Origin, Repo};
 
 use crate::support::{body, create_notes, prepend, receive, run, Relay};
@@ -37,6 +37,10 @@ fn invalid_arguments_a_missing_relay_and_a_closed_repo_return_errors() -> Result
         ));
         assert!(doc.set_presence([0; 4097]).is_err());
         prepend(&doc, "kept")?;
+        assert!(matches!(
+            doc.edit(|edit| edit.map("body").set("key", 1)),
+            Err(Error::Edit(EditError::OtherKind { .. }))
+        ));
         assert!(matches!(doc.saved(Level::Relay).await, Err(Error::NoRelay)));
         assert!(matches!(doc.synced().await, Err(Error::NoRelay)));
         let mut changes = doc.changes();

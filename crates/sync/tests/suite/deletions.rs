@@ -188,3 +188,31 @@ fn recovery_counts_what_a_replica_added_before_and_after_the_expiry() {
         assert_eq!(doc.counter("likes").value(), 5 + i128::from(added));
     }
 }
+
+#[test]
+fn clearing_a_document_removes_the_edits_that_a_deletion_hides() {
+    for is_cleared_before in [false, true] {
+        let [mut ada, mut ben] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
+        ada.edit(0)
+            .map("todos")
+            .map("1")
+            .set("title", "Milk")
+            .unwrap();
+        ben.merge(&ada.edit(0).commit()).unwrap();
+        ben.edit(1)
+            .map("todos")
+            .map("1")
+            .set("note", "secret")
+            .unwrap();
+        ada.edit(1).map("todos").delete("1").unwrap();
+        if is_cleared_before {
+            deletion::clear(&mut ada, 2).unwrap();
+        }
+        ada.commit_without_delta();
+        ada.merge(&ben.edit(1).commit()).unwrap();
+        assert_eq!(ada.hidden_edits().len(), 1);
+
+        deletion::clear_and_commit(&mut ada, 3).unwrap();
+        assert!(ada.live_dots(false).is_empty(), "{is_cleared_before}");
+    }
+}

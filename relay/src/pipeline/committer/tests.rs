@@ -188,7 +188,8 @@ fn insert_concurrent_with_erase_reaches_all_replicas() {
         copy.merge_without_events(&sent[0])
             .expect("the delta includes its anchors");
         for doc in [&copy, &newcomer] {
-            assert_eq!(doc.map("notes").text_at("n1").to_string(), " from Ben");
+            assert!(doc.map("notes").is_empty());
+            assert_eq!(doc.hidden_edits()[0].content, " from Ben".into());
         }
     }
 }

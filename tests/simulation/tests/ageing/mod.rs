@@ -55,11 +55,11 @@ fn successive_processes_of_one_user_share_one_replica_id() {
 #[test]
 fn a_returned_replica_id_is_not_lent_to_another_user() {
     let (mut site, name) = start();
-    for user in ["ada", "bob", "ada", "bob"] {
+    for (value, user) in (1..).zip(["ada", "bob", "ada", "bob"]) {
         let mut process = site.client(user, true);
         process.open(&name);
         site.sync(&mut process);
-        set(&mut site, &mut process, &name, 1);
+        set(&mut site, &mut process, &name, value);
         site.disconnect(&mut process);
     }
     let reader = download(&mut site, &name, false);
