@@ -225,7 +225,7 @@ export async function storesNoMarker(t, relay, flags, holds, env = {}) {
   );
   assert.match((await run(["backup", file, ...flags], env)).output, /2 documents/);
   const backup = readFileSync(file);
-  assert.equal(backup.toString("latin1", 0, 19), "driftwood-backup 6\n");
+  assert.equal(backup.toString("latin1", 0, 19), "driftwood-backup 7\n");
   assert.deepEqual(
     [backup.includes(marker), backup.includes(control), relay.log().includes(marker)],
     [false, true, false],

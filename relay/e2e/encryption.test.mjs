@@ -128,7 +128,7 @@ await describe("encrypted documents", { concurrency: 4 }, () => {
       await expired(without, name);
     }
     await without.stop();
-    assert.equal(readFileSync(join(flags[1], "FORMAT"), "utf8"), "driftwood-store 4\n");
+    assert.equal(readFileSync(join(flags[1], "FORMAT"), "utf8"), "driftwood-store 8\n");
 
     const after = await startRelay(t, flags, { DRIFTWOOD_PLAIN_PREFIX: `other.e2ee/;${SCOPE}` });
     await prints(

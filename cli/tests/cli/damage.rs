@@ -85,6 +85,8 @@ fn store_in_a_newer_format_is_refused_and_not_modified() {
     );
     fs::write(&mark, "driftwood-store 2\n").expect("written");
     device.run(&["show", "trip"]);
+    let raised = fs::read_to_string(&mark).expect("read");
+    assert_eq!(raised, "driftwood-store 8\n");
 }
 
 #[test]

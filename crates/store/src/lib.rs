@@ -25,5 +25,5 @@ pub use base::folder::{
 pub use base::rollback::{detect_rollback, mark_restored};
 pub use base::space::{keep_ballast, make_room_for_purge};
 pub use checkpoint::{empty_document, CHECKPOINT_RECORDS, TAIL_RECORDS};
-pub use open::{kind_of, open};
+pub use open::{kind_of, open, open_to_read};
 pub use store::{Owner, Store, StoreOptions, Stored};

@@ -18,6 +18,8 @@ pub struct StoreOptions {
     /// Appends fail with [`StoreError::Full`] while the disk has fewer free bytes than this. A delta that discards
     /// its document may use that reserve.
     pub free_bytes_min: u64,
+    /// Whether opening upgrades the folder's format, after which earlier releases refuse it. Without that, the caller must only read.
+    pub raises_format: bool,
 }
 
 impl Default for StoreOptions {
@@ -25,6 +27,7 @@ impl Default for StoreOptions {
         Self {
             lock_wait: Duration::from_secs(2),
             free_bytes_min: 64 << 20,
+            raises_format: true,
         }
     }
 }

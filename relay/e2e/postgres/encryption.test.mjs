@@ -6,7 +6,6 @@ import {
   EXPIRE,
   freesAFullQuota,
   freesOnlyDiscardedFiles,
-  NAME,
   newVault,
   openOn,
   QUOTA,
@@ -14,38 +13,21 @@ import {
   staysSmallWhileThreeUsersType,
   storesNoMarker,
 } from "../encryption.mjs";
-import { run, until } from "../support.mjs";
-import { databaseUrl, prints, readyRelay, readyRelays, refusesToStart, storeFlags, suite, within } from "./support.mjs";
-
-/** @param {import("./support.mjs").Database} database */
-const schemaVersion = (database) => database.sql("SELECT version FROM driftwood.meta");
+import { run } from "../support.mjs";
+import { prints, readyRelay, readyRelays, refusesToStart, suite, within } from "./support.mjs";
 
 await suite("encrypted documents across relays", 4, (test) => {
   test("a document stays small while three users type", async (t, server) => {
     await staysSmallWhileThreeUsersType(t, await readyRelays(t, 2, (await server.createDatabase()).flags));
   });
 
-  test("a sealed record waits until the schema's version can be raised, and plain ones do not", async (t, server) => {
+  test("a plain prefix covers a plain document, but no encrypted one", async (t, server) => {
     const database = await server.createDatabase();
     const owner = await readyRelay(t, [...database.flags, "--plain-prefix", "old.e2ee/"]);
     assert.equal((await owner.write("old.e2ee/plain", 1)).status, 200);
     await prints(["doctor", ...database.flags], /WRONG +`old.e2ee\/plain` is plain/, false);
-    const user = database.name;
-    await database.sql(
-      `CREATE ROLE ${user} LOGIN`,
-      `GRANT USAGE ON SCHEMA driftwood TO ${user}`,
-      `GRANT ALL ON ALL TABLES IN SCHEMA driftwood TO ${user}`,
-      `REVOKE UPDATE ON driftwood.meta FROM ${user}`,
-    );
-    const relay = await readyRelay(t, storeFlags(databaseUrl([server.port], database.name, user)));
-    const saved = (await openOn(t, relay, { vault: newVault() })).text("body").insert(0, "Milk").saved("relay");
-    await until("the error", () => relay.log().includes("needs UPDATE on driftwood.meta"));
-    assert.equal((await relay.write("plain", 1)).status, 200);
-    assert.deepEqual([await schemaVersion(database), await database.rows("records", NAME)], ["1", 0]);
-    await database.sql(`GRANT UPDATE ON driftwood.meta TO ${user}`);
-    await within("the record is stored", saved);
-    await readyRelay(t, database.flags);
-    assert.equal(await schemaVersion(database), "2");
+    const doc = await openOn(t, await readyRelay(t, database.flags), { vault: newVault() });
+    await within("the record is stored", doc.text("body").insert(0, "Milk").saved("relay"));
     await refusesToStart(t, [...database.flags, "--plain-prefix", "team"], /--plain-prefix.*is encrypted/);
   });
 
@@ -64,7 +46,6 @@ await suite("encrypted documents across relays", 4, (test) => {
       env,
     );
     assert.match((await run(["restore", backup.file, ...copyFlags], env)).output, /2 documents/);
-    assert.equal(await schemaVersion(copy), "2");
     await backup.isWholeOn(await readyRelay(t, copyFlags, env));
     await freesOnlyDiscardedFiles(
       t,

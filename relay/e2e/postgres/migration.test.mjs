@@ -23,7 +23,7 @@ const FIRST_SCHEMA = readFileSync(join(root, "crates/store/src/backend/postgres/
   "\r\n",
   "\n",
 );
-const CURRENT = "Driftwood schema revision 4";
+const CURRENT = "Driftwood schema revision 5";
 
 /** @param {Database} database */
 const revision = (database) => database.sql("SELECT obj_description('driftwood.meta'::regclass)");
@@ -73,8 +73,8 @@ await suite("migration", 4, (test) => {
     await ada.save("late", 1);
     assert.equal(await revision(database), CURRENT);
     assert.doesNotMatch(running.log(), /request failed|not acknowledged/);
-    // 0.1.1 starts only if this query returns 1.
-    assert.equal(await database.sql("SELECT version FROM driftwood.meta"), "1");
+    // Earlier releases start only on version 1 or 2.
+    assert.equal(await database.sql("SELECT version FROM driftwood.meta"), "3");
     for (const relay of [...relays, await readyRelay(t, limited)]) {
       assert.deepEqual(await content(relay, "plan"), { m: { early: 1, value: progress.value, late: 1 } });
       assert.doesNotMatch(relay.log(), /cannot upgrade/);
@@ -85,9 +85,34 @@ await suite("migration", 4, (test) => {
     const database = await server.createDatabase();
     await createFirstSchema(database);
     await (await readyRelay(t, await limitedUser(server, database))).write("plan", 1);
+    await database.sql("UPDATE driftwood.meta SET version = 1");
+    await prints(["inspect", ...database.flags], /plan/);
     await prints(["backup", scratch(), ...database.flags], /1 documents/);
     await prints(["doctor", ...database.flags], /schema is usable but has an upgrade/);
     assert.equal(await revision(database), "");
+    assert.equal(await database.sql("SELECT version FROM driftwood.meta"), "1");
+  });
+
+  test("the statements of a running earlier relay fail, and change nothing", async (t, server) => {
+    const database = await server.createDatabase();
+    await (await readyRelay(t, database.flags)).write("plan", 1);
+    for (const statement of [
+      "SELECT driftwood.durably()",
+      "DELETE FROM driftwood.records RETURNING driftwood.durably()",
+    ])
+      await assert.rejects(database.sql(statement), /upgrade the relay/);
+    assert.equal(await database.rows("records", "plan"), 1);
+  });
+
+  test("a relay starts only once it can raise the schema's version", async (t, server) => {
+    const database = await server.createDatabase();
+    await (await readyRelay(t, database.flags)).write("plan", 1);
+    const [limited, user] = [await limitedUser(server, database), `user_${database.name}`];
+    await database.sql("UPDATE driftwood.meta SET version = 2", `REVOKE UPDATE ON driftwood.meta FROM ${user}`);
+    await refusesToStart(t, limited, /GRANT the user UPDATE on driftwood.meta/);
+    await database.sql(`GRANT UPDATE ON driftwood.meta TO ${user}`);
+    assert.deepEqual(await content(await readyRelay(t, limited), "plan"), { m: { value: 1 } });
+    assert.equal(await database.sql("SELECT version FROM driftwood.meta"), "3");
   });
 
   test("a database that publishes all tables works, whether it has the first schema or none", async (t) => {

@@ -19,7 +19,7 @@
 //! ```
 //!
 //! Format 2 adds attachments, and format 3 owners and revocations. Format 4 adds histories, and format 5 the time and the pause.
-//! Format 6 has the same frames, and is written only if a delta is sealed.
+//! Formats 6 and 7 have the same frames. From format 6 a delta can be sealed, and from format 7 it can have deletion markers.
 //! The relay ID is omitted: a backup can seed a second relay, and two relays with one ID would confirm each other's purges.
 
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{bail, ensure, Context as _};
 use driftwood_crdt::codec::{sealed, Reader as Fields, Writer as Body};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
-use driftwood_store::{empty_document, Owner, Store, StoreError, Stored};
+use driftwood_store::{empty_document, Owner, Store, StoreError};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RevocationEntry, Time};
 
 use super::revocations::RevocationStore;
@@ -39,17 +39,16 @@ use crate::builds::{sealed_log, Builds};
 use crate::history::shelf::{Head, Shelf};
 use crate::util::merge;
 
-/// The first line of a backup file, for each of the format versions 1 to 6.
-const MAGICS: [&[u8; 19]; 6] = [
+/// The first line of a backup file, for each of the format versions 1 to 7. The last one is written.
+const MAGICS: [&[u8; 19]; 7] = [
     b"driftwood-backup 1\n",
     b"driftwood-backup 2\n",
     b"driftwood-backup 3\n",
     b"driftwood-backup 4\n",
     b"driftwood-backup 5\n",
     b"driftwood-backup 6\n",
+    b"driftwood-backup 7\n",
 ];
-const PLAIN_FORMAT: usize = 5;
-const SEALED_FORMAT: usize = 6;
 
 const DELTA: u8 = 0;
 const END: u8 = 1;
@@ -115,8 +114,7 @@ pub(crate) fn write(
     let mut summary = Summary::default();
     let with_history: BTreeSet<PurgeId> = shelf.ids()?.into_iter().collect();
     let documents = store.documents()?;
-    let format = format_of(store, &documents)?;
-    out.write_all(MAGICS[format - 1])?;
+    out.write_all(MAGICS[MAGICS.len() - 1])?;
     for stored in documents {
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
         // A history that is read after its document can be ahead of it.
@@ -130,10 +128,6 @@ pub(crate) fn write(
             }
             Err(error) => return Err(error.into()),
         };
-        ensure!(
-            format == SEALED_FORMAT || !sealed_log::is_sealed(&deltas),
-            "the first encrypted document arrived during the backup; run it again"
-        );
         // A document that was opened and never written has nothing to keep.
         summary.documents += u64::from(!deltas.is_empty());
         for delta in deltas {
@@ -197,15 +191,6 @@ pub(crate) fn write(
     }
     write_end(out, &summary, start)?;
     Ok(summary)
-}
-
-fn format_of(store: &dyn Store, documents: &[Stored]) -> Result<usize, StoreError> {
-    for stored in documents {
-        if sealed_log::is_stored(store, &stored.name)? {
-            return Ok(SEALED_FORMAT);
-        }
-    }
-    Ok(PLAIN_FORMAT)
 }
 
 fn write_end(out: &mut dyn Write, summary: &Summary, start: Start) -> std::io::Result<()> {

@@ -203,7 +203,7 @@ pub(super) fn builds(options: &Options) -> anyhow::Result<Builds> {
     ))
 }
 
-/// Executes the request on the database, in the running relay, or on the folder if no relay is running.
+/// Executes a request that only reads: on the database, in the running relay, or on the folder if no relay is running.
 pub(super) fn answer(
     config: &Config,
     options: &Options,
@@ -239,7 +239,7 @@ pub(super) fn answer(
         "there is no store in {}; check --data",
         data.display()
     );
-    let store = driftwood_store::open(data, config.store)?;
+    let store = driftwood_store::open_to_read(data, config.store)?;
     admin::execute(
         request,
         &*store,

@@ -58,7 +58,7 @@ pub(super) fn run(
             prepare_folder(from, to)?;
         }
         let _owner = AsOwner::of(from)?;
-        let old = driftwood_store::open(from, None)?;
+        let old = driftwood_store::open_to_read(from, None)?;
         let source = Source {
             store: &*old,
             shelf: Shelf::in_folder(from),

@@ -25,7 +25,8 @@ use super::error::{HistoryError, Result};
 use crate::pipeline::siblings::{self, Rules};
 
 const MAGIC: &[u8; 4] = b"DWH\x1a";
-const FORMAT: u8 = 1;
+/// Format 1 has the same layout, and its deltas have no deletion markers or generations.
+const FORMAT: u8 = 2;
 const HEAD_BYTES_MAX: usize = 512;
 
 /// The file with the prefixes under which all histories in the folder lie, so that a start need not read them all.
@@ -54,9 +55,10 @@ impl Head {
             return Err(HistoryError::FormatTooNew(format));
         }
         let mut input = Reader::new(rest);
-        let head = input.bytes().ok().filter(|it| {
-            format == FORMAT && crc32fast::hash(it) == u32::from_le_bytes([a, b, c, d])
-        });
+        let head = input
+            .bytes()
+            .ok()
+            .filter(|it| format > 0 && crc32fast::hash(it) == u32::from_le_bytes([a, b, c, d]));
         let mut fields = Reader::new(head.ok_or_else(damaged)?);
         let mut read = || {
             Some(Self {

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use driftwood_store::{open, Kind, StoreError, StoreOptions};
+use driftwood_store::{open, open_to_read, Kind, StoreError, StoreOptions};
 use driftwood_sync::{expiry, ErrorCode};
 use tempfile::TempDir;
 
@@ -32,30 +32,35 @@ fn a_folder_with_a_newer_store_format_is_refused_and_left_unchanged() {
     for (kind, open) in ON_DISK {
         let folder = TempDir::new().expect("temporary folder");
         drop(open(folder.path(), &StoreOptions::default()).expect("a store"));
-        fs::write(folder.path().join("FORMAT"), "driftwood-store 9\n").expect("written");
+        fs::write(folder.path().join("FORMAT"), "driftwood-store 10\n").expect("written");
         let before = files(folder.path());
         let error = open(folder.path(), &StoreOptions::default());
         let error = error.err().expect("refused");
         assert_eq!(error.code(), Some(ErrorCode::FormatTooNew), "{kind}");
-        assert!(error.to_string().contains("format 9"), "{error}");
+        assert!(error.to_string().contains("format 10"), "{error}");
         assert!(files(folder.path()) == before);
     }
 }
 
 #[test]
-fn an_old_store_format_is_upgraded_only_at_the_first_checkpoint() {
-    for ((_, open), formats) in ON_DISK.into_iter().zip([[2, 4], [3, 5]]) {
-        let [old, new] = formats.map(|format| format!("driftwood-store {format}\n"));
+fn an_old_store_format_is_upgraded_when_a_writer_opens_it() {
+    for (kind, current) in [(Kind::Log, 8), (Kind::Redb, 9)] {
         let folder = TempDir::new().expect("temporary folder");
-        let mark = folder.path().join("FORMAT");
-        drop(open(folder.path(), &StoreOptions::default()).expect("a store"));
-        fs::write(&mark, &old).expect("written");
-        let store = open(folder.path(), &StoreOptions::default()).expect("a store");
-        let mut author = Author::new(1);
-        (0..100).for_each(|_| append(&*store, "trip", &author.write("x")));
-        assert_eq!(fs::read_to_string(&mark).expect("read"), old);
-        store.checkpoint(&name("trip")).expect("checkpointed");
-        assert_eq!(fs::read_to_string(&mark).expect("read"), new);
+        let (path, mark) = (folder.path(), folder.path().join("FORMAT"));
+        let line = |format: u8| format!("driftwood-store {format}\n");
+        let store = open(path, Some(kind)).expect("a store");
+        append(&*store, "trip", &Author::new(1).write("x"));
+        store.flush().expect("flushed");
+        let log = store.load(&name("trip")).expect("loaded");
+        drop(store);
+        for old in [current - 6, current - 4, current - 2] {
+            fs::write(&mark, line(old)).expect("written");
+            for (open, format) in [(open_to_read as fn(_, _) -> _, old), (open, current)] {
+                let store = open(path, None).expect("a store");
+                assert_eq!(fs::read_to_string(&mark).expect("read"), line(format));
+                assert_eq!(store.load(&name("trip")).expect("loaded"), log);
+            }
+        }
     }
 }
 

@@ -153,23 +153,40 @@ fn sealed_records_can_follow_a_plain_checkpoint() {
 }
 
 #[test]
-fn the_first_sealed_record_raises_the_format_for_good() {
-    for ((_, open), formats) in ON_DISK.into_iter().zip([[4, 6], [5, 7]]) {
-        let [plain, sealed] = formats.map(|it| format!("driftwood-store {it}\n"));
+fn a_covered_record_stays_hidden_after_a_restart() {
+    for (_, open) in ON_DISK {
         let folder = TempDir::new().expect("temporary folder");
-        let format = || fs::read_to_string(folder.path().join("FORMAT")).expect("readable");
         let open = || open(folder.path(), &StoreOptions::default()).expect("a store");
-        append(&*open(), "old.e2ee/plain", &Author::new(1).write("x"));
-        assert_eq!(format(), plain);
         add(
             &*open(),
             &[keystroke(1, 1), keystroke(2, 1), state(&[(1, 2)])],
         );
-        assert_eq!(format(), sealed);
         // The covered record is hidden even before the checkpoint.
         assert_eq!(since(&*open(), &[]), [state(&[(1, 2)]), keystroke(2, 1)]);
         checkpoint_once(&*open());
-        assert_eq!((format(), open().due()), (sealed, vec![]));
+        assert_eq!(open().due(), []);
+    }
+}
+
+#[test]
+fn commands_that_only_read_keep_the_folders_format() {
+    let folder = TempDir::new().expect("temporary folder");
+    let (path, old) = (folder.path(), "driftwood-store 6\n");
+    add(
+        &LogStore::open(&path.join("a")).expect("a store"),
+        &[keystroke(1, 1)],
+    );
+    fs::write(path.join("a/FORMAT"), old).expect("written");
+    for line in [
+        "backup whole --data a",
+        "doctor --data a --listen 127.0.0.1:0",
+        "inspect --data a",
+        "verify --data a",
+        "migrate --from a --to b",
+    ] {
+        succeeds(path, line);
+        let format = fs::read_to_string(path.join("a/FORMAT")).expect("readable");
+        assert_eq!(format, old, "{line}");
     }
 }
 
@@ -179,16 +196,13 @@ fn verify_backup_restore_and_migrate_keep_a_sealed_log() {
     let path = folder.path();
     let open = || LogStore::open(&path.join("a")).expect("a store");
     append(&open(), "old.e2ee/plain", &Author::new(1).write("x"));
-    succeeds(path, "backup 5 --data a");
     add(&open(), &[keystroke(2, 1), state(&[(1, 2)])]);
     checkpoint_once(&open());
     add(&open(), &[keystroke(1, 3)]);
-    succeeds(path, "backup 6 --data a");
-    for format in ["5", "6"] {
-        let bytes = fs::read(path.join(format)).expect("a backup");
-        assert!(bytes.starts_with(format!("driftwood-backup {format}\n").as_bytes()));
-    }
-    succeeds(path, "restore 6 --data b");
+    succeeds(path, "backup whole --data a");
+    let bytes = fs::read(path.join("whole")).expect("a backup");
+    assert!(bytes.starts_with(b"driftwood-backup 7\n"));
+    succeeds(path, "restore whole --data b");
     succeeds(path, "migrate --from b --to c --store redb");
     assert!(succeeds(path, "verify --data c").contains("2 documents in 4 deltas, 0 damaged"));
     assert!(succeeds(path, &format!("inspect {NAME} --data c")).contains("encrypted"));

@@ -1,8 +1,8 @@
 //! Keeps the local copies of encrypted documents from programs that would upload them as they are.
 //!
-//! The first such copy raises the log's format, so that releases without encryption refuse the folder. It also creates
-//! `plain/FORMAT`. From then on, a copy with a reserved name counts as encrypted unless `plain/` has an empty marker for it, which
-//! is named with a hash of the document's name. A lost marker therefore reveals nothing, and an encrypted copy costs no extra write.
+//! The first such copy creates `plain/FORMAT`. From then on, a copy with a reserved name counts as encrypted
+//! unless `plain/` has an empty marker for it, which is named with a hash of the document's name. A lost marker
+//! therefore reveals nothing, and an encrypted copy costs no extra write.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -73,7 +73,6 @@ impl Transaction {
             return Ok(());
         }
         self.storage.store_key_history()?;
-        self.storage.check(self.store.mark_encrypted())?;
         if !exists(&self.format_path())? {
             for stored in self.documents()? {
                 if is_reserved(stored.name.as_str()) {

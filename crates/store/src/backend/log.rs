@@ -31,7 +31,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{Delta as Change, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
 
@@ -100,6 +99,9 @@ impl LogStore {
     pub fn open_with(path: &Path, options: &StoreOptions) -> Result<Self, StoreError> {
         folder::make_or_check(path, Kind::Log)?;
         let hold = folder::lock(path, options.lock_wait)?;
+        if options.raises_format {
+            hold.raise_format(Kind::Log)?;
+        }
         let disk = Box::new(Folder::open(path)?);
         let table = Box::new(SledTable::new(&path.join(INDEX)));
         let free_bytes_min = options.free_bytes_min;
@@ -110,16 +112,6 @@ impl LogStore {
             free_bytes_min,
             Some(hold),
         )
-    }
-
-    /// Durably raises the folder's format, so that versions without encryption refuse it. Appending a sealed record does so too.
-    /// A client calls this before it stores the plain copy of an encrypted document. Further calls cost no IO.
-    ///
-    /// # Errors
-    /// If a file operation fails.
-    pub fn mark_encrypted(&self) -> Result<(), StoreError> {
-        let hold = self.hold.as_ref();
-        hold.map_or(Ok(()), |hold| hold.mark_encrypted(Kind::Log))
     }
 
     fn on(
@@ -277,9 +269,6 @@ impl LogStore {
         let Some(entry) = self.entry(document) else {
             return Ok(());
         };
-        self.hold
-            .as_ref()
-            .map_or(Ok(()), |hold| hold.upgrade_format(Kind::Log))?;
         self.merge(&entry, compaction)?;
         // Appends during the merge may have marked the document as due, based on its size before the merge.
         let state = lock(&entry.state);
@@ -334,9 +323,6 @@ impl Store for LogStore {
         to: &VersionVector,
     ) -> Result<(), StoreError> {
         self.reserve_for_delta(document, delta.len(), to)?;
-        if sealed::is_sealed(delta) {
-            self.mark_encrypted()?;
-        }
         let entry = self.intact_or_new(document);
         let mut state = lock(&entry.state);
         let head = &mut state.head;

@@ -24,10 +24,8 @@ mod settings;
 mod tls;
 mod url;
 
-use std::borrow::Cow;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use deadpool::managed::{Object, Pool, PoolError, QueueMode, WeakPool};
 use tokio::time::{sleep, timeout};
@@ -56,6 +54,10 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 /// The SQL call that statements include to make their commit durable.
 const DURABLY: &str = "driftwood.durably()";
 
+/// Replaces [`DURABLY`], which fails for a relay that does not declare the schema's version.
+const DURABLY_WITH_VERSION: &str =
+    "case set_config('driftwood.version', '3', true) when '3' then driftwood.durably() end";
+
 /// Used instead of [`DURABLY`] if [`DatabaseSettings::ignore_fsync`] is set. Each statement repeats the setting,
 /// because a pooler does not keep session settings.
 const DURABLY_WITHOUT_FSYNC: &str =
@@ -78,8 +80,6 @@ type Param<'a> = (&'a (dyn ToSql + Sync), Type);
 pub struct Database {
     pool: Pool<Endpoint>,
     settings: DatabaseSettings,
-    /// When the schema's version was last known to allow sealed records.
-    sealed_version_seen: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Database {
@@ -103,11 +103,7 @@ impl Database {
             .queue_mode(QueueMode::Lifo);
         let pool = pool.build().expect("a pool without timeouts is valid");
         tokio::spawn(close_idle_connections(pool.weak()));
-        let database = Self {
-            pool,
-            settings,
-            sealed_version_seen: Arc::default(),
-        };
+        let database = Self { pool, settings };
         database.check_server().await?;
         Ok(database)
     }
@@ -152,11 +148,10 @@ impl Database {
 
     /// Runs one statement in its own transaction.
     async fn query(&self, sql: &str, params: &[Param<'_>], limit: Duration) -> Result<Vec<Row>> {
-        let sql = if self.settings.ignore_fsync {
-            Cow::Owned(sql.replace(DURABLY, DURABLY_WITHOUT_FSYNC))
-        } else {
-            Cow::Borrowed(sql)
-        };
+        let mut sql = sql.replace(DURABLY, DURABLY_WITH_VERSION);
+        if self.settings.ignore_fsync {
+            sql = sql.replace(DURABLY, DURABLY_WITHOUT_FSYNC);
+        }
         let connection = self.connection().await?;
         let result = timeout(limit, connection.client.query_typed(&sql, params)).await;
         let problem = match result {

@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
-use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::deletion::is_discarded;
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
@@ -127,6 +126,9 @@ impl RedbStore {
     pub fn open_with(path: &Path, options: &StoreOptions) -> Result<Self, StoreError> {
         folder::make_or_check(path, Kind::Redb)?;
         let hold = folder::lock(path, options.lock_wait)?;
+        if options.raises_format {
+            hold.raise_format(Kind::Redb)?;
+        }
         let damaged = |reason| StoreError::Damaged {
             path: path.to_owned(),
             reason,
@@ -349,9 +351,6 @@ impl RedbStore {
 
         // Give up if another checkpoint of this document was written in the meantime.
         let _alone = lock(&self.writing);
-        self.hold
-            .as_ref()
-            .map_or(Ok(()), |hold| hold.upgrade_format(Kind::Redb))?;
         {
             let mut now = lock(&entry.state);
             if now.head.state != old {
@@ -403,9 +402,6 @@ impl Store for RedbStore {
             let stored = self.document(document).ok().flatten();
             stored.is_some_and(|it| space::is_discard((&it.version, it.bytes), to, delta.len()))
         })?;
-        if let Some(hold) = self.hold.as_ref().filter(|_| sealed::is_sealed(delta)) {
-            hold.mark_encrypted(Kind::Redb)?;
-        }
         let entry = self.entry_or_new(document);
         let mut state = lock(&entry.state);
         state.check(document)?;

@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -32,7 +31,7 @@ const RELAY: &str = "relay-id";
 pub(crate) const INDEX: &str = "index";
 
 /// The newest format that this program knows.
-pub(crate) const NEWEST: u8 = 7;
+pub(crate) const NEWEST: u8 = 9;
 
 /// A storage backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,12 +47,11 @@ pub enum Kind {
 impl Kind {
     const ALL: [Self; 2] = [Self::Log, Self::Redb];
 
-    /// The backend's current format number, followed by its previous one. In the previous format, a checkpoint holds only the
-    /// merged state, without catch-up deltas for outdated replicas. The third number is for a folder with an encrypted document.
-    fn formats(self) -> [u8; 3] {
+    /// The backend's current format number, followed by the earlier ones, which it reads unchanged.
+    fn formats(self) -> [u8; 4] {
         match self {
-            Self::Log => [4, 2, 6],
-            Self::Redb => [5, 3, 7],
+            Self::Log => [8, 6, 4, 2],
+            Self::Redb => [9, 7, 5, 3],
         }
     }
 
@@ -243,31 +241,18 @@ pub(crate) struct FolderLock {
     file: File,
     /// Whether the file system's link count shows that an open file was deleted.
     reports_deletion: bool,
-    /// The folder's format number is known to be at least this. The lock serializes changes of the format file.
-    format: Mutex<u8>,
 }
 
 impl FolderLock {
-    /// Upgrades the folder's format number. Call it before writing a checkpoint, which older relay versions would otherwise
-    /// report as corrupt.
-    pub(crate) fn upgrade_format(&self, kind: Kind) -> Result<(), StoreError> {
-        self.raise_format(kind.formats()[0])
-    }
-
-    /// Makes versions without encryption refuse the folder. Call it before storing an encrypted document.
-    pub(crate) fn mark_encrypted(&self, kind: Kind) -> Result<(), StoreError> {
-        self.raise_format(kind.formats()[2])
-    }
-
-    fn raise_format(&self, format: u8) -> Result<(), StoreError> {
-        let mut known = super::lock(&self.format);
-        if *known < format {
-            let line = read_ascii(&self.folder.join(FORMAT_FILE))?;
-            let found = line.trim().trim_start_matches(FORMAT_PREFIX.trim());
-            if !found.trim().parse().is_ok_and(|it: u8| it >= format) {
-                write_format(&self.folder, format)?;
-            }
-            *known = format;
+    /// Durably gives the folder the current format, so that earlier releases refuse it instead of taking new deltas for damage.
+    pub(crate) fn raise_format(&self, kind: Kind) -> Result<(), StoreError> {
+        let (line, format) = (
+            read_ascii(&self.folder.join(FORMAT_FILE))?,
+            kind.formats()[0],
+        );
+        let found = line.trim().trim_start_matches(FORMAT_PREFIX.trim());
+        if !found.trim().parse().is_ok_and(|it: u8| it >= format) {
+            write_format(&self.folder, format)?;
         }
         Ok(())
     }
@@ -328,7 +313,6 @@ pub(crate) fn lock(path: &Path, wait: Duration) -> Result<FolderLock, StoreError
     }
     Ok(FolderLock {
         folder: path.to_owned(),
-        format: Mutex::new(0),
         reports_deletion: !is_deleted(&file),
         file,
     })

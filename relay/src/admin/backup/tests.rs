@@ -69,7 +69,7 @@ fn backup(store: &dyn Store, (folder, files): &(tempfile::TempDir, AttachmentSto
 fn backup_and_restore_round_trip_exactly() {
     let (store, other) = (store(), MemoryStore::new());
     let bytes = backup(&store, &files(&[b"", b"photo"]));
-    assert!(bytes.starts_with(b"driftwood-backup 5\n"));
+    assert!(bytes.starts_with(b"driftwood-backup 7\n"));
     let target = files(&[]);
     let revocations = RevocationStore::Folder(target.0.path());
     let whole = Summary {

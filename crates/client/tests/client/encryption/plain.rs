@@ -24,12 +24,6 @@ fn plain() -> Options {
     Options::default().plain_prefix(SCOPE)
 }
 
-/// Releases without encryption open formats up to 5.
-fn format(repo: &Repo) -> Result<u8> {
-    let line = std::fs::read_to_string(repo.storage().path().join("store/FORMAT"))?;
-    Ok(line.trim().trim_start_matches("driftwood-store ").parse()?)
-}
-
 fn store(storage: &Storage, name: &str, text: &str) -> driftwood_client::Result<()> {
     let (mut transaction, name) = (storage.transaction()?, DocumentName::new(name)?);
     let lease = transaction.lease()?;
@@ -41,25 +35,15 @@ fn store(storage: &Storage, name: &str, text: &str) -> driftwood_client::Result<
 }
 
 #[test]
-fn the_first_encrypted_copy_raises_the_folders_format_on_every_path() -> Result<()> {
+fn an_encrypted_copy_is_stored_only_with_its_vault() -> Result<()> {
     run(async |dir| {
-        let (relay, vault) = (Relay::start(dir).await?, new_vault());
-        let writer = device(&relay, "a", &vault).await?;
-        upload(&writer, "plain", "text").await?;
-        assert_eq!(format(&writer)?, 4);
-        upload(&writer, PLAN, "text").await?;
-        let reader = device(&relay, "b", &vault).await?;
-        reader.workspace(SCOPE).await?.synced().await?;
+        let vault = new_vault();
         assert_eq!(
             code(store(&Storage::open(dir.join("c"))?, PLAN, "text")),
             "KEY_MISSING"
         );
         let importer = offline_device(dir, "c", &vault)?;
         store(importer.storage(), PLAN, "text")?;
-        assert_eq!(
-            [format(&writer)?, format(&reader)?, format(&importer)?],
-            [6; 3]
-        );
         Ok(())
     })
 }
@@ -71,10 +55,7 @@ fn a_plain_prefix_syncs_a_reserved_name_which_a_device_with_a_vault_refuses() ->
         let writer = relay.repo_with("a", plain()).await?;
         let doc = upload(&writer, PLAN, "text").await?;
         assert!(!doc.is_encrypted());
-        assert_eq!(
-            (doc.attach("file").await?.key(), format(&writer)?),
-            (None, 4)
-        );
+        assert_eq!(doc.attach("file").await?.key(), None);
         let reader = relay.repo_with("b", plain()).await?;
         for prefix in ["", SCOPE] {
             let notes = reader.workspace(prefix).await?;

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use driftwood_crdt::codec::sealed;
 use driftwood_crdt::ReplicaId;
 use driftwood_sync::shared::{Append, Cursor, Exchange, Outcome};
 use driftwood_sync::{serial, PurgeId};
@@ -12,7 +11,7 @@ use tokio_postgres::types::Type;
 use tokio_postgres::Row;
 
 use super::log::{join_versions, pack, unpack};
-use super::{signed, unsigned, Database, Param, Result, StoreError, SHORT};
+use super::{signed, unsigned, Database, Param, Result, SHORT};
 use crate::checkpoint;
 
 const READ: &str = "select o.*, (select driftwood.durably()) as replicated
@@ -37,8 +36,7 @@ const APPEND_SERIAL: &str = "select (r.o).*, (select driftwood.durably()) as rep
 /// The result of one `Exchange`: a read of a document's new records, with an optional append.
 #[derive(Debug)]
 pub struct Exchanged {
-    /// The result to pass to the sync `Node`, or [`StoreError::Corrupt`]. It is [`StoreError::Unusable`] for a
-    /// sealed record if the schema's version cannot be raised.
+    /// The result to pass to the sync `Node`, or [`StoreError::Corrupt`](crate::StoreError::Corrupt).
     pub outcome: Result<Outcome>,
     /// Whether the document needs a [checkpoint](Database::checkpoint) after this append.
     pub is_due: bool,
@@ -51,28 +49,8 @@ impl Database {
     /// # Errors
     /// If the database is unavailable. The records may then have been appended or not.
     pub async fn exchange(&self, batch: &[Exchange]) -> Result<Vec<Exchanged>> {
-        let marked = if batch.iter().any(appends_sealed) {
-            self.mark_encrypted().await
-        } else {
-            Ok(())
-        };
-        let Err(StoreError::Unusable(problem)) = marked else {
-            marked?;
-            return self.execute(batch.iter().collect()).await;
-        };
-        // The plain documents of the batch must not fail with the encrypted ones.
-        let plain = batch.iter().filter(|it| !appends_sealed(it)).collect();
-        let mut results = self.execute(plain).await?;
-        for index in (0..batch.len()).filter(|&it| appends_sealed(&batch[it])) {
-            let (outcome, is_due) = (Err(StoreError::Unusable(problem.clone())), false);
-            results.insert(index, Exchanged { outcome, is_due });
-        }
-        Ok(results)
-    }
-
-    async fn execute(&self, batch: Vec<&Exchange>) -> Result<Vec<Exchanged>> {
         let mut sorted: Vec<_> = (batch.iter().enumerate())
-            .map(|(index, &it)| (PurgeId::of(&it.document), index, it))
+            .map(|(index, it)| (PurgeId::of(&it.document), index, it))
             .collect();
         sorted.sort_unstable_by_key(|&(id, ..)| id);
         let ids: Vec<&[u8]> = sorted.iter().map(|(id, ..)| &id.0[..]).collect();
@@ -190,11 +168,6 @@ impl Database {
         }
         self.query(sql, &params, limit).await
     }
-}
-
-fn appends_sealed(exchange: &Exchange) -> bool {
-    let mut deltas = exchange.append.iter().flat_map(|it| &it.deltas);
-    deltas.any(|it| sealed::is_sealed(it))
 }
 
 fn size(append: &Append) -> u64 {

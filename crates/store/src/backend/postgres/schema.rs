@@ -1,10 +1,7 @@
 //! Start-up checks, and the creation and migration of the schema.
 //!
 //! The schema has two numbers. Its *revision* counts the migrations. Its *version* rises only with a
-//! migration that older relays cannot work with, because they refuse to start on a higher one. It also rises
-//! with the first sealed record.
-
-use std::time::{Duration, Instant};
+//! migration or with records that older relays cannot work with, because they refuse to start on a higher one.
 
 use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
@@ -13,24 +10,18 @@ use tokio_postgres::Client;
 
 use super::problem::describe;
 use super::{Database, Result, StoreError, LONG, SHORT};
-use crate::base::lock;
 
 /// The SQL migration for each schema revision, starting at revision 1. Never edit a migration that has been released.
-const MIGRATIONS: [&str; 4] = [
+const MIGRATIONS: [&str; 5] = [
     include_str!("schema.sql"),
     include_str!("revision2.sql"),
     include_str!("revision3.sql"),
     include_str!("revision4.sql"),
+    include_str!("revision5.sql"),
 ];
 
 /// The schema's compatibility version, stored in `meta.version`. A relay refuses to start on a higher version than its own.
-const VERSION: usize = 1;
-
-/// The version of a database that has held a sealed record, and the highest that this relay supports.
-const SEALED_VERSION: usize = 2;
-
-/// A reading of the version is trusted for this long, because restoring a dump can lower the version.
-const VERSION_CACHE_TIME: Duration = Duration::from_secs(1);
+const VERSION: usize = 3;
 
 /// The oldest revision that has everything that this relay's statements use.
 const REVISION_MIN: usize = 1;
@@ -108,9 +99,9 @@ impl Database {
     /// [`StoreError::Unusable`] if the schema is newer than this version, or the user lacks a right to it.
     pub async fn schema_state(&self) -> Result<SchemaState> {
         let installed = self.installed().await?;
-        if installed.version > SEALED_VERSION {
+        if installed.version > VERSION {
             return Err(self.unusable(format!(
-                "the schema has version {}, but this relay supports up to {SEALED_VERSION}; upgrade the relay",
+                "the schema has version {}, but this relay supports up to {VERSION}; upgrade the relay",
                 installed.version
             )));
         }
@@ -141,7 +132,8 @@ impl Database {
     /// # Errors
     /// As [`schema_state`](Self::schema_state).
     pub async fn has_upgrade(&self) -> Result<bool> {
-        Ok(self.installed().await?.revision < MIGRATIONS.len())
+        let installed = self.installed().await?;
+        Ok(installed.revision < MIGRATIONS.len() || installed.version < VERSION)
     }
 
     async fn installed(&self) -> Result<Installed> {
@@ -150,7 +142,7 @@ impl Database {
     }
 
     /// Creates or upgrades the schema. Several relays may call this at once. If the schema is usable as it
-    /// is, a failed upgrade only logs a warning.
+    /// is, a failed migration only logs a warning. The version must rise in any case.
     ///
     /// # Errors
     /// As [`check_schema`](Self::check_schema), and if a necessary upgrade fails.
@@ -164,6 +156,7 @@ impl Database {
                 Ok(()) => {}
                 Err(error) if state == SchemaState::Outdated => return Err(error),
                 Err(error) => {
+                    self.raise_version().await?;
                     tracing::warn!(%error, "cannot upgrade the schema; continuing on its older revision");
                 }
             }
@@ -191,28 +184,19 @@ impl Database {
         Ok(())
     }
 
-    /// Keeps relays without encryption from starting on this database. Call it before appending a sealed record, whose commit
-    /// then makes this one durable too.
-    ///
-    /// # Errors
-    /// [`StoreError::Unusable`] if the version can be read but not raised.
-    pub(super) async fn mark_encrypted(&self) -> Result<()> {
-        if lock(&self.sealed_version_seen).is_some_and(|it| it.elapsed() < VERSION_CACHE_TIME) {
-            return Ok(());
-        }
-        let is_older = format!("version < {SEALED_VERSION}");
-        let sql = format!("select from driftwood.meta where {is_older}");
-        if !self.query(&sql, &[], SHORT).await?.is_empty() {
+    /// Keeps earlier releases, which cannot read this one's deltas, from starting on the database. The commit of the first append
+    /// makes this one durable too.
+    async fn raise_version(&self) -> Result<()> {
+        if self.installed().await?.version < VERSION {
             let sql =
-                format!("update driftwood.meta set version = {SEALED_VERSION} where {is_older}");
+                format!("update driftwood.meta set version = {VERSION} where version < {VERSION}");
             self.query(&sql, &[], SHORT).await.map_err(|error| {
                 self.unusable(format!(
-                    "cannot raise the schema's version for the first encrypted document ({error}); \
-                     the user needs UPDATE on driftwood.meta"
+                    "cannot raise the schema's version to {VERSION} ({error}); \
+                     GRANT the user UPDATE on driftwood.meta, or start a relay once as the owner of its tables"
                 ))
             })?;
         }
-        *lock(&self.sealed_version_seen) = Some(Instant::now());
         Ok(())
     }
 
