@@ -396,7 +396,7 @@ fn a_concurrent_edit_in_an_erased_container_keeps_the_journal_readable() -> Resu
         receive(&mut changes, |it| it.origin == Origin::Relay).await;
         journal.name("merged").await?;
         let merged = journal.at("merged").await?;
-        assert_eq!(merged.map("notes").text_at("n").to_string(), "!");
+        assert!(merged.map("notes").is_empty());
         assert!(!file_contains(&dir.join("a"), "secret")?);
         Ok(())
     })
@@ -419,7 +419,7 @@ fn an_unreadable_file_is_an_error_and_is_kept_until_it_is_removed() -> Result<()
             (good[..last].to_vec(), "remove_journal"),
             ([&good[..], b"\r\n"].concat(), "remove_journal"),
             (Vec::new(), "remove_journal"),
-            (with_byte(4, 2), "upgrade"),
+            (with_byte(4, good[4] + 1), "upgrade"),
         ] {
             fs::write(&path, &bytes)?;
             let repo = Repo::open(dir)?;
