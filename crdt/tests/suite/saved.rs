@@ -318,9 +318,14 @@ fn sealed((head, page, rest): (&[u8], &[u8], &[u8])) -> Vec<u8> {
     with_checksum(&out.into_vec())
 }
 
-fn with_checksum(content: &[u8]) -> Vec<u8> {
+/// Builds a snapshot with an empty removal log.
+fn with_checksum(state: &[u8]) -> Vec<u8> {
+    in_format(3, &[&[0], state].concat())
+}
+
+fn in_format(format: u8, content: &[u8]) -> Vec<u8> {
     let checksum = crc32fast::hash(content).to_le_bytes();
-    [b"DWD\x1a\x01", &checksum[..], content].concat()
+    [&b"DWD\x1a"[..], &[format], &checksum, content].concat()
 }
 
 /// Loads arbitrary bytes and exercises the text. Returns whether they loaded.
@@ -511,7 +516,7 @@ fn snapshots_and_journals_have_the_newest_format_and_earlier_ones_load() {
     let (plain, mut with_removals) = (doc.save(), doc.save_for(&behind));
     assert_eq!([plain[4], with_removals[4]], [3, 3]);
     with_removals[4] = 2;
-    let [first, second] = [with_checksum(&plain[START..]), with_removals]
+    let [first, second] = [in_format(1, &plain[START..]), with_removals]
         .map(|it| Doc::load(ReplicaId::new(2), &it).expect("an earlier format"));
     assert_eq!(first.canonical(), doc.canonical());
     assert_eq!(second.encode_since(&behind), doc.encode_since(&behind));
