@@ -9,6 +9,7 @@ mod change;
 mod removal_log;
 
 use crate::model::{Dot, DotSet, Interval, MergeError, ReplicaId, Timestamp, VersionVector};
+pub(crate) use change::ChangePosition;
 pub use change::{Change, Removal, Removals};
 pub(crate) use removal_log::RemovalLog;
 

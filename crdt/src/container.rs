@@ -7,6 +7,7 @@ mod list;
 mod packed_text;
 mod payload;
 mod payload_view;
+mod rollback;
 mod text;
 mod tree;
 
@@ -27,6 +28,7 @@ pub(crate) use list::{Element, ListBody};
 pub use payload::DeltaPayload;
 pub(crate) use payload::{BodyPayload, TableEntry};
 pub(crate) use payload_view::{EntriesView, PayloadView, RunsView};
+pub(crate) use rollback::SavedItem;
 pub(crate) use text::mark_positions::MarkPositions;
 pub(crate) use text::{names_dots, TextBody, TextPayload, EMBED, EMBED_CHAR};
 pub use text::{Expand, Segment};

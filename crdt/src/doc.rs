@@ -15,6 +15,7 @@ mod seed;
 pub mod serde;
 mod snapshot;
 mod text_delta;
+mod transaction;
 mod undo;
 
 use crate::causal::DotStore;
@@ -71,6 +72,7 @@ pub struct Doc {
     /// The version up to which the removal log was loaded from a snapshot. A snapshot does not store the deleted
     /// keys and values, so `changes_since` is incomplete for earlier versions.
     recalled: VersionVector,
+    savepoints: Vec<transaction::Savepoint>,
 }
 
 impl Doc {
@@ -80,6 +82,7 @@ impl Doc {
             inner: Replicated::new(replica),
             waiting: GcQueue::default(),
             recalled: VersionVector::new(),
+            savepoints: Vec::new(),
         }
     }
 
@@ -91,6 +94,7 @@ impl Doc {
     /// Switches to another replica ID, for example when another writer may be using the current
     /// one. Returns the delta of the uncommitted changes.
     pub fn set_replica(&mut self, replica: ReplicaId) -> Delta {
+        while self.release_savepoint() {}
         self.inner.set_replica(replica)
     }
 
@@ -145,7 +149,9 @@ impl Doc {
     pub fn edit_recorded<'a>(&'a mut self, now_ms: u64, undo: &'a mut UndoManager) -> Edit<'a> {
         // Process new erasures first: this edit may delete content that survived an erasure, and such content must
         // stay undoable.
-        undo.learn_erased(self);
+        if !undo.has_savepoint() {
+            undo.learn_erased(self);
+        }
         self.edit(now_ms).recorded(now_ms, undo)
     }
 
@@ -155,7 +161,9 @@ impl Doc {
     /// [`MergeError::Gap`] if the delta depends on missing changes. Another [`MergeError`] if it
     /// conflicts with the document or exceeds a limit. The document is then unchanged.
     pub fn merge(&mut self, delta: &Delta) -> Result<Changes, MergeError> {
-        match self.apply_op(delta) {
+        // The fast path does not log what it removes.
+        let is_plain = self.savepoints.is_empty();
+        match is_plain.then(|| self.apply_op(delta)).flatten() {
             Some(changes) => Ok(changes),
             None => self.merge_with_effects(delta, EventLog::default()),
         }

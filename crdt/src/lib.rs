@@ -36,6 +36,7 @@
 //! | Task | Method |
 //! |---|---|
 //! | Edit | [`Doc::edit`] |
+//! | Edit atomically | [`Doc::transact`] |
 //! | Commit an edit and get the bytes to send | [`Edit::commit_encoded`] |
 //! | Merge received bytes | [`Doc::merge_encoded`] |
 //! | Export the changes that a peer lacks | [`Doc::encode_since`] |

@@ -2,7 +2,7 @@
 
 mod delta;
 
-use crate::causal::{Change, DotStore, RemovalLog, Removals};
+use crate::causal::{Change, ChangePosition, DotStore, RemovalLog, Removals};
 use crate::limits::{self, Limit};
 use crate::model::VersionVector;
 use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, Minute, ReplicaId, Timestamp};
@@ -41,6 +41,17 @@ pub struct Replicated<S> {
     late: VersionVector,
     /// The current or latest edit, reused to avoid setup costs per keystroke.
     change: Change,
+}
+
+/// The causal state of a replica between two edits, to which a rollback returns.
+#[derive(Clone, Debug)]
+pub(crate) struct ReplicaPosition {
+    version: VersionVector,
+    stamp: Timestamp,
+    committed: u64,
+    news: VersionVector,
+    late: VersionVector,
+    change: ChangePosition,
 }
 
 /// An upper bound on the number of dots that one edit uses. An edit may start only if this many sequence numbers remain below
@@ -466,6 +477,47 @@ impl<S: DotStore> Replicated<S> {
         } else if !delta.complete {
             self.removals.leave_gap(delta.interval());
         }
+    }
+
+    pub(crate) fn stamp(&self) -> Timestamp {
+        self.stamp
+    }
+
+    pub(crate) fn set_stamp(&mut self, stamp: Timestamp) {
+        self.stamp = stamp;
+    }
+
+    /// Suspends or resumes the eviction from the removal log.
+    pub(crate) fn pin_removals(&mut self, is_pinned: bool) {
+        self.removals.is_pinned = is_pinned;
+        self.trim();
+    }
+
+    /// O(replicas).
+    pub(crate) fn position(&self) -> ReplicaPosition {
+        ReplicaPosition {
+            version: self.version.clone(),
+            stamp: self.stamp,
+            committed: self.committed,
+            news: self.news.clone(),
+            late: self.late.clone(),
+            change: self.change.position(),
+        }
+    }
+
+    /// Returns to `position`, and returns the dots since. The caller must take those out of the store.
+    pub(crate) fn rewind(&mut self, position: ReplicaPosition) -> DotSet {
+        let (from, mut new) = (&position.version, DotSet::new());
+        for (replica, last) in self.version.difference(from) {
+            let start = Dot::new(replica, from.get(replica) + 1);
+            let len = last + 1 - start.seq;
+            new.insert_run(DotRun { start, len });
+        }
+        self.removals.take_back(&new, from);
+        self.change.rewind(position.change);
+        (self.version, self.news, self.late) = (position.version, position.news, position.late);
+        (self.stamp, self.committed) = (position.stamp, position.committed);
+        new
     }
 
     pub(crate) fn rewind_clock(&mut self) {

@@ -33,6 +33,7 @@ mod packed;
 mod payload;
 mod restore;
 mod retype;
+mod rollback;
 mod run;
 mod run_store;
 mod span;

@@ -20,6 +20,7 @@ mod mark_cache;
 mod markers;
 mod merge;
 mod recent_deletes;
+mod rollback;
 mod undo_record;
 
 use crate::container::{Body, ChangeKind, Touched};
@@ -39,6 +40,8 @@ pub(crate) use fast_path::{LastTextEdit, SingleOp};
 use hot_texts::HotTexts;
 use mark_cache::MarkCache;
 use recent_deletes::RecentDeletes;
+pub(crate) use rollback::LogPosition;
+use rollback::RollbackLog;
 pub(crate) use undo_record::{ContainerWrite, EntryContent, RecordedWrite, RemovedContent};
 pub(crate) use undo_record::{RemovedEntry, UndoRecord};
 
@@ -80,6 +83,8 @@ pub(crate) struct DocState {
     pub(crate) replaced: Option<LastTextEdit>,
     /// The undo record of the current edit, if it is recorded.
     pub(crate) record: Option<Box<UndoRecord>>,
+    /// The log of the open transactions, if there are any.
+    pub(crate) rollback: Option<Box<RollbackLog>>,
 }
 
 impl Container {
@@ -172,15 +177,6 @@ impl DocState {
     pub(crate) fn delete(&mut self, dots: &DotSet, events: &mut EventLog) {
         crate::causal::DotStore::remove(self, dots, events);
         self.flush_deferred(events);
-    }
-
-    /// Remembers the keys and values that are about to be deleted, so that `Doc::changes_since` can report them.
-    pub(crate) fn record_deletes(&mut self, id: ContainerId, dots: &DotSet) {
-        for (dot, what) in self.get(id).body.names_of(dots) {
-            self.containers
-                .gc_candidates
-                .extend(self.recent_deletes.note(dot, id, what));
-        }
     }
 
     /// Updates the live counts after a change to a container that had `before` live dots.

@@ -49,7 +49,7 @@ pub struct Change {
     removals: Vec<RemovedRun>,
     /// The limit that prevents further changes, if one is reached.
     pub(crate) full: Option<Limit>,
-    /// The text marks that the current write removed, if the edit is recorded for undo.
+    /// The text marks that the current write removed, if the edit is recorded for undo or a transaction is open.
     pub(crate) dropped_marks: Option<Vec<(MarkSpan, Sibling<Value>)>>,
     /// The live dots that the current write created, if the write sets this field. If it is `None`, the caller
     /// searches the container for them.
@@ -72,7 +72,35 @@ pub struct Change {
     pub(crate) replicas_seen: usize,
 }
 
+/// The progress of an edit, to which a rollback returns.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ChangePosition {
+    last: u64,
+    removals: usize,
+    last_deletion: Option<(Dot, Minute)>,
+    tally_start: u64,
+    replicas_seen: usize,
+}
+
 impl Change {
+    pub(crate) fn position(&self) -> ChangePosition {
+        ChangePosition {
+            last: self.last,
+            removals: self.removals.len(),
+            last_deletion: self.last_deletion,
+            tally_start: self.tally_start,
+            replicas_seen: self.replicas_seen,
+        }
+    }
+
+    /// Frees the dots and forgets the removals since `position`.
+    pub(crate) fn rewind(&mut self, position: ChangePosition) {
+        (self.last, self.last_deletion) = (position.last, position.last_deletion);
+        (self.tally_start, self.replicas_seen) = (position.tally_start, position.replicas_seen);
+        self.removals.truncate(position.removals);
+        self.made = None;
+    }
+
     /// Starts an edit by `replica`, whose last change had sequence number `last`.
     pub(crate) fn new(replica: ReplicaId, last: u64, stamp: Timestamp) -> Self {
         Self {

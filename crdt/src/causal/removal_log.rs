@@ -76,6 +76,16 @@ impl LogEntry {
         }
     }
 
+    /// Keeps the first `count` changes of an entry that has more.
+    fn shorten(&mut self, count: u64) {
+        let direction = if count == 1 {
+            Direction::Run
+        } else {
+            self.direction()
+        };
+        self.many = count << 2 | direction as u64;
+    }
+
     /// Absorbs `next` if it continues this entry, and returns whether it did.
     #[inline(always)]
     fn extend(&mut self, next: &Self) -> bool {
@@ -118,6 +128,8 @@ pub(crate) struct RemovalLog {
     gaps: Gaps,
     /// The change at which the last eviction stopped, because `trim` was asked to keep that change's entry.
     kept: Option<Dot>,
+    /// Whether eviction is suspended, because a transaction may take entries back.
+    pub(crate) is_pinned: bool,
 }
 
 /// The number of entries above which the oldest are evicted.
@@ -213,7 +225,7 @@ impl RemovalLog {
     #[inline]
     pub(crate) fn trim(&mut self, kept: Dot) {
         let is_kept = |last: Dot| last.replica == kept.replica && last.seq > kept.seq;
-        if self.len > RECORDS_MAX && !self.kept.is_some_and(is_kept) {
+        if self.len > RECORDS_MAX && !self.is_pinned && !self.kept.is_some_and(is_kept) {
             self.drop_oldest(is_kept);
         }
     }
@@ -252,6 +264,33 @@ impl RemovalLog {
                 return;
             }
         }
+    }
+
+    /// Drops the removals of the changes in `new`, which follow `version`. The log must have been pinned since that version.
+    pub(crate) fn take_back(&mut self, new: &DotSet, version: &VersionVector) {
+        for first in new.runs().map(|run| run.start) {
+            let agent = self.names.find(first.replica);
+            let Some(entries) = agent.and_then(|it| self.entries.get_mut(usize::from(it))) else {
+                continue;
+            };
+            while let Some((at, _)) = entries
+                .last_before(|_| true)
+                .filter(|it| it.1.by >= first.seq)
+            {
+                entries.remove(at);
+                self.len -= 1;
+                if let Some((_, count)) = self.order.back_mut() {
+                    *count -= 1;
+                }
+                if self.order.back().is_some_and(|it| it.1 == 0) {
+                    self.order.pop_back();
+                }
+            }
+            if let Some(last) = entries.last_mut().filter(|it| it.last() >= first.seq) {
+                last.shorten(first.seq - last.by);
+            }
+        }
+        self.gaps.0.retain(|(_, to)| version.includes(to));
     }
 
     /// Records that a merged delta omitted the removals of dots that were both created and removed within `interval`.

@@ -271,6 +271,23 @@ impl ListBody {
         shown
     }
 
+    /// Makes the tombstones among the cells from `start` on live again, for a rollback.
+    pub(super) fn undelete(&mut self, start: Dot, cells: &Cells) -> Vec<ListPatch> {
+        let mut patches = Vec::new();
+        for (dot, cell) in self.cells.deleted_among(start, cells) {
+            if self.cells.visibility_of(dot) == Some(Visibility::Kept) {
+                let hidden = self.cells.set_visibility(dot, Visibility::Hidden, None);
+                patches.extend(hidden.map(ListPatch::from));
+            } else {
+                (self.cells).undelete(dot, cell.clone().into(), Visibility::Hidden);
+            }
+            self.live += 1;
+            let element = self.learn_cell(dot, &cell).unwrap_or(dot);
+            self.settle(element, &mut patches);
+        }
+        patches
+    }
+
     /// Indexes `cell` if it is a move or restore operation, and returns the element that it targets.
     fn learn_cell(&mut self, dot: Dot, cell: &Cell) -> Option<Dot> {
         match cell {

@@ -13,6 +13,7 @@ mod link;
 pub(super) mod mark_positions;
 mod marks;
 mod relink;
+mod rollback;
 
 use std::borrow::Cow;
 use std::cmp::Ordering;

@@ -20,7 +20,7 @@ use super::event::Touched;
 use super::DeletedItem;
 use crate::causal::{Change, DotStore};
 use crate::model::{Dot, DotRun, DotSet, EditError, Timestamp, VersionVector};
-use crate::sequence::{LastRestored, Prebuilt, RestorePoint, RunItems, Sequence};
+use crate::sequence::{LastRestored, Prebuilt, RestorePoint, RunItems, Sequence, Visibility};
 use crate::util::ordered::BTreeSet;
 use hierarchy::Hierarchy;
 
@@ -253,6 +253,22 @@ impl TreeBody {
         let node = self.learn(dot, cell);
         self.settle(&node.into_iter().collect(), None);
         node
+    }
+
+    /// Makes the tombstones among the cells from `start` on live again, for a rollback. Returns the affected nodes.
+    pub(super) fn undelete(&mut self, start: Dot, cells: &Cells) -> Touched<Dot> {
+        let mut touched = Touched::default();
+        for (dot, cell) in self.cells.deleted_among(start, cells) {
+            let visibility = match cell.about() {
+                Some(_) => Visibility::Hidden,
+                None => Visibility::Shown,
+            };
+            touched.extend(self.learn(dot, &cell));
+            self.cells.undelete(dot, cell.into(), visibility);
+            self.live += 1;
+        }
+        self.settle(&touched, None);
+        touched
     }
 
     /// Indexes a new node creation, move or restore, and returns the affected node.

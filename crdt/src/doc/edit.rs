@@ -12,13 +12,14 @@ mod recovery;
 mod repair;
 mod revert;
 pub(super) mod text;
+mod transaction;
 pub(super) mod tree;
 pub(super) mod unordered;
 
 use super::undo::UndoManager;
 use crate::causal::Change;
 use crate::codec;
-use crate::container::{Body, ChangeKind, Changes, Touched};
+use crate::container::{Body, ChangeKind, Changes, SavedItem, Touched};
 use crate::model::{Address, Slot, VersionVector};
 use crate::model::{Dot, DotRun, DotSet, EditError, Interval, Key, KeyRef, Kind, Path};
 use crate::replica::{Delta, Replicated};
@@ -34,7 +35,7 @@ use unordered::{CounterEdit, MapEdit, SetEdit};
 ///
 /// Start it with [`Doc::edit`](crate::Doc::edit) and finish it with [`Self::commit_encoded`]. Each
 /// write takes effect immediately. Dropping the edit does not roll it back: its changes become part
-/// of the next commit.
+/// of the next commit. To keep either all writes or none, use [`Doc::transact`](crate::Doc::transact) or [`Self::transact`].
 #[derive(Debug)]
 #[must_use = "committing returns the delta to send"]
 pub struct Edit<'a> {
@@ -253,7 +254,9 @@ impl<'a> Edit<'a> {
     #[inline(never)]
     fn remember(&mut self) {
         let record = self.inner.store_mut().record.take();
-        self.inner.change().dropped_marks = None;
+        if self.inner.store().rollback.is_none() {
+            self.inner.change().dropped_marks = None;
+        }
         if let Some(((undo, now_ms), record)) = self.undo.take().zip(record) {
             undo.remember(record.writes, now_ms);
         }
@@ -516,11 +519,39 @@ impl NodeEdit<'_> {
         Some(take(record, self.state.containers.address(self.at)))
     }
 
-    /// Captures the content that the next write will remove, if the edit is recorded for undo.
+    /// Captures the content that the next write will remove, if the edit is recorded for undo or a transaction is open.
     pub(super) fn record_removal(&mut self, dots: impl FnOnce(&Body) -> DotSet) {
+        if self.state.record.is_some() || self.state.rollback.is_some() {
+            let dots = dots(&self.state.get(self.at).body);
+            self.state.log_removal(self.at, &dots);
+            self.record_for_undo(&dots);
+        }
+    }
+
+    /// Like [`Self::record_removal`], for a deletion that `Doc::changes_since` must report.
+    pub(super) fn record_deletion(&mut self, dots: &DotSet) {
+        self.state.record_deletes(self.at, dots);
+        self.record_for_undo(dots);
+    }
+
+    fn record_for_undo(&mut self, dots: &DotSet) {
         if let Some(record) = &mut self.state.record {
-            let body = &self.state.containers.get(self.at).body;
-            record.lost = RemovedContent::capture(body, &dots(body));
+            record.lost = RemovedContent::capture(&self.state.containers.get(self.at).body, dots);
+        }
+    }
+
+    /// Saves the marks that the last write to the text `at` has dropped, if a transaction is open.
+    #[cold]
+    fn log_dropped_marks(&mut self, at: ContainerId) {
+        let (Some(log), Some(dropped)) = (&mut self.state.rollback, &mut self.change.dropped_marks)
+        else {
+            return;
+        };
+        for (key, sibling) in dropped.iter().cloned() {
+            log.push(at, SavedItem::Mark(MapItem { key, sibling }));
+        }
+        if self.state.record.is_none() {
+            dropped.clear();
         }
     }
 
@@ -558,6 +589,15 @@ impl NodeEdit<'_> {
         at: ContainerId,
         write: &mut dyn FnMut(&mut Body, &mut Change) -> Result<(), EditError>,
     ) -> Result<CreatedDots, EditError> {
+        if let (Some(log), Body::Counter(counter)) = (
+            &mut self.state.rollback,
+            &self.state.containers.get(at).body,
+        ) {
+            // Any write to a counter replaces its author's tally.
+            if let Some(own) = counter.tally_of(self.change.replica()) {
+                log.push(at, SavedItem::Tally(own));
+            }
+        }
         let before = self.before(at);
         write(self.state.body_mut(at), self.change)?;
         Ok(self.settle(at, &before))
@@ -585,6 +625,14 @@ impl NodeEdit<'_> {
         if !before.keeps_deleted_ids {
             let removed = self.change.removed_after(before.removed, before.last);
             self.state.unindex(removed, None);
+            if self
+                .change
+                .dropped_marks
+                .as_ref()
+                .is_some_and(|it| !it.is_empty())
+            {
+                self.log_dropped_marks(at);
+            }
         }
         match &made {
             CreatedDots::Run(run) => self.state.dot_index.insert(at, Some(*run)),
@@ -613,14 +661,20 @@ impl NodeEdit<'_> {
         slot: Slot,
     ) -> Option<ContainerWrite> {
         let Key::Name(name) = key else { return None };
-        let lost = self.state.record.is_some().then(|| {
+        let is_captured = self.state.record.is_some() || self.state.rollback.is_some();
+        let replaced = is_captured.then(|| {
             let body = &self.state.get(parent).body;
             let slot = ((*name).into(), slot);
             let replaced = body.as_map().map(|map| {
                 let values = map.values.dots_at(&*name);
                 values.chain(map.children.dots_at(&slot)).collect()
             });
-            RemovedContent::capture(body, &replaced.unwrap_or_default())
+            replaced.unwrap_or_default()
+        });
+        let lost = replaced.and_then(|dots: DotSet| {
+            self.state.log_removal(parent, &dots);
+            let body = &self.state.get(parent).body;
+            (self.state.record.is_some()).then(|| RemovedContent::capture(body, &dots))
         });
         let marked = self.write_at(parent, |body, change| {
             let Body::Map(map) = body else {
@@ -678,8 +732,7 @@ impl NodeEdit<'_> {
             .iter()
             .flat_map(|&dot| self.state.containers.subtrees_at(self.at, dot));
         let inside = inside.collect();
-        self.record_removal(|_| cells.clone());
-        self.state.record_deletes(self.at, cells);
+        self.record_deletion(cells);
         let by = self.change.dot();
         self.clear(inside, by);
         self.write(|body, change| {

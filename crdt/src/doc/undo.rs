@@ -10,6 +10,8 @@
 //! before. List elements and tree nodes keep their IDs, so concurrent edits inside them survive and
 //! concurrent restores do not duplicate them.
 
+mod savepoint;
+
 use super::cursor::Cursor;
 use super::edit::effect;
 use super::Doc;
@@ -187,6 +189,7 @@ pub struct UndoManager {
     open: Option<u64>,
     /// For each map value written in the latest undo step: its dot, and the index of that write within the step.
     setters: BTreeMap<Dot, usize>,
+    savepoints: savepoint::Savepoints,
 }
 
 impl UndoManager {
@@ -266,6 +269,7 @@ impl UndoManager {
 
     /// Clears both stacks. Call this after replacing the document with an earlier state.
     pub fn clear(&mut self) {
+        self.prepare_stacks();
         self.undo.clear();
         self.clear_redo();
         self.open = None;
@@ -346,6 +350,13 @@ impl UndoManager {
         if writes.is_empty() {
             return;
         }
+        if self.has_savepoint() {
+            return self.defer(writes, now_ms);
+        }
+        self.add_to_step(writes, now_ms);
+    }
+
+    fn add_to_step(&mut self, writes: Vec<RecordedWrite>, now_ms: u64) {
         self.redo.clear();
         let near = |last: u64| now_ms.saturating_sub(last) < self.options.group_ms;
         let grouped = self.open.replace(now_ms).is_some_and(near);
@@ -380,6 +391,7 @@ impl UndoManager {
 
     /// Whether inverting any step of a stack would change the document.
     fn has_effect(&mut self, doc: &Doc, steps: Stacks) -> bool {
+        self.prepare_stacks();
         if steps(self).0.is_empty() {
             return false;
         }

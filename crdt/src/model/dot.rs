@@ -143,6 +143,18 @@ impl DotSet {
         self.runs.insert(start, end - start.seq);
     }
 
+    /// Removes a run that the set contains whole. O(log runs).
+    pub(crate) fn remove_run(&mut self, run: DotRun) {
+        let Some(whole) = self.one.take().or_else(|| self.last_until(run.start)) else {
+            return;
+        };
+        self.runs.remove(&whole.start);
+        let len = run.start.seq - whole.start.seq;
+        self.insert_run(DotRun { len, ..whole });
+        let (start, len) = (run.start.plus(run.len), whole.end() - run.end());
+        self.insert_run(DotRun { start, len });
+    }
+
     /// Returns the last run in the map that starts at or before `dot`.
     fn last_until(&self, dot: Dot) -> Option<DotRun> {
         let (&start, &len) = self.runs.range(..=dot).next_back()?;

@@ -1,12 +1,13 @@
 //! A B+ tree of spans in document order, with cached lengths.
 //!
 //! Nodes live in vectors and refer to each other by index. A leaf stores its 16-byte spans
-//! separately from their contiguous content, so reading text never touches IDs. A span is removed
-//! only by merging it into a neighbour, so leaves never become empty and need no rebalancing.
+//! separately from their contiguous content, so reading text never touches IDs. Except in a rollback, a span is removed
+//! only by merging it into a neighbour, so leaves need no rebalancing. No leaf of several is empty.
 
 mod cursor;
 mod delete;
 pub(super) mod insert;
+mod rollback;
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -387,15 +388,19 @@ impl<C: Content> SpanTree<C> {
         if let Some(slot) = place.slot.checked_sub(1) {
             return Some(leaf.spans[slot]);
         }
+        self.leaf(self.leaf_before(place.leaf)?).last().copied()
+    }
+
+    /// Returns the leaf that precedes a leaf. O(log n).
+    fn leaf_before(&self, id: u32) -> Option<u32> {
+        let leaf = &self.leaves[id as usize];
         let (mut rank, mut parent, mut climbed) = (leaf.rank, leaf.parent, 0);
         while rank == 0 {
             let node = self.nodes.get(parent as usize)?;
             (rank, parent, climbed) = (node.rank, node.parent, climbed + 1);
         }
         let before = self.nodes[parent as usize].children[rank as usize - 1];
-        self.leaf(self.last_under(before.id, climbed))
-            .last()
-            .copied()
+        Some(self.last_under(before.id, climbed))
     }
 
     /// Returns the position of the next visible span. O(log n), regardless of how many are skipped.

@@ -42,10 +42,12 @@ impl LazyIdIndex {
     pub(super) fn leaf_of<C: Content>(&self, index: &SpanTree<C>, id: LocalId) -> Option<u32> {
         let searches = self.searches.load(Ordering::Relaxed);
         if searches == SCANS_MAX {
-            return self
+            let leaf = self
                 .dot_index
                 .get_or_init(|| IdIndex::of(index))
                 .leaf_of(id);
+            // An unknown element can map to a leaf that a rollback has removed.
+            return leaf.filter(|&leaf| (leaf as usize) < index.leaf_count());
         }
         self.searches.store(searches + 1, Ordering::Relaxed);
         let has_it = |&leaf: &u32| index.leaf(leaf).iter().any(|span| span.find(id).is_some());

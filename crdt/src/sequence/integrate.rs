@@ -173,7 +173,7 @@ impl<C: Content> Sequence<C> {
         place
     }
 
-    fn settle_leaf(&mut self, new: u32) {
+    pub(super) fn settle_leaf(&mut self, new: u32) {
         if let Some(dot_index) = self.id_index.dot_index.get_mut() {
             for spans in self.index.leaf(new).chunk_by(|a, b| a.end() == b.start()) {
                 let len = spans.iter().map(|span| span.len()).sum();
@@ -211,7 +211,7 @@ impl<C: Content> Sequence<C> {
     }
 
     /// Returns the position directly after `id`, splitting its span if needed.
-    fn cut_after(&mut self, id: LocalId) -> SpanPos {
+    pub(super) fn cut_after(&mut self, id: LocalId) -> SpanPos {
         let (place, within) = self.locate(id).expect("the element is in the sequence");
         self.cut_at(place, within + 1)
     }

@@ -20,9 +20,12 @@ const DEAD_LINKS_MAX: usize = 4_096;
 struct Originals(BTreeSet<(u32, Dot, u64, Dot)>);
 
 impl Originals {
-    fn insert(&mut self, DotRun { start, len }: DotRun, copy: Dot) {
-        self.0
-            .insert((u64::BITS - len.leading_zeros(), start, len, copy));
+    fn entry(DotRun { start, len }: DotRun, copy: Dot) -> (u32, Dot, u64, Dot) {
+        (u64::BITS - len.leading_zeros(), start, len, copy)
+    }
+
+    fn insert(&mut self, original: DotRun, copy: Dot) {
+        self.0.insert(Self::entry(original, copy));
     }
 
     /// Adds the copies of a run to `copies`.
@@ -130,6 +133,17 @@ impl Copies {
         all
     }
 
+    /// Drops the links of these copies, for a rollback.
+    pub(super) fn take_back(&mut self, copies: &DotSet) {
+        for DotRun { start, len } in copies.runs() {
+            while let Some((&copy, _)) = self.links.range(start..start.plus(len)).next() {
+                for original in self.links.remove(&copy).into_iter().flat_map(|it| it.runs) {
+                    self.originals.0.remove(&Originals::entry(original, copy));
+                }
+            }
+        }
+    }
+
     /// Records that the dots from `copy` on, which `change` has written, are copies of `original`.
     pub(crate) fn link(&mut self, copy: Dot, original: DotRun, change: &mut Change) {
         let (minute, runs) = (change.stamp().into(), Vec::new());
@@ -233,7 +247,8 @@ impl DocState {
     /// Drops the links of deleted copies, once there are many. Each replica's last copy of an original keeps its link, because an undo
     /// can restore it.
     pub(crate) fn prune_links(&mut self) {
-        if self.copies.links.len() > 2 * self.copies.pruned_len + DEAD_LINKS_MAX {
+        let is_due = self.copies.links.len() > 2 * self.copies.pruned_len + DEAD_LINKS_MAX;
+        if is_due && self.rollback.is_none() {
             let mut links = std::mem::take(&mut self.copies.links);
             let mut last = BTreeMap::new();
             let key = |copy: Dot, link: &Removal| {

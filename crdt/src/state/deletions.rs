@@ -36,7 +36,7 @@ pub(crate) struct Deletions {
     /// The number of `gc_candidates` whose sight is up to date.
     pub(super) looked: usize,
     /// The containers that became hidden with content, until [`ContainerTree::take_newly_hidden`].
-    newly_hidden: BTreeSet<Address>,
+    pub(super) newly_hidden: BTreeSet<Address>,
 }
 
 /// The limit on [`Deletions::newly_hidden`], which a relay never empties.
@@ -252,7 +252,11 @@ impl DocState {
     /// Adds the marker of a local or merged deletion.
     pub(crate) fn add_marker(&mut self, marker: Marker) {
         self.containers.expect_deletions();
-        self.containers.deletions.markers.insert(marker);
+        let markers = &mut self.containers.deletions.markers;
+        if let Some(log) = &mut self.rollback {
+            log.push_marker(markers.before_inserting(marker));
+        }
+        markers.insert(marker);
     }
 
     /// Hides what remains of the containers that these markers cover.

@@ -31,6 +31,21 @@ impl Erasures {
         self.records.insert(by, runs);
     }
 
+    /// Drops the erasures with these dots. O(erasures) if there are any.
+    pub(super) fn take_back(&mut self, dots: &DotSet) {
+        let has_one = |run: DotRun| {
+            let mut records = self.records.range(run.start..run.start.plus(run.len));
+            records.next().is_some()
+        };
+        if dots.runs().any(has_one) {
+            for (by, runs) in std::mem::take(self).records {
+                if !dots.contains(by) {
+                    self.insert(by, runs);
+                }
+            }
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
@@ -103,16 +118,8 @@ impl DotStore for Erasures {
 
     fn remove(&mut self, dots: &DotSet, (): &mut ()) {
         // Erasures are permanent, so only a faulty or hostile peer lists the dot of an erase operation as removed.
-        let has_one = |run: DotRun| {
-            self.records
-                .range(run.start..)
-                .next()
-                .is_some_and(|(&by, _)| run.contains(by))
-        };
-        if self.records.is_empty() || !dots.runs().any(has_one) {
-            return;
+        if !self.records.is_empty() {
+            self.take_back(dots);
         }
-        self.records.retain(|by, _| !dots.contains(*by));
-        self.dots = self.records.values().flatten().copied().collect();
     }
 }

@@ -66,6 +66,31 @@ impl EventLog {
         self.containers.as_ref().is_none_or(ChunkedVec::is_empty)
     }
 
+    /// Returns the log so far, and leaves an empty one with the same settings.
+    pub(crate) fn split_off(&mut self) -> Self {
+        Self {
+            containers: self.containers.as_mut().map(std::mem::take),
+            deferred_empty: None,
+            omitted: self.omitted,
+        }
+    }
+
+    /// Adds the events of a log that continues this one.
+    pub(crate) fn append(&mut self, later: Self) {
+        if self.is_empty() {
+            *self = later;
+            return;
+        }
+        for (id, change) in later
+            .containers
+            .into_iter()
+            .flat_map(ChunkedVec::into_entries)
+        {
+            self.add(id, change);
+        }
+        self.omitted = later.omitted;
+    }
+
     fn add(&mut self, id: ContainerId, change: ChangeKind) {
         // The root map only gains and loses root containers, which have their own events.
         let is_wanted = id != ROOT && id != self.omitted;

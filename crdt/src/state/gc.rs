@@ -10,8 +10,7 @@ const CANDIDATES_KEPT: usize = 16;
 impl DocState {
     /// Records that the change `by` erased these dots, which must already be removed.
     pub(crate) fn erase(&mut self, by: Dot, runs: Vec<DotRun>) {
-        self.recent_deletes
-            .clear(&mut self.containers.gc_candidates);
+        self.clear_recent_deletes();
         self.queue_gc_of(&runs);
         self.erasures.insert(by, runs);
     }
@@ -85,6 +84,9 @@ impl DocState {
             self.containers.deletions.looked = 0;
             self.copies.is_unchecked |=
                 self.has_erasures() && !self.containers.deletions.remains.is_empty();
+        }
+        if let Some(log) = &mut self.rollback {
+            return log.postpone(&mut self.containers.gc_candidates);
         }
         while let Some(id) = self.containers.gc_candidates.pop() {
             if !self.is_needed(id) {

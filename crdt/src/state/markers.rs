@@ -12,7 +12,50 @@ pub(crate) struct Markers {
     elements: DotSet,
 }
 
+/// The insertion of a marker, with the data to take it back.
+#[derive(Clone, Debug)]
+pub(super) struct MarkerInsertion {
+    marker: Marker,
+    /// The former marker of its name.
+    replaced: Option<(u32, Minute, Dot)>,
+    /// Those of its elements that had no marker.
+    unmarked: DotSet,
+}
+
 impl Markers {
+    /// Describes the insertion of a marker, for [`Self::take_back`].
+    pub(super) fn before_inserting(&self, marker: Marker) -> MarkerInsertion {
+        let (replaced, unmarked) = match marker.deleted {
+            Deleted::Elements(run) => (None, DotSet::from_iter([run]).difference(&self.elements)),
+            Deleted::Named { hash, .. } => (self.of_name(hash), DotSet::new()),
+        };
+        MarkerInsertion {
+            marker,
+            replaced,
+            unmarked,
+        }
+    }
+
+    /// Takes back the latest insertion. Returns the elements that lose their marker.
+    pub(super) fn take_back(&mut self, insertion: MarkerInsertion) -> DotSet {
+        self.all.remove(&insertion.marker);
+        for run in insertion.unmarked.runs() {
+            self.elements.remove_run(run);
+        }
+        if let Deleted::Named { hash, .. } = insertion.marker.deleted {
+            self.names.remove(&hash);
+            if let Some((generation, minute, by)) = insertion.replaced {
+                let deleted = Deleted::Named { hash, generation };
+                self.insert(Marker {
+                    by,
+                    deleted,
+                    minute,
+                });
+            }
+        }
+        insertion.unmarked
+    }
+
     pub(super) fn insert(&mut self, marker: Marker) {
         match marker.deleted {
             Deleted::Elements(run) => self.elements.insert_run(run),

@@ -192,8 +192,7 @@ impl DocState {
             self.index_restored(id);
         }
         for (_, runs) in items.erasures.iter().filter(|(by, _)| !seen.contains(*by)) {
-            self.recent_deletes
-                .clear(&mut self.containers.gc_candidates);
+            self.clear_recent_deletes();
             self.queue_gc_of(runs);
         }
         self.copies.is_unchecked |= !items.erasures.is_empty();

@@ -24,24 +24,33 @@ pub(crate) struct RecentDeletes {
 const ITEMS_MAX: usize = 4_096;
 
 impl RecentDeletes {
-    /// Caches a deleted item. If that evicts another item, returns the evicted item's container.
-    pub(crate) fn note(
-        &mut self,
-        dot: Dot,
-        from: ContainerId,
-        what: DeletedItem,
-    ) -> Option<ContainerId> {
-        if self.dots.insert(dot, (from, what)).is_none() {
+    /// Caches a deleted item, and returns whether it is new.
+    pub(super) fn note(&mut self, dot: Dot, from: ContainerId, what: DeletedItem) -> bool {
+        let is_new = self.dots.insert(dot, (from, what)).is_none();
+        if is_new {
             self.order.push_back(dot);
         }
         self.by_container.insert((from, dot));
-        if self.order.len() <= ITEMS_MAX {
-            return None;
+        is_new
+    }
+
+    /// Drops the newest item, which must be `dot`.
+    pub(super) fn take_back(&mut self, dot: Dot) {
+        self.order.pop_back();
+        self.remove(dot);
+    }
+
+    /// Evicts the oldest items beyond the limit. Their containers become candidates for garbage collection.
+    pub(super) fn trim(&mut self, gc_candidates: &mut Vec<ContainerId>) {
+        while self.order.len() > ITEMS_MAX {
+            self.forgotten = self.order.pop_front();
+            gc_candidates.extend(self.forgotten.and_then(|oldest| self.remove(oldest)));
         }
-        let oldest = self.order.pop_front()?;
-        self.forgotten = Some(oldest);
-        let (container, _) = self.dots.remove(&oldest)?;
-        self.by_container.remove(&(container, oldest));
+    }
+
+    fn remove(&mut self, dot: Dot) -> Option<ContainerId> {
+        let (container, _) = self.dots.remove(&dot)?;
+        self.by_container.remove(&(container, dot));
         Some(container)
     }
 
@@ -61,14 +70,15 @@ impl RecentDeletes {
         // The container's dots stay in the eviction queue `order` until their turn, which is harmless.
     }
 
-    /// Clears the cache, so that it retains no erased key. The containers that had cached items become candidates for
+    /// Clears the cache and returns its former state. The containers that had cached items become candidates for
     /// garbage collection.
-    pub(crate) fn clear(&mut self, gc_candidates: &mut Vec<ContainerId>) {
+    pub(super) fn clear(&mut self, gc_candidates: &mut Vec<ContainerId>) -> Self {
         gc_candidates.extend(self.by_container.iter().map(|&(container, _)| container));
-        *self = Self {
+        let empty = Self {
             forgotten: self.order.back().copied().or(self.forgotten),
             ..Self::default()
         };
+        std::mem::replace(self, empty)
     }
 
     /// Returns the deleted items of a run, with their containers.

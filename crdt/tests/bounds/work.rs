@@ -19,6 +19,7 @@ const REWRITE_MAX: u64 = 2_000 * MILLION;
 
 pub(crate) fn check(counter: &mut Counter) {
     insertions_into_long_texts(counter);
+    transactions(counter);
     for size in sizes(&[SIZE]) {
         for (name, make) in SHAPES {
             let input = fitting(size, make);
@@ -41,6 +42,35 @@ pub(crate) fn check(counter: &mut Counter) {
     });
     assert!(decoded.is_err());
     corpus(counter);
+}
+
+/// Measures a small transaction in a document of 30,000 records. Work in proportion to a container would exceed the limit.
+fn transactions(counter: &mut Counter) {
+    let (mut doc, mut nodes) = (Doc::new(ReplicaId::new(1)), Vec::new());
+    let filled = doc.transact(1, |edit| {
+        (0..30_000).try_for_each(|at| {
+            edit.map("map").map(&at.to_string()).set("done", false)?;
+            edit.list("list").insert_map(at)?.set("done", false)?;
+            nodes.push(edit.tree("tree").create(nodes.get(at / 8).copied(), 0)?);
+            edit.text("text").insert(at / 2, "x")
+        })
+    });
+    filled.expect("valid writes");
+    let mut run = |at: usize, fails: bool| {
+        let result = doc.transact(2, |edit| {
+            edit.map("map").delete(&at.to_string())?;
+            edit.list("list").delete(at..at + 1)?;
+            (0..40).try_for_each(|_| edit.list("list").insert(at, 1))?;
+            edit.tree("tree").delete(nodes[29_000 + at])?;
+            edit.text("text").replace(at..at + 2, "y")?;
+            edit.text("text").insert(usize::from(fails) << 20, "z")
+        });
+        assert_eq!(result.is_err(), fails);
+    };
+    // The first calls build the containers' indexes.
+    (0..20).for_each(|at| run(at, at % 2 == 0));
+    counter.limit("a failed transaction", MILLION / 2, || run(500, true));
+    counter.limit("a successful transaction", MILLION / 2, || run(600, false));
 }
 
 /// The instruction limit for decoding or merging `input`.

@@ -34,6 +34,7 @@ mod snapshot_vectors;
 mod timeline;
 #[cfg(not(target_arch = "wasm32"))]
 mod tombstones;
+mod transactions;
 mod undo;
 mod vectors;
 

@@ -190,6 +190,7 @@ impl NodeEdit<'_> {
             return;
         }
         let marks = text.marks.items_of(&old);
+        self.state.log_removal(self.at, &old);
         self.write_unrecorded(|body, change| {
             let Body::Text(text) = body else {
                 unreachable!("the container is a text")

@@ -183,7 +183,8 @@ impl TextEdit<'_> {
         if range.start == range.end && new.is_empty() {
             return text(&self.0).chars.resolve(unit, range.start).map(drop);
         }
-        if self.0.is_plain() && !self.0.state.mark_cache.contains(self.0.at) {
+        let is_logged = range.start != range.end && self.0.state.rollback.is_some();
+        if self.0.is_plain() && !is_logged && !self.0.state.mark_cache.contains(self.0.at) {
             if let Some(replaced) = self.0.replace_fast(unit, &range, new) {
                 return replaced;
             }

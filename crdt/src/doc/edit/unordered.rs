@@ -5,7 +5,7 @@ use super::list::ListEdit;
 use super::text::TextEdit;
 use super::tree::TreeEdit;
 use super::NodeEdit;
-use crate::container::{Body, ChangeKind, MapBody};
+use crate::container::{Body, ChangeKind, MapBody, SavedItem};
 use crate::model::{DotRun, DotSet, EditError, Kind, Value};
 use crate::state::{check_key, RemovedContent};
 use crate::types::Tally;
@@ -74,8 +74,7 @@ impl MapEdit<'_> {
         }
         let doomed = self.0.doom(key, &|_| true);
         let dots = dots_at(&self.0.state.get(self.0.at).body, key);
-        self.0.state.record_deletes(self.0.at, &dots);
-        self.0.record_removal(|_| dots);
+        self.0.record_deletion(&dots);
         let changes = self.0.changes_at(self.0.at, key);
         let by = self.0.write(|body, change| {
             let by = change.dot();
@@ -184,8 +183,7 @@ impl SetEdit<'_> {
         }
         self.0.check_writable()?;
         let dots = dots_of(&self.0.state.get(self.0.at).body, value);
-        self.0.state.record_deletes(self.0.at, &dots);
-        self.0.record_removal(|_| dots);
+        self.0.record_deletion(&dots);
         self.0.write(|body, change| {
             let Body::Set(set) = body else {
                 unreachable!("the container is a set")
@@ -207,8 +205,13 @@ fn dots_of(body: &Body, value: &Value) -> DotSet {
 pub struct CounterEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
 impl NodeEdit<'_> {
-    /// Stores the added amount and this replica's previous totals in the undo record, if the edit is recorded for undo.
-    fn record_addition(&mut self, added: i64, own: impl FnOnce(&Body) -> Option<Tally>) {
+    /// Stores this replica's previous totals for a rollback, and with the added amount for undo.
+    fn record_addition(&mut self, added: i64, own: impl Fn(&Body) -> Option<Tally>) {
+        if let Some(log) = &mut self.state.rollback {
+            if let Some(own) = own(&self.state.containers.get(self.at).body) {
+                log.push(self.at, SavedItem::Tally(own));
+            }
+        }
         if let Some(record) = &mut self.state.record {
             let own = own(&self.state.containers.get(self.at).body);
             let tallies = own.into_iter().collect();

@@ -338,7 +338,7 @@ impl<C: Content> SpanTree<C> {
     }
 
     /// Updates the parent link and sibling index of each child of `parent`, starting at index `from`.
-    fn adopt(&mut self, parent: u32, from: usize, leaves: bool) {
+    pub(super) fn adopt(&mut self, parent: u32, from: usize, leaves: bool) {
         for rank in from as u32..self.nodes[parent as usize].children.len() as u32 {
             let id = self.nodes[parent as usize].children[rank as usize].id;
             if leaves {
