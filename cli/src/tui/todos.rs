@@ -175,7 +175,7 @@ impl OpenNote {
         write: impl FnOnce(&mut Edit<'_>) -> Result<(), EditError>,
     ) -> Result<(), EditError> {
         self.undo.stop_grouping();
-        let written = write(&mut self.doc.edit_recorded(now_ms, &mut self.undo));
+        let written = (self.doc.edit_recorded(now_ms, &mut self.undo)).transact(write);
         self.undo.stop_grouping();
         written
     }

@@ -108,12 +108,12 @@ impl Document {
     /// To make an edit that can be undone, use [`UndoManager::edit`](crate::UndoManager::edit).
     ///
     /// # Errors
-    /// If the repo is closed or the closure fails. Operations that succeeded before a failure or a panic are kept.
+    /// If the repo is closed or the closure fails. A failure or a panic takes back all of the closure's writes.
     pub fn edit<T>(&self, edit: impl FnOnce(&mut Edit<'_>) -> Result<T, EditError>) -> Result<T> {
         let mut result = Err(Error::Closed);
         self.commit_with(|doc| {
             let mut pending = doc.edit(clock::system().as_millis()).watch();
-            result = edit(&mut pending).map_err(Error::from);
+            result = pending.transact(edit).map_err(Error::from);
             Ok(Some(pending.commit_with_changes()))
         })?;
         result

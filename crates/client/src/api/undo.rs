@@ -67,14 +67,14 @@ impl UndoManager {
     /// Writes outside the manager's scopes take effect, but no manager records them.
     ///
     /// # Errors
-    /// If the repo is closed or the closure fails. Operations that succeeded before the failure are kept and recorded.
+    /// If the repo is closed or the closure fails. A failure or a panic takes back all of the closure's writes.
     pub fn edit<T>(&self, edit: impl FnOnce(&mut Edit<'_>) -> Result<T, EditError>) -> Result<T> {
         let mut result = Err(Error::Closed);
         self.document.commit_in(|replica| {
             let now_ms = clock::system().as_millis();
             let manager = replica.undo.begin_edit(self.number, now_ms).expect(OPEN);
             let mut pending = replica.doc.edit_recorded(now_ms, manager).watch();
-            result = edit(&mut pending).map_err(Error::from);
+            result = pending.transact(edit).map_err(Error::from);
             Ok(Some(pending.commit_with_changes()))
         })?;
         result

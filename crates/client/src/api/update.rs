@@ -27,7 +27,7 @@ impl Workspace {
     /// Calls `edit` once for each document, and returns when the edits are stored locally. [`synced`](Self::synced) waits for
     /// their upload. Dropping the future stops the update, and keeps the edits made so far.
     ///
-    /// The update is not atomic. A failure affects only its own document, which keeps the operations that preceded the failure.
+    /// Each document's edit is atomic, but the update is not: a document whose edit fails is unchanged, and the others are edited.
     /// A document that this device lacks is downloaded first. While offline, it fails with [`Error::NotFound`] if it is listed or
     /// deleted. A document that is known to be read-only, revoked or purged fails too.
     ///

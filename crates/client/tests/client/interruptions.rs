@@ -27,7 +27,7 @@ fn a_token_callback_that_has_panicked_is_called_again() -> Result<()> {
 }
 
 #[test]
-fn the_writes_before_a_panic_in_an_edit_are_stored() -> Result<()> {
+fn an_edit_that_fails_or_panics_keeps_none_of_its_writes() -> Result<()> {
     run(async |dir| {
         let doc = Repo::open(dir)?.doc("trip").await?;
         let edit = || {
@@ -37,8 +37,14 @@ fn the_writes_before_a_panic_in_an_edit_are_stored() -> Result<()> {
             })
         };
         assert!(catch_unwind(AssertUnwindSafe(edit)).is_err());
+        let failed = doc.edit(|edit| {
+            edit.text("body").insert(0, "Maps")?;
+            edit.text("body").insert(99, "outside")
+        });
+        assert!(failed.is_err() && doc.read(|doc| doc.version().is_empty()));
+        doc.edit(|edit| edit.text("body").insert(0, "Tent"))?;
         doc.saved(Level::Local).await?;
-        assert_eq!(body(&Repo::open(dir)?.doc("trip").await?), "Boots");
+        assert_eq!(body(&Repo::open(dir)?.doc("trip").await?), "Tent");
         Ok(())
     })
 }

@@ -171,7 +171,7 @@ fn changes_of_a_closed_journal_survive_a_checkpoint_of_the_log() -> Result<()> {
 }
 
 #[test]
-fn writes_of_an_edit_that_panicked_are_stored_before_their_version_is_named() -> Result<()> {
+fn a_named_version_has_no_writes_of_an_edit_that_panicked() -> Result<()> {
     run(async |dir| {
         let (repo, doc, journal) = open(dir).await?;
         let editor = doc.clone();
@@ -182,12 +182,13 @@ fn writes_of_an_edit_that_panicked_are_stored_before_their_version_is_named() ->
             })
         });
         assert!(panicked.join().is_err());
+        doc.edit(|edit| edit.text("body").insert(0, "boots"))?;
         let named = journal.name("first").await?;
         assert_eq!(
             repo.storage().transaction()?.version(&trip())?,
             named.version
         );
-        assert_eq!(body_at(&journal, "first").await?, "tent");
+        assert_eq!(body_at(&journal, "first").await?, "boots");
         Ok(())
     })
 }

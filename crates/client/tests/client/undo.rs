@@ -200,7 +200,7 @@ fn a_step_returns_the_data_that_was_attached_before_it() -> Result<()> {
 }
 
 #[test]
-fn writes_before_a_failure_in_the_closure_can_be_undone() -> Result<()> {
+fn a_failed_edit_leaves_no_undo_step() -> Result<()> {
     run(async |dir| {
         let doc = Repo::open(dir)?.doc("trip").await?;
         let undo = doc.undo_manager(ungrouped(&[]))?;
@@ -209,9 +209,8 @@ fn writes_before_a_failure_in_the_closure_can_be_undone() -> Result<()> {
             edit.text("body").insert(99, "outside")
         });
         assert!(matches!(failed, Err(Error::Edit(_))));
-        assert_eq!(body(&doc), "tent");
-        undo.undo()?;
         assert_eq!(body(&doc), "");
+        assert!(!undo.can_undo());
         Ok(())
     })
 }
