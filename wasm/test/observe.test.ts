@@ -153,7 +153,7 @@ describe("observe", () => {
     ]);
   });
 
-  test("reports the writes of a transaction that throws, and a seed, but nothing after the end", () => {
+  test("reports a seed, but no transaction that throws and nothing after the end", () => {
     const observer = vi.fn();
     const stop = doc.map("m").observe(observer);
     expect(() =>
@@ -169,10 +169,7 @@ describe("observe", () => {
     stop();
     stop();
     doc.map("m").set("c", 3);
-    expect(observer.mock.calls.map(([{ tag, changes }]) => [tag, changes[0].path])).toEqual([
-      ["t", ["a"]],
-      [undefined, ["b"]],
-    ]);
+    expect(observer.mock.calls.map(([{ tag, changes }]) => [tag, changes[0].path])).toEqual([[undefined, ["b"]]]);
     expect(codeOf(() => doc.observe(null as never))).toBe("INVALID_ARGUMENT");
     expect(codeOf(() => doc.seed("t", (seed) => void seed.map("m").observe(observer)))).toBe("INVALID_ARGUMENT");
   });

@@ -389,7 +389,7 @@ describe("subscribers", () => {
     expect(calls).toHaveLength(1);
   });
 
-  test("are called once for a transaction, also a nested one, also when it throws", () => {
+  test("are called once for a transaction, also a nested one, and not when it throws", () => {
     const fn = vi.fn();
     doc.subscribe(fn);
     doc.transact(() => {
@@ -403,8 +403,8 @@ describe("subscribers", () => {
       doc.map("m").set("a", 2);
       throw new Error("mine");
     })).toThrow("mine");
-    expect(fn).toHaveBeenCalledTimes(2);
-    expect(doc.map("m").get("a")).toBe(2);
+    expect(fn).toHaveBeenCalledTimes(1);
+    expect(doc.map("m").get("a")).toBe(1);
   });
 
   test("are told only of what comes after they did", () => {

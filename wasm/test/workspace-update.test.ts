@@ -86,8 +86,9 @@ test("callbacks that wait do not hold up the other documents", async () => {
   expect(updated).toEqual(names);
 });
 
-test("a failure affects only its own document, which keeps its earlier writes", async () => {
+test("a failure affects only its own document, which stays unchanged", async () => {
   const [issues, thrown] = [await openIssues(), new RangeError("no such state")];
+  await issues.update(["issues/2"], (doc) => doc.map("meta").set("state", "open"));
   const { updated, failed } = await issues
     .update(["issues/0", "other/1", "issues/2", "issues/3"], (doc, name) => {
       close(doc);
@@ -99,7 +100,7 @@ test("a failure affects only its own document, which keeps its earlier writes", 
     { name: "other/1", error: expect.objectContaining({ code: "INVALID_ARGUMENT" }) },
     { name: "issues/2", error: thrown },
   ]);
-  expect(await issues.read("issues/2")).toEqual({ meta: { state: "closed" } });
+  expect(await issues.read("issues/2")).toEqual({ meta: { state: "open" } });
 });
 
 test("a schema refuses the same writes as in an open document", async () => {

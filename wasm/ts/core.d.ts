@@ -483,9 +483,10 @@ export class RawDocument {
   /** `undefined` where the seed is there already. `fill` is called three times. */
   seed(name: string, mask: number, fill: () => void, isUndoable: boolean): Changes | undefined;
   /** See `src/runtime/document/savepoint.rs`. */
-  openSavepoint(): void;
-  releaseSavepoint(): void;
-  rollBack(): boolean;
+  savepoints(): number;
+  openSavepoint(): number;
+  releaseSavepoints(kept: number): void;
+  rollBack(kept: number): Changes | undefined;
   /** Runs `fill` on a copy, under the replica ID with these halves. Returns the canonical bytes of its edit. */
   previewDraft(high: number, low: number, fill: () => void): Uint8Array;
   /** The same, but merges the edit. */

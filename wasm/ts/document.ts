@@ -355,7 +355,7 @@ export class DocumentFace implements Doc {
   export(options?: ExportOptions): Uint8Array {
     // A copy that has nothing lacks everything: the encoded empty version is one zero byte.
     const { since = new Uint8Array(1) } = options ?? {};
-    this.#session.guard?.checkpoint();
+    this.#session.checkpoint();
     // Later this delta would wait for what is merged meanwhile, which may wait for these very edits: nobody could merge either.
     const delta = this.#isDeltaWanted ? this.#session.takeDelta() : undefined;
     if (delta !== undefined) this.#deltaNews(delta);

@@ -15,7 +15,7 @@ export class JournalFace implements Journal {
   constructor(private readonly session: Session) {}
 
   name(label: string): NamedVersion {
-    this.session.guard?.checkpoint();
+    this.session.checkpoint();
     this.session.demand((raw) => raw.journalName(checkedCharacters(label, "a version's name")));
     return this.names().at(-1) as NamedVersion;
   }
@@ -36,7 +36,7 @@ export class JournalFace implements Journal {
 
   /** The version of a name, or the one given. */
   version(version: string | Uint8Array): Uint8Array {
-    this.session.guard?.checkpoint();
+    this.session.checkpoint();
     if (typeof version !== "string") return checkedBytes(version);
     const named = this.names().find(({ label }) => label === version);
     if (named === undefined) throw new DriftwoodError("NOT_RECORDED", `no version is named "${version}"`);

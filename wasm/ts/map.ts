@@ -142,11 +142,6 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
     if (child.key !== undefined) (this.#changed ??= new Map()).set(child.key, undefined);
   }
 
-  override reset(): void {
-    super.reset();
-    this.#keys = undefined;
-  }
-
   protected forget(): void {
     if (this.#changed) for (const child of this.within({ keys: this.#changed.keys() })) child.catchUp();
     this.#changed = undefined;

@@ -162,13 +162,6 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
     this.forget();
   }
 
-  /** Drops everything that is cached, after a rollback. */
-  reset(): void {
-    this.#snapshot = undefined;
-    this.invalidate({});
-    this.forget();
-  }
-
   /** Takes the present snapshot, as one around it has it, unless there is one. */
   adopt(snapshot: Snapshot): Snapshot {
     if (this.#snapshot === undefined) this.#put(snapshot);

@@ -96,11 +96,10 @@ export class Observers {
 
   /** Returns the function that drops the calls for all later changes, once the module has rolled those back. */
   savepoint(): () => void {
-    this.#collect();
-    const count = this.#calls.length;
+    const [count, origin] = [this.#calls.length, this.#origin];
     return () => {
       this.#calls.length = count;
-      this.#origin = undefined;
+      this.#origin = origin;
     };
   }
 

@@ -2,6 +2,7 @@ import { checkedName, checkOptions } from "./check.js";
 import type { Mark } from "./core.js";
 import { DriftwoodError } from "./error.js";
 import { microtask } from "./microtask.js";
+import type { Savepoint } from "./savepoint.js";
 import type { Session } from "./session.js";
 import { callBack, untilPoisoned } from "./trap.js";
 import type { Level, SavedOptions, Write } from "./types.js";
@@ -33,13 +34,14 @@ export class Saving {
 
   /** What a local change hands back. */
   write(mark: Mark): Write {
-    return new LocalWrite(this, mark);
+    return new LocalWrite(this, mark, this.session.savepoint);
   }
 
   /** Waits until a local change is saved. A write that changed nothing also waits for the document, which may hold an equal, unsaved write. */
-  change(mark: Mark, level: Level, options?: SavedOptions): Promise<void> {
+  change(mark: Mark, level: Level, options?: SavedOptions, savepoint?: Savepoint): Promise<void> {
     const saved = this.#wait(level, Math.floor(mark / MARK_SEQ), mark, (n) => {
-      if (this.session.raw.isDiscarded(mark)) throw new DriftwoodError("DISCARDED", "the change was discarded by discardUnsent(), or refused by the schema");
+      if (savepoint?.failure !== undefined) throw new DriftwoodError("DISCARDED", "the change was rolled back, because its transaction failed", { cause: savepoint.failure });
+      if (this.session.raw.isDiscarded(mark)) throw new DriftwoodError("DISCARDED", "the change was discarded by discardUnsent()");
       return this.session.raw.isSaved(n, mark);
     }, options);
     if (Number.isInteger(mark)) return saved;
@@ -82,8 +84,8 @@ export class Saving {
     this.session.isAwaited = true;
     // `levels.map(write.saved)` passes an index.
     if (typeof options === "object") checkOptions("saved", options, ["rejectOnRefusal"]);
-    // Asking the module commits the transaction, which its schema may still refuse.
-    if (this.session.inTransaction && this.session.guard?.hasSchema) await undefined;
+    // Asking the module commits the transaction, which may still fail.
+    if (this.session.inTransaction) await undefined;
     const files = level === "relay" || level === "replicated" ? this.session.attachments?.saved(level) : level === "local" ? this.session.attachments?.savedLocally() : undefined;
     const rejectsOnRefusal = Boolean(options?.rejectOnRefusal ?? true);
     const changes = this.#waitForChanges(level, writer, place, isSaved, rejectsOnRefusal);
@@ -122,13 +124,15 @@ export class Saving {
 class LocalWrite implements Write {
   readonly #saving: Saving;
   readonly #mark: Mark;
+  readonly #savepoint: Savepoint | undefined;
 
-  constructor(saving: Saving, mark: Mark) {
+  constructor(saving: Saving, mark: Mark, savepoint: Savepoint | undefined) {
     this.#saving = saving;
     this.#mark = mark;
+    this.#savepoint = savepoint;
   }
 
   get saved(): Write["saved"] {
-    return (level = "local", options) => this.#saving.change(this.#mark, level, options);
+    return (level = "local", options) => this.#saving.change(this.#mark, level, options, this.#savepoint);
   }
 }

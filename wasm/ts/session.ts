@@ -12,6 +12,7 @@ import { microtask } from "./microtask.js";
 import { type AnyNode, type Detail, kindNumber, type Part } from "./node.js";
 import { NodeTable } from "./node-table.js";
 import { Observers } from "./observers.js";
+import { Savepoint } from "./savepoint.js";
 import { Saving } from "./saving.js";
 import type { Guard } from "./schema/guard.js";
 import { SetNode } from "./set.js";
@@ -35,6 +36,9 @@ export interface Batch {
 }
 
 type Path = readonly (string | number)[];
+
+const countSavepoints = (raw: RawDocument): number => raw.savepoints();
+const openSavepoint = (raw: RawDocument): number => raw.openSavepoint();
 
 let lastClosed: Session | undefined;
 
@@ -70,6 +74,10 @@ export class Session {
   #parked: Uint8Array | undefined;
   #batches: Batch[] = [];
   #depth = 0;
+  /** The savepoints of the open transactions, outermost first. A transaction gets one with its first write. */
+  readonly #savepoints: Savepoint[] = [];
+  /** The functions that take a transaction's changes out of a batch that is older than its savepoint. */
+  readonly #reversals: (() => void)[] = [];
   #delivering = false;
   #deliveryDue = false;
   #apart = false;
@@ -133,6 +141,7 @@ export class Session {
     const last = this.#batches.at(-1);
     if (last !== undefined && last.origin !== origin) last.calls ??= this.#ready(last);
     this.observers.prepare(origin);
+    if (this.#depth > 0 && origin === "local") this.#openSavepoints();
   }
 
   #checkHere(): void {
@@ -277,16 +286,25 @@ export class Session {
     return this.#apart;
   }
 
-  /** Runs `fn`; subscribers are told at the end of the outermost one. No undo takes back what is written unless `isUndone`. */
+  /**
+   * Runs `fn`, and takes back its writes if it throws. Subscribers are notified when the outermost transaction ends. Undo managers
+   * record the writes only if `isUndone`.
+   */
   transact<T>(fn: () => T, isUndone = true): T {
     const paused = !isUndone && this.ask((raw) => raw.undoPause(true));
     const undone = this.#depth === 0 && this.recorders > 0;
     if (undone) this.ask((raw) => raw.transaction(true));
     this.#depth += 1;
     try {
+      // A tag would split the enclosing transaction's events before the first write opens the savepoint.
+      if (this.#savepoints.length > 0 && !this.closed) this.#openSavepoints();
       return this.#depth === 1 && this.guard !== undefined ? this.guard.transact(fn) : fn();
+    } catch (error) {
+      this.rollBack(error);
+      throw error;
     } finally {
-      this.#depth -= 1;
+      this.#release(--this.#depth);
+      if (this.#depth === 0 && this.#reversals.length > 0) this.#reversals.length = 0;
       if (undone) this.ask((raw) => raw.transaction(false));
       if (paused) this.ask((raw) => raw.undoPause(false));
       this.settle();
@@ -308,21 +326,57 @@ export class Session {
     return this.guard?.hasSchema ? this.transact(write) : write();
   }
 
-  /** Opens the module's savepoint inside a transaction. Returns the function that takes back all later writes and their notifications. */
-  savepoint(): () => boolean {
-    const [last, count] = [this.#batches.at(-1), this.#batches.length];
-    if (last !== undefined) last.calls ??= this.#ready(last);
-    const dropCalls = this.observers.savepoint();
-    this.demand((raw) => raw.openSavepoint());
-    return () => {
-      if (!this.ask((raw) => raw.rollBack())) return false;
-      this.#batches.length = count;
-      dropCalls();
-      // Children come first, because a node reads its changed children when it forgets their changes.
-      for (const node of this.nodes.all().reverse()) node.reset();
-      this.touched("remote");
-      return true;
-    };
+  /** The savepoint of the innermost transaction that has written. */
+  get savepoint(): Savepoint | undefined {
+    return this.#savepoints[this.#savepoints.length - 1];
+  }
+
+  /** Gives each open transaction a savepoint, unless it has one. A commit releases them, so they are checked before every write. */
+  #openSavepoints(): void {
+    let count = this.#savepoints.length === 0 ? 0 : this.ask(countSavepoints);
+    while (count < this.#depth) {
+      count = this.ask(openSavepoint);
+      this.#savepoints.length = count - 1;
+      const [batches, reversals, isSettleDue] = [this.#batches.length, this.#reversals.length, this.#isSettleDue];
+      const [hadWritten, dropCalls] = [this.guard?.hasWritten ?? false, this.observers.savepoint()];
+      this.#savepoints.push(new Savepoint(this.savepoint, batches, () => {
+        for (const reverse of this.#reversals.splice(reversals).reverse()) reverse();
+        [this.#batches.length, this.#isSettleDue] = [batches, isSettleDue];
+        if (this.guard !== undefined) this.guard.hasWritten = hadWritten;
+        dropCalls();
+      }));
+    }
+  }
+
+  /** Keeps the writes of all but the `kept` outermost transactions. */
+  #release(kept: number): void {
+    if (this.#savepoints.length <= kept) return;
+    this.#savepoints.length = kept;
+    this.askState((raw) => raw.releaseSavepoints(kept));
+  }
+
+  /**
+   * Takes back the writes of all but the `kept` outermost transactions, with their notifications. By default that is the innermost one.
+   * Returns `false` if there are none, or if they were committed.
+   */
+  rollBack(error: unknown, kept = this.#depth - 1): boolean {
+    const [savepoint] = this.#savepoints.splice(kept);
+    const [known] = (savepoint && this.askState((raw) => raw.rollBack(kept))) ?? [];
+    if (known === undefined) return false;
+    savepoint!.fail(error);
+    for (let i = 0; i + 1 < known.length; i += 2) {
+      const node = this.node(known[i] as Handle);
+      this.nodes.keep(node);
+      node.invalidate(node.detail(known[i + 1]));
+    }
+    this.touched("remote");
+    return true;
+  }
+
+  /** Commits the writes of the open transactions so far, if the schema accepts them. Call it before they can leave the document. */
+  checkpoint(): void {
+    this.guard?.checkpoint();
+    this.#release(0);
   }
 
   /** Takes changes that came from elsewhere. It is called from inside the module: subscribers are told later. */
@@ -348,7 +402,7 @@ export class Session {
 
   /** Merges what the app got by ways of its own. */
   import(changes: Uint8Array): void {
-    this.guard?.checkpoint();
+    this.checkpoint();
     const handle = this.demand((raw) => {
       const done = putBytes(changes) ? raw.importShort(changes.length) : -1;
       if (done === -1) raw.importChanges(changes);
@@ -386,7 +440,7 @@ export class Session {
     for (let i = 0; i + 1 < inside.length; i += 2) {
       this.#note(origin, this.node(inside[i] as Handle), { keys: [inside[i + 1] as string] });
     }
-    for (const path of paths) this.#batch(origin).changed.set(path, this.audience.came);
+    for (const path of paths) this.#noteChanged(origin, path);
   }
 
   /** Marks what changed, and remembers to tell it. */
@@ -395,8 +449,22 @@ export class Session {
     node.invalidate(detail);
     this.#touch(origin);
     if (this.audience.size === 0) return;
-    this.#batch(origin).changed.set(node, this.audience.came);
+    this.#noteChanged(origin, node);
     this.#note(origin, node, detail);
+  }
+
+  #noteChanged(origin: Origin, where: AnyNode | Path): void {
+    const { changed } = this.#batch(origin);
+    if (this.#isBatchOlder) {
+      const before = changed.get(where);
+      this.#reversals.push(() => (before === undefined ? changed.delete(where) : changed.set(where, before)));
+    }
+    changed.set(where, this.audience.came);
+  }
+
+  /** Whether the last batch existed at the innermost savepoint, so that a rollback cannot drop it whole. */
+  get #isBatchOlder(): boolean {
+    return this.#depth > 0 && this.savepoint?.batches === this.#batches.length;
   }
 
   #touch(origin: Origin): void {
@@ -413,6 +481,12 @@ export class Session {
       let parts = news.get(node);
       if (parts === undefined) news.set(node, (parts = []));
       let part = parts.at(-1);
+      if (this.#isBatchOlder) {
+        // A part of its own can be dropped whole.
+        const own = parts;
+        this.#reversals.push(() => own.pop() && own.length === 0 && news.delete(node));
+        part = undefined;
+      }
       if (part?.at !== at) parts.push((part = { at, keys: new Set(), patches: [] }));
       for (const key of keys) part.keys.add(key);
       for (const patch of patches) part.patches.push(patch);

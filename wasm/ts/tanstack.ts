@@ -65,7 +65,7 @@ export function mapCollectionOptions<M, T = AsMap<M[keyof M]>>(
           for (const mutation of mutations) written(mutation);
         },
       }),
-      enclosing: () => map.session.guard?.pending,
+      enclosing: () => map.session.savepoint,
     },
     toRow,
   );

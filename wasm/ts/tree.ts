@@ -92,11 +92,6 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
     this.#changed.add(child.key as string);
   }
 
-  override reset(): void {
-    super.reset();
-    this.#reshuffles = -1;
-  }
-
   protected forget(): void {
     this.#moved.clear();
     for (const child of this.within({ keys: this.#changed })) child.catchUp();

@@ -303,9 +303,9 @@ export interface Doc<S = DocSnapshot, P = unknown> {
   counter(name: KeyOf<S, number>): DocCounter;
   tree<K extends KeyOf<S, TreeSnapshot<any>>>(name: K): DocTree<AsNode<S[K]>>;
   /**
-   * Runs `fn` and tells subscribers once at its end; its writes travel and are stored together. Only a schema rolls it back:
-   * when `fn` throws, the writes made so far otherwise stay, and the error is passed on. It ends when `fn` returns: what an `async`
-   * function writes after its first `await` is not part of it.
+   * Runs `fn` and tells subscribers once at its end; its writes travel and are stored together. If `fn` throws, its writes are
+   * rolled back, no subscriber is called, and the error is passed on. A nested call rolls back only its own writes. It ends
+   * when `fn` returns: what an `async` function writes after its first `await` is not part of it.
    */
   transact<T>(fn: () => T, options?: TransactOptions): T;
   /**

@@ -16,6 +16,8 @@ struct Recorder {
     extends: bool,
     /// Whether all edits join the open step regardless of `group_ms`.
     is_held: bool,
+    /// `last_ms`, `transaction` and `extends` at each open savepoint.
+    savepoints: Vec<(u64, u64, bool)>,
 }
 
 impl Recorder {
@@ -78,6 +80,7 @@ impl UndoManagers {
             transaction: 0,
             extends: false,
             is_held: false,
+            savepoints: Vec::new(),
         }));
         Some(self.recorders.len() - 1)
     }
@@ -228,13 +231,29 @@ impl UndoManagers {
         }
     }
 
-    /// Gives each open manager the steps that it has in `earlier`, a clone of `self`. A manager that was opened since gets none.
-    pub fn roll_back(&mut self, earlier: Self) {
-        self.clear();
-        for (recorder, earlier) in self.recorders.iter_mut().zip(earlier.recorders) {
-            if recorder.is_some() {
-                *recorder = earlier;
-            }
+    /// Call it with [`Doc::open_savepoint`].
+    pub fn open_savepoint(&mut self, doc: &Doc) {
+        for recorder in self.recorders.iter_mut().flatten() {
+            let grouping = (recorder.last_ms, recorder.transaction, recorder.extends);
+            recorder.savepoints.push(grouping);
+            recorder.manager.open_savepoint(doc);
+        }
+    }
+
+    /// Call it with [`Doc::release_savepoint`].
+    pub fn release_savepoint(&mut self) {
+        for recorder in self.recorders.iter_mut().flatten() {
+            recorder.savepoints.pop();
+            recorder.manager.release_savepoint();
+        }
+    }
+
+    /// Gives each manager the steps that it had at the innermost savepoint. A manager that was opened since gets none.
+    pub fn roll_back(&mut self) {
+        for recorder in self.recorders.iter_mut().flatten() {
+            let grouping = recorder.savepoints.pop().unwrap_or_default();
+            (recorder.last_ms, recorder.transaction, recorder.extends) = grouping;
+            recorder.manager.roll_back();
         }
     }
 

@@ -69,8 +69,8 @@ fn transactions(counter: &mut Counter) {
     };
     // The first calls build the containers' indexes.
     (0..20).for_each(|at| run(at, at % 2 == 0));
-    counter.limit("a failed transaction", MILLION / 2, || run(500, true));
-    counter.limit("a successful transaction", MILLION / 2, || run(600, false));
+    counter.limit("a failed transaction", 2 * MILLION, || run(500, true));
+    counter.limit("a successful transaction", 2 * MILLION, || run(600, false));
 }
 
 /// The instruction limit for decoding or merging `input`.

@@ -332,22 +332,28 @@ impl RawDocument {
         })
     }
 
-    /// Starts holding back local edits, until [`Self::release_savepoint`] or [`Self::roll_back`]. O(document).
+    /// The number of open savepoints. A commit releases them all.
+    pub fn savepoints(&self) -> usize {
+        self.0.doc.borrow().savepoints()
+    }
+
+    /// Starts holding back local edits, until [`Self::release_savepoints`] or [`Self::roll_back`]. Returns the number of savepoints.
     #[wasm_bindgen(js_name = openSavepoint)]
-    pub fn open_savepoint(&self) {
-        self.0.open_savepoint();
+    pub fn open_savepoint(&self) -> usize {
+        self.0.open_savepoint()
     }
 
-    /// Keeps the edits since the savepoint.
-    #[wasm_bindgen(js_name = releaseSavepoint)]
-    pub fn release_savepoint(&self) {
-        self.0.release_savepoint();
+    /// Ends all but the `kept` outermost savepoints, and keeps their edits.
+    #[wasm_bindgen(js_name = releaseSavepoints)]
+    pub fn release_savepoints(&self, kept: usize) {
+        self.0.release_savepoints(kept);
     }
 
-    /// Takes back the edits since the savepoint, without events. Returns `false` if the driver has committed them meanwhile.
+    /// Ends all but the `kept` outermost savepoints, and takes back their edits. Returns the changes, or `undefined` if the driver has
+    /// committed the edits meanwhile.
     #[wasm_bindgen(js_name = rollBack)]
-    pub fn roll_back(&self) -> bool {
-        self.0.roll_back()
+    pub fn roll_back(&self, kept: usize) -> Option<Array> {
+        self.0.roll_back(kept)
     }
 
     /// The changes since a version, as `[complete, handle, differences, handle, differences, …]`.

@@ -120,14 +120,6 @@ pub(crate) struct Decoded {
     pub(crate) journal: Option<(Vec<u8>, loading::Records)>,
 }
 
-/// A document's state before some local edits; see [`savepoint`].
-struct Savepoint {
-    doc: Doc,
-    undo: UndoManagers,
-    /// The deltas that were committed since, in order.
-    held: Vec<Delta>,
-}
-
 /// An open document.
 pub(crate) struct Document {
     state: driver::Document<Client>,
@@ -160,7 +152,7 @@ pub(crate) struct Document {
     pub(crate) seeding: Cell<bool>,
     /// Whether undo managers record the edits of that callback.
     records_seed: Cell<bool>,
-    savepoint: RefCell<Option<Box<Savepoint>>>,
+    savepoints: RefCell<savepoint::Savepoints>,
     /// The state of tombstone collection; see [`crate::runtime::document::gc`].
     pub(crate) collector: Collector,
     /// The timer that compacts the stored records; see [`crate::runtime::document::compaction`].
@@ -235,7 +227,7 @@ impl Document {
             journal: RefCell::default(),
             seeding: Cell::new(false),
             records_seed: Cell::new(false),
-            savepoint: RefCell::default(),
+            savepoints: RefCell::default(),
             collector,
             compaction: timer(Self::compact),
             compacting: Cell::new(false),
@@ -398,7 +390,7 @@ impl Document {
     /// Commits the pending edits and submits their delta.
     pub(crate) fn commit_edits(&self) {
         let edited_at = self.edited_at.take();
-        self.release_savepoint();
+        self.release_savepoints(0);
         if !self.commit_due.replace(false) {
             return;
         }

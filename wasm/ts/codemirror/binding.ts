@@ -175,7 +175,7 @@ class Binding {
     };
     try {
       this.doc.transact(write, { undo });
-      // A schema may still roll back the app's transaction around this one, which no subscriber hears of.
+      // The app's transaction around this one may still be rolled back, which no subscriber hears of.
       if (this.isAhead && !this.waiting) this.restoreSoon();
     } catch (error) {
       this.restoreSoon();

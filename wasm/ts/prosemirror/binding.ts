@@ -334,6 +334,8 @@ class Binding implements PluginView {
     this.isWriting = true;
     try {
       this.doc.transact(write);
+      // The app's transaction around this one may still be rolled back, which no subscriber hears of.
+      if ((this.text as TextNode).session.inTransaction && !this.isShowing) this.showSoon();
     } catch (error) {
       if (!this.isShowing) this.showSoon();
       this.report(error);

@@ -2,7 +2,7 @@
  * Enforces the schema of one open document.
  *
  * A simple write is checked in advance, on a prediction of the content. A transaction, and a write whose result only the engine knows, is
- * checked at its end and then rolled back if necessary, which costs a copy of the document. A write is never refused for an issue that
+ * checked at its end and then rolled back if necessary. A write is never refused for an issue that
  * the document already has: content that a merge made invalid stays editable.
  */
 import type { DocumentFace } from "../document.js";
@@ -24,12 +24,8 @@ type IsWritten = (path: Path) => boolean;
 /** The writes of a transaction that the schema has not accepted yet. */
 interface Pending {
   readonly before: DocSnapshot;
-  readonly hadWritten: boolean;
-  readonly rollBack: () => boolean;
   hasReversal: boolean;
   hasDeletion: boolean;
-  /** The error with which they were rolled back. */
-  refusal?: unknown;
 }
 
 export class Guard {
@@ -96,14 +92,12 @@ export class Guard {
     return highestVersion(this.#versions.toJSON()) > this.#version;
   }
 
-  /** Call it before each local write. The first one of a transaction opens a savepoint. */
+  /** Call it before each local write. */
   beginWrite(): void {
     if (this.#isOutdated) throw tooNew(this.document.name);
     if (this.#schema === undefined || this.#isPrechecked || !this.session.inTransaction) return;
     this.#pending ??= {
       before: this.document.toJSON(),
-      hadWritten: this.hasWritten,
-      rollBack: this.session.savepoint(),
       hasReversal: false,
       hasDeletion: false,
     };
@@ -123,62 +117,45 @@ export class Guard {
   /** Throws if the schema refuses the result of `reverse`, which is rolled back in any case. */
   checkReversal(reverse: () => void): void {
     this.session.transact(() => {
-      this.beginReversal();
-      const pending = this.#pending;
-      if (pending === undefined) return;
+      const outer = this.#pending;
       this.#pending = undefined;
       try {
+        this.beginReversal();
+        const pending = this.#pending as Pending | undefined;
+        if (pending === undefined) return;
         reverse();
         this.#checkResult(pending);
+        this.session.rollBack(undefined);
       } finally {
-        pending.rollBack();
+        this.#pending = outer;
       }
     });
   }
 
-  /**
-   * Runs the callback of an outermost transaction. If it ends with a refusal of the schema, all of its writes are rolled back. After
-   * another error they are checked, and that error is passed on.
-   */
+  /** Runs the callback of an outermost transaction, and checks its result. */
   transact<T>(callback: () => T): T {
-    let result: T;
     transactingGuards.push(this);
     try {
-      result = callback();
-    } catch (error) {
-      try {
-        this.checkpoint(error instanceof DriftwoodError && error.code === "INVALID_EDIT" ? error : undefined);
-      } catch {
-        // The writes have been rolled back.
-      }
-      throw error;
+      const result = callback();
+      this.checkpoint();
+      return result;
     } finally {
+      this.#pending = undefined;
       transactingGuards.pop();
     }
-    this.checkpoint();
-    return result;
   }
 
-  /** Accepts the transaction's writes so far, or rolls them back and throws. Call it before they can leave the document. */
-  checkpoint(refusal?: DriftwoodError): void {
+  /** Accepts the transaction's writes so far, or rolls them back and throws. */
+  checkpoint(): void {
     const pending = this.#pending;
     if (pending === undefined) return;
     this.#pending = undefined;
     try {
-      if (refusal !== undefined) throw refusal;
       this.#checkResult(pending);
     } catch (error) {
       // If the writes have been committed, they stay and the review reports them.
-      if (!pending.rollBack()) return;
-      [this.hasWritten, pending.refusal] = [pending.hadWritten, error];
-      throw error;
+      if (this.session.rollBack(error, 0)) throw error;
     }
-    this.session.ask((raw) => raw.releaseSavepoint());
-  }
-
-  /** The writes of the running transaction. They have a `refusal` once they are rolled back. */
-  get pending(): Pick<Pending, "refusal"> | undefined {
-    return this.#pending;
   }
 
   #checkResult({ before, hasReversal, hasDeletion }: Pending): void {

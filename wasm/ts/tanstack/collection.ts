@@ -47,8 +47,8 @@ export interface Source {
   firstDownload?(): Promise<void> | undefined;
   /** Takes a transaction's place among the source's other calls. */
   begin(mutations: readonly Mutation[]): Writer;
-  /** The document transaction around the last write, if a schema may still roll it back. */
-  enclosing?(): { readonly refusal?: unknown } | undefined;
+  /** The document transaction around the last write, which may still be rolled back. */
+  enclosing?(): { readonly failure: unknown } | undefined;
 }
 
 export function collectionOptions<R extends object>(
@@ -123,7 +123,7 @@ export function collectionOptions<R extends object>(
       previous = settled = written?.catch(() => undefined);
       const enclosing = source.enclosing?.();
       await written;
-      if (enclosing?.refusal !== undefined) throw enclosing.refusal;
+      if (enclosing?.failure !== undefined) throw enclosing.failure;
     } finally {
       if (previous === settled) previous = undefined;
       // TanStack DB drops its optimistic rows when the handler ends, so the real ones must have arrived by then.

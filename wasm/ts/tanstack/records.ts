@@ -88,7 +88,7 @@ function storedOriginal({ key, original }: Mutation, record: Fields, rowOf: RowO
 
 /** Whether `path` names a container that is edited and not replaced. As in a document, an issue that it already has does not block the edit. */
 function editsContainer(item: unknown, after: unknown, [key, ...rest]: Path): boolean {
-  if (!(item instanceof ContainerNode) || item.session.inTransaction) return false;
+  if (!(item instanceof ContainerNode) || item.session.savepoint !== undefined) return false;
   if (key !== undefined)
     return (
       item.kind === "map" &&

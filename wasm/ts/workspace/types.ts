@@ -119,7 +119,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
    * Calls `edit` once for each document, and resolves when the edits are stored locally. `synced()` waits for their upload.
    * Only a few documents are in memory at a time, and the callback must not close them or keep them.
    *
-   * The update is not atomic. A failure affects only its own document, which keeps the writes that preceded the failure. The call then
+   * The update is not atomic. A failure affects only its own document, which a synchronous function leaves unchanged. The call then
    * rejects with an `UpdateError`, which has the result. If nothing awaits the call, the `error` event reports that instead.
    */
   update<D = S>(

@@ -180,18 +180,28 @@ class Update implements RawEditor {
 
   /** Runs the app's function. Returns a promise only if the function does. */
   #apply(document: DocumentFace): Promise<unknown> | undefined {
-    const [startMs, run] = [performance.now(), (): unknown => this.change(document, document.name)];
-    const before = this.#call.last();
+    const [startMs, before] = [performance.now(), this.#call.last()];
     try {
-      // A schema checks a transaction as a whole. Without one, it refuses only the invalid write and keeps those before it.
-      const result = DocumentFace.sessionOf(document).guard?.hasSchema ? run() : document.transact(run);
-      if (typeof (result as Partial<Promise<unknown>> | undefined)?.then !== "function") return undefined;
+      const result = this.#transact(document);
+      if (!isThenable(result)) return undefined;
       const end = this.#call.awaitFunction(before);
       return this.host.functions
         .watch(document.name, result, (error) => (this.#abandoned = error))
         .finally(() => callBack(() => end?.()));
     } finally {
       this.#busyMs += performance.now() - startMs;
+    }
+  }
+
+  /** Runs the app's function in a transaction, which ends at the function's first `await`. */
+  #transact(document: DocumentFace): unknown {
+    let result: unknown;
+    try {
+      return document.transact(() => (result = this.change(document, document.name)));
+    } catch (refusal) {
+      if (!isThenable(result)) throw refusal;
+      // The schema has refused the writes so far, but the function is still running.
+      return Promise.resolve(result).then(() => Promise.reject(refusal));
     }
   }
 
@@ -227,6 +237,9 @@ class Update implements RawEditor {
       });
   }
 }
+
+const isThenable = (value: unknown): boolean =>
+  typeof (value as Partial<Promise<unknown>> | undefined)?.then === "function";
 
 const destroyedError = (name: string): DriftwoodError =>
   new DriftwoodError("DESTROYED", `"${name}" was removed from this device during its edit`);

@@ -28,6 +28,15 @@ pub(crate) struct Observation {
     changed: Vec<Handle>,
     /// The last seen rebuild count of each tree in which nodes can move without an event.
     rebuilds: SortedMap<Path, u32>,
+    savepoints: Vec<Savepoint>,
+}
+
+/// The numbers of pending events and changed containers at the start of a transaction.
+struct Savepoint {
+    events: usize,
+    changed: usize,
+    /// A copy of those, once the wrapper has taken them.
+    taken: Option<Observation>,
 }
 
 impl Observation {
@@ -72,7 +81,9 @@ impl Observation {
             return;
         };
         let key = [key.to_owned()];
-        match self.events.last_mut() {
+        let first = self.savepoints.last().filter(|it| it.taken.is_none());
+        let first = first.map_or(0, |it| it.events);
+        match self.events[first..].last_mut() {
             Some((last, ChangeKind::Map(keys))) if last == path => keys.extend(key),
             _ => (self.events).push((path.clone(), ChangeKind::Map(key.into_iter().collect()))),
         }
@@ -93,13 +104,32 @@ impl Observation {
         is_observed
     }
 
-    /// Drops the events of edits that were rolled back to `doc`. The wrapper has taken all earlier ones.
-    pub(crate) fn roll_back(&mut self, doc: &Doc) {
-        *self = Self {
-            containers: std::mem::take(&mut self.containers),
-            roots: self.roots.is_some().then(|| roots_of(doc)),
-            ..Self::default()
+    pub(crate) fn open_savepoint(&mut self) {
+        self.savepoints.push(Savepoint {
+            events: self.events.len(),
+            changed: self.changed.len(),
+            taken: None,
+        });
+    }
+
+    pub(crate) fn release_savepoint(&mut self) {
+        self.savepoints.pop();
+    }
+
+    /// Returns to the innermost savepoint. Earlier events that the wrapper has taken since are pending again.
+    pub(crate) fn roll_back(&mut self) {
+        let Some(savepoint) = self.savepoints.pop() else {
+            return;
         };
+        if let Some(taken) = savepoint.taken {
+            (self.events, self.changed) = (taken.events, taken.changed);
+            if let Some((roots, earlier)) = self.roots.as_mut().zip(taken.roots) {
+                *roots = earlier;
+            }
+            self.rebuilds = SortedMap::new();
+        }
+        self.events.truncate(savepoint.events);
+        self.changed.truncate(savepoint.changed);
     }
 
     /// Notes that an empty document has replaced `old`.
@@ -126,6 +156,14 @@ impl Observation {
 
     /// Writes the number of targets to the shared buffer, and for each its handle or -1 and its changes. Returns the length in bytes.
     pub(crate) fn take(&mut self, doc: &Doc, handles: &Handles) -> usize {
+        for savepoint in self.savepoints.iter_mut().filter(|it| it.taken.is_none()) {
+            savepoint.taken = Some(Self {
+                events: self.events[..savepoint.events].to_vec(),
+                changed: self.changed[..savepoint.changed].to_vec(),
+                roots: self.roots.clone(),
+                ..Self::default()
+            });
+        }
         let (mut events, mut changed) = (
             std::mem::take(&mut self.events),
             std::mem::take(&mut self.changed),

@@ -23,6 +23,9 @@ impl Document {
 
     /// Removes erased content from the undo managers and the stash. For a stored document, [`Self::note_erasure`] does the latter.
     pub(crate) fn forget_erased(&self) {
+        if self.hold_erasure() {
+            return;
+        }
         self.undo.borrow_mut().forget_erased(&self.doc.borrow());
         if !self.persistent.get() {
             stashing::on_erasure(self);
