@@ -221,3 +221,15 @@ fn abandoned_upload_resumes_when_a_sibling_stores_an_edit() {
         31. device 2 writes in note 0; wait 600 ms",
     );
 }
+
+#[test]
+fn a_reverted_deletion_of_a_large_text_fits_the_relay() {
+    check(
+        "seed 4219: a shared workspace, tokens for 3600 s, history, little memory
+        device 0: Browser, ann, relay 0, workspace
+        0. device 0 opens note 0; wait 600 ms
+        1. device 0 writes secret 2 with 60000 bytes in note 0; wait 600 ms
+        2. device 0 deletes secret 2 in note 0; wait 600 ms
+        3. device 0 reverts the secrets of note 0; wait 600 ms",
+    );
+}

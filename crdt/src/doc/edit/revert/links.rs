@@ -84,11 +84,21 @@ impl NodeEdit<'_> {
         if made.is_empty() {
             return;
         }
-        for (run, mut copy) in originals(&self.state.get(self.at).body, body, &made) {
-            // A link is a removal, so its original must be deleted.
-            if !self.state.alive(&DotSet::from_iter([run])).is_empty() {
-                continue;
-            }
+        let mut all = originals(&self.state.get(self.at).body, body, &made);
+        // A link is a removal, so its original must be deleted.
+        all.retain(|&(run, _)| self.state.alive(&DotSet::from_iter([run])).is_empty());
+        if matches!(body, Body::Text(_)) {
+            // A text reports one run for each of its spans, and every link costs a receiver some hundred bytes.
+            all.dedup_by(|(next, next_copy), (run, copy)| {
+                let continues =
+                    (next.start, *next_copy) == (run.start.plus(run.len), copy.plus(run.len));
+                if continues {
+                    run.len += next.len;
+                }
+                continues
+            });
+        }
+        for (run, mut copy) in all {
             let (copies, mut start) = (&mut self.state.copies, run.start);
             let earlier = then.state.copies.earliest(run).into_iter();
             let earliest: Vec<DotRun> = earlier.flat_map(|it| copies.earliest(it)).collect();
