@@ -40,6 +40,10 @@ const KEPT_CAPACITY_MAX: usize = 64;
 /// An edit in progress. Every write, including a deletion, allocates its dots from it and records
 /// its removals in it.
 #[derive(Clone, Debug)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "independent options of an edit"
+)]
 pub struct Change {
     replica: ReplicaId,
     /// The sequence number of the last allocated dot.

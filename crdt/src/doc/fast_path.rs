@@ -652,7 +652,7 @@ mod tests {
             .flat_map(|who| changes.map(|change| (who, change)));
         for (number, (who, change)) in turns.enumerate() {
             let mut edit = docs[who].edit(NOW);
-            change(&mut edit, number as i64).unwrap();
+            change(&mut edit, i64::try_from(number).unwrap()).unwrap();
             let bytes = edit.commit_encoded();
             let reader = &docs[2];
             assert!(reader.clone().merge_compact(&bytes).is_some(), "{number}");

@@ -10,7 +10,7 @@ use crate::model::{
 };
 use crate::sequence::{Blame, Extent, Unit};
 use crate::state::{ChildCursor, ContainerId, DocState, Visible, ROOT};
-use crate::types::{LwwMap, OrSet};
+use crate::types::{LwwMap, MvRegister, OrSet};
 use crate::util::{plain, KeyString};
 
 /// The content of a map key or list index.
@@ -400,7 +400,7 @@ impl<'a> MapRef<'a> {
             .values
             .register(key)
             .into_iter()
-            .flat_map(|it| it.siblings());
+            .flat_map(MvRegister::siblings);
         let values = values.map(|it| Conflict {
             dot: it.dot,
             stamp: it.stamp,

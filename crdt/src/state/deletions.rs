@@ -142,7 +142,9 @@ impl ContainerTree {
         let (container, segment) = (self.get(id), self.segment_of(id));
         match segment.key.borrowed() {
             KeyRef::Element(dot) => !self.deletions.markers.has_element(dot) || self.is_linked(id),
-            name => self.generation(container.parent, name, segment.kind) == container.generation,
+            name @ KeyRef::Name(_) => {
+                self.generation(container.parent, name, segment.kind) == container.generation
+            }
         }
     }
 

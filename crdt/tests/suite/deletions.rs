@@ -30,7 +30,7 @@ fn record(doc: &mut Doc, holder: Kind) -> Path {
 fn delete(edit: &mut Edit<'_>, record: &Path) {
     match (record.segments()[0].kind, &record.segments()[1].key) {
         (Kind::Tree, driftwood_crdt::Key::Element(node)) => {
-            assert!(edit.tree("all").delete(*node).unwrap())
+            assert!(edit.tree("all").delete(*node).unwrap());
         }
         (Kind::List, _) => edit.list("all").delete(0..1).unwrap(),
         _ => assert!(edit.map("all").delete("trip").unwrap()),
@@ -141,7 +141,7 @@ fn undoing_the_creation_of_an_element_hides_concurrent_edits() {
     exchange(&mut ada, &mut ben);
     let _ = undo.undo(&mut ada, 2).unwrap();
     write(&mut ben, 2, |e| {
-        e.list("all").map(0).unwrap().set("done", true).unwrap()
+        e.list("all").map(0).unwrap().set("done", true).unwrap();
     });
     exchange(&mut ada, &mut ben);
     assert!(is_gone(&ben));
@@ -153,14 +153,14 @@ fn undoing_the_creation_of_an_element_hides_concurrent_edits() {
 fn records_that_two_replicas_create_under_a_deleted_key_are_one_and_start_empty() {
     let (mut ada, mut ben, ..) = crossed(Kind::Map, &mut UndoManager::default());
     write(&mut ada, 4, |e| {
-        e.map("all").map("trip").set("title", "Oslo").unwrap()
+        e.map("all").map("trip").set("title", "Oslo").unwrap();
     });
     write(&mut ben, 4, |e| {
         e.map("all")
             .map("trip")
             .text("body")
             .insert(0, "Ski")
-            .unwrap()
+            .unwrap();
     });
     exchange(&mut ada, &mut ben);
     let trip = ada.map("all").map_at("trip");
@@ -175,7 +175,7 @@ fn record_that_a_new_one_outranks_is_a_conflict() {
     let _ = undo.undo(&mut ada, 9).unwrap();
     let old = ada.map("all").map_at("trip").to_value();
     write(&mut ben, 4, |e| {
-        e.map("all").map("trip").set("title", "Oslo").unwrap()
+        e.map("all").map("trip").set("title", "Oslo").unwrap();
     });
     let new = ben.map("all").map_at("trip").to_value();
     exchange(&mut ada, &mut ben);
@@ -211,7 +211,7 @@ fn deleted_key_is_not_in_the_saved_document() {
     let mut ada = doc(1);
     record(&mut ada, Kind::Map);
     write(&mut ada, 2, |e| {
-        assert!(e.map("all").erase("trip").unwrap())
+        assert!(e.map("all").erase("trip").unwrap());
     });
     assert!(!ada.canonical().windows(4).any(|it| it == b"trip"));
 }

@@ -592,7 +592,7 @@ fn journal_matches_document_after_erasing_a_remote_insert_into_an_erased_list() 
     other.merge(&kept.doc.whole()).unwrap();
     let element = other.list("a").ids()[0];
     committed(&mut kept, |edit| {
-        assert!(edit.erase(&Path::root("a", Kind::List)).unwrap())
+        assert!(edit.erase(&Path::root("a", Kind::List)).unwrap());
     });
     inner(&mut other.edit(1), element).push(7).unwrap();
     bring(&other, &mut kept);

@@ -506,7 +506,7 @@ fn merge_emits_change_event_when_concurrent_write_restores_a_deleted_key() {
     sync(&a, &mut b);
     // One replica deletes the map while the other writes to it.
     delete_unmarked(&mut a, 1, |e| {
-        assert!(e.map("todos").delete("milk").unwrap())
+        assert!(e.map("todos").delete("milk").unwrap());
     });
     write(&mut b, 1, |e| MapEdit::from(e.at(&milk)).set("done", true)).unwrap();
     let changes = a.merge(&b.delta_since(a.version())).unwrap();

@@ -97,7 +97,8 @@ fn cases() -> Vec<Case> {
     let mut cases = Vec::from(small());
     cases.extend(sequences());
     cases.extend([tree(), erasure(), removals()]);
-    cases.extend([seed(), skeletons(), page(), copies(), deletions()]);
+    cases.extend([seed(), skeletons(), page()]);
+    cases.extend([copies(), deletions()]);
     cases
 }
 
@@ -164,7 +165,7 @@ fn small() -> [Case; 4] {
     [values, conflict, set, counter]
 }
 
-fn sequences() -> [Case; 5] {
+fn sequences() -> Vec<Case> {
     let list = Case::new("a list of values and containers")
         .ada(|e| {
             let mut list = e.list("l");
@@ -235,7 +236,7 @@ fn sequences() -> [Case; 5] {
             e.text("t").embed(Unit::Chars, 0, formula)
         })
         .ada(|e| e.text("t").delete(0..3));
-    [list, moves, text, marks, embeds]
+    vec![list, moves, text, marks, embeds]
 }
 
 /// A map with a single entry, which is the form that editors expect for an embed.

@@ -47,7 +47,10 @@ impl TextBody {
             let (from, to) = ((from, span.start), (to, span.end));
             let is_apart = order(to, start).is_lt() || order(end, from).is_lt();
             if !is_apart && span.name == name && Some(span.level) >= level {
-                let values = self.marks.register(span).map(|it| it.siblings());
+                let values = self
+                    .marks
+                    .register(span)
+                    .map(crate::types::MvRegister::siblings);
                 is_marked = Some(span.level) > level
                     && matches!(values, Some([only]) if only.value == *value)
                     && order(from, start).is_le()

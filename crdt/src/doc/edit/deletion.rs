@@ -1,7 +1,7 @@
 //! Writes the markers that make a deletion win over concurrent edits; see [`crate::state::deletions`].
 
 use super::{Edit, NodeEdit};
-use crate::container::{Body, Cell, ChangeKind, RestoreOp};
+use crate::container::{Body, Cell, ChangeKind, Element, RestoreOp};
 use crate::model::{Deleted, Dot, DotRun, DotSet, Kind, Marker, Slot, Timestamp};
 use crate::sequence::RestorePoint;
 use crate::state::{ContainerId, RecordedWrite, RemovedContent, ROOT};
@@ -66,7 +66,7 @@ impl NodeEdit<'_> {
             let again = |cell| Cell::Restore(Box::new(RestoreOp { of, cell }));
             let (cell, index) = match &self.state.get(self.at).body {
                 Body::List(list) if !list.is_alive(of) => {
-                    (list.by_dot(of).map(|it| it.to_cell()), list.index_of(of))
+                    (list.by_dot(of).map(Element::to_cell), list.index_of(of))
                 }
                 Body::Tree(tree) if !tree.is_alive(of) => (Some(Cell::Node { under: None }), None),
                 _ => continue,

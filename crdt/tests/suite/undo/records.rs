@@ -183,7 +183,7 @@ fn undoing_writes_to_a_map_that_survived_a_deletion_keeps_its_older_entries() {
     let value = Value::from(1);
     let (mut a, mut b) = pair(fill(&["old"], &value));
     delete_unmarked(&mut a.doc, 1, |e| {
-        assert!(e.map("m").delete("all").unwrap())
+        assert!(e.map("m").delete("all").unwrap());
     });
     b.edit(fill(&["theirs"], &value));
     exchange(&mut a, &mut b);
