@@ -69,8 +69,8 @@ impl Identity {
     }
 
     /// Encodes the presence that shows this user's selection in a note.
-    pub(crate) fn in_note(&self, cursor: Option<[Cursor; 2]>) -> Vec<u8> {
-        let text = |cursor: Cursor| BASE64_STANDARD.encode(cursor.encode());
+    pub(crate) fn in_note(&self, cursor: Option<&[Cursor; 2]>) -> Vec<u8> {
+        let text = |cursor: &Cursor| BASE64_STANDARD.encode(cursor.encode());
         let cursor =
             cursor.map(|[anchor, head]| json!({ "anchor": text(anchor), "head": text(head) }));
         self.saying("cursor", json!(cursor))
@@ -129,7 +129,7 @@ mod tests {
             .cursor(Unit::Chars, 0, Side::Left)
             .expect("the start");
         let identity = Identity::invent(0);
-        let person = Person::read(&identity.in_note(Some([cursor, cursor]))).expect("a person");
+        let person = Person::read(&identity.in_note(Some(&[cursor, cursor]))).expect("a person");
         assert_eq!(person.name, "Amber Curlew");
         assert_eq!(person.colour, [0xc0, 0x49, 0x2b]);
         assert_eq!(person.cursor, Some([cursor, cursor]));

@@ -61,8 +61,12 @@ impl Presence {
             notebook,
             self.identity.in_notebook(open.map(|(open, _)| &open.name)),
         );
-        let in_note =
-            open.map(|(open, document)| (document, self.identity.in_note(open.shared_selection())));
+        let in_note = open.map(|(open, document)| {
+            (
+                document,
+                self.identity.in_note(open.shared_selection().as_ref()),
+            )
+        });
         for (document, state) in [in_notebook].into_iter().chain(in_note) {
             if self.published.get(document.name()) != Some(&state) {
                 document.set_presence(&state)?;

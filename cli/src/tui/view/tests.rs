@@ -118,7 +118,7 @@ fn add_peer(model: &mut Model, peer: u64, name: &str, selected: [usize; 2]) {
         name: name.to_owned(),
         ..Identity::invent(0)
     };
-    let said = identity.in_note(Some(selected.map(cursor)));
+    let said = identity.in_note(Some(&selected.map(cursor)));
     model.set_peer(open.name.clone(), NodeId(peer), Some(&said));
 }
 
