@@ -242,14 +242,25 @@ pub(crate) fn relist(
     now_ms: u64,
 ) -> Result<(), EditError> {
     match notebook.map(list_of(name)).get(name.as_str()) {
-        Some(Item::Value(entry)) => {
-            // Setting an equal value changes nothing.
-            let mut edit = notebook.edit(now_ms);
-            unlist(&mut edit, name)?;
-            edit.map(list_of(name)).set(name.as_str(), entry)
-        }
+        Some(Item::Value(entry)) => rewrite(
+            &mut notebook.edit(now_ms),
+            list_of(name),
+            name.as_str(),
+            entry,
+        ),
         _ => list(&mut notebook.edit(now_ms), name, now_ms),
     }
+}
+
+/// Sets a key in a way that wins over a concurrent deletion. `set` alone writes nothing if the key already has the value.
+pub(crate) fn rewrite(
+    edit: &mut Edit<'_>,
+    map: &str,
+    key: &str,
+    value: impl Into<Value>,
+) -> Result<(), EditError> {
+    edit.map(map).delete(key)?;
+    edit.map(map).set(key, value)
 }
 
 pub(crate) fn recorded_names(notebook: &Doc) -> BTreeMap<DocumentName, String> {

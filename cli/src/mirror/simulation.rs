@@ -178,8 +178,7 @@ impl Story {
             let Some((lineage, target)) = lineage.zip(self.free_path(at, true)) else {
                 continue;
             };
-            self.trace.push(format!("{at} renames {path} to {target}"));
-            disk.borrow_mut().rename(&path, target)?;
+            self.rename(at, &path, target)?;
             if self.random.bool() {
                 self.editors[at].buffer.take_if(|it| it.0 == lineage);
                 let text = disk.borrow().text(target);
@@ -187,6 +186,14 @@ impl Story {
                 self.save(at, target, &edited);
             }
         }
+        Ok(())
+    }
+
+    fn rename(&mut self, at: usize, path: &str, target: &str) -> Result<()> {
+        self.trace.push(format!("{at} renames {path} to {target}"));
+        let mut disk = self.computers[at].folder.disk.borrow_mut();
+        self.lines.rename(&disk.text(path));
+        disk.rename(path, target)?;
         Ok(())
     }
 
@@ -366,9 +373,7 @@ impl Story {
         match action {
             2..=4 => {
                 if let Some(target) = self.free_path(at, is_note) {
-                    self.trace.push(format!("{at} renames {path} to {target}"));
-                    self.lines.rename(&text);
-                    disk.borrow_mut().rename(&path, target)?;
+                    self.rename(at, &path, target)?;
                 }
             }
             5 => {

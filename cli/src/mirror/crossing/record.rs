@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::markdown::Markdown;
 use crate::mirror::hash;
-use crate::note::{FILE, MISSING, SAVE};
+use crate::note::{self, FILE, MISSING, SAVE};
 
 const FORMAT: u32 = 2;
 pub(super) const DIGEST_DIGITS: usize = 16;
@@ -106,7 +106,8 @@ pub(super) fn set_missing(
 ) -> Result<()> {
     let (mut edit, key) = (doc.edit(now_ms), format!("{MISSING}{digest}"));
     if is_missing {
-        edit.map(FILE).set(&key, true)?;
+        // `has_missing` needs a new dot from each repair.
+        note::rewrite(&mut edit, FILE, &key, true)?;
     } else {
         edit.map(FILE).delete(&key)?;
     }

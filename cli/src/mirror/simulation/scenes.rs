@@ -68,3 +68,52 @@ fn stale_save_that_is_edited_again_before_the_merge_keeps_both_edits() -> Result
     assert_eq!(texts(&story), [stale.replacen("[ ]", "[x]", 1)]);
     Ok(())
 }
+
+#[test]
+fn stored_edit_wins_over_a_deletion_that_reaches_the_relay_first() -> Result<()> {
+    for path in ["a.md", "p.png"] {
+        let mut story = Story::new(1);
+        let text = story.new_text();
+        story.save(0, path, &text);
+        story.settle()?;
+        let edited = text + &story.lines.new_line();
+        story.save(0, path, &edited);
+        let author = &mut story.computers[0];
+        for _ in 0..4 {
+            author.now_ms += 1_000;
+            author.scan()?;
+            author.sync(&story.relay.logs.borrow(), &mut story.blobs)?;
+        }
+        assert!(author.actions.iter().any(|it| it.0 == "merged"));
+        story.delete(1, path);
+        story.publish(1)?;
+        assert!(story.computers[1]
+            .actions
+            .iter()
+            .any(|it| it.0 == "unlisted"));
+        story.settle()?;
+        assert_eq!(texts(&story), [edited], "{path}");
+    }
+    Ok(())
+}
+
+#[test]
+fn similar_file_at_the_path_of_a_deleted_one_keeps_the_edits_of_both_notes() -> Result<()> {
+    let (mut story, text) = with_note()?;
+    let copy = text.clone() + &story.lines.new_line();
+    story.save(0, "b.md", &copy);
+    story.settle()?;
+    story.computers[0].is_online = false;
+    let [remote, local] = [(); 2].map(|()| story.lines.new_line());
+    story.save(1, "b.md", &(remote.clone() + &copy));
+    story.publish(1)?;
+    story.delete(0, "a.md");
+    story.rename(0, "b.md", "a.md")?;
+    let disk = story.computers[0].folder.disk.clone();
+    let edited = copy.clone() + &local;
+    disk.borrow_mut().write("a.md", edited.as_bytes(), false);
+    story.settle()?;
+    // The same files result if the user pastes `b.md` into `a.md` and deletes it.
+    assert_eq!(texts(&story), [edited, remote + &copy]);
+    Ok(())
+}

@@ -125,7 +125,7 @@ impl Story {
     }
 
     /// Runs one mirror until it has published its user's edits, which git would otherwise discard.
-    fn publish(&mut self, at: usize) -> Result<()> {
+    pub(super) fn publish(&mut self, at: usize) -> Result<()> {
         self.computers[at].is_online = true;
         for _ in 0..30 {
             if !self.step(at, false)? {
