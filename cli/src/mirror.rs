@@ -308,8 +308,30 @@ impl Mirror {
     }
 }
 
+fn check_git_clean(state: &State, scanner: &Scanner) -> Option<MassDeletion> {
+    let (entries, deleted) = (state.entries(), scanner.changes.deleted.iter());
+    let missing: BTreeSet<_> = deleted
+        .filter_map(|it| Some(&*entries.get(it)?.path))
+        .collect();
+    if missing.is_empty() {
+        return None;
+    }
+    let (repo, home) = (state.files.git().ok()??, state.surroundings().home.as_ref());
+    let paths = entries.values().map(|it| &*it.path);
+    checkout::looks_cleaned(&*repo, home, &missing, paths).then(|| MassDeletion {
+        folder: String::new(),
+        total: entries.len(),
+        pending: missing.into_iter().map(str::to_owned).collect(),
+        applied: Vec::new(),
+        looks_cleaned: true,
+    })
+}
+
 /// Shows the deleted and emptied files to the guard. A confirmation makes it start afresh.
 fn check_losses(pass: &Pass<'_>, state: &mut State, scanner: &Scanner) -> Option<MassDeletion> {
+    if let Some(loss) = check_git_clean(state, scanner).filter(|_| !pass.allows_mass_deletion) {
+        return Some(loss);
+    }
     let (mut surroundings, mounts) = (state.surroundings().clone(), &scanner.listing.mounts);
     let (guard, entries) = (&mut surroundings.guard, state.entries());
     let edited = scanner.changes.edited.iter();

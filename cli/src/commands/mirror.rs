@@ -311,8 +311,13 @@ impl Session<'_> {
                 name(&loss.applied)
             ));
         }
+        let cause = if loss.looks_cleaned {
+            "Git does not track those files, so `git clean` may have removed them"
+        } else {
+            "If a drive is missing, mount it and run again"
+        };
         bail!(
-            "{} of {} files in {} are gone or empty; the notes of {} are unchanged. If a drive is missing, mount it and run again. To apply this on all devices, run again with --allow-mass-deletion. To get deleted files back, delete {} and run again",
+            "{} of {} files in {} are gone or empty; the notes of {} are unchanged. {cause}. To apply this on all devices, run again with --allow-mass-deletion. To get deleted files back, delete {} and run again",
             loss.pending.len() + loss.applied.len(),
             loss.total,
             self.folder.root.join(&loss.folder).display(),

@@ -48,6 +48,8 @@ pub(crate) trait Repository {
     fn blob(&self, revision: &str, path: &str) -> Option<String>;
     fn read(&self, blob: &str) -> Option<Vec<u8>>;
     fn indexed(&self, path: &str) -> Indexed;
+    /// Returns whether the index has a file.
+    fn is_tracked(&self, path: &str) -> bool;
 }
 
 struct Git {
@@ -119,6 +121,13 @@ impl Git {
         path.to_string_lossy()
             .replace(std::path::MAIN_SEPARATOR, "/")
     }
+
+    fn entry(&self, path: &str) -> Option<&gix::index::Entry> {
+        let index = self.index.get_or_init(|| self.repo.open_index().ok());
+        let index = index.as_ref()?;
+        let range = index.entry_range(self.in_work_tree(path).as_str().into())?;
+        Some(index.entry(range.start))
+    }
 }
 
 impl Repository for Git {
@@ -142,19 +151,20 @@ impl Repository for Git {
         Some(self.repo.find_object(id).ok()?.detach().data)
     }
 
+    fn is_tracked(&self, path: &str) -> bool {
+        self.entry(path).is_some()
+    }
+
     fn indexed(&self, path: &str) -> Indexed {
-        let name = self.in_work_tree(path);
-        let index = self.index.get_or_init(|| self.repo.open_index().ok());
-        let entry = index.as_ref().and_then(|index| {
-            let range = index.entry_range(name.as_str().into())?;
-            Some(index.entry(range.start))
-        });
         let file = gix::index::fs::Metadata::from_path_no_follow(&self.root.join(path));
         let options = stat::Options {
             use_nsec: true,
             ..stat::Options::default()
         };
-        match (entry, file.ok().and_then(|it| Stat::from_fs(&it).ok())) {
+        match (
+            self.entry(path),
+            file.ok().and_then(|it| Stat::from_fs(&it).ok()),
+        ) {
             (Some(entry), _) if entry.stage_raw() != 0 => Indexed::Unmerged,
             (Some(entry), Some(file)) if entry.stat.matches(&file, options) => {
                 Indexed::Matches(Some(entry.id.to_string()))

@@ -3,7 +3,10 @@
 //! The state records git's *home*: the [`Head`] at which the folder was last in sync. A file that is exactly as git has checked it
 //! out is an edit only if the home branch has gained that version since.
 
+use std::collections::BTreeSet;
+
 use crate::folder::git::{Head, Indexed, Repository};
+use crate::folder::paths::is_markdown;
 
 /// How long files wait for git to return from another branch or a stash. Writing the notes to them would make git refuse that.
 const AWAY_MS: u64 = 10 * 60 * 1_000;
@@ -24,6 +27,24 @@ pub(super) enum Verdict {
 /// Returns whether git may still return to its home.
 pub(super) fn is_recent(head: &Head, now_ms: u64) -> bool {
     now_ms.abs_diff(head.moved_ms) < AWAY_MS
+}
+
+/// Returns whether `git clean` may have removed the `missing` ones of the mirrored `paths`: git knows none of them, and tracks every
+/// other note. The command leaves no trace, so a single missing file counts as the user's deletion.
+pub(super) fn looks_cleaned<'a>(
+    repo: &dyn Repository,
+    home: Option<&Head>,
+    missing: &BTreeSet<&str>,
+    mut paths: impl Iterator<Item = &'a str>,
+) -> bool {
+    // `git rm` also takes files out of the index.
+    let was_committed = |path| {
+        let mut heads = home.into_iter().chain([&repo.status().head]);
+        heads.any(|it| repo.blob(&it.commit, path).is_some())
+    };
+    missing.len() > 1
+        && (missing.iter()).all(|it| !repo.is_tracked(it) && !was_committed(it))
+        && paths.all(|it| missing.contains(it) || !is_markdown(it) || repo.is_tracked(it))
 }
 
 pub(super) struct Checkout<'a> {

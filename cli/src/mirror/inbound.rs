@@ -550,6 +550,9 @@ impl Inbound<'_, '_> {
         if let Some(document) = self.layout.note_for(path, has_file).cloned() {
             return self.adopt(document, path, saved, bytes);
         }
+        if saved.is_reverted && self.discard_if_renamed(path, saved)? {
+            return Ok(None);
+        }
         let imported = if is_markdown(path) {
             self.import_note(path, bytes)?
         } else {

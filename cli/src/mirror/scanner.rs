@@ -37,6 +37,8 @@ pub(super) struct Saved {
     pub(super) hash: String,
     /// The text of a version in git from which the file may have been made.
     pub(super) checkout: Option<String>,
+    /// Whether git has brought the file back, at a path that had no file.
+    pub(super) is_reverted: bool,
 }
 
 /// The user's changes that are not in the notes yet.
@@ -63,6 +65,7 @@ struct Observed {
     since_ms: u64,
     content: Content,
     checkout: Option<String>,
+    is_reverted: bool,
 }
 
 impl Observed {
@@ -101,6 +104,7 @@ impl Observed {
             metadata: self.metadata,
             hash: hash.clone(),
             checkout: self.checkout.clone(),
+            is_reverted: self.is_reverted,
         })
     }
 }
@@ -309,7 +313,7 @@ impl Scanner {
                     waiting.push((path.clone(), until));
                     self.held.insert(path);
                 }
-                (Verdict::Reverted, None) => {}
+                (Verdict::Reverted, None) => file.into_iter().for_each(|it| it.is_reverted = true),
                 (Verdict::Reverted, Some(document)) => {
                     // As the base, git's version is replaced like any outdated file.
                     let mut entry = entry.cloned().filter(|_| content.is_some());
@@ -399,7 +403,9 @@ impl Scanner {
                     Content::Open
                 },
                 checkout: None,
+                is_reverted: false,
             });
+            file.is_reverted = false;
             if matches!(file.content, Content::Open) && !open.contains(path) {
                 file.content = Content::Unread;
             }

@@ -29,6 +29,8 @@ pub(crate) struct MassDeletion {
     /// The files whose notes are unchanged, and those whose deletion was applied before the loss was large enough.
     pub(crate) pending: Vec<String>,
     pub(crate) applied: Vec<String>,
+    /// Whether the files are those that `git clean` would remove.
+    pub(crate) looks_cleaned: bool,
 }
 
 impl Guard {
@@ -79,6 +81,7 @@ impl Guard {
                     total,
                     pending,
                     applied,
+                    looks_cleaned: false,
                 });
             }
         }

@@ -147,6 +147,62 @@ fn commits_and_edits_on_an_old_branch_sync_from_a_subfolder_of_a_worktree() {
     }
 }
 
+#[test]
+fn git_clean_needs_a_confirmation_and_other_deletions_do_not() {
+    let (device, files) = (Device::new(), Files::new());
+    let write = |names: [&str; 2]| names.map(|it| files.write(it, format!("About {it}\n")));
+    files.write("Plan.md", PLAN);
+    write(["Hall.md", "Band.md"]);
+    git(&files, "", &["init -b main", "add .", "commit -m plan"]);
+    once(&device, &files);
+    git(&files, "", &["rm -q Hall.md Band.md", "commit -m fewer"]);
+    assert_eq!(once(&device, &files).matches("unlisted").count(), 2);
+
+    write(["Menu.md", "Music.md"]);
+    write(["Cake.md", "Wine.md"]);
+    once(&device, &files);
+    files.remove("Cake.md");
+    files.remove("Wine.md");
+    assert_eq!(once(&device, &files).matches("unlisted").count(), 2);
+
+    git(&files, "", &["clean -fd"]);
+    let mirror = ["mirror", files.root(), "--once", "--allow-mass-deletion"];
+    let errors = device.fails(1, &mirror[..3]);
+    for part in ["Menu.md, Music.md", "git clean"] {
+        assert!(errors.contains(part), "{errors}");
+    }
+    assert!(device.run(&["list"]).contains("Music"));
+    assert_eq!(device.run(&mirror).matches("unlisted").count(), 2);
+}
+
+#[test]
+fn file_that_git_brings_back_restores_a_deleted_note_and_doubles_no_renamed_one() {
+    let (device, files) = (Device::new(), Files::new());
+    files.write("Plan.md", PLAN);
+    files.write("Menu.md", "Soup\n");
+    files.write("hall.png", "A picture");
+    git(&files, "", &["init -b main", "add .", "commit -m plan"]);
+    once(&device, &files);
+    let plan = format!("{PLAN}Buy flowers\n");
+    files.rename("Plan.md", "Party.md");
+    files.write("Party.md", &plan);
+    files.rename("hall.png", "venue.png");
+    files.remove("Menu.md");
+    once(&device, &files);
+
+    git(&files, "", &["reset --hard"]);
+    let output = once(&device, &files);
+    for action in ["trashed Plan.md", "trashed hall.png", "imported Menu.md"] {
+        assert!(output.contains(action), "{output}");
+    }
+    assert_eq!(output.matches("imported").count(), 1, "{output}");
+    assert_eq!(device.body("Party"), plan);
+    assert_eq!(files.read("venue.png"), "A picture");
+
+    files.write("Plan.md", PLAN);
+    assert!(once(&device, &files).contains("imported Plan.md"));
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn file_syncs_once_its_writer_has_closed_it() -> std::io::Result<()> {

@@ -5,6 +5,9 @@ use driftwood_client::DocumentName;
 
 use super::Inbound;
 use crate::folder::paths::{self, file_name, is_markdown, to_name};
+use crate::mirror::scanner::Saved;
+use crate::mirror::trash;
+use crate::prefix;
 
 impl Inbound<'_, '_> {
     /// Handles a file that was renamed or edited here, while its note got or kept another name elsewhere.
@@ -69,6 +72,34 @@ impl Inbound<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// Moves a file that git has brought back to the trash, if its note has another name by now. Returns whether it has.
+    pub(super) fn discard_if_renamed(&mut self, path: &str, saved: &Saved) -> Result<bool> {
+        let (name, names) = (to_name(path), &self.batch.names);
+        // The user may be restoring a deleted note.
+        if (names.recorded.iter()).any(|(document, it)| it == name && !names.contains(document)) {
+            return Ok(false);
+        }
+        let entries = self.state.entries().iter();
+        let equal = entries.filter(|(_, it)| it.base == saved.hash);
+        let named = prefix::document(name).ok().filter(|_| is_markdown(path));
+        let mut renamed = (named.iter().chain(equal.map(|it| it.0)))
+            .filter(|it| names.recorded.contains_key(*it));
+        let Some(current) = renamed.find_map(|it| self.layout.paths.get(it)) else {
+            return Ok(false);
+        };
+        let files = &self.state.files;
+        if files.metadata(path) == Some(saved.metadata) {
+            let target = trash::free_path(&**files, path, self.pass.now_ms);
+            files.relocate(path, &target)?;
+            let warning = format_args!(
+                "git has brought it back, but its note was renamed to {current}; to have both, copy it from the trash"
+            );
+            self.log.warn(path, warning);
+            self.log.action("trashed", path, Some(&target));
+        }
+        Ok(true)
     }
 
     pub(super) fn rename(&mut self, document: &DocumentName) -> Result<()> {

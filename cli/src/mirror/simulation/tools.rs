@@ -57,6 +57,10 @@ impl Repository for Git {
         Some(blob.into())
     }
 
+    fn is_tracked(&self, path: &str) -> bool {
+        self.index.contains_key(path)
+    }
+
     fn indexed(&self, path: &str) -> Indexed {
         let entry = self.index.get(path);
         if entry.map(|it| &it.1) == self.stamps.get(path) {
