@@ -341,7 +341,7 @@ fn check_losses(pass: &Pass<'_>, state: &mut State, scanner: &Scanner) -> Option
     let lost = lost
         .filter_map(|it| Some(&*entries.get(it)?.path))
         .collect();
-    let loss = if pass.allows_mass_deletion {
+    let refusal = if pass.allows_mass_deletion {
         *guard = vanished::Guard::default();
         None
     } else {
@@ -355,5 +355,5 @@ fn check_losses(pass: &Pass<'_>, state: &mut State, scanner: &Scanner) -> Option
         )
     };
     state.set_surroundings(surroundings);
-    loss
+    refusal
 }

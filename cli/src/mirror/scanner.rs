@@ -306,8 +306,9 @@ impl Scanner {
                     .for_each(|it| it.set_checkout(repo, &path, blob.as_deref())),
                 _ if unsettled_ms.is_some() => (self.is_paused, self.due_ms) = (true, unsettled_ms),
                 (Verdict::Staged(blob) | Verdict::Committed(blob), _) => {
-                    file.into_iter()
-                        .for_each(|it| it.set_checkout(repo, &path, blob.as_deref()));
+                    if let Some(file) = file {
+                        file.set_checkout(repo, &path, blob.as_deref());
+                    }
                 }
                 (Verdict::Held(until), _) => {
                     waiting.push((path.clone(), until));

@@ -258,9 +258,9 @@ fn outdated_buffer_keeps_a_colleagues_line_in_every_encoding() {
     let relay = Relay::start();
     let [ada, ben] = [(); 2].map(|()| (Device::new(), Files::new()));
     let save = |(device, files): &(Device, Files), text: &str| {
-        forms
-            .iter()
-            .for_each(|(path, encode)| files.write(path, encode(text)));
+        for (path, encode) in &forms {
+            files.write(path, encode(text));
+        }
         device.run(&["mirror", files.root(), "--once", "--relay", &relay.url()]);
     };
     save(&ada, PLAN);

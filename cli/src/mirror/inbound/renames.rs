@@ -83,8 +83,8 @@ impl Inbound<'_, '_> {
         }
         let entries = self.state.entries().iter();
         let equal = entries.filter(|(_, it)| it.base == saved.hash);
-        let named = prefix::document(name).ok().filter(|_| is_markdown(path));
-        let mut renamed = (named.iter().chain(equal.map(|it| it.0)))
+        let original = prefix::document(name).ok().filter(|_| is_markdown(path));
+        let mut renamed = (original.iter().chain(equal.map(|it| it.0)))
             .filter(|it| names.recorded.contains_key(*it));
         let Some(current) = renamed.find_map(|it| self.layout.paths.get(it)) else {
             return Ok(false);

@@ -176,8 +176,9 @@ impl Story {
                 .flat_map(|it| it.commits[target].clone()),
         );
         if action == Merge {
-            old.values_mut()
-                .for_each(|it| *it = format!("<<<<<<< HEAD\n{it}"));
+            for text in old.values_mut() {
+                text.insert_str(0, "<<<<<<< HEAD\n");
+            }
             with_git(&|git| git.status.operation = Some("a merge"));
         }
         check_out(&mut disk.borrow_mut(), &old);
