@@ -99,9 +99,9 @@ test.each(["open", "workspace", "background"])(
     const doc = await open(name, options);
     const own = doc === source ? [] : warningsOf(doc);
     await doc.synced();
-    await eventually(() =>
-      expect(way === "background" ? [...warnings, ...own] : warnings).toEqual([{ ...TICK, document: name }]),
-    );
+    // Without a workspace, the warning goes to the document if it was open in time, and else to the other one.
+    const heard = () => (way === "background" && warnings.length === 0 ? own : warnings);
+    await eventually(() => expect(heard()).toEqual([{ ...TICK, document: name }]));
     await Promise.all([doc.close(), source.close()]);
     await released(folder);
 

@@ -408,7 +408,8 @@ fn open_journal(bytes: &[u8]) {
         return;
     };
     assert!(
-        journal.to_bytes() == bytes,
+        // A journal of an earlier format is written with the current number.
+        journal.to_bytes()[JOURNAL.len()..] == bytes[JOURNAL.len()..],
         "a non-canonical encoding was accepted"
     );
     // Check at most 32 versions, because building each version replays all earlier changes.

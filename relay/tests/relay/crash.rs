@@ -275,7 +275,7 @@ fn invalid_settings_exit_with_an_error_message() {
     std::fs::write(folder.path().join("holiday.jpg"), "not ours").expect("written");
     let data = folder.path().to_str().expect("utf-8");
     for (args, wanted) in [
-        (&["--peer", "http://localhost"][..], "http://localhost"),
+        (&["--peer", "ftp://localhost"][..], "ftp://localhost"),
         (&["--data", data], "not a Driftwood store"),
         (&["--config", "/nowhere/relay.toml"], "/nowhere/relay.toml"),
         (&["--log", "a=b=c"], "--log a=b=c"),

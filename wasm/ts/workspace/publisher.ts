@@ -20,6 +20,7 @@ import { guardedAsync } from "../load.js";
 import { parseToken } from "../login.js";
 import { takeDocument } from "../snapshot.js";
 import { onPoison, untilPoisoned } from "../trap.js";
+import { isSameValue } from "../same-value.js";
 import { Catalog } from "./catalog.js";
 import { HiddenNames } from "./hidden-names.js";
 import { LeaderLock } from "./leader-lock.js";
@@ -70,6 +71,7 @@ export class Publisher implements WorkspaceSink {
   /** Each rejects a call of `synced`. */
   readonly #waiters = new Set<(error: DriftwoodError) => void>();
   /** The errors and warnings from before the app could add a listener. */
+  #lastHiddenEdit: RawHiddenEdit | undefined;
   #earlyEvents: (() => void)[] | undefined = [];
   #lastError: DriftwoodError | undefined;
   /** Why the workspace has ended. */
@@ -181,6 +183,9 @@ export class Publisher implements WorkspaceSink {
   }
 
   editHidden(edit: RawHiddenEdit): void {
+    // A document that opens while its download is being stored merges the deletion again.
+    if (isSameValue(edit, this.#lastHiddenEdit)) return;
+    this.#lastHiddenEdit = edit;
     const warning = warningOf(edit);
     if (warning !== undefined) this.#emitOrHold(() => this.events.warning.call(warning));
   }
