@@ -390,7 +390,7 @@ fn doctor_command_reports_invalid_settings() {
         (&data, &["--quic", "0.0.0.0:4455"], "anyone has full access"),
         (&data, &logged_in, "--peer needs --peer-token"),
         (&data, &["--auth-key", key], "not a JSON Web Key"),
-        (&data, &["--peer", "http://localhost"], "http://localhost"),
+        (&data, &["--peer", "ftp://localhost"], "ftp://localhost"),
         (&data, &["--peer-token", "/nowhere"], "/nowhere"),
         (&data, &["--log", "nonsense"], "--log nonsense"),
         (&data, &["--allow-origin", "foo"], "--allow-origin `foo`"),
