@@ -70,8 +70,8 @@ export class Publisher implements WorkspaceSink {
   readonly #unwatchPanic = onPoison((error) => this.error(error, true));
   /** Each rejects a call of `synced`. */
   readonly #waiters = new Set<(error: DriftwoodError) => void>();
-  /** The errors and warnings from before the app could add a listener. */
   #lastHiddenEdit: RawHiddenEdit | undefined;
+  /** The errors and warnings from before the app could add a listener. */
   #earlyEvents: (() => void)[] | undefined = [];
   #lastError: DriftwoodError | undefined;
   /** Why the workspace has ended. */

@@ -28,6 +28,8 @@ export interface UpdateHost {
   close(document: Doc): Promise<void>;
   /** Emits the workspace's `error` event, or logs the error if that has no listener. */
   report(error: DriftwoodError): void;
+  /** Whether the function makes its own transactions, and so runs outside one if the document has a schema. */
+  readonly checksItself?: boolean;
 }
 
 type Edit = (document: Doc, name: string) => unknown;
@@ -195,6 +197,8 @@ class Update implements RawEditor {
 
   /** Runs the app's function in a transaction, which ends at the function's first `await`. */
   #transact(document: DocumentFace): unknown {
+    if (this.host.checksItself && DocumentFace.sessionOf(document).guard?.hasSchema)
+      return this.change(document, document.name);
     let result: unknown;
     try {
       return document.transact(() => (result = this.change(document, document.name)));

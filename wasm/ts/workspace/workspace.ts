@@ -297,7 +297,10 @@ function facade<S, T>(
     const [whole, editing] = [updateHost.call([]), updateHost.call(edited)];
     const deleting = new Map(deleted.map((name) => [name, updateHost.call([name])]));
     return {
-      update: (edit) => update({ ...updateHost, call: () => editing }, edited, edit).finally(() => publisher.publish()),
+      update: (edit) =>
+        update({ ...updateHost, call: () => editing, checksItself: true }, edited, edit).finally(() =>
+          publisher.publish(),
+        ),
       delete: (name) => run(name, "delete", deleting.get(name)),
       // A turn could come after that of a reservation which waits for this one.
       restore: (name) => run(name, "restore", updateHost.call([])).then(() => undefined),

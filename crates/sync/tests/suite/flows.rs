@@ -344,9 +344,8 @@ fn client_refetches_tombstones_to_merge_edits_to_two_erased_texts() {
     world.connect_all();
     world.run(Duration::from_secs(20));
     let doc = &world.hosts[anna].docs[&name("notes")];
-    for key in ["x", "y"] {
-        assert_eq!(doc.map("m").text_at(key).to_string(), "new");
-    }
+    let hidden = doc.hidden_edits().into_iter().map(|it| it.content);
+    assert_eq!(Vec::from_iter(hidden), ["new".into(), "new".into()]);
     assert_eq!(world.delivered[&NEED_SKELETON], 2);
 }
 

@@ -193,6 +193,7 @@ fn cleared_and_deleted_document_starts_empty_when_edited_again() {
     assert!(delete(doc.version()).is_none());
     let mut edit = doc.edit(1);
     edit.text("body").insert(0, "old").unwrap();
+    edit.mix_kinds();
     edit.map("body").text("title").insert(0, "old").unwrap();
     edit.list("list").push(1).unwrap();
     edit.set("set").add(1).unwrap();
