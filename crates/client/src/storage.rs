@@ -204,6 +204,6 @@ mod tests {
                 .expect("the delta can be appended");
         }
         let doc = store.read(&name).expect("the stored data can be read");
-        assert_eq!(doc.map("notes").text_at("n").to_string(), "!");
+        assert_eq!(doc.hidden_edits()[0].content, "!".into());
     }
 }
