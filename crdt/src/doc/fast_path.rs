@@ -417,11 +417,13 @@ mod tests {
             let news = |copy: &Doc| copy.delta_since(doc.version());
             assert_eq!(news(&short), news(&long));
             let next = |doc: &mut Doc| {
-                doc.edit(NOW)
-                    .text("t")
+                let mut edit = doc.edit(NOW);
+                // A damaged delta may have created another kind under that name.
+                edit.mix_kinds();
+                edit.text("t")
                     .insert(0, "mine")
                     .expect("offset 0 is in bounds");
-                doc.edit(NOW).commit()
+                edit.commit()
             };
             let mut long = long.clone();
             assert_eq!(short.edit(NOW).commit(), long.edit(NOW).commit());

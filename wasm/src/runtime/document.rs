@@ -120,6 +120,17 @@ pub(crate) struct Decoded {
     pub(crate) journal: Option<(Vec<u8>, loading::Records)>,
 }
 
+/// The work that waits for the outermost [savepoint] to be released.
+#[derive(Default)]
+struct Savepoints {
+    /// The number of held deltas, and `has_erased`, at each open savepoint.
+    open: Vec<(usize, bool)>,
+    /// The deltas that were committed meanwhile, in order.
+    held: Vec<Delta>,
+    /// Whether [`Document::forget_erased`] is due.
+    has_erased: bool,
+}
+
 /// An open document.
 pub(crate) struct Document {
     state: driver::Document<Client>,
@@ -152,7 +163,7 @@ pub(crate) struct Document {
     pub(crate) seeding: Cell<bool>,
     /// Whether undo managers record the edits of that callback.
     records_seed: Cell<bool>,
-    savepoints: RefCell<savepoint::Savepoints>,
+    savepoints: RefCell<Savepoints>,
     /// The state of tombstone collection; see [`crate::runtime::document::gc`].
     pub(crate) collector: Collector,
     /// The timer that compacts the stored records; see [`crate::runtime::document::compaction`].

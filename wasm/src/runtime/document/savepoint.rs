@@ -9,17 +9,6 @@ use js_sys::Array;
 
 use super::Document;
 
-/// The work that waits for the outermost savepoint to be released.
-#[derive(Default)]
-pub(super) struct Savepoints {
-    /// The number of held deltas, and `has_erased`, at each open savepoint.
-    open: Vec<(usize, bool)>,
-    /// The deltas that were committed meanwhile, in order.
-    held: Vec<Delta>,
-    /// Whether [`Document::forget_erased`] is due.
-    has_erased: bool,
-}
-
 impl Document {
     /// Opens a savepoint inside the open ones, and returns their number.
     pub(crate) fn open_savepoint(&self) -> usize {
