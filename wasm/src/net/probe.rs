@@ -57,6 +57,7 @@ async fn request(url: &str) -> Option<(u16, JsValue)> {
     host::member(&response, "url")
         .as_string()
         .filter(|it| it == url)?;
+    #[allow(clippy::cast_sign_loss, reason = "an HTTP status is positive")]
     let status = host::member(&response, "status").as_f64()? as u16;
     let body = JsFuture::from(response.unchecked_ref::<Response>().json()).await;
     Some((status, body.unwrap_or_default()))
