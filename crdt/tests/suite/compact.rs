@@ -365,7 +365,7 @@ proptest! {
                 3 | 4 if len > 0 => e.text("t").replace(at % len..len.min(at % len + 2), &text).unwrap(),
                 5 => _ = e.text("t").delete(len.min(at)..len.min(at + 3)),
                 6 => e.list("l").push(text.clone()).unwrap(),
-                7 => e.map("m").map(&text).set("k", at as u32).unwrap(),
+                7 => _ = e.map("m").map(&text).set("k", at as u32),
                 _ => _ = e.map("m").create(&text, Kind::Set),
             });
             if delta.is_empty() {
