@@ -345,7 +345,7 @@ fn client_refetches_tombstones_to_merge_edits_to_two_erased_texts() {
     world.run(Duration::from_secs(20));
     let doc = &world.hosts[anna].docs[&name("notes")];
     let hidden = doc.hidden_edits().into_iter().map(|it| it.content);
-    assert_eq!(Vec::from_iter(hidden), ["new".into(), "new".into()]);
+    assert_eq!(hidden.collect::<Vec<_>>(), ["new".into(), "new".into()]);
     assert_eq!(world.delivered[&NEED_SKELETON], 2);
 }
 
