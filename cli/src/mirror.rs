@@ -44,7 +44,7 @@ use self::state::State;
 pub(crate) use self::state::{has_notes, incoming_path, lock, predates_sources, LOCK};
 pub(crate) use self::vanished::MassDeletion;
 use crate::batch::Batch;
-use crate::folder::paths::LayoutCache;
+use crate::folder::paths::{are_nested, is_conflict_copy, LayoutCache};
 use crate::note;
 
 /// The state of the relay at the start of a pass.
@@ -267,11 +267,16 @@ impl Mirror {
         let has_work =
             !scanner.changes.is_empty() || !state.unconfirmed().is_empty() || !crossed.is_empty();
         if has_work && pass.relay.is_current(&note::notebook()) {
-            pass.outcome.mass_deletion = check_losses(&pass, state, scanner);
+            let doubtful = doubtful_deletions(&pass, state, scanner);
+            pass.outcome.mass_deletion = check_losses(&pass, state, scanner, doubtful.len());
             if pass.outcome.mass_deletion.is_some() {
                 return Ok(pass.outcome);
             }
             let revision = state.revision();
+            for document in doubtful {
+                scanner.changes.deleted.remove(&document);
+                restore(document, state, log, pass.now_ms);
+            }
             let changes = &scanner.changes;
             inbound::run(
                 &mut pass, &mut batch, layouts, state, log, changes, &crossed,
@@ -308,6 +313,42 @@ impl Mirror {
     }
 }
 
+/// Returns the deleted notes that git does not track and this mirror has never edited. Other users' notes arrive untracked, so
+/// `git clean` removes them, and leaves no trace.
+fn doubtful_deletions(pass: &Pass<'_>, state: &State, scanner: &Scanner) -> Vec<DocumentName> {
+    let (deleted, surroundings) = (&scanner.changes.deleted, state.surroundings());
+    if deleted.is_empty() || pass.allows_mass_deletion {
+        return Vec::new();
+    }
+    let Ok(Some(repo)) = state.files.git() else {
+        return Vec::new();
+    };
+    let is_replaced =
+        |path: &str| (scanner.listing.files.keys()).any(|it| it == path || are_nested(it, path));
+    let is_doubtful = |document: &&DocumentName| {
+        state.entries().get(*document).is_some_and(|it| {
+            !it.is_author
+                && !is_conflict_copy(&it.path)
+                && !surroundings.guard.has_restored(&it.path, pass.now_ms)
+                && checkout::is_untracked(&*repo, surroundings.home.as_ref(), &it.path)
+                && !is_replaced(&it.path)
+        })
+    };
+    deleted.iter().filter(is_doubtful).cloned().collect()
+}
+
+/// Forgets a deleted file, so that its note is written again.
+fn restore(document: DocumentName, state: &mut State, log: &mut Log, now_ms: u64) {
+    let (path, mut surroundings) = (
+        &state.entries()[&document].path,
+        state.surroundings().clone(),
+    );
+    log.warn(path, "it came from another device and git does not track it, so `git clean` may have removed it; the file returns. To delete it on all devices, delete it again within ten minutes");
+    surroundings.guard.record_restored(path, now_ms);
+    state.set_surroundings(surroundings);
+    state.set(document, None);
+}
+
 fn check_git_clean(state: &State, scanner: &Scanner) -> Option<MassDeletion> {
     let (entries, deleted) = (state.entries(), scanner.changes.deleted.iter());
     let missing: BTreeSet<_> = deleted
@@ -328,8 +369,16 @@ fn check_git_clean(state: &State, scanner: &Scanner) -> Option<MassDeletion> {
 }
 
 /// Shows the deleted and emptied files to the guard. A confirmation makes it start afresh.
-fn check_losses(pass: &Pass<'_>, state: &mut State, scanner: &Scanner) -> Option<MassDeletion> {
-    if let Some(loss) = check_git_clean(state, scanner).filter(|_| !pass.allows_mass_deletion) {
+/// The mirror restores the `doubtful` ones of the deleted files by itself.
+fn check_losses(
+    pass: &Pass<'_>,
+    state: &mut State,
+    scanner: &Scanner,
+    doubtful: usize,
+) -> Option<MassDeletion> {
+    let needs_confirmation =
+        |loss: &MassDeletion| !pass.allows_mass_deletion && loss.pending.len() > doubtful;
+    if let Some(loss) = check_git_clean(state, scanner).filter(needs_confirmation) {
         return Some(loss);
     }
     let (mut surroundings, mounts) = (state.surroundings().clone(), &scanner.listing.mounts);

@@ -44,6 +44,10 @@ pub(crate) trait Repository {
     fn status(&self) -> &Status;
     /// Returns the latest common ancestor of a commit and `HEAD`.
     fn merge_base(&self, commit: &str) -> Option<String>;
+    /// Returns whether a branch has commits that `HEAD` lacks.
+    fn is_ahead(&self, branch: &str) -> bool;
+    /// Returns whether the reflog shows that git has done nothing but commit since `HEAD` was `earlier`.
+    fn has_only_committed_since(&self, earlier: &Head) -> bool;
     /// Returns the ID of a file's blob in a revision.
     fn blob(&self, revision: &str, path: &str) -> Option<String>;
     fn read(&self, blob: &str) -> Option<Vec<u8>>;
@@ -85,7 +89,6 @@ pub(crate) fn open(root: &Path) -> Result<Option<Box<dyn Repository>>> {
     let head = repo.head()?;
     let mut log = head.log_iter();
     let entry = log.rev()?.and_then(|mut it| it.next()?.ok());
-    let message = entry.map(|it| it.message.to_string()).unwrap_or_default();
     let stash = repo.try_find_reference("refs/stash")?;
     let moves = [
         repo.git_dir().join("HEAD"),
@@ -96,10 +99,7 @@ pub(crate) fn open(root: &Path) -> Result<Option<Box<dyn Repository>>> {
         branch: (head.referent_name().map(ToString::to_string)).unwrap_or_default(),
         commit: head.id().map(|it| it.to_string()).unwrap_or_default(),
         stash: (stash.and_then(|it| Some(it.try_id()?.to_string()))).unwrap_or_default(),
-        action: message
-            .chars()
-            .take_while(char::is_ascii_lowercase)
-            .collect(),
+        action: entry.as_ref().map(action).unwrap_or_default(),
         moved_ms: moves.map(modified_ms).into_iter().max().unwrap_or(0),
     };
     Ok(Some(Box::new(Git {
@@ -113,6 +113,14 @@ pub(crate) fn open(root: &Path) -> Result<Option<Box<dyn Repository>>> {
         index: OnceCell::new(),
         repo,
     })))
+}
+
+fn action(entry: &gix::refs::log::Line) -> String {
+    let message = entry.message.to_string();
+    message
+        .chars()
+        .take_while(char::is_ascii_lowercase)
+        .collect()
 }
 
 impl Git {
@@ -138,6 +146,32 @@ impl Repository for Git {
     fn merge_base(&self, commit: &str) -> Option<String> {
         let [a, b] = [commit, &self.status.head.commit].map(|it| it.parse::<gix::ObjectId>().ok());
         Some(self.repo.merge_base(a?, b?).ok()??.to_string())
+    }
+
+    fn is_ahead(&self, branch: &str) -> bool {
+        let branch = self.repo.try_find_reference(branch).ok().flatten();
+        let tip = branch.and_then(|it| Some(it.try_id()?.to_string()));
+        tip.is_some_and(|tip| self.merge_base(&tip).as_ref() != Some(&tip))
+    }
+
+    fn has_only_committed_since(&self, earlier: &Head) -> bool {
+        let Ok(head) = self.repo.head() else {
+            return false;
+        };
+        let mut log = head.log_iter();
+        let entries = log.rev().ok().flatten().into_iter().flatten();
+        for entry in entries.map_while(Result::ok) {
+            let (commit, action) = (entry.new_oid.to_string(), action(&entry));
+            if commit == earlier.commit
+                && action == earlier.action
+                && entry.signature.time.seconds <= (earlier.moved_ms / 1_000).cast_signed()
+            {
+                return true;
+            } else if action != "commit" {
+                break;
+            }
+        }
+        false
     }
 
     fn blob(&self, revision: &str, path: &str) -> Option<String> {

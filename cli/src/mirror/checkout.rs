@@ -6,18 +6,18 @@
 use std::collections::BTreeSet;
 
 use crate::folder::git::{Head, Indexed, Repository};
-use crate::folder::paths::is_markdown;
+use crate::folder::paths::{folders_of, is_markdown};
 
 /// How long files wait for git to return from another branch or a stash. Writing the notes to them would make git refuse that.
 const AWAY_MS: u64 = 10 * 60 * 1_000;
 
 pub(super) enum Verdict {
-    /// The user has changed the file. The version that the user changed may be this blob, rather than the base.
-    Edited(Option<String>),
+    /// The user has changed the file. The version that the user changed may be one of these blobs, rather than the base.
+    Edited(Vec<String>),
     /// The same, but the change is in git's index. A checkout looks like that until it has moved `HEAD`.
-    Staged(Option<String>),
+    Staged(Vec<String>),
     /// The same, but the change is in new commits.
-    Committed(Option<String>),
+    Committed(Vec<String>),
     /// The file waits until this has happened.
     Held(&'static str),
     /// Git has replaced or removed the file, so the note replaces it.
@@ -29,22 +29,29 @@ pub(super) fn is_recent(head: &Head, now_ms: u64) -> bool {
     now_ms.abs_diff(head.moved_ms) < AWAY_MS
 }
 
+/// Returns whether git knows nothing of a missing file. `git rm` also takes files out of the index.
+pub(super) fn is_untracked(repo: &dyn Repository, home: Option<&Head>, path: &str) -> bool {
+    let mut heads = home.into_iter().chain([&repo.status().head]);
+    !repo.is_tracked(path) && heads.all(|it| repo.blob(&it.commit, path).is_none())
+}
+
 /// Returns whether `git clean` may have removed the `missing` ones of the mirrored `paths`: git knows none of them, and tracks every
-/// other note. The command leaves no trace, so a single missing file counts as the user's deletion.
+/// other note that the command would remove. The command leaves no trace, so a single missing file is no evidence.
 pub(super) fn looks_cleaned<'a>(
     repo: &dyn Repository,
     home: Option<&Head>,
     missing: &BTreeSet<&str>,
-    mut paths: impl Iterator<Item = &'a str>,
+    mut paths: impl Iterator<Item = &'a str> + Clone,
 ) -> bool {
-    // `git rm` also takes files out of the index.
-    let was_committed = |path| {
-        let mut heads = home.into_iter().chain([&repo.status().head]);
-        heads.any(|it| repo.blob(&it.commit, path).is_some())
-    };
+    // Without `-d`, the command spares the folders that have no tracked file.
+    let tracked = paths.clone().filter(|it| repo.is_tracked(it));
+    let folders: BTreeSet<_> = tracked.flat_map(folders_of).collect();
+    let needs_option = |path: &str| folders_of(path).any(|it| !folders.contains(it));
+    let had_option = missing.iter().any(|it| needs_option(it));
+    let is_spared = |path: &str| repo.is_tracked(path) || (!had_option && needs_option(path));
     missing.len() > 1
-        && (missing.iter()).all(|it| !repo.is_tracked(it) && !was_committed(it))
-        && paths.all(|it| missing.contains(it) || !is_markdown(it) || repo.is_tracked(it))
+        && (missing.iter()).all(|it| is_untracked(repo, home, it))
+        && paths.all(|it| missing.contains(it) || !is_markdown(it) || is_spared(it))
 }
 
 pub(super) struct Checkout<'a> {
@@ -61,7 +68,9 @@ impl<'a> Checkout<'a> {
     pub(super) fn new(repo: &'a dyn Repository, home: &'a Head, now_ms: u64) -> Self {
         let head = &repo.status().head;
         let fork = repo.merge_base(&home.commit).unwrap_or_default();
-        let continues = head.action == "pull" || (fork == home.commit && head.action != "checkout");
+        // The home branch may have gained commits since the last sync.
+        let descends = || fork == home.commit && !repo.is_ahead(&home.branch);
+        let continues = head.action == "pull" || (head.action != "checkout" && descends());
         Self {
             is_visiting: head.branch != home.branch && !continues,
             is_recent: is_recent(head, now_ms),
@@ -82,17 +91,35 @@ impl<'a> Checkout<'a> {
         let at = |revision: &str| self.repo.blob(revision, path);
         let has_stash = head.stash != home.stash && !head.stash.is_empty();
         let was_reset = head.action == "reset" && head.moved_ms > home.moved_ms;
-        let origin = || {
+        let is_new = |blob: &Option<String>| {
+            *blob != at(&self.fork) && (!self.is_visiting || *blob == at(&home.branch))
+        };
+        // The changes of new commits are edits, so their origin is a version from before them.
+        let before_commits = || {
+            [at(&self.fork), at(&home.commit)]
+                .into_iter()
+                .flatten()
+                .collect()
+        };
+        let origins = || {
             let is_cleaned = has_stash || was_reset;
             let has_left = self.is_visiting || self.fork != home.commit;
-            let blob = (has_left || is_cleaned).then(|| at(&head.commit))?;
-            blob.clone()
-                .filter(|_| is_cleaned || at(&home.commit) != blob || at(&home.branch) != blob)
+            if !has_left && !is_cleaned {
+                return Vec::new();
+            }
+            let blob = at(&head.commit);
+            if !is_cleaned && at(&home.commit) == blob && at(&home.branch) == blob {
+                Vec::new()
+            } else if is_new(&blob) {
+                before_commits()
+            } else {
+                Vec::from_iter(blob)
+            }
         };
         let blob = match self.repo.indexed(path) {
             Indexed::Unmerged => return Verdict::Held("git's conflicts are resolved and added"),
-            Indexed::Differs => return Verdict::Edited(origin()),
-            Indexed::Matches(blob) if blob != at(&head.commit) => return Verdict::Staged(origin()),
+            Indexed::Differs => return Verdict::Edited(origins()),
+            Indexed::Matches(blob) if blob != at(&head.commit) => return Verdict::Staged(origins()),
             Indexed::Matches(blob) => blob,
         };
         let (forked, tip) = (at(&self.fork), at(&home.branch));
@@ -104,13 +131,18 @@ impl<'a> Checkout<'a> {
         } else {
             was_reset
         };
-        let is_new = blob != forked && (!self.is_visiting || blob == tip);
         if !was_taken && [&blob, &forked, &tip, &at(&home.commit)] == [&None; 4] {
-            Verdict::Edited(None)
+            Verdict::Edited(Vec::new())
         } else if has_stash && self.is_recent {
             Verdict::Held("git's stash is popped or dropped, or for ten minutes")
-        } else if is_new {
-            Verdict::Committed(forked.filter(|_| head.action != "commit"))
+        } else if is_new(&blob) {
+            // Commits alone leave the file in place, so it was made from the base.
+            let is_from_base = self.repo.has_only_committed_since(home);
+            Verdict::Committed(if is_from_base {
+                Vec::new()
+            } else {
+                before_commits()
+            })
         } else if self.expects_return() {
             Verdict::Held("git is back on the mirrored branch, or for ten minutes")
         } else {

@@ -45,6 +45,8 @@ struct Inbound<'a, 'p> {
     relisted: Vec<DocumentName>,
     /// The notes whose saved file has erased text.
     tainted: BTreeSet<DocumentName>,
+    /// See [`Entry::has_refused_rollback`].
+    refused: BTreeSet<DocumentName>,
     /// The paths of the conflict copies that this batch creates as notes.
     new_copies: BTreeSet<String>,
 }
@@ -69,6 +71,7 @@ pub(super) fn run(
         repaired: BTreeSet::new(),
         relisted: Vec::new(),
         tainted: BTreeSet::new(),
+        refused: BTreeSet::new(),
         new_copies: BTreeSet::new(),
         pass,
         batch,
@@ -390,6 +393,7 @@ impl Inbound<'_, '_> {
         }
         let mut entry = Entry::new(path, saved.hash.clone(), doc.version());
         (entry.id, entry.metadata) = (saved.metadata.id, Some(saved.metadata));
+        entry.has_refused_rollback = self.refused.contains(&document);
         let old = self.entry(&document);
         entry.has_erased_text = old.is_some_and(|it| self.may_hold_erased(&document, it, &doc));
         entry.is_author = old.is_some_and(|it| it.is_author)
@@ -483,15 +487,31 @@ impl Inbound<'_, '_> {
         let [old, new] = [&base[..], bytes].map(|it| plain_text(it).unwrap_or_default());
         let earlier = entry.earlier.iter();
         let mut earlier: Vec<_> = earlier.filter_map(|it| self.state.base_text(it)).collect();
-        let mut likely = Vec::from_iter(saved.checkout.clone());
+        let mut likely = saved.checkouts.clone();
         let cleaned = origin::without_erased(&new, &old, &entry.erased);
+        let is_moved_copy = |it: &Entry| {
+            it.base == saved.hash
+                && paths::is_conflict_copy(&it.path)
+                && self.state.files.metadata(&it.path).is_none()
+        };
+        let is_deliberate = || {
+            entry.has_refused_rollback
+                || saved.is_chosen
+                || self.state.entries().values().any(is_moved_copy)
+        };
+        if cleaned.is_none() && origin::is_rollback(&old, &new, &earlier) && !is_deliberate() {
+            self.log.warn(&entry.path, "the save equals an older version, so the changes since then stay in the note; reload the file in your editor, or remove them again if you meant to");
+            self.refused.extend(is_base.then(|| document.clone()));
+            return Ok(true);
+        }
         if cleaned.is_some() {
             likely.append(&mut earlier);
             self.log.warn(&entry.path, "the save has text that was erased, which stays out of the note; reload the file in your editor");
         }
         let text = cleaned.as_ref().unwrap_or(&new);
         let origin = origin::find(&old, text, earlier, likely);
-        if cleaned.is_some() || (origin.is_some() && saved.checkout.is_some() && doc.has_erasures())
+        if cleaned.is_some()
+            || (origin.is_some() && !saved.checkouts.is_empty() && doc.has_erasures())
         {
             self.tainted.insert(document.clone());
         }

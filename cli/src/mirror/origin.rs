@@ -9,7 +9,7 @@ use std::ops::Range;
 use unicode_segmentation::UnicodeSegmentation as _;
 
 use super::files::hash;
-use crate::diff::{has_words, hunks, skips_update, Alignment, Fate};
+use crate::diff::{has_words, hunks, loses_text, skips_update, Alignment, Fate};
 
 /// A shorter erased passage is recognised only if no other new text touches it.
 const EMBEDDED_BYTES_MIN: usize = 4;
@@ -23,6 +23,12 @@ pub(super) fn differences(a: &str, b: &str) -> Vec<(usize, usize)> {
     hunks.map(|(a, b)| (a.len(), b.len())).collect()
 }
 
+/// Returns whether `saved` is an earlier version, and lacks text of the base. An editor that saves an unchanged, outdated buffer
+/// writes the same file as a user who takes the updates back.
+pub(super) fn is_rollback(base: &str, saved: &str, earlier: &[String]) -> bool {
+    earlier.iter().any(|it| it.lines().eq(saved.lines())) && loses_text(base, saved)
+}
+
 /// Returns the version that is closest to `saved`, if that is not the base. The `likely` ones need no further evidence.
 pub(super) fn find(
     base: &str,
@@ -30,7 +36,7 @@ pub(super) fn find(
     earlier: Vec<String>,
     likely: Vec<String>,
 ) -> Option<String> {
-    // Taking an update back exactly, or deleting one passage, is an edit of the base.
+    // A rollback that the caller has accepted, or the deletion of one passage, is an edit of the base.
     let is_deliberate = || {
         earlier.iter().any(|it| it.lines().eq(saved.lines()))
             || matches!(differences(base, saved)[..], [(_, 0)])

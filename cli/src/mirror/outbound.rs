@@ -296,6 +296,7 @@ impl Outbound {
         entry.is_conflict = old.is_some_and(|old| note::has_concurrent_attachment(&doc, &old.base));
         if let Some(old) = old.filter(|_| bytes.is_some()) {
             entry.erased.clone_from(&old.erased);
+            entry.has_refused_rollback = old.has_refused_rollback && old.earlier.is_empty();
             entry.earlier = old.earlier.iter().chain([&old.base]).cloned().collect();
             if entry.earlier.len() > EARLIER_BASES_MAX {
                 // The first is the user's last save, which an editor that never reloads still shows.

@@ -35,8 +35,10 @@ const MISSING_MS: u64 = 1_000;
 pub(super) struct Saved {
     pub(super) metadata: Metadata,
     pub(super) hash: String,
-    /// The text of a version in git from which the file may have been made.
-    pub(super) checkout: Option<String>,
+    /// The texts of the versions in git from which the file may have been made.
+    pub(super) checkouts: Vec<String>,
+    /// Whether the user has had git stage this version or bring it to the branch, so that it is no outdated buffer.
+    pub(super) is_chosen: bool,
     /// Whether git has brought the file back, at a path that had no file.
     pub(super) is_reverted: bool,
 }
@@ -64,7 +66,8 @@ struct Observed {
     metadata: Metadata,
     since_ms: u64,
     content: Content,
-    checkout: Option<String>,
+    checkouts: Vec<String>,
+    is_chosen: bool,
     is_reverted: bool,
 }
 
@@ -78,9 +81,9 @@ impl Observed {
         }
     }
 
-    fn set_checkout(&mut self, repo: &dyn Repository, path: &str, blob: Option<&str>) {
-        let blob = blob.filter(|_| is_markdown(path));
-        self.checkout = blob.and_then(|it| plain_text(&repo.read(it)?));
+    fn set_checkouts(&mut self, repo: &dyn Repository, path: &str, blobs: &[String]) {
+        let blobs = blobs.iter().filter(|_| is_markdown(path));
+        self.checkouts = blobs.filter_map(|it| plain_text(&repo.read(it)?)).collect();
     }
 
     /// Returns the file as a save, once `has_passed` the time for which it must stay unchanged.
@@ -103,7 +106,8 @@ impl Observed {
         has_passed(self.since_ms + wait_ms).then(|| Saved {
             metadata: self.metadata,
             hash: hash.clone(),
-            checkout: self.checkout.clone(),
+            checkouts: self.checkouts.clone(),
+            is_chosen: self.is_chosen,
             is_reverted: self.is_reverted,
         })
     }
@@ -299,15 +303,18 @@ impl Scanner {
                 _ => continue,
             };
             let verdict = checkout.judge(&path);
-            needs_home |= !matches!(verdict, Verdict::Edited(None)) && !log.had_problem(&path);
+            needs_home |= !matches!(&verdict, Verdict::Edited(it) if it.is_empty())
+                && !log.had_problem(&path);
+            let is_chosen = matches!(verdict, Verdict::Staged(_)) || status.head.action != "commit";
             match (verdict, document) {
-                (Verdict::Edited(blob), _) => file
+                (Verdict::Edited(blobs), _) => file
                     .into_iter()
-                    .for_each(|it| it.set_checkout(repo, &path, blob.as_deref())),
+                    .for_each(|it| it.set_checkouts(repo, &path, &blobs)),
                 _ if unsettled_ms.is_some() => (self.is_paused, self.due_ms) = (true, unsettled_ms),
-                (Verdict::Staged(blob) | Verdict::Committed(blob), _) => {
+                (Verdict::Staged(blobs) | Verdict::Committed(blobs), _) => {
                     if let Some(file) = file {
-                        file.set_checkout(repo, &path, blob.as_deref());
+                        file.set_checkouts(repo, &path, &blobs);
+                        file.is_chosen = is_chosen;
                     }
                 }
                 (Verdict::Held(until), _) => {
@@ -403,7 +410,8 @@ impl Scanner {
                 } else {
                     Content::Open
                 },
-                checkout: None,
+                checkouts: Vec::new(),
+                is_chosen: false,
                 is_reverted: false,
             });
             file.is_reverted = false;

@@ -43,7 +43,8 @@ const STAGED: &str = ".driftwood/staged";
 const INCOMING: &str = ".driftwood/incoming";
 /// Format 2 adds attachments, and most fields that have defaults. Format 3 adds guessed renames. Format 4 adds `edits` and
 /// [`RECENT`]. Format 5 adds `refill_id`, `is_author` and `has_erased_text`. Format 6 has the same fields. It keeps out earlier
-/// releases, which would ignore the folder's source and mix its notes with others. Format 7 adds `erased` and `surroundings`.
+/// releases, which would ignore the folder's source and mix its notes with others. Format 7 adds `erased`,
+/// `has_refused_rollback` and `surroundings`.
 const FORMAT: u32 = 7;
 const FORMAT_WITH_SOURCE: u32 = 6;
 const FORMAT_WITH_RECENT: u32 = 4;
@@ -78,6 +79,9 @@ pub(super) struct Entry {
     /// The fingerprints of the passages that an erasure has removed from those bases.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) erased: BTreeSet<String>,
+    /// Whether the last save was a rollback that the mirror has refused, and the note is unchanged since. Repeating it confirms it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_refused_rollback: bool,
     /// Whether the last sync wrote the note to the file, rather than reading the file.
     pub(super) is_from_note: bool,
     /// Whether this write replaces a version that lost against a concurrent one, and that must become a conflict copy.

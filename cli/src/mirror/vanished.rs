@@ -17,6 +17,9 @@ pub(super) struct Guard {
     /// The files whose deletion has been applied lately.
     deleted: BTreeSet<String>,
     deleted_ms: u64,
+    /// When the mirror wrote each file again that `git clean` may have removed.
+    #[serde(default)]
+    restored: BTreeMap<String, u64>,
     /// The subfolders that were drives of their own.
     pub(super) mounts: BTreeSet<String>,
 }
@@ -34,6 +37,18 @@ pub(crate) struct MassDeletion {
 }
 
 impl Guard {
+    /// Returns whether the mirror has restored a file lately, so that deleting it again is a confirmation.
+    pub(super) fn has_restored(&self, path: &str, now_ms: u64) -> bool {
+        (self.restored.get(path)).is_some_and(|it| now_ms.abs_diff(*it) <= PAUSE_MS)
+    }
+
+    pub(super) fn record_restored(&mut self, path: &str, now_ms: u64) {
+        self.restored
+            .retain(|_, it| now_ms.abs_diff(*it) <= PAUSE_MS);
+        self.restored.insert(path.to_owned(), now_ms);
+        self.deleted.remove(path);
+    }
+
     /// Records that the `lost` files are about to be deleted everywhere, unless that needs a confirmation.
     /// `paths` has all mirrored files, each with whether it was empty at its last sync.
     pub(super) fn admit<'a>(

@@ -149,7 +149,12 @@ fn text_that_a_save_removes_right_after_it_arrived_is_kept() {
         files.write("trip.md", saved);
         mirror_once(&device, &files)
     };
-    assert!(overwrite_update("Boots\n").starts_with("kept trip.md -> .driftwood/trash/"));
+    // An unchanged buffer looks the same, so the deletion applies only when it is repeated.
+    overwrite_update("Boots\n");
+    assert_files(&files, &[("trip.md", "Boots\nMap\n")]);
+    files.write("trip.md", "Boots\n");
+    assert!(mirror_once(&device, &files).starts_with("kept trip.md -> .driftwood/trash/"));
+    assert_eq!(device.body("trip"), "Boots\n");
     assert!(files
         .all(".driftwood/trash/")
         .into_values()

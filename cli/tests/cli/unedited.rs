@@ -147,6 +147,109 @@ fn commits_and_edits_on_an_old_branch_sync_from_a_subfolder_of_a_worktree() {
     }
 }
 
+/// Returns a mirrored repository with one commit, which has `Plan.md`.
+fn repository(plan: &str) -> (Device, Files) {
+    let (device, files) = (Device::new(), Files::new());
+    files.write("Plan.md", plan);
+    git(
+        &files,
+        "",
+        &["init -b main", "add .", "commit -m plan", "branch old"],
+    );
+    once(&device, &files);
+    (device, files)
+}
+
+#[test]
+fn commit_on_an_older_version_keeps_the_edits_since_then() {
+    for (commands, is_held) in [
+        (&["commit -am flowers", "checkout old"][..], true),
+        (&["reset --hard"], false),
+    ] {
+        let (device, files) = repository(PLAN);
+        let plan = format!("{PLAN}Buy flowers\n");
+        device.write("Plan", &plan);
+        once(&device, &files);
+        git(&files, "", commands);
+        files.write("Plan.md", PLAN.replace("hall", "barn"));
+        git(&files, "", &["commit -am barn"]);
+        if is_held {
+            let errors = device.fails(1, &["mirror", files.root(), "--once"]);
+            assert!(errors.contains("back on the mirrored branch"), "{errors}");
+            assert_eq!(device.body("Plan"), plan);
+        } else {
+            once(&device, &files);
+            assert_eq!(device.body("Plan"), plan.replace("hall", "barn"));
+        }
+    }
+}
+
+#[test]
+fn resolution_of_a_rebase_syncs_beside_uncommitted_changes() {
+    let (device, files) = repository(PLAN);
+    let at = |place| PLAN.replace("hall", place);
+    for (branch, place) in [("checkout old", "barn"), ("checkout main", "tent")] {
+        git(&files, "", &[branch]);
+        files.write("Plan.md", at(place));
+        git(&files, "", &["commit -am place"]);
+    }
+    once(&device, &files);
+    device.write("Plan", &(at("tent") + "Buy flowers\n"));
+    once(&device, &files);
+    assert!(!try_git(&files, "", "rebase --autostash old"));
+    files.write("Plan.md", at("garden"));
+    git(
+        &files,
+        "",
+        &["add .", "-c core.editor=true rebase --continue"],
+    );
+    once(&device, &files);
+    assert_eq!(device.body("Plan"), at("garden") + "Buy flowers\n");
+}
+
+#[test]
+fn unchanged_outdated_buffer_keeps_the_updates_and_git_can_take_them_back() {
+    let (device, files) = repository(PLAN);
+    let mut plan = PLAN.to_owned();
+    let marked = format!("\u{feff}{}", PLAN.replace('\n', "\r\n"));
+    for (buffer, lines) in [(PLAN, &["Cake\n"][..]), (&marked, &["Wine\n", "Tea\n"])] {
+        for line in lines {
+            plan += line;
+            device.write("Plan", &plan);
+            once(&device, &files);
+        }
+        files.write("Plan.md", buffer);
+        once(&device, &files);
+        assert_files(&files, &[("Plan.md", &plan)]);
+    }
+    device.write("Plan", &(plan + "Soup\n"));
+    once(&device, &files);
+    git(&files, "", &["commit -am food", "checkout old -- Plan.md"]);
+    once(&device, &files);
+    assert_eq!(device.body("Plan"), PLAN);
+}
+
+#[test]
+fn untracked_note_from_elsewhere_returns_until_its_deletion_is_repeated() {
+    let (device, files) = repository(PLAN);
+    for name in ["Menu", "Music", "sub/Wine"] {
+        device.run(&["new", name, "--text", name]);
+    }
+    once(&device, &files);
+    git(&files, "", &["clean -f"]);
+    assert_eq!(once(&device, &files), "wrote Menu.md\nwrote Music.md\n");
+    files.remove("sub/Wine.md");
+    assert_eq!(once(&device, &files), "wrote sub/Wine.md\n");
+    files.remove("Menu.md");
+    assert_eq!(once(&device, &files), "unlisted Menu.md\n");
+
+    device.run(&["new", "Cake", "--text", "Lemon"]);
+    once(&device, &files);
+    git(&files, "", &["clean -f"]);
+    let errors = device.fails(1, &["mirror", files.root(), "--once"]);
+    assert!(errors.contains("Cake.md, Music.md"), "{errors}");
+}
+
 #[test]
 fn git_clean_needs_a_confirmation_and_other_deletions_do_not() {
     let (device, files) = (Device::new(), Files::new());

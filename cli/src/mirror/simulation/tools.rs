@@ -7,7 +7,7 @@ use anyhow::{ensure, Result};
 use self::Action::{Checkout, CheckoutAndEdit, Merge, Reset, Stash};
 use super::memory::Disk;
 use super::Story;
-use crate::folder::git::{Indexed, Repository, Status};
+use crate::folder::git::{Head, Indexed, Repository, Status};
 use crate::folder::paths::{are_nested, is_conflict_copy, is_markdown};
 
 #[derive(Clone, Copy, PartialEq)]
@@ -42,6 +42,14 @@ impl Repository for Git {
     fn merge_base(&self, commit: &str) -> Option<String> {
         let [a, b] = [commit, &self.status.head.commit].map(|it| it.parse::<usize>().ok());
         Some(a?.min(b?).to_string())
+    }
+
+    fn is_ahead(&self, branch: &str) -> bool {
+        branch == "main" && self.status.head.commit != (self.commits.len() - 1).to_string()
+    }
+
+    fn has_only_committed_since(&self, _: &Head) -> bool {
+        self.status.head.action == "commit"
     }
 
     fn blob(&self, revision: &str, path: &str) -> Option<String> {
