@@ -10,7 +10,7 @@
 //! 3. A file is replaced only if its content is already in the note, and never deleted, only moved to the trash.
 //! 4. Each merge and replacement is recorded before it happens, so a crash neither loses nor repeats it (`state`).
 //! 5. A change can still cross another on its way to the relay, and then gets the same merge afterwards (`crossing`).
-//! 6. Only edits are published: what a finished file has changed in the version that it was made from (`origin`, `checkout`).
+//! 6. Only edits are published: the differences between a finished file and the version that it was made from (`origin`, `checkout`).
 //!
 //! This module reads no clock, and reaches the disk only through [`Files`] and [`Batch`]. The `simulation` runs it in memory.
 

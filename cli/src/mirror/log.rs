@@ -22,7 +22,7 @@ pub(crate) struct Log {
     /// The files that could not be synced in the current pass and in the previous one.
     problems: BTreeMap<String, String>,
     previous_problems: BTreeMap<String, String>,
-    /// What the mirror is waiting for.
+    /// The reason why the mirror waits.
     wait: Option<String>,
 }
 

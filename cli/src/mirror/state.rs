@@ -97,7 +97,7 @@ pub(super) struct Entry {
     version: Vec<(u64, u64)>,
 }
 
-/// What the mirror remembers about the folder as a whole.
+/// The stored state of the folder as a whole.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Surroundings {
     /// See [`checkout`](super::checkout).

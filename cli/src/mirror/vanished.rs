@@ -11,7 +11,7 @@ const LOST_MIN: usize = 5;
 /// Deletions count together until this long has passed without one.
 const PAUSE_MS: u64 = 10 * 60 * 1_000;
 
-/// What the guard remembers between runs.
+/// The guard's stored state.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Guard {
     /// The files whose deletion has been applied lately.

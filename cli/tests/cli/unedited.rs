@@ -133,7 +133,7 @@ fn commits_and_edits_on_an_old_branch_sync_from_a_subfolder_of_a_worktree() {
         assert_eq!(text, "Book the hall\nHire a band\nBuy flowers\n");
     }
 
-    // What a merge brings to the mirrored branch is an edit.
+    // Changes that a merge brings to the mirrored branch are edits.
     files.write("repo/notes/Menu.md", "Soup\n");
     git(&files, "repo", &["add .", "commit -m menu"]);
     git(

@@ -1,4 +1,4 @@
-//! The address of a relay: where its WebSocket and its HTTP routes are, and what an answer other than a WebSocket means.
+//! Parses a relay's address into its WebSocket and HTTP URLs, and diagnoses a failed WebSocket upgrade.
 //!
 //! The URL syntax is that of the WHATWG URL Standard, and each shell supplies its platform's implementation. The npm package
 //! therefore contains no IDNA tables.

@@ -1,6 +1,6 @@
 //! The log with which a failed transaction is taken back.
 //!
-//! What a transaction adds needs no entry, because its dots identify it. The log holds only what the transaction removes or replaces.
+//! The log holds only removed and replaced content. Added content needs no entry, because its dots identify it.
 //! A rollback removes the new dots and puts that content back under its own dots, so no change results and the new dots are free
 //! again. Both take time in proportion to the transaction.
 //!
@@ -13,7 +13,7 @@ use crate::container::SavedItem;
 use crate::model::{Address, Dot, DotRun, DotSet};
 use crate::util::ordered::BTreeSet;
 
-/// What the open transactions have removed or replaced, oldest first.
+/// The content that the open transactions have removed or replaced, oldest first.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct RollbackLog {
     entries: Vec<Entry>,
