@@ -214,7 +214,9 @@ impl Mirror {
 
     /// Returns whether files wait for git, whose changes the system does not announce.
     pub(crate) fn waits_for_git(&self) -> bool {
-        self.scanner.is_paused || !self.scanner.held.is_empty()
+        self.scanner.is_paused
+            || !self.scanner.held.is_empty()
+            || !self.state.surroundings().pinned.is_empty()
     }
 
     /// Returns whether the last scan found a file created, changed or removed since the scan before it.

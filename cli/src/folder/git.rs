@@ -46,8 +46,8 @@ pub(crate) trait Repository {
     fn merge_base(&self, commit: &str) -> Option<String>;
     /// Returns whether a branch has commits that `HEAD` lacks.
     fn is_ahead(&self, branch: &str) -> bool;
-    /// Returns whether the reflog shows that git has done nothing but commit since `HEAD` was `earlier`.
-    fn has_only_committed_since(&self, earlier: &Head) -> bool;
+    /// Returns where git's last move other than a commit has ended, or `None` if it has only committed since `HEAD` was `earlier`.
+    fn arrival(&self, earlier: &Head) -> Option<String>;
     /// Returns the ID of a file's blob in a revision.
     fn blob(&self, revision: &str, path: &str) -> Option<String>;
     fn read(&self, blob: &str) -> Option<Vec<u8>>;
@@ -154,24 +154,22 @@ impl Repository for Git {
         tip.is_some_and(|tip| self.merge_base(&tip).as_ref() != Some(&tip))
     }
 
-    fn has_only_committed_since(&self, earlier: &Head) -> bool {
-        let Ok(head) = self.repo.head() else {
-            return false;
-        };
-        let mut log = head.log_iter();
-        let entries = log.rev().ok().flatten().into_iter().flatten();
-        for entry in entries.map_while(Result::ok) {
+    fn arrival(&self, earlier: &Head) -> Option<String> {
+        let head = self.repo.head().ok();
+        let mut log = head.as_ref().map(gix::Head::log_iter);
+        let entries = log.as_mut().and_then(|it| it.rev().ok()?);
+        for entry in entries.into_iter().flatten().map_while(Result::ok) {
             let (commit, action) = (entry.new_oid.to_string(), action(&entry));
             if commit == earlier.commit
                 && action == earlier.action
                 && entry.signature.time.seconds <= (earlier.moved_ms / 1_000).cast_signed()
             {
-                return true;
+                return None;
             } else if action != "commit" {
-                break;
+                return Some(commit);
             }
         }
-        false
+        Some(self.status.head.commit.clone())
     }
 
     fn blob(&self, revision: &str, path: &str) -> Option<String> {

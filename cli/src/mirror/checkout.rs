@@ -1,7 +1,7 @@
 //! Tells the user's edits from the versions that git has put into the folder.
 //!
 //! The state records git's *home*: the [`Head`] at which the folder was last in sync. A file that is exactly as git has checked it
-//! out is an edit only if the home branch has gained that version since.
+//! out is an edit only if the home branch has gained that version since, or the user has just committed it.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,8 @@ use crate::folder::paths::{folders_of, is_markdown};
 
 /// How long files wait for git to return from another branch or a stash. Writing the notes to them would make git refuse that.
 const AWAY_MS: u64 = 10 * 60 * 1_000;
+
+pub(super) const UNTIL_RETURN: &str = "git is back on the mirrored branch, or for ten minutes";
 
 pub(super) enum Verdict {
     /// The user has changed the file. The version that the user changed may be one of these blobs, rather than the base.
@@ -59,6 +61,8 @@ pub(super) struct Checkout<'a> {
     home: &'a Head,
     /// The merge base of the home and `HEAD`.
     fork: String,
+    /// See [`Repository::arrival`].
+    arrival: Option<String>,
     /// Whether git is on a branch that does not continue the home branch.
     is_visiting: bool,
     is_recent: bool,
@@ -74,6 +78,7 @@ impl<'a> Checkout<'a> {
         Self {
             is_visiting: head.branch != home.branch && !continues,
             is_recent: is_recent(head, now_ms),
+            arrival: repo.arrival(home),
             repo,
             home,
             fork,
@@ -83,6 +88,12 @@ impl<'a> Checkout<'a> {
     /// Returns whether the home must stay, even if no file depends on it.
     pub(super) fn expects_return(&self) -> bool {
         self.is_visiting && self.is_recent
+    }
+
+    /// Returns whether a change of this file would make git refuse the return that it is expected to make.
+    pub(super) fn blocks_return(&self, path: &str) -> bool {
+        let at = |revision: &str| self.repo.blob(revision, path);
+        self.expects_return() && at(&self.repo.status().head.commit) != at(&self.home.branch)
     }
 
     /// Judges a file that is new, missing or different from its base.
@@ -101,6 +112,7 @@ impl<'a> Checkout<'a> {
                 .flatten()
                 .collect()
         };
+        let checked_out = || at(self.arrival.as_ref().unwrap_or(&head.commit));
         let origins = || {
             let is_cleaned = has_stash || was_reset;
             let has_left = self.is_visiting || self.fork != home.commit;
@@ -113,7 +125,7 @@ impl<'a> Checkout<'a> {
             } else if is_new(&blob) {
                 before_commits()
             } else {
-                Vec::from_iter(blob)
+                Vec::from_iter(checked_out())
             }
         };
         let blob = match self.repo.indexed(path) {
@@ -137,14 +149,14 @@ impl<'a> Checkout<'a> {
             Verdict::Held("git's stash is popped or dropped, or for ten minutes")
         } else if is_new(&blob) {
             // Commits alone leave the file in place, so it was made from the base.
-            let is_from_base = self.repo.has_only_committed_since(home);
-            Verdict::Committed(if is_from_base {
-                Vec::new()
-            } else {
-                before_commits()
+            Verdict::Committed(match self.arrival {
+                None => Vec::new(),
+                Some(_) => before_commits(),
             })
+        } else if self.is_visiting && blob.is_some() && blob != checked_out() {
+            Verdict::Committed(Vec::from_iter(checked_out()))
         } else if self.expects_return() {
-            Verdict::Held("git is back on the mirrored branch, or for ten minutes")
+            Verdict::Held(UNTIL_RETURN)
         } else {
             Verdict::Reverted
         }

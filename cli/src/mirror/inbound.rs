@@ -45,8 +45,6 @@ struct Inbound<'a, 'p> {
     relisted: Vec<DocumentName>,
     /// The notes whose saved file has erased text.
     tainted: BTreeSet<DocumentName>,
-    /// See [`Entry::has_refused_rollback`].
-    refused: BTreeSet<DocumentName>,
     /// The paths of the conflict copies that this batch creates as notes.
     new_copies: BTreeSet<String>,
 }
@@ -71,7 +69,6 @@ pub(super) fn run(
         repaired: BTreeSet::new(),
         relisted: Vec::new(),
         tainted: BTreeSet::new(),
-        refused: BTreeSet::new(),
         new_copies: BTreeSet::new(),
         pass,
         batch,
@@ -393,7 +390,6 @@ impl Inbound<'_, '_> {
         }
         let mut entry = Entry::new(path, saved.hash.clone(), doc.version());
         (entry.id, entry.metadata) = (saved.metadata.id, Some(saved.metadata));
-        entry.has_refused_rollback = self.refused.contains(&document);
         let old = self.entry(&document);
         entry.has_erased_text = old.is_some_and(|it| self.may_hold_erased(&document, it, &doc));
         entry.is_author = old.is_some_and(|it| it.is_author)
@@ -494,15 +490,16 @@ impl Inbound<'_, '_> {
                 && paths::is_conflict_copy(&it.path)
                 && self.state.files.metadata(&it.path).is_none()
         };
-        let is_deliberate = || {
-            entry.has_refused_rollback
-                || saved.is_chosen
-                || self.state.entries().values().any(is_moved_copy)
-        };
+        let is_deliberate = || saved.is_chosen || self.state.entries().values().any(is_moved_copy);
         if cleaned.is_none() && origin::is_rollback(&old, &new, &earlier) && !is_deliberate() {
-            self.log.warn(&entry.path, "the save equals an older version, so the changes since then stay in the note; reload the file in your editor, or remove them again if you meant to");
-            self.refused.extend(is_base.then(|| document.clone()));
+            self.log.warn(&entry.path, "the save equals an older version, so the changes since then stay in the note; reload the file in your editor. To remove them on purpose, first save any other edit");
             return Ok(true);
+        }
+        if saved.is_chosen
+            && cleaned.is_none()
+            && matches!(origin::differences(&old, &new)[..], [(_, 0)])
+        {
+            earlier.clear();
         }
         if cleaned.is_some() {
             likely.append(&mut earlier);

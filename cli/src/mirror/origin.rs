@@ -29,6 +29,13 @@ pub(super) fn is_rollback(base: &str, saved: &str, earlier: &[String]) -> bool {
     earlier.iter().any(|it| it.lines().eq(saved.lines())) && loses_text(base, saved)
 }
 
+/// Returns whether `saved` lacks the last lines of `text`, as a file does that is still being written.
+pub(super) fn lacks_end(text: &str, saved: &str) -> bool {
+    let [text, saved] = [text, saved].map(|it| it.lines().collect::<Vec<_>>());
+    let last = hunks(&text, &saved).pop();
+    last.is_some_and(|(old, new)| old.end == text.len() && new.len() < old.len())
+}
+
 /// Returns the version that is closest to `saved`, if that is not the base. The `likely` ones need no further evidence.
 pub(super) fn find(
     base: &str,
@@ -36,12 +43,8 @@ pub(super) fn find(
     earlier: Vec<String>,
     likely: Vec<String>,
 ) -> Option<String> {
-    // A rollback that the caller has accepted, or the deletion of one passage, is an edit of the base.
-    let is_deliberate = || {
-        earlier.iter().any(|it| it.lines().eq(saved.lines()))
-            || matches!(differences(base, saved)[..], [(_, 0)])
-    };
-    let is_deliberate = !earlier.is_empty() && is_deliberate();
+    // A return to an earlier version that the caller has accepted is an edit of the base.
+    let is_deliberate = earlier.iter().any(|it| it.lines().eq(saved.lines()));
     let distance = |text: &String| {
         differences(text, saved)
             .iter()
@@ -137,7 +140,8 @@ mod tests {
         assert_eq!(origin("Plan B\nHall\n").as_deref(), Some(versions[0]));
         assert_eq!(origin("Plan B\nHall\nAnn\n").as_deref(), Some(versions[1]));
         assert_eq!(origin("Hall\nAnn\n").as_deref(), Some(versions[1]));
-        for deliberate in [versions[1], "Plan\n", "Plan B\nHall\nAnn\nBen\n"] {
+        assert_eq!(origin("Plan\n").as_deref(), Some(versions[0]));
+        for deliberate in [versions[1], "Plan\nHall\nBen\n", "Plan B\nHall\nAnn\nBen\n"] {
             assert_eq!(origin(deliberate), None, "{deliberate}");
         }
     }

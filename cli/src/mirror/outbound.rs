@@ -21,9 +21,6 @@ use crate::folder::{Listing, FILE_BYTES_MAX};
 use crate::markdown::Markdown;
 use crate::note;
 
-/// How many replaced bases are kept per file, to recognise a save from an outdated editor buffer.
-const EARLIER_BASES_MAX: usize = 8;
-
 #[derive(Default)]
 pub(super) struct Outbound {
     /// For each note, the version last rendered and the hash of the result, so that unchanged notes are not loaded again.
@@ -132,7 +129,10 @@ impl Outbound {
             }
             let target = layout.paths.get(document);
             let is_in_place = target.is_some_and(|it| file_system.is_same_name(&entry.path, it));
-            if !scanner.is_clean(entry) || !file_system.is_same_name(&entry.path, &entry.name) {
+            if !scanner.is_clean(entry)
+                || state.surroundings().pinned.contains(&entry.path)
+                || !file_system.is_same_name(&entry.path, &entry.name)
+            {
                 self.is_blocked |= !is_in_place || !self.is_rendered(document, entry, &version);
                 continue;
             }
@@ -295,13 +295,7 @@ impl Outbound {
         (entry.is_author, entry.has_erased_text) = (is_author, has_erased_text);
         entry.is_conflict = old.is_some_and(|old| note::has_concurrent_attachment(&doc, &old.base));
         if let Some(old) = old.filter(|_| bytes.is_some()) {
-            entry.erased.clone_from(&old.erased);
-            entry.has_refused_rollback = old.has_refused_rollback && old.earlier.is_empty();
-            entry.earlier = old.earlier.iter().chain([&old.base]).cloned().collect();
-            if entry.earlier.len() > EARLIER_BASES_MAX {
-                // The first is the user's last save, which an editor that never reloads still shows.
-                entry.earlier.remove(1);
-            }
+            entry.succeed(old, pass.now_ms);
         }
         Ok(Some(Update::Write(Box::new(Write {
             document: document.clone(),

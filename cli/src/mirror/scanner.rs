@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result};
 use driftwood_client::DocumentName;
 
-use super::checkout::{is_recent, Checkout, Verdict};
-use super::files::{hash, Files};
+use super::checkout::{is_recent, Checkout, Verdict, UNTIL_RETURN};
+use super::files::hash;
 use super::identity::{identify, File, Identity, Texts};
 use super::log::Log;
+use super::origin::lacks_end;
 use super::state::{Entry, State};
 use crate::folder::git::{Head, Repository, Status};
 use crate::folder::paths::{are_nested, is_conflict_copy, is_markdown};
@@ -87,16 +88,11 @@ impl Observed {
     }
 
     /// Returns the file as a save, once `has_passed` the time for which it must stay unchanged.
-    fn saved(
-        &self,
-        path: &str,
-        is_cut_off: bool,
-        has_passed: impl FnOnce(u64) -> bool,
-    ) -> Option<Saved> {
-        let Content::Read { hash, .. } = &self.content else {
+    fn saved(&self, path: &str, has_passed: impl FnOnce(u64) -> bool) -> Option<Saved> {
+        let Content::Read { hash, is_cut_off } = &self.content else {
             return None;
         };
-        let wait_ms = if is_cut_off || self.metadata.length == 0 {
+        let wait_ms = if *is_cut_off || self.metadata.length == 0 {
             UNFINISHED_MS
         } else if is_markdown(path) {
             0
@@ -121,7 +117,7 @@ enum Content {
     Unusable(String),
     Read {
         hash: String,
-        ends_with_break: bool,
+        is_cut_off: bool,
     },
 }
 
@@ -286,6 +282,7 @@ impl Scanner {
                 .map(|it| (state.entries()[it].path.clone(), Some(it.clone()))),
         );
         let (mut needs_home, mut waiting) = (checkout.expects_return(), Vec::new());
+        surroundings.pinned.retain(|_| checkout.expects_return());
         for (path, document) in paths {
             let (file, entry) = (
                 self.observed.get_mut(&path),
@@ -305,6 +302,12 @@ impl Scanner {
             let verdict = checkout.judge(&path);
             needs_home |= !matches!(&verdict, Verdict::Edited(it) if it.is_empty())
                 && !log.had_problem(&path);
+            if document.is_some()
+                && !matches!(verdict, Verdict::Held(_))
+                && checkout.blocks_return(&path)
+            {
+                surroundings.pinned.insert(path.clone());
+            }
             let is_chosen = matches!(verdict, Verdict::Staged(_)) || status.head.action != "commit";
             match (verdict, document) {
                 (Verdict::Edited(blobs), _) => file
@@ -328,6 +331,7 @@ impl Scanner {
                     if let (Some(entry), Some(file), Some(content)) = (&mut entry, file, content) {
                         if is_markdown(&path) {
                             state.store_base(&state.files.read(&path)?.unwrap_or_default())?;
+                            entry.succeed(&entry.clone(), now_ms);
                         }
                         (entry.base, entry.is_from_note) = (content, false);
                         (entry.id, entry.metadata) = (file.metadata.id, Some(file.metadata));
@@ -346,9 +350,15 @@ impl Scanner {
             self.due_ms = unsettled_ms;
             if unsettled_ms.is_none() {
                 surroundings.home = Some(status.head.clone());
-                state.set_surroundings(surroundings);
             }
         }
+        waiting.extend(
+            surroundings
+                .pinned
+                .iter()
+                .map(|it| (it.clone(), UNTIL_RETURN)),
+        );
+        state.set_surroundings(surroundings);
         Ok(waiting.first().map(|(path, until)| {
             let others = if waiting.len() > 1 {
                 " and other files"
@@ -379,6 +389,7 @@ impl Scanner {
     /// Updates `observed`, and returns the notes whose file is not as the mirror left it.
     fn observe(&mut self, state: &State, now_ms: u64) -> Vec<DocumentName> {
         let (mut clean, mut changed) = (BTreeSet::new(), Vec::new());
+        let mut previous_entries = BTreeMap::new();
         let (mut written, open) = (
             BTreeSet::new(),
             LazyCell::new(|| state.files.open_for_writing()),
@@ -388,6 +399,7 @@ impl Scanner {
                 clean.insert(entry.path.as_str());
             } else if !self.listing.hides(&entry.path) {
                 changed.push(document.clone());
+                previous_entries.insert(&entry.path, entry);
                 // The mirror's own writes need no search for a writer.
                 let is_written = entry.metadata.is_none()
                     && is_markdown(&entry.path)
@@ -419,7 +431,7 @@ impl Scanner {
                 file.content = Content::Unread;
             }
             if matches!(file.content, Content::Unread) && now_ms >= file.since_ms + SETTLE_MS {
-                file.content = read(&*state.files, path, metadata)
+                file.content = read(state, path, metadata, previous_entries.get(path).copied())
                     .unwrap_or_else(|error| Content::Unusable(format!("{error:#}")));
             }
             self.observed.insert(path.clone(), file);
@@ -515,18 +527,12 @@ impl Scanner {
                 Content::Read { hash, .. } if *hash == entry.base => {
                     entry.metadata = Some(file.metadata);
                 }
-                Content::Read {
-                    ends_with_break, ..
-                } => {
-                    let is_cut_off = !ends_with_break
-                        && state.base_text(&entry.base).is_some_and(|base| {
-                            base.ends_with('\n') && base.len() as u64 > file.metadata.length
-                        });
-                    if let Some(saved) = file.saved(path, is_cut_off, &mut has_passed) {
-                        self.changes.edited.insert(document.clone(), saved);
-                    }
+                _ => {
+                    let saved = file.saved(path, &mut has_passed);
+                    self.changes
+                        .edited
+                        .extend(saved.map(|it| (document.clone(), it)));
                 }
-                _ => {}
             }
             state.set(document, Some(entry));
         }
@@ -537,9 +543,7 @@ impl Scanner {
         for (path, file) in unclaimed.into_iter().flatten() {
             if let Some(time_ms) = file.next_read_ms(now_ms) {
                 has_passed(time_ms);
-            } else if let Some(saved) = file
-                .saved(path, false, &mut has_passed)
-                .filter(|_| !has_undecided)
+            } else if let Some(saved) = file.saved(path, &mut has_passed).filter(|_| !has_undecided)
             {
                 self.changes.created.insert(path.clone(), saved);
             }
@@ -584,21 +588,35 @@ impl Scanner {
     }
 }
 
-fn read(files: &dyn Files, path: &str, listed: Metadata) -> Result<Content> {
+/// Returns whether a writer may be about to append to the file of `entry`, which has this text.
+fn is_cut_off(state: &State, entry: &Entry, listed: Metadata, text: &str) -> bool {
+    let lacks_break = |old: String| old.ends_with('\n') && text.len() < old.len();
+    if !text.ends_with('\n') && state.base_text(&entry.base).is_some_and(lacks_break) {
+        return true;
+    }
+    // A file that was renamed into place is complete, and so is an outdated buffer that lacks only updates.
+    let mut versions = [&entry.base].into_iter().chain(&entry.earlier);
+    entry.metadata.is_none_or(|it| it.id == listed.id)
+        && versions.all(|it| state.base_text(it).is_some_and(|old| lacks_end(&old, text)))
+}
+
+fn read(state: &State, path: &str, listed: Metadata, entry: Option<&Entry>) -> Result<Content> {
+    let files = &state.files;
     let read = || -> Result<Content> {
         const GONE: &str = "the file was deleted meanwhile";
         if !is_markdown(path) {
             return Ok(Content::Read {
                 hash: files.hash(path)?.context(GONE)?,
-                ends_with_break: true,
+                is_cut_off: false,
             });
         }
         let bytes = files.read(path)?.context(GONE)?;
         Markdown::parse(&bytes)?;
-        let ends_with_break = plain_text(&bytes).is_some_and(|it| it.ends_with('\n'));
+        let (hash, text) = (hash(&bytes), plain_text(&bytes).unwrap_or_default());
         Ok(Content::Read {
-            hash: hash(&bytes),
-            ends_with_break,
+            is_cut_off: entry
+                .is_some_and(|it| it.base != hash && is_cut_off(state, it, listed, &text)),
+            hash,
         })
     };
     let content = read();

@@ -44,10 +44,12 @@ const INCOMING: &str = ".driftwood/incoming";
 /// Format 2 adds attachments, and most fields that have defaults. Format 3 adds guessed renames. Format 4 adds `edits` and
 /// [`RECENT`]. Format 5 adds `refill_id`, `is_author` and `has_erased_text`. Format 6 has the same fields. It keeps out earlier
 /// releases, which would ignore the folder's source and mix its notes with others. Format 7 adds `erased`,
-/// `has_refused_rollback` and `surroundings`.
+/// `periods_ms` and `surroundings`.
 const FORMAT: u32 = 7;
 const FORMAT_WITH_SOURCE: u32 = 6;
 const FORMAT_WITH_RECENT: u32 = 4;
+/// How many replaced bases are kept per file, to recognise a save from an outdated editor buffer.
+const EARLIER_BASES_MAX: usize = 8;
 
 pub(super) type Entries = BTreeMap<DocumentName, Entry>;
 
@@ -73,15 +75,15 @@ pub(super) struct Entry {
     pub(super) metadata: Option<Metadata>,
     /// The hash of the merge base: the content that was last read from the file or written to it.
     pub(super) base: String,
-    /// The first and the latest bases that the mirror has replaced since the user's last save. An editor may still show one.
+    /// Bases that the mirror or git has replaced since the user's last save. An editor may still show one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) earlier: Vec<String>,
+    /// From when and until when the file had each of those bases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    periods_ms: Vec<[u64; 2]>,
     /// The fingerprints of the passages that an erasure has removed from those bases.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) erased: BTreeSet<String>,
-    /// Whether the last save was a rollback that the mirror has refused, and the note is unchanged since. Repeating it confirms it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) has_refused_rollback: bool,
     /// Whether the last sync wrote the note to the file, rather than reading the file.
     pub(super) is_from_note: bool,
     /// Whether this write replaces a version that lost against a concurrent one, and that must become a conflict copy.
@@ -102,6 +104,9 @@ pub(super) struct Entry {
 pub(super) struct Surroundings {
     /// See [`checkout`](super::checkout).
     pub(super) home: Option<Head>,
+    /// The files that were edited on another branch. Writing their notes to them would make git refuse to return to its home.
+    #[serde(default)]
+    pub(super) pinned: BTreeSet<String>,
     pub(super) guard: Guard,
 }
 
@@ -142,6 +147,26 @@ impl Entry {
                 .map(|(replica, seq)| (replica.get(), seq))
                 .collect(),
             ..Self::default()
+        }
+    }
+
+    /// Takes over the earlier bases of the entry that this one replaces, and adds its base.
+    pub(super) fn succeed(&mut self, old: &Self, now_ms: u64) {
+        self.erased.clone_from(&old.erased);
+        self.earlier = old.earlier.iter().chain([&old.base]).cloned().collect();
+        self.periods_ms.clone_from(&old.periods_ms);
+        self.periods_ms.resize(old.earlier.len(), [0, 0]);
+        let since_ms = self.periods_ms.last().map_or(0, |it| it[1]);
+        self.periods_ms.push([since_ms, now_ms]);
+        // An editor most likely has the user's last save, a recent base, or one that the file had for a long time.
+        let likelihood = |at: &usize| {
+            let [since_ms, until_ms] = self.periods_ms[*at];
+            1_000 * until_ms.saturating_sub(since_ms) / (now_ms.abs_diff(until_ms) + 1)
+        };
+        let least = (1..old.earlier.len()).min_by_key(likelihood);
+        if let Some(at) = least.filter(|_| self.earlier.len() > EARLIER_BASES_MAX) {
+            self.earlier.remove(at);
+            self.periods_ms.remove(at);
         }
     }
 
@@ -454,15 +479,11 @@ impl State {
     /// Replaces the text that only the earlier bases have with fingerprints.
     pub(super) fn redact(&self, entry: &mut Entry) -> Result<()> {
         let base = self.base_text(&entry.base).unwrap_or_default();
-        for text in take(&mut entry.earlier)
-            .iter()
-            .filter_map(|it| self.base_text(it))
-        {
+        for earlier in &mut entry.earlier {
+            let text = self.base_text(earlier).unwrap_or_else(|| base.clone());
             let rest = origin::redact(&text, &base, &mut entry.erased);
-            if rest != base {
-                self.store_base(rest.as_bytes())?;
-                entry.earlier.push(hash(rest.as_bytes()));
-            }
+            self.store_base(rest.as_bytes())?;
+            *earlier = hash(rest.as_bytes());
         }
         Ok(())
     }

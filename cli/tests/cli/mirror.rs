@@ -143,26 +143,24 @@ fn file_edited_offline_survives_deletion_on_another_device() {
 #[test]
 fn text_that_a_save_removes_right_after_it_arrived_is_kept() {
     let (device, files) = mirrored(&[("trip.md", "Boots\n")]);
-    let overwrite_update = |saved| {
-        device.write("trip", "Boots\nMap\n");
+    let overwrite_update = |update, saved| {
+        device.write("trip", update);
         mirror_once(&device, &files);
         files.write("trip.md", saved);
         mirror_once(&device, &files)
     };
-    // An unchanged buffer looks the same, so the deletion applies only when it is repeated.
-    overwrite_update("Boots\n");
-    assert_files(&files, &[("trip.md", "Boots\nMap\n")]);
-    files.write("trip.md", "Boots\n");
-    assert!(mirror_once(&device, &files).starts_with("kept trip.md -> .driftwood/trash/"));
-    assert_eq!(device.body("trip"), "Boots\n");
+    // This save has a part of the update, so the editor has reloaded the file.
+    let output = overwrite_update("Boots\nMap\nTent\n", "Boots\nTent\n");
+    assert!(output.starts_with("kept trip.md -> .driftwood/trash/"));
+    assert_eq!(device.body("trip"), "Boots\nTent\n");
     assert!(files
         .all(".driftwood/trash/")
         .into_values()
-        .eq([b"Boots\nMap\n"]));
+        .eq([b"Boots\nMap\nTent\n"]));
 
-    // This save also adds text, as one from an editor that has not reloaded the file would.
-    overwrite_update("Red Boots\n");
-    assert_files(&files, &[("trip.md", "Red Boots\nMap\n")]);
+    // This save has none of it, as one from an editor that has not reloaded the file would.
+    overwrite_update("Boots\nTent\nMap\n", "Red Boots\nTent\n");
+    assert_files(&files, &[("trip.md", "Red Boots\nTent\nMap\n")]);
 }
 
 #[test]

@@ -162,9 +162,9 @@ fn repository(plan: &str) -> (Device, Files) {
 
 #[test]
 fn commit_on_an_older_version_keeps_the_edits_since_then() {
-    for (commands, is_held) in [
-        (&["commit -am flowers", "checkout old"][..], true),
-        (&["reset --hard"], false),
+    for commands in [
+        &["commit -am flowers", "checkout old"][..],
+        &["reset --hard"],
     ] {
         let (device, files) = repository(PLAN);
         let plan = format!("{PLAN}Buy flowers\n");
@@ -173,14 +173,17 @@ fn commit_on_an_older_version_keeps_the_edits_since_then() {
         git(&files, "", commands);
         files.write("Plan.md", PLAN.replace("hall", "barn"));
         git(&files, "", &["commit -am barn"]);
-        if is_held {
+        let merged = plan.replace("hall", "barn");
+        if commands.contains(&"checkout old") {
             let errors = device.fails(1, &["mirror", files.root(), "--once"]);
             assert!(errors.contains("back on the mirrored branch"), "{errors}");
-            assert_eq!(device.body("Plan"), plan);
-        } else {
-            once(&device, &files);
-            assert_eq!(device.body("Plan"), plan.replace("hall", "barn"));
+            assert_eq!(device.body("Plan"), merged);
+            // Git refuses this if the mirror has written to the file.
+            git(&files, "", &["checkout main"]);
         }
+        once(&device, &files);
+        assert_eq!(device.body("Plan"), merged);
+        assert_files(&files, &[("Plan.md", &merged)]);
     }
 }
 
@@ -208,7 +211,7 @@ fn resolution_of_a_rebase_syncs_beside_uncommitted_changes() {
 }
 
 #[test]
-fn unchanged_outdated_buffer_keeps_the_updates_and_git_can_take_them_back() {
+fn unchanged_outdated_buffer_keeps_the_updates_and_a_user_can_take_them_back() {
     let (device, files) = repository(PLAN);
     let mut plan = PLAN.to_owned();
     let marked = format!("\u{feff}{}", PLAN.replace('\n', "\r\n"));
@@ -218,15 +221,28 @@ fn unchanged_outdated_buffer_keeps_the_updates_and_git_can_take_them_back() {
             device.write("Plan", &plan);
             once(&device, &files);
         }
-        files.write("Plan.md", buffer);
-        once(&device, &files);
-        assert_files(&files, &[("Plan.md", &plan)]);
+        for _ in 0..2 {
+            files.write("Plan.md", buffer);
+            once(&device, &files);
+            assert_files(&files, &[("Plan.md", &plan)]);
+        }
     }
     device.write("Plan", &(plan + "Soup\n"));
     once(&device, &files);
     git(&files, "", &["commit -am food", "checkout old -- Plan.md"]);
     once(&device, &files);
     assert_eq!(device.body("Plan"), PLAN);
+
+    // An edit that has the update shows that the editor has reloaded.
+    device.write("Plan", &format!("{PLAN}Soup\n"));
+    once(&device, &files);
+    let edited = PLAN.replace("hall", "barn");
+    for text in [edited.clone() + "Soup\n", edited] {
+        files.write(".saved", &text);
+        files.rename(".saved", "Plan.md");
+        once(&device, &files);
+        assert_eq!(device.body("Plan"), text);
+    }
 }
 
 #[test]
@@ -276,6 +292,15 @@ fn git_clean_needs_a_confirmation_and_other_deletions_do_not() {
     }
     assert!(device.run(&["list"]).contains("Music"));
     assert_eq!(device.run(&mirror).matches("unlisted").count(), 2);
+
+    // The removal of one note looks like `rm`, and can be undone.
+    files.write("Tea.md", "Green\n");
+    once(&device, &files);
+    git(&files, "", &["clean -f"]);
+    assert_eq!(once(&device, &files), "unlisted Tea.md\n");
+    device.run(&["set", "Tea", "listed", "yes"]);
+    once(&device, &files);
+    assert_eq!(files.read("Tea.md"), "Green\n");
 }
 
 #[test]

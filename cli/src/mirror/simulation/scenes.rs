@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use super::lines::facts;
 use super::Story;
 
 /// Returns a story in which every computer has the file `a.md`, with the text.
@@ -66,6 +67,84 @@ fn stale_save_that_is_edited_again_before_the_merge_keeps_both_edits() -> Result
     story.save(0, "a.md", &stale);
     story.settle()?;
     assert_eq!(texts(&story), [stale.replacen("[ ]", "[x]", 1)]);
+    Ok(())
+}
+
+#[test]
+fn buffer_that_never_reloads_keeps_every_update_however_often_it_is_saved() -> Result<()> {
+    for seed in 0..20 {
+        let (mut story, mut buffer) = with_note()?;
+        story.random.seed(seed);
+        let (mut arrived, mut before) = (Vec::new(), buffer.clone());
+        for _ in 0..8 {
+            if story.random.bool() {
+                arrived.push(story.lines.new_line());
+                story.save(
+                    1,
+                    "a.md",
+                    &(texts(&story).concat() + &arrived[arrived.len() - 1]),
+                );
+                story.settle()?;
+            }
+            // The user adds a line, takes that back, or saves the same text again.
+            match story.random.u8(..3) {
+                0 => {
+                    before.clone_from(&buffer);
+                    buffer = story.lines.add(&buffer, &mut story.random);
+                }
+                1 => buffer.clone_from(&before),
+                _ => {}
+            }
+            story.save(0, "a.md", &buffer);
+            story.settle()?;
+            let expected = facts(&(buffer.clone() + &arrived.concat()));
+            let found: Vec<_> = texts(&story).iter().map(|it| facts(it)).collect();
+            assert_eq!(found, [expected], "seed {seed}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn buffer_from_between_two_bursts_of_updates_keeps_both() -> Result<()> {
+    let (mut story, mut text) = with_note()?;
+    let mut buffer = String::new();
+    for update in 0..24 {
+        if update == 12 {
+            buffer.clone_from(&text);
+            story.computers[0].now_ms += 10 * 60 * 1_000;
+        }
+        text += &story.lines.new_line();
+        story.save(1, "a.md", &text);
+        story.settle()?;
+    }
+    let line = story.lines.new_line();
+    story.save(0, "a.md", &(line.clone() + &buffer));
+    story.settle()?;
+    assert_eq!(texts(&story), [line + &text]);
+    Ok(())
+}
+
+#[test]
+fn save_in_chunks_with_the_file_closed_between_them_is_one_save() -> Result<()> {
+    let (mut story, text) = with_note()?;
+    let (edit, update) = (story.lines.new_line(), story.lines.new_line());
+    story.save(1, "a.md", &(text.clone() + &update));
+    story.publish(1)?;
+    let (disk, saved) = (story.computers[0].folder.disk.clone(), edit + &text);
+    let ends = saved.match_indices('\n').map(|it| it.0 + 1);
+    for end in [0].into_iter().chain(ends.skip(1)) {
+        disk.borrow_mut()
+            .write("a.md", &saved.as_bytes()[..end], true);
+        for _ in 0..3 {
+            assert_eq!(disk.borrow().text("a.md"), saved[..end]);
+            if end < saved.len() {
+                story.step(0, false)?;
+            }
+        }
+    }
+    story.settle()?;
+    assert_eq!(texts(&story), [saved + &update]);
     Ok(())
 }
 

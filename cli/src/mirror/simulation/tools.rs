@@ -48,8 +48,9 @@ impl Repository for Git {
         branch == "main" && self.status.head.commit != (self.commits.len() - 1).to_string()
     }
 
-    fn has_only_committed_since(&self, _: &Head) -> bool {
-        self.status.head.action == "commit"
+    fn arrival(&self, _: &Head) -> Option<String> {
+        let head = &self.status.head;
+        (head.action != "commit").then(|| head.commit.clone())
     }
 
     fn blob(&self, revision: &str, path: &str) -> Option<String> {
