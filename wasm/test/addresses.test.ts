@@ -1,6 +1,7 @@
 /** Addresses work as typed, also behind a proxy, and one that cannot work says why. */
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 
@@ -10,6 +11,11 @@ import { history } from "driftwood-sync/history";
 
 import { apiUrl, relayKey } from "../ts/relay-url.js";
 import { historyRelay } from "./history-relay.js";
+
+const { certificate, installed } = createRequire(import.meta.filename)("../../relay/e2e/support.mjs") as {
+  certificate: () => Promise<{ cert: string; key: string }>;
+  installed: (argument: string, program: string) => string | undefined;
+};
 
 const relay = await historyRelay();
 
@@ -104,6 +110,21 @@ test.each([
   proxy.route = (request) => request;
   await vi.waitUntil(() => doc.status.state === "online");
   await doc.saved("relay");
+});
+
+test.skipIf(!installed("version", "openssl"))("a wrong scheme and an untrusted certificate are named", async () => {
+  const { cert, key } = await certificate();
+  const secure = await historyRelay("--tls-cert", cert, "--tls-key", key);
+  for (const [address, cause] of [
+    [`wss://${relay.host}`, "use ws://"],
+    [`ws://${secure.host}`, "use wss://"],
+    [`wss://${secure.host}`, "untrusted issuer"],
+  ] as const) {
+    const [doc] = await join("scheme", address);
+    const error = { code: "TLS_FAILED", message: expect.stringContaining(cause) as string };
+    await expect(doc.text("body").insert(0, "kept").saved("relay")).rejects.toMatchObject(error);
+    expect(doc.status.state).toBe("refused");
+  }
 });
 
 test("a relay that is down causes no error, even if it returns between an attempt and its probe", async () => {

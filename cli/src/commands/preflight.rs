@@ -143,6 +143,9 @@ async fn move_data(
                 Event::Connection(Connection::Offline { reason, .. }) => {
                     bail!(unreachable(url, &reason, previous))
                 }
+                Event::Connection(Connection::Refused(error)) if error.code.concerns_address() => {
+                    bail!(unreachable(url, &error.explanation(), previous))
+                }
                 Event::Connection(Connection::Refused(error)) => {
                     ensure!(
                         error.code != ErrorCode::UNRELATED_RELAY,

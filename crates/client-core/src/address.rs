@@ -143,6 +143,35 @@ fn split_before(text: &str, separator: char) -> (&str, &str) {
     text.split_at(text.find(separator).unwrap_or(text.len()))
 }
 
+/// Why a server that answers has no TLS connection with the client. It is the value of [`ErrorCode::TLS_FAILED`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TlsFault {
+    /// The certificate has a fault that no other variant names.
+    Invalid = 0,
+    /// No trusted authority has signed the certificate.
+    Untrusted = 1,
+    /// The certificate has expired, or is not valid yet.
+    OutOfDate = 2,
+    /// The certificate does not list the address's host.
+    OtherHost = 3,
+    /// The certificate is that of an authority.
+    Authority = 4,
+    /// The address asks for TLS, and the server has none.
+    ServerIsPlain = 5,
+    /// The address asks for plain HTTP, and the server's answer is none.
+    ServerIsSecure = 6,
+}
+
+impl From<TlsFault> for ProtocolError {
+    fn from(fault: TlsFault) -> Self {
+        Self {
+            code: ErrorCode::TLS_FAILED,
+            value: fault as u64,
+            reporter: Reporter::Here,
+        }
+    }
+}
+
 /// Returns why an address cannot work, given the HTTP status of each endpoint, or 0 for one that has not answered.
 ///
 /// Returns `None` for what an outage also causes: a proxy's 502, a temporary redirect to a login page, or no answer.

@@ -327,8 +327,7 @@ pub async fn keep_connected(
                 _ = stopped(&mut stop) => return,
             }
         };
-        let mut refusal = None;
-        let reason = match dialled {
+        let (reason, refusal) = match dialled {
             Ok(Ok(line)) => {
                 let over = line.transport();
                 let online = async {
@@ -372,13 +371,10 @@ pub async fn keep_connected(
                 }
                 let cause = mesh_refusal(&ended).filter(|_| kind == LinkKind::Mesh);
                 refused = cause.is_some();
-                cause.unwrap_or("the connection ended").to_owned()
+                (cause.unwrap_or("the connection ended").to_owned(), None)
             }
-            Ok(Err(error)) => {
-                refusal = error.downcast_ref().copied();
-                diagnosis::explain(&*error)
-            }
-            Err(_elapsed) => "connection timed out".to_owned(),
+            Ok(Err(error)) => diagnosis::explain(&*error),
+            Err(_elapsed) => ("connection timed out".to_owned(), None),
         };
         let now = Instant::now();
         // An early attempt does not postpone the regular one.

@@ -363,7 +363,8 @@ impl Socket {
     fn on_error(&self, event: &JsValue) {
         // The `ws` package reports a network failure as an error with a code, such as `ECONNREFUSED`.
         let error = host::member(event, "error");
-        let is_outage = host::member(&error, "code").is_string();
+        let is_outage =
+            host::member(&error, "code").is_string() && probe::tls_fault(&error).is_none();
         if let Some(attempt) = self.connection.borrow_mut().as_mut().filter(|it| !it.open) {
             attempt.was_answered = Some(!is_outage);
             self.dial.set(0.0);

@@ -79,6 +79,34 @@ fn documents_and_attachments_sync_under_every_spelling_of_a_proxys_path() -> Res
 }
 
 #[test]
+fn a_wrong_scheme_and_an_untrusted_certificate_are_refusals_that_name_the_cause() -> Result<()> {
+    run(async |dir| {
+        let mut relay = Relay::start(dir).await?;
+        let listen = relay.config.listen.clone();
+        let check = async |folder: &str, scheme: &str, cause: &str| -> Result<()> {
+            let repo = Repo::open(dir.join(folder))?;
+            let doc = repo.doc("trip").await?;
+            prepend(&doc, "kept")?;
+            repo.connect(&format!("{scheme}://{listen}")).await?;
+            let error = doc.saved(Level::Relay).await.expect_err(cause);
+            assert_eq!(error.code(), Some(ErrorCode::TLS_FAILED));
+            assert!(error.to_string().contains(cause), "{error}");
+            Ok(())
+        };
+        check("a", "wss", "use ws://").await?;
+
+        let (cert, key) = (dir.join("cert"), dir.join("key"));
+        let signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+        std::fs::write(&cert, signed.cert.pem())?;
+        std::fs::write(&key, signed.signing_key.serialize_pem())?;
+        (relay.config.tls_cert, relay.config.tls_key) = (Some(cert), Some(key));
+        relay.restart().await?;
+        check("b", "ws", "use wss://").await?;
+        check("c", "wss", "untrusted issuer").await
+    })
+}
+
+#[test]
 fn a_wrong_path_and_a_blocked_upgrade_are_refusals_and_an_outage_is_not() -> Result<()> {
     run(async |dir| {
         let mut relay = Relay::start(dir).await?;

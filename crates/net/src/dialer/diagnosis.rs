@@ -3,9 +3,12 @@
 use std::error::Error;
 use std::io;
 
+use driftwood_client_core::address::TlsFault;
 use driftwood_sync::ProtocolError;
 use tokio_rustls::rustls::{CertificateError, Error as TlsError};
-use tokio_tungstenite::tungstenite::Error as SocketError;
+use tokio_tungstenite::tungstenite::error::{
+    Error as SocketError, ProtocolError as HandshakeError,
+};
 
 /// The HTTP status with which a server has answered the WebSocket request, if it has.
 pub(super) fn status(error: &(dyn Error + Send + Sync + 'static)) -> Option<u16> {
@@ -15,42 +18,50 @@ pub(super) fn status(error: &(dyn Error + Send + Sync + 'static)) -> Option<u16>
     }
 }
 
-pub(super) fn explain(error: &(dyn Error + Send + Sync + 'static)) -> String {
-    if let Some(refusal) = error.downcast_ref::<ProtocolError>() {
-        return refusal.explanation();
-    }
-    let tls = error.downcast_ref::<io::Error>();
-    let tls = tls.and_then(|error| error.get_ref()?.downcast_ref());
-    let words = match (tls, error.downcast_ref()) {
-        (Some(TlsError::InvalidCertificate(problem)), _) => of_certificate(problem),
-        (Some(TlsError::InvalidMessage(_)), _) => {
-            Some("the server does not use TLS; use ws:// for a relay without a certificate")
+/// Returns the reason for a failed attempt, and the refusal if no outage can have caused it.
+pub(super) fn explain(
+    error: &(dyn Error + Send + Sync + 'static),
+) -> (String, Option<ProtocolError>) {
+    let fault = tls_fault(error);
+    let refusal = fault.map(Into::into).or(error.downcast_ref().copied());
+    let reason = match refusal.as_ref().map(ProtocolError::explanation) {
+        Some(reason) if matches!(fault, Some(TlsFault::Invalid | TlsFault::OtherHost)) => {
+            format!("{reason} ({error})")
         }
-        (_, Some(SocketError::Protocol(_))) => Some(
-            "WebSocket handshake failed; use wss:// for a relay with a certificate",
-        ),
-        _ if status(error) == Some(403) => Some(
-            "connection refused (HTTP 403); behind a proxy, the relay needs authentication or --insecure-allow-anyone",
-        ),
-        _ => None,
+        Some(reason) => reason,
+        None if status(error) == Some(403) => {
+            "connection refused (HTTP 403); behind a proxy, the relay needs authentication or --insecure-allow-anyone".to_owned()
+        }
+        // Some TLS servers hang up on a plain request, as a port forwarder does while the relay is down.
+        None if matches!(error.downcast_ref(), Some(SocketError::Protocol(_))) => {
+            "WebSocket handshake failed; use wss:// for a relay with a certificate".to_owned()
+        }
+        None => error.to_string(),
     };
-    words.map_or_else(|| error.to_string(), str::to_owned)
+    (reason, refusal)
 }
 
-fn of_certificate(problem: &CertificateError) -> Option<&'static str> {
-    match problem {
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => Some(
-            "the server's certificate has an untrusted issuer; pass its CA with --ca FILE (on a relay, --peer-ca FILE)",
-        ),
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            Some("the server's certificate has expired, or this computer's clock is wrong")
-        }
-        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            Some("the server's certificate is not valid yet, or this computer's clock is wrong")
-        }
-        CertificateError::Other(other) if format!("{other:?}").contains("CaUsedAsEndEntity") => {
-            Some("the server presents a CA certificate; it needs one with basicConstraints=CA:FALSE")
-        }
-        _ => None,
+fn tls_fault(error: &(dyn Error + Send + Sync + 'static)) -> Option<TlsFault> {
+    use CertificateError as Problem;
+    if let Some(SocketError::Protocol(HandshakeError::HttparseError(_))) = error.downcast_ref() {
+        return Some(TlsFault::ServerIsSecure);
     }
+    let cause = error.downcast_ref::<io::Error>()?.get_ref()?;
+    let problem = match cause.downcast_ref()? {
+        TlsError::InvalidCertificate(problem) => problem,
+        TlsError::InvalidMessage(_) => return Some(TlsFault::ServerIsPlain),
+        _ => return None,
+    };
+    Some(match problem {
+        Problem::UnknownIssuer | Problem::BadSignature => TlsFault::Untrusted,
+        Problem::Expired
+        | Problem::ExpiredContext { .. }
+        | Problem::NotValidYet
+        | Problem::NotValidYetContext { .. } => TlsFault::OutOfDate,
+        Problem::NotValidForName | Problem::NotValidForNameContext { .. } => TlsFault::OtherHost,
+        Problem::Other(it) if format!("{it:?}").contains("CaUsedAsEndEntity") => {
+            TlsFault::Authority
+        }
+        _ => TlsFault::Invalid,
+    })
 }

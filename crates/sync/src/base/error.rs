@@ -133,6 +133,9 @@ codes! {
     WRONG_ADDRESS = 27;
     /// The relay is reachable over HTTP, but a proxy does not pass the WebSocket upgrade on.
     UPGRADE_BLOCKED = 28;
+    /// The server's certificate is invalid (value 0), has an untrusted issuer (1), is out of date (2), is for another host (3) or
+    /// is a CA's (4). Or the address has the wrong scheme, because the server lacks TLS (5) or needs it (6).
+    TLS_FAILED = 29;
     /// A write would exceed the document size limit; the value is the limit in bytes.
     LIMIT_DOCUMENT_SIZE = 43;
     /// A write would exceed a quota on stored bytes; the value is the quota.
@@ -153,7 +156,10 @@ impl ErrorCode {
 
     /// Whether a client cannot open a connection at the relay's address, although a server answers there. It keeps trying.
     pub const fn concerns_address(self) -> bool {
-        matches!(self, Self::WRONG_ADDRESS | Self::UPGRADE_BLOCKED)
+        matches!(
+            self,
+            Self::WRONG_ADDRESS | Self::UPGRADE_BLOCKED | Self::TLS_FAILED
+        )
     }
 
     /// The WebSocket close code, if this error closes the connection.
@@ -297,6 +303,15 @@ impl ProtocolError {
             ErrorCode::UNRELATED_RELAY => "the stored documents belong to another relay, so nothing was sent; check the address, or confirm the new relay",
             ErrorCode::WRONG_ADDRESS => "no relay at this path (HTTP #); check the relay's address, and the routes of its proxy",
             ErrorCode::UPGRADE_BLOCKED => "the relay is reachable, but a proxy does not pass the WebSocket upgrade on; make it forward the Upgrade and Connection headers",
+            ErrorCode::TLS_FAILED => match self.value {
+                1 => "the server's certificate has an untrusted issuer; pass its CA with --ca, a relay's --peer-ca, or NODE_EXTRA_CA_CERTS",
+                2 => "the server's certificate has expired or is not valid yet; renew it, or check this device's clock",
+                3 => "the server's certificate is for another host; use a name that it lists",
+                4 => "the server presents a CA certificate; it needs one with basicConstraints=CA:FALSE",
+                5 => "the server does not use TLS; use ws:// for a relay without a certificate",
+                6 => "the server does not speak plain HTTP; use wss:// for a relay with a certificate",
+                _ => "the server's certificate is invalid; replace it",
+            },
             ErrorCode::NOT_REPLICATED => "the relay has no peer, or its database has no synchronous standby; add one, or wait for the level `relay`",
             ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
             ErrorCode::LIMIT_MEMORY => "the user's share of the relay's memory, or the total for all users, is full (# bytes); close connections or documents, or raise the relay's --user-memory or --memory",
