@@ -14,6 +14,7 @@ mod markers;
 mod payload;
 mod removals;
 mod replica_table;
+mod revivals;
 mod runs;
 pub mod sealed;
 mod size;

@@ -30,6 +30,7 @@ pub(crate) use payload::{BodyPayload, TableEntry};
 pub(crate) use payload_view::{EntriesView, PayloadView, RunsView};
 pub(crate) use rollback::SavedItem;
 pub(crate) use text::mark_positions::MarkPositions;
+pub(crate) use text::{is_of_page, Revival, CHUNK_REVIVALS_MAX};
 pub(crate) use text::{names_dots, TextBody, TextPayload, EMBED, EMBED_CHAR};
 pub use text::{Expand, Segment};
 pub(crate) use tree::hierarchy::Hierarchy;
@@ -205,7 +206,7 @@ impl Body {
             }
             (Self::Text(text), BodyPayload::Text(items)) if text.takes(items, seen) => Ok(None),
             (Self::Text(text), BodyPayload::Text(items)) => {
-                let anchors: Vec<Dot> = items.anchors().collect();
+                let anchors = text.wanted(items, seen);
                 let built = text.chars.check_with(&items.runs, &anchors, seen)?;
                 text.marks.check(&items.marks, seen)?;
                 Ok(built.map(MergePlan::Chars))
@@ -233,7 +234,7 @@ impl Body {
         };
         let here = tallies
             .iter()
-            .filter_map(|tally| counter.tally_of(tally.dot.replica));
+            .filter_map(|tally| counter.own_tally(tally.dot.replica));
         here.chain(tallies.iter().copied())
             .map(|tally| tally.dot)
             .collect()
@@ -349,6 +350,12 @@ impl Body {
             }
             Self::List(list) => list.cells.live_runs().collect(),
             Self::Tree(tree) => tree.cells.live_runs().collect(),
+            Self::Text(text) if text.has_revivals() => {
+                let mut live = text.without_revived(text.chars.live_runs().collect());
+                let others = text.marks.dot_runs().into_iter().chain(text.revival_dots());
+                others.for_each(|run| live.insert_run(run));
+                return live;
+            }
             Self::Text(text) => {
                 let mut runs = text.marks.dot_runs();
                 runs.extend(text.chars.live_runs());
@@ -387,7 +394,19 @@ impl Body {
         }
     }
 
-    /// Returns the live dots among `dots`.
+    /// Returns the dots that a deletion of `dots` must remove: the live ones, with each revived character replaced by its revivals.
+    pub(crate) fn holders(&self, dots: &DotSet) -> DotSet {
+        match self {
+            Self::Text(text) if text.has_revivals() => {
+                let mut all = text.without_revived(self.alive_of(dots));
+                all.extend(&text.revivals_of(dots));
+                all
+            }
+            _ => self.alive_of(dots),
+        }
+    }
+
+    /// Returns the live dots and the revived characters among `dots`.
     pub(crate) fn alive_of(&self, dots: &DotSet) -> DotSet {
         let of =
             |is_alive: &dyn Fn(Dot) -> bool| dots.dots().filter(|&dot| is_alive(dot)).collect();
@@ -399,6 +418,9 @@ impl Body {
                 let mut alive = of(&|dot| text.marks.has_dot(dot));
                 let runs = dots.runs().flat_map(|run| text.chars.alive_in(run));
                 runs.for_each(|run| alive.insert_run(run));
+                for (run, _) in dots.runs().flat_map(|run| text.revivals_in(run)) {
+                    alive.insert_run(run);
+                }
                 alive
             }
             Self::Set(set) => of(&|dot| set.elements().has_dot(dot)),
@@ -415,7 +437,7 @@ impl Body {
             Self::Map(_) | Self::Set(_) | Self::Counter(_) => return self.live(),
         };
         if let Self::Text(text) = self {
-            for run in text.marks.dot_runs() {
+            for run in text.marks.dot_runs().into_iter().chain(text.revival_dots()) {
                 DotSet::insert_run(&mut known, run);
             }
         }
@@ -444,12 +466,13 @@ impl Body {
         }
     }
 
-    /// Whether every deletion leaves a tombstone. That holds for sequences, except for texts with marks.
+    /// Whether every deletion leaves a tombstone. That holds for sequences, except for texts with marks or revivals.
     pub(crate) fn keeps_deleted_ids(&self) -> bool {
         match self {
             // Only a text with a fully built sequence can have formatting marks.
-            Self::Text(LazyText::Built(text)) => text.marks.is_empty(),
-            Self::List(_) | Self::Tree(_) | Self::Text(_) => true,
+            Self::Text(LazyText::Built(text)) => text.marks.is_empty() && !text.has_revivals(),
+            Self::Text(text) => !text.has_revivals(),
+            Self::List(_) | Self::Tree(_) => true,
             Self::Map(_) | Self::Set(_) | Self::Counter(_) => false,
         }
     }
@@ -480,13 +503,23 @@ impl Body {
                 .map(|dot| (dot, list.deleted_item(dot)))
                 .collect(),
             Self::Tree(tree) => tree.others_of(dots).collect(),
+            Self::Text(text) if text.has_revivals() => {
+                let parts = text.revived_by(dots).into_iter();
+                parts
+                    .map(|(dot, run)| (dot, DeletedItem::Revival(run)))
+                    .collect()
+            }
             Self::Text(_) | Self::Counter(_) => Vec::new(),
         }
     }
 
-    /// Returns the first dot of `run` that is a formatting mark in this text.
+    /// Returns the first dot of `run` that is a formatting mark or a revival in this text.
     pub(crate) fn mark_in(&self, run: DotRun) -> Option<Dot> {
         match self {
+            Self::Text(text) if text.has_revivals() => {
+                let revival = text.revivals_in(run).first().map(|it| it.0.start);
+                revival.or_else(|| text.marks.first_in(run))
+            }
             Self::Text(LazyText::Built(text)) => text.marks.first_in(run),
             _ => None,
         }
@@ -539,6 +572,8 @@ pub(crate) enum DeletedItem {
     Node(Dot),
     /// The deleted dot was a moved list element. Holds the dot of the move or restore that determined the element's position.
     Moved(Dot),
+    /// The deleted dot was the first of a revival of these characters.
+    Revival(DotRun),
     /// A list or tree item with no visible content of its own, such as a move operation.
     Nothing,
 }

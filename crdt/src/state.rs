@@ -20,6 +20,7 @@ mod mark_cache;
 mod markers;
 mod merge;
 mod recent_deletes;
+mod revivals;
 mod rollback;
 mod undo_record;
 

@@ -7,17 +7,22 @@ mod read;
 
 use std::borrow::Cow;
 
-use super::compression;
+use super::replica_table::ReplicaTable;
 use super::runs::{place, LEFT};
 use super::size::SizeLimit;
+use super::{compression, revivals};
 use crate::bytes::{DecodeError, DeltaCoder, Reader, Writer};
-use crate::container::{Chunk, CHUNK_MIN};
-use crate::model::{Dot, DotRun, ReplicaId};
+use crate::container::{Chunk, Revival, CHUNK_MIN, CHUNK_REVIVALS_MAX};
+use crate::model::{Dot, DotRun, Minute, ReplicaId};
 use crate::sequence::{Chars, Content, Sequence};
+use crate::util::ordered;
 use read::{ChunkColumns, ChunkSummary};
 
 /// The first byte of an uncompressed chunk.
 const CHUNK: u8 = 0;
+
+/// The first byte of a text chunk that has revivals between its columns and its content.
+const REVIVED: u8 = 1;
 
 /// The weights (charges against the decoder's memory limit) of a run, and of each live or deleted part of a run.
 const RUN_BYTES: usize = 5;
@@ -26,6 +31,9 @@ const PIECE_BYTES: usize = 2;
 
 /// The visible content of a chunk.
 pub(crate) trait ChunkContent: Content {
+    /// Whether a chunk of this content may have revivals.
+    const HAS_REVIVALS: bool = false;
+
     /// Writes the visible content of a sequence.
     fn write(out: &mut Writer, all: &Sequence<Self>);
     /// Reads `count` elements, which must fill the rest of the input.
@@ -33,6 +41,8 @@ pub(crate) trait ChunkContent: Content {
 }
 
 impl ChunkContent for Chars {
+    const HAS_REVIVALS: bool = true;
+
     fn write(out: &mut Writer, all: &Sequence<Self>) {
         let start = out.len();
         all.contents().for_each(|part| out.raw(part.as_bytes()));
@@ -60,6 +70,7 @@ impl Chunk {
             replicas,
             bytes,
             cost,
+            revivals: Vec::new(),
         }
     }
 
@@ -99,12 +110,19 @@ pub(crate) fn read<C: ChunkContent>(
     let checked = ChunkColumns::read(&mut input, &replicas)?.check();
     let ChunkSummary {
         living,
-        known,
+        mut known,
         holds,
     } = checked.map_err(|reason| input.error(reason))?;
     if living < CHUNK_MIN as u64 {
         return Err(input.error("text length mismatch"));
     }
+    let revivals = if plain[0] == REVIVED && C::HAS_REVIVALS {
+        read_revivals(&mut input, &replicas, (living, &mut known))?
+    } else if plain[0] == REVIVED {
+        return Err(input.error("unknown format"));
+    } else {
+        Vec::new()
+    };
     let shown = C::read(&mut input, usize::try_from(living).unwrap_or(usize::MAX))?;
     if !holds && sequence(&plain, &replicas, &shown).is_none() {
         return Err(input.error("cycle in element parents"));
@@ -116,10 +134,40 @@ pub(crate) fn read<C: ChunkContent>(
             replicas,
             bytes: bytes.to_vec(),
             cost: compression::cost(plain.len(), weight),
+            revivals,
         },
-        Cow::Borrowed(_) => Chunk::of(replicas, bytes.to_vec(), weight),
+        Cow::Borrowed(_) => Chunk {
+            revivals,
+            ..Chunk::of(replicas, bytes.to_vec(), weight)
+        },
     };
     Ok((chunk, shown, known))
+}
+
+fn names_of(replicas: &[ReplicaId]) -> ReplicaTable {
+    ReplicaTable {
+        replicas: replicas.to_vec(),
+        base: Minute::default(),
+    }
+}
+
+/// Reads the revivals of a chunk with `living` visible characters, and adds their dots to `known`.
+fn read_revivals(
+    input: &mut Reader<'_>,
+    replicas: &[ReplicaId],
+    (living, known): (u64, &mut Vec<DotRun>),
+) -> Result<Vec<Revival>, DecodeError> {
+    let revivals = revivals::read(input, false, &names_of(replicas))?;
+    let len = (revivals.iter()).fold(0u64, |sum, it| sum.saturating_add(it.originals.len));
+    known.extend(revivals.iter().map(Revival::dots));
+    ordered::sort(known);
+    let are_disjoint = known
+        .windows(2)
+        .all(|it| it[0].start.plus(it[0].len) <= it[1].start);
+    if !are_disjoint || len > living.saturating_mul(CHUNK_REVIVALS_MAX) {
+        return Err(input.error("invalid revival"));
+    }
+    Ok(revivals)
 }
 
 /// Builds the sequence of a validated chunk.
@@ -134,9 +182,17 @@ fn sequence<C: Content>(plain: &[u8], replicas: &[ReplicaId], shown: &C) -> Opti
     Sequence::in_reading_order(&heads, &pieces, shown)
 }
 
-/// Encodes a sequence as a chunk, or returns `None` if a run is too long.
-pub(crate) fn write_chunk<C: ChunkContent>(sequence: &Sequence<C>) -> Option<Chunk> {
-    let owners: Vec<(ReplicaId, usize)> = sequence.run_counts().collect();
+/// Encodes a sequence and its revivals as a chunk, or returns `None` if a run is too long.
+pub(crate) fn write_chunk<C: ChunkContent>(
+    sequence: &Sequence<C>,
+    revivals: &[Revival],
+) -> Option<Chunk> {
+    let mut owners: Vec<(ReplicaId, usize)> = sequence.run_counts().collect();
+    for replica in revivals.iter().map(|it| it.start.replica) {
+        if let Err(at) = owners.binary_search_by_key(&replica, |it| it.0) {
+            owners.insert(at, (replica, 0));
+        }
+    }
     let replicas: Vec<ReplicaId> = owners.iter().map(|&(replica, _)| replica).collect();
     let runs = owners.iter().map(|&(_, count)| count).sum();
     let base = sequence.first_minute().unwrap_or_default().get().into();
@@ -190,13 +246,16 @@ pub(crate) fn write_chunk<C: ChunkContent>(sequence: &Sequence<C>) -> Option<Chu
     // Estimate one byte per character, plus slack for longer characters and the counts.
     let size = columns.iter().map(Writer::len).sum::<usize>() + sequence.extent().chars;
     let mut out = Writer::after(Vec::with_capacity(size + size / 16 + 64));
-    out.byte(CHUNK);
+    out.byte(if revivals.is_empty() { CHUNK } else { REVIVED });
     out.varint(base);
     out.count(runs, RUN_BYTES);
     out.count(pieces, 1);
     out.weigh(pieces.saturating_mul(PIECE_BYTES - 1));
     for column in columns {
         out.bytes(&column.into_vec());
+    }
+    if !revivals.is_empty() {
+        revivals::write(&mut out, revivals, false, &names_of(&replicas));
     }
     C::write(&mut out, sequence);
     out.weigh(replicas.len());

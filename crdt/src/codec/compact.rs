@@ -16,7 +16,7 @@ use super::runs::{LEFT, RIGHT};
 use super::{runs, value};
 use crate::bytes::Writer;
 use crate::causal::Sibling;
-use crate::container::{BodyPayload, Cell, CellRef, CellsView, TableEntry, TextPayload};
+use crate::container::{BodyPayload, Cell, CellRef, CellsView, TableEntry};
 use crate::limits;
 use crate::model::VersionVector;
 use crate::model::{Dot, DotRun, Key, Minute, PathSegment, ReplicaId, Timestamp, Value};
@@ -298,8 +298,8 @@ impl<'a> OpContent<'a> {
     /// Returns the content of a payload that consists of a single run or value.
     pub(crate) fn of(items: &'a BodyPayload) -> Option<Self> {
         Some(match items {
-            BodyPayload::Text(TextPayload { runs, marks }) if marks.is_empty() => {
-                let (link, chars) = lone(runs.lone())?;
+            BodyPayload::Text(text) if text.is_plain() => {
+                let (link, chars) = lone(text.runs.lone())?;
                 Self::Text(link, chars.as_str())
             }
             BodyPayload::List(runs) => {
@@ -315,7 +315,7 @@ impl<'a> OpContent<'a> {
                 _ => return None,
             },
             BodyPayload::Counter(tallies) => match &tallies[..] {
-                [tally] => Self::Tally(tally),
+                [tally] if tally.revives.is_none() => Self::Tally(tally),
                 _ => return None,
             },
             BodyPayload::Text(_) | BodyPayload::Tree(_) => return None,

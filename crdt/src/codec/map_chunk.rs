@@ -116,6 +116,7 @@ fn read(
     let cost = compression::cost(plain.len(), input.weight());
     limit.close(&input, 0);
     let chunk = Chunk {
+        revivals: Vec::new(),
         replicas: names.replicas,
         bytes: bytes.to_vec(),
         cost,

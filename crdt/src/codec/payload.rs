@@ -5,13 +5,13 @@ use super::entries::{ENTRY_BYTES, MARK_BYTES};
 use super::replica_table::ReplicaTable;
 use super::runs::ContentCodec;
 use super::size;
-use super::{entries, runs, value};
+use super::{entries, revivals, runs, value};
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
 use crate::container::{cell, BodyPayload, Cell, Cells, CellsView, EntriesView, MoveOp};
-use crate::container::{PayloadView, RestoreOp, TextPayload};
+use crate::container::{PayloadView, RestoreOp, RunsView, TextPayload};
 use crate::limits::{self, Limit};
 use crate::model::{Anchor, Dot, Kind, MarkSpan, Minute, ReplicaId, Side, Slot, Value};
-use crate::sequence::{RunItems, Sequence};
+use crate::sequence::{Chars, RunItems, Sequence};
 use crate::types::{MapItem, Tally};
 use crate::util::KeyString;
 
@@ -78,7 +78,7 @@ pub(crate) fn write(
     payload: &PayloadView<'_>,
     names: &ReplicaTable,
 ) {
-    let (entry, mark) = ((names, ENTRY_BYTES), (names, MARK_BYTES));
+    let entry = (names, ENTRY_BYTES);
     match payload {
         PayloadView::Map { values, children } => {
             write_values(out, columns, values, names);
@@ -91,31 +91,79 @@ pub(crate) fn write(
             entries::write(out, columns, children, entry, write_slot, |_, ()| {});
         }
         PayloadView::List(runs) | PayloadView::Tree(runs) => runs::write(out, columns, runs, names),
-        PayloadView::Text { runs, marks } => {
-            runs::write(out, columns, runs, names);
-            let write_span = |out: &mut Writer, _: Option<&MarkSpan>, span: &MarkSpan| {
-                write_span(out, span, names);
-            };
-            entries::write(out, columns, marks, mark, write_span, write_value);
+        PayloadView::Text {
+            runs,
+            marks,
+            revivals,
+        } => {
+            // An empty payload is otherwise invalid, so it announces revivals.
+            if !revivals.is_empty() {
+                write_text(
+                    out,
+                    columns,
+                    (&RunsView::Lone(None), &EntriesView::Items(&[])),
+                    names,
+                );
+                revivals::write(columns.at(Column::Contents), revivals, true, names);
+                columns.end_part(out);
+            }
+            write_text(out, columns, (runs, marks), names);
         }
         PayloadView::Set(elements) => {
             let write_element =
                 |out: &mut Writer, _: Option<&Value>, value: &Value| value::write(out, value);
             entries::write(out, columns, elements, entry, write_element, |_, ()| {});
         }
-        PayloadView::Counter(tallies) => {
-            columns.at(Column::Counts).count(tallies.len(), TALLY_BYTES);
-            let base = u64::from(names.base.get());
-            for tally in &**tallies {
-                names.write_lone_dot(columns, tally.dot);
-                columns.count_from(Column::Minutes, base, u64::from(tally.minute.get()));
-                columns.at(Column::Contents).varint(tally.up);
-                columns.at(Column::Contents).varint(tally.down);
-                columns.end_part(out);
-            }
-            columns.end_part(out);
-        }
+        PayloadView::Counter(tallies) => write_tallies(out, columns, tallies, names),
     }
+}
+
+fn write_text(
+    out: &mut Writer,
+    columns: &mut ColumnWriter,
+    (runs, marks): (&RunsView<'_, Chars>, &EntriesView<'_, MarkSpan, Value>),
+    names: &ReplicaTable,
+) {
+    runs::write(out, columns, runs, names);
+    let write_span = |out: &mut Writer, _: Option<&MarkSpan>, span: &MarkSpan| {
+        write_span(out, span, names);
+    };
+    entries::write(
+        out,
+        columns,
+        marks,
+        (names, MARK_BYTES),
+        write_span,
+        write_value,
+    );
+}
+
+fn write_tallies(
+    out: &mut Writer,
+    columns: &mut ColumnWriter,
+    tallies: &[Tally],
+    names: &ReplicaTable,
+) {
+    // An empty payload is otherwise invalid, so it announces that some tallies are revivals.
+    let has_revivals = tallies.iter().any(|it| it.revives.is_some());
+    if has_revivals {
+        columns.at(Column::Counts).varint(0);
+    }
+    columns.at(Column::Counts).count(tallies.len(), TALLY_BYTES);
+    let base = u64::from(names.base.get());
+    for tally in tallies {
+        names.write_lone_dot(columns, tally.dot);
+        columns.count_from(Column::Minutes, base, u64::from(tally.minute.get()));
+        let contents = columns.at(Column::Contents);
+        contents.varint(tally.up);
+        contents.varint(tally.down);
+        if has_revivals {
+            contents.weigh(REVIVED_TALLY_WEIGHT);
+            names.write_dot(contents, tally.original());
+        }
+        columns.end_part(out);
+    }
+    columns.end_part(out);
 }
 
 impl ContentCodec for Cells {
@@ -202,19 +250,7 @@ pub(crate) fn read(
         },
         Kind::List => BodyPayload::List(read_cells(input, kind, names)?),
         Kind::Tree => BodyPayload::Tree(read_cells(input, kind, names)?),
-        Kind::Text => BodyPayload::Text(TextPayload {
-            runs: runs::read_texts(input, names)?,
-            marks: entries::read(
-                input,
-                names,
-                MARK_BYTES,
-                |input, _| {
-                    input.weigh_as(0, size::MARK_SIZE)?;
-                    read_span(input, names)
-                },
-                read_values,
-            )?,
-        }),
+        Kind::Text => BodyPayload::Text(read_text(input, names)?),
         Kind::Set => {
             let element = |input: &mut Reader<'_>, _: Option<&Value>| value::read(input);
             BodyPayload::Set(entries::read(
@@ -227,6 +263,23 @@ pub(crate) fn read(
         }
         Kind::Counter => BodyPayload::Counter(read_tallies(input, names)?),
     })
+}
+
+fn read_text(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<TextPayload, DecodeError> {
+    let read_span = |input: &mut Reader<'_>, _: Option<&MarkSpan>| {
+        input.weigh_as(0, size::MARK_SIZE)?;
+        read_span(input, names)
+    };
+    let mut text = TextPayload::default();
+    loop {
+        text.runs = runs::read_texts(input, names)?;
+        text.marks = entries::read(input, names, MARK_BYTES, read_span, read_values)?;
+        if !(text.runs.is_empty() && text.is_plain()) {
+            return Ok(text);
+        }
+        input.switch_to(Column::Contents);
+        text.revivals = revivals::read(input, true, names)?.into();
+    }
 }
 
 fn read_values<K>(
@@ -284,6 +337,9 @@ const CELL_BYTES: usize = 2;
 const PLACE_WEIGHT: usize = 3;
 
 const TALLY_BYTES: usize = 4;
+
+/// The extra charge against the decoder's memory limit for each tally of a counter with revivals.
+const REVIVED_TALLY_WEIGHT: usize = 4;
 
 const CHILD: u8 = 0x10;
 
@@ -439,15 +495,14 @@ fn read_span(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<MarkSpan, D
 
 fn read_tallies(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Vec<Tally>, DecodeError> {
     input.switch_to(Column::Counts);
-    let count = input.count_within(limits::REPLICAS_MAX, Limit::Replicas, TALLY_BYTES)?;
-    input.each(count, TALLY_BYTES, |input, before| {
+    let mut count = input.count_within(limits::REPLICAS_MAX, Limit::Replicas, TALLY_BYTES)?;
+    let has_revivals = count == 0;
+    if has_revivals {
+        count = input.count(usize::MAX, "too many revivals", TALLY_BYTES)?;
+    }
+    let mut last_owner = None;
+    let tallies = input.each(count, TALLY_BYTES, |input, before: &[Tally]| {
         let dot = names.read_lone_dot(input)?;
-        if before
-            .last()
-            .is_some_and(|last: &Tally| last.dot.replica >= dot.replica)
-        {
-            return Err(input.error("replicas out of order"));
-        }
         let (base, max) = (u64::from(names.base.get()), u64::from(u32::MAX));
         let minute = input.counted_from(Column::Minutes, base, max, "minute over 32 bits")?;
         input.switch_to(Column::Contents);
@@ -455,13 +510,27 @@ fn read_tallies(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Vec<Tall
         if up.max(down) > limits::COUNTER_MAX {
             return Err(input.exceeds(Limit::Counter));
         }
+        let mut revives = None;
+        if has_revivals {
+            input.weigh(REVIVED_TALLY_WEIGHT)?;
+            revives = Some(names.read_dot(input)?).filter(|&it| it != dot);
+        }
+        let is_second = revives.is_none() && last_owner.replace(dot.replica) == Some(dot.replica);
+        if is_second || before.last().is_some_and(|last| last.dot >= dot) {
+            return Err(input.error("replicas out of order"));
+        }
         Ok(Tally {
             dot,
             minute: Minute::new(minute as u32),
             up,
             down,
+            revives,
         })
-    })
+    })?;
+    if has_revivals && tallies.iter().all(|it| it.revives.is_none()) {
+        return Err(input.error("container without items"));
+    }
+    Ok(tallies)
 }
 
 /// Visits the replicas that a payload references. The authors of map, set and mark entries are skipped,
@@ -475,14 +544,27 @@ pub(super) fn replicas(payload: &PayloadView<'_>, mut note: impl FnMut(ReplicaId
                 cell::named(cells).for_each(|dot| note(dot.replica));
             });
         }
-        PayloadView::Text { runs, marks } => {
+        PayloadView::Text {
+            runs,
+            marks,
+            revivals,
+        } => {
             runs.for_each_replica(&mut note);
+            for revival in revivals.iter() {
+                note(revival.start.replica);
+                note(revival.originals.start.replica);
+            }
             marks.for_each(|mark| {
                 let anchors = mark.key.anchors();
                 anchors.into_iter().for_each(|dot| note(dot.replica));
             });
         }
-        PayloadView::Counter(tallies) => tallies.iter().for_each(|tally| note(tally.dot.replica)),
+        PayloadView::Counter(tallies) => {
+            for tally in tallies.iter() {
+                note(tally.dot.replica);
+                note(tally.original().replica);
+            }
+        }
     }
 }
 
@@ -501,7 +583,17 @@ pub(super) fn min_minute(payload: &PayloadView<'_>) -> Option<Minute> {
             });
             (runs.first_minute(), first)
         }
-        PayloadView::Text { runs, marks } => (runs.first_minute(), marks.first_minute()),
+        PayloadView::Text {
+            runs,
+            marks,
+            revivals,
+        } => {
+            let others = revivals
+                .iter()
+                .map(|it| it.minute)
+                .chain(marks.first_minute());
+            (runs.first_minute(), others.min())
+        }
         PayloadView::Counter(tallies) => (tallies.iter().map(|tally| tally.minute).min(), None),
     };
     a.into_iter().chain(b).min()

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 
 use super::cell::{CellRef, Cells, CellsView};
 use super::list::{Element, ListBody};
-use super::text::{Segment, TextBody};
+use super::text::{Revival, Segment, TextBody};
 use super::tree::TreeBody;
 use super::{packed_text, MapBody};
 use crate::model::{Dot, Minute, ReplicaId, Value};
@@ -24,6 +24,8 @@ pub(crate) struct Chunk {
     pub(crate) bytes: Vec<u8>,
     /// The memory cost of decoding, which the compressed length alone does not bound.
     pub(crate) cost: usize,
+    /// The revivals of a text, without their content.
+    pub(crate) revivals: Vec<Revival>,
 }
 
 /// A snapshot chunk that holds one range of a map's keys.
@@ -41,10 +43,17 @@ pub(crate) struct MapChunk {
 pub(crate) trait SequenceBody: SharedEmpty + From<Sequence<Self::Content>> {
     /// The content type of the sequence.
     type Content: Content;
+
+    /// Adds what a chunk holds besides the sequence.
+    fn adopt(&mut self, _chunk: &Chunk) {}
 }
 
 impl SequenceBody for TextBody {
     type Content = Chars;
+
+    fn adopt(&mut self, chunk: &Chunk) {
+        self.adopt_revivals(&chunk.revivals);
+    }
 }
 
 impl SequenceBody for ListBody {
@@ -92,7 +101,11 @@ pub(crate) enum FrozenSource<C> {
 impl<B: SequenceBody> Frozen<B> {
     fn build(&self) -> B {
         B::from(match &self.source {
-            FrozenSource::Chunk(chunk, make) => make(chunk, &self.shown),
+            FrozenSource::Chunk(chunk, make) => {
+                let mut body = B::from(make(chunk, &self.shown));
+                body.adopt(chunk);
+                return body;
+            }
             FrozenSource::Run(start, minute) => {
                 let run = packed_text::link(*start, *minute, &self.shown);
                 Sequence::of_run(run, &self.shown)

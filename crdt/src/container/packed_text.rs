@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::event::TextPatch;
 use super::lazy::{FrozenSource, LazyText, CHUNK_MIN};
 use super::payload_view::RunsView;
-use super::text::{TextBody, TextPayload};
+use super::text::{Revival, TextBody, TextPayload};
 use crate::causal::{Change, DotStore};
 use crate::model::{Dot, DotRun, DotSet, EditError, Interval, Minute, Side, VersionVector};
 use crate::sequence::Unit;
@@ -24,13 +24,13 @@ pub(super) fn link<C: Content>(start: Dot, minute: Minute, content: &C) -> RunLi
 }
 
 impl TextPayload {
-    /// Whether the payload has no marks and `seen` covers all its runs.
+    /// Whether the payload has only runs, and `seen` covers all its runs.
     fn are_seen(&self, seen: &VersionVector) -> bool {
         let is_seen = |run: RunLink| run.dots.end() <= seen.get(run.dots.start.replica) + 1;
-        self.marks.is_empty() && self.runs.links().all(is_seen)
+        self.is_plain() && self.runs.links().all(is_seen)
     }
 
-    /// Whether the payload can be stored without a `Sequence`: it has no marks, fewer than `CHUNK_MIN` live characters,
+    /// Whether the payload can be stored without a `Sequence`: it has only runs, fewer than `CHUNK_MIN` live characters,
     /// no dots in `seen`, and no adjacent runs that could be merged.
     fn are_short(&self, seen: &VersionVector) -> bool {
         let mut left = u32::MAX.into();
@@ -41,7 +41,7 @@ impl TextPayload {
             rest.is_some() && seen.get(start.replica) < start.seq
         };
         let living: usize = self.runs.contents().map(|part| part.extent().chars).sum();
-        self.marks.is_empty()
+        self.is_plain()
             && living < CHUNK_MIN
             && self.runs.links().all(&mut fits)
             && self.runs.many().is_none_or(|runs| runs.frame().is_joined())
@@ -92,12 +92,27 @@ impl TextPayload {
 const RUNS_MAX: usize = if cfg!(debug_assertions) { 6 } else { 32 };
 
 impl LazyText {
+    /// Like [`TextBody::has_revivals`], without building the text's full `Sequence`.
+    #[inline]
+    pub(crate) fn has_revivals(&self) -> bool {
+        match self {
+            Self::Built(text) => text.has_revivals(),
+            _ => self.chunk().is_some_and(|it| !it.revivals.is_empty()),
+        }
+    }
+
+    /// Returns `false` if none of `chars` has a revival. It does not build the text's full `Sequence`.
+    pub(crate) fn may_revive(&self, chars: &DotSet) -> bool {
+        let is_hit = |it: &Revival| chars.parts_in(it.originals).next().is_some();
+        (self.chunk()).map_or_else(|| self.has_revivals(), |it| it.revivals.iter().any(is_hit))
+    }
+
     /// Drops the sequence of a short text and keeps its runs and content.
     pub(crate) fn freeze(&mut self) {
         let Self::Built(text) = self else {
             return;
         };
-        if !text.marks.is_empty() || text.chars.has_runs(RUNS_MAX) {
+        if !text.marks.is_empty() || text.has_revivals() || text.chars.has_runs(RUNS_MAX) {
             return;
         }
         let from = VersionVector::new();
@@ -107,10 +122,7 @@ impl LazyText {
             from: &from,
             to: &to,
         };
-        let items = TextPayload {
-            runs: text.chars.collect(all),
-            marks: Vec::new(),
-        };
+        let items = TextPayload::from(text.chars.collect(all));
         if items.are_short(&from) {
             if let Some(frozen) = items.frozen(Some(&text.chars)) {
                 *self = frozen;
@@ -154,14 +166,16 @@ impl LazyText {
     pub(crate) fn collect(&self, interval: Interval<'_>) -> TextPayload {
         match self.runs_in(interval) {
             None => TextPayload {
-                runs: self.chars.collect(interval),
+                runs: if self.has_revivals() {
+                    RunItems::from(&self.runs_view(interval))
+                } else {
+                    self.chars.collect(interval)
+                },
                 marks: self.marks.collect(interval),
+                revivals: self.collect_revivals(interval).into(),
             },
             Some((_, false)) => TextPayload::default(),
-            Some((runs, true)) => TextPayload {
-                runs: RunItems::from(&runs),
-                marks: Vec::new(),
-            },
+            Some((runs, true)) => RunItems::from(&runs).into(),
         }
     }
 
@@ -169,7 +183,13 @@ impl LazyText {
     pub(crate) fn live_in(&self, interval: Interval<'_>) -> DotSet {
         match self.runs_in(interval) {
             None => {
-                let mut live = self.chars.live_in(interval);
+                let mut live = self.without_revived(self.chars.live_in(interval));
+                for (replica, first, last) in interval.spans().filter(|_| self.has_revivals()) {
+                    let (start, len) = (Dot::new(replica, first), last - first + 1);
+                    for (dots, _) in self.revivals_in(DotRun { start, len }) {
+                        live.insert_run(dots);
+                    }
+                }
                 live.extend(&self.marks.live_in(interval));
                 live
             }
@@ -278,6 +298,7 @@ mod tests {
         let items = TextPayload {
             runs: runs.to_vec().into(),
             marks: Vec::new(),
+            revivals: Box::default(),
         };
         let mut text = LazyText::default();
         let patches = text.join(&items, None, (&VersionVector::new(), true));

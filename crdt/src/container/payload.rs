@@ -204,7 +204,7 @@ impl BodyPayload {
     /// Returns the Fugue parent if the payload is a single run of a text or list.
     pub(crate) fn origin(&self) -> Option<Dot> {
         match self {
-            Self::Text(text) if text.marks.is_empty() => text.runs.lone().first()?.parent,
+            Self::Text(text) if text.is_plain() => text.runs.lone().first()?.parent,
             Self::List(runs) => runs.lone().first()?.parent,
             _ => None,
         }
@@ -213,10 +213,7 @@ impl BodyPayload {
     /// Copies a payload that consists of a single text or list run (see [`Self::origin`]).
     pub(crate) fn lone(&self) -> Self {
         match self {
-            Self::Text(text) => Self::Text(TextPayload {
-                runs: text.runs.item(0).into(),
-                marks: Vec::new(),
-            }),
+            Self::Text(text) => Self::Text(RunItems::from(text.runs.item(0)).into()),
             Self::List(runs) => Self::List(runs.item(0).into()),
             _ => unreachable!("only text and list payloads have a Fugue parent"),
         }
@@ -226,7 +223,7 @@ impl BodyPayload {
     pub(crate) fn has_live(&self) -> bool {
         match self {
             Self::List(runs) | Self::Tree(runs) => runs.has_live(),
-            Self::Text(text) => !text.marks.is_empty() || text.runs.has_live(),
+            Self::Text(text) => !text.is_plain() || text.runs.has_live(),
             Self::Map { .. } | Self::Set(_) | Self::Counter(_) => !self.is_empty(),
         }
     }
@@ -259,7 +256,7 @@ impl BodyPayload {
         match self {
             Self::Map { values, children } => values.is_empty() && children.is_empty(),
             Self::List(runs) | Self::Tree(runs) => runs.is_empty(),
-            Self::Text(text) => text.runs.is_empty() && text.marks.is_empty(),
+            Self::Text(text) => text.runs.is_empty() && text.is_plain(),
             Self::Set(items) => items.is_empty(),
             Self::Counter(tallies) => tallies.is_empty(),
         }
@@ -278,6 +275,9 @@ impl BodyPayload {
             Self::Text(text) => {
                 let mut live = Sequence::dots_of(&text.runs);
                 live.extend(&LwwMap::dots_of(&text.marks));
+                text.revivals
+                    .iter()
+                    .for_each(|it| live.insert_run(it.dots()));
                 live
             }
         }
@@ -296,6 +296,7 @@ impl BodyPayload {
             Self::List(runs) | Self::Tree(runs) => runs.for_each_dots(each),
             Self::Text(text) => {
                 text.runs.for_each_dots(&mut *each);
+                text.revivals.iter().for_each(|it| each(it.dots()));
                 text.marks
                     .iter()
                     .for_each(|item| each(one(item.sibling.dot)));
@@ -311,6 +312,7 @@ impl BodyPayload {
             Self::List(runs) | Self::Tree(runs) => runs.live().for_each(each),
             Self::Text(text) => {
                 text.runs.live().for_each(&mut *each);
+                text.revivals.iter().for_each(|it| each(it.dots()));
                 let marks = text.marks.iter().map(|item| item.sibling.dot);
                 marks.for_each(|start| each(DotRun { start, len: 1 }));
             }
@@ -350,7 +352,7 @@ impl BodyPayload {
         match self {
             Self::Map { values, children } => values.len() + children.len(),
             Self::List(runs) | Self::Tree(runs) => runs.len(),
-            Self::Text(text) => text.runs.len() + text.marks.len(),
+            Self::Text(text) => text.runs.len() + text.marks.len() + text.revivals.len(),
             Self::Set(items) => items.len(),
             Self::Counter(tallies) => tallies.len(),
         }
@@ -366,7 +368,7 @@ impl BodyPayload {
         match self {
             // These payloads are already in dot order.
             Self::List(_) | Self::Tree(_) | Self::Counter(_) => self.for_each_run(&mut join),
-            Self::Text(text) if text.marks.is_empty() => self.for_each_run(&mut join),
+            Self::Text(text) if text.is_plain() => self.for_each_run(&mut join),
             _ => {
                 let mut sorter = DotSorter::new(self.run_count());
                 self.for_each_run(&mut |run| sorter.add(run));

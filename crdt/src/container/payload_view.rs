@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use super::cell::Cells;
 use super::payload::BodyPayload;
-use super::text::TextPayload;
+use super::text::{Revival, TextBody, TextPayload};
 use super::Body;
 use crate::causal::DotStore;
-use crate::model::{DotRun, Interval, MarkSpan, Minute, ReplicaId, Slot, Value};
+use crate::model::{DotRun, DotSet, Interval, MarkSpan, Minute, ReplicaId, Slot, Value};
 use crate::sequence::{Chars, Content, PackedRuns, Piece, RunHeader, RunItems, RunLink, RunSink};
 use crate::sequence::{RunStructure, Sequence, TableBuilder};
 use crate::types::{EntryRef, LwwMap, MapItem, Tally};
@@ -23,6 +23,7 @@ pub(crate) enum PayloadView<'a> {
     Text {
         runs: RunsView<'a, Chars>,
         marks: EntriesView<'a, MarkSpan, Value>,
+        revivals: Cow<'a, [Revival]>,
     },
     Set(EntriesView<'a, Value, ()>),
     Counter(Cow<'a, [Tally]>),
@@ -38,6 +39,8 @@ pub(crate) enum RunsView<'a, C: Content> {
     Dense(&'a PackedRuns, &'a C),
     /// A whole sequence borrowed from the document, and a version interval that includes all its dots.
     Stored(&'a Sequence<C>, Interval<'a>),
+    /// The runs of a sequence in an interval, and the elements that are visible although their own dots are deleted.
+    Revived(&'a Sequence<C>, Interval<'a>, Box<DotSet>),
 }
 
 impl<'a, C: Content> From<&'a RunItems<C>> for RunsView<'a, C> {
@@ -64,7 +67,9 @@ impl<C: Content> RunsView<'_, C> {
             Self::Lone(run) => run.iter().for_each(|(run, _)| each(run.dots)),
             Self::Many(runs, _) => runs.heads().iter().for_each(|head| each(head.dots())),
             Self::Dense(runs, _) => runs.each(|run| each(run.dots)),
-            Self::Stored(sequence, _) => sequence.known_runs().for_each(each),
+            Self::Stored(sequence, _) | Self::Revived(sequence, ..) => {
+                sequence.known_runs().for_each(each)
+            }
         }
     }
 
@@ -74,7 +79,7 @@ impl<C: Content> RunsView<'_, C> {
             Self::Lone(run) => run.iter().len() >= count,
             Self::Many(runs, _) => runs.heads().len() >= count,
             Self::Dense(runs, _) => runs.has(count),
-            Self::Stored(sequence, _) => sequence.has_runs(count),
+            Self::Stored(sequence, _) | Self::Revived(sequence, ..) => sequence.has_runs(count),
         }
     }
 
@@ -84,7 +89,7 @@ impl<C: Content> RunsView<'_, C> {
             Self::Lone(run) => run.map(|(run, _)| run.minute),
             Self::Many(runs, _) => runs.heads().iter().map(|head| head.minute).min(),
             Self::Dense(runs, _) => runs.first_minute(),
-            Self::Stored(sequence, _) => sequence.first_minute(),
+            Self::Stored(sequence, _) | Self::Revived(sequence, ..) => sequence.first_minute(),
         }
     }
 
@@ -105,7 +110,7 @@ impl<C: Content> RunsView<'_, C> {
                 parents.for_each(|parent| each(parent.replica));
             }
             // A whole sequence contains every run's parent and lies in the delta's range.
-            Self::Dense(..) | Self::Stored(..) => {}
+            Self::Dense(..) | Self::Stored(..) | Self::Revived(..) => {}
         }
     }
 
@@ -119,7 +124,9 @@ impl<C: Content> RunsView<'_, C> {
             Self::Many(_, content) | Self::Dense(_, content) => {
                 std::iter::once(*content).for_each(each);
             }
-            Self::Stored(sequence, _) => sequence.all_contents().for_each(each),
+            Self::Stored(sequence, _) | Self::Revived(sequence, ..) => {
+                sequence.all_contents().for_each(each)
+            }
         }
     }
 
@@ -136,6 +143,7 @@ impl<C: Content> RunsView<'_, C> {
             Self::Many(runs, content) => runs.give(*content, sink),
             Self::Dense(runs, content) => runs.give(*content, sink),
             Self::Stored(sequence, all) => sequence.give(*all, sink),
+            Self::Revived(sequence, all, revived) => sequence.give_without(*all, revived, sink),
         }
     }
 }
@@ -148,7 +156,12 @@ impl<'a> From<&'a BodyPayload> for PayloadView<'a> {
                 children: EntriesView::Items(children),
             },
             BodyPayload::List(runs) => Self::List(runs.into()),
-            BodyPayload::Text(TextPayload { runs, marks }) => Self::Text {
+            BodyPayload::Text(TextPayload {
+                runs,
+                marks,
+                revivals,
+            }) => Self::Text {
+                revivals: Cow::Borrowed(revivals),
                 runs: runs.into(),
                 marks: EntriesView::Items(marks),
             },
@@ -156,6 +169,18 @@ impl<'a> From<&'a BodyPayload> for PayloadView<'a> {
             BodyPayload::Counter(tallies) => Self::Counter(Cow::Borrowed(tallies)),
             BodyPayload::Tree(runs) => Self::Tree(runs.into()),
         }
+    }
+}
+
+impl TextBody {
+    /// Returns a view of the runs in `interval`, in which revived characters are tombstones.
+    pub(super) fn runs_view<'a>(&'a self, interval: Interval<'a>) -> RunsView<'a, Chars> {
+        if !self.has_revivals() {
+            return RunsView::Stored(&self.chars, interval);
+        }
+        let live = self.chars.live_in(interval);
+        let revived = live.difference(&self.without_revived(live.clone()));
+        RunsView::Revived(&self.chars, interval, Box::new(revived))
     }
 }
 
@@ -182,10 +207,12 @@ impl Body {
                 Some(runs) => PayloadView::Text {
                     runs,
                     marks: EntriesView::Items(&[]),
+                    revivals: Cow::Borrowed(&[]),
                 },
                 None => PayloadView::Text {
-                    runs: RunsView::Stored(&text.chars, all),
+                    runs: text.runs_view(all),
                     marks: EntriesView::Stored(&text.marks),
+                    revivals: Cow::Owned(text.collect_revivals(all)),
                 },
             },
             Self::Set(set) => PayloadView::Set(EntriesView::Stored(set.elements())),
@@ -201,7 +228,12 @@ impl PayloadView<'_> {
         match self {
             Self::Map { values, children } => values.len() + children.len() >= count,
             Self::List(runs) | Self::Tree(runs) => runs.has(count),
-            Self::Text { runs, marks } => runs.has(count) || marks.len() >= count,
+            // The compact encoding has no revivals, so one counts as several items.
+            Self::Text {
+                runs,
+                marks,
+                revivals,
+            } => runs.has(count) || marks.len() + 2 * revivals.len() >= count,
             Self::Set(items) => items.len() >= count,
             Self::Counter(tallies) => tallies.len() >= count,
         }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{Body, BodyPayload, Cell, Cells, ChangeKind};
+use super::{Body, BodyPayload, Cell, Cells, ChangeKind, Revival};
 use crate::model::{Dot, DotRun, DotSet, MarkSpan, Slot, Value, VersionVector};
 use crate::sequence::{Chars, Sequence};
 use crate::types::{MapItem, Tally};
@@ -18,6 +18,7 @@ pub(crate) enum SavedItem {
     Mark(MapItem<MarkSpan, Value>),
     Chars(Dot, Chars),
     Cells(Dot, Cells),
+    Revival(Box<Revival>),
 }
 
 impl SavedItem {
@@ -29,7 +30,7 @@ impl SavedItem {
             Self::Member(item) => Some(item.sibling.dot),
             Self::Tally(tally) => Some(tally.dot),
             Self::Mark(item) => Some(item.sibling.dot),
-            Self::Chars(..) | Self::Cells(..) => None,
+            Self::Chars(..) | Self::Cells(..) | Self::Revival(_) => None,
         }
     }
 }
@@ -62,8 +63,14 @@ impl Body {
                 return tallies.map(SavedItem::Tally).for_each(save);
             }
             Self::Text(text) => {
-                for (start, chars) in dots.runs().flat_map(|run| text.chars.copy_live(run)) {
+                let own = text.without_revived(dots.clone());
+                for (start, chars) in own.runs().flat_map(|run| text.chars.copy_live(run)) {
                     save(SavedItem::Chars(start, chars));
+                }
+                for (run, revival) in dots.runs().flat_map(|run| text.revivals_in(run)) {
+                    for part in revival.parts([run].into_iter()) {
+                        save(SavedItem::Revival(Box::new(part)));
+                    }
                 }
                 let marks = text.marks.items_of(dots).into_iter();
                 return marks.map(SavedItem::Mark).for_each(save);
@@ -82,6 +89,9 @@ impl Body {
         let payload = match (&mut *self, item) {
             (Self::Text(text), SavedItem::Chars(start, chars)) => {
                 return ChangeKind::Text(text.undelete(start, &chars));
+            }
+            (Self::Text(text), SavedItem::Revival(revival)) => {
+                return ChangeKind::Text(text.add_revival(*revival));
             }
             (Self::Text(text), SavedItem::Mark(mark)) => {
                 return ChangeKind::Text(text.undelete_mark(mark));

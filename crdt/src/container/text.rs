@@ -13,6 +13,7 @@ mod link;
 pub(super) mod mark_positions;
 mod marks;
 mod relink;
+mod revivals;
 mod rollback;
 
 use std::borrow::Cow;
@@ -22,13 +23,16 @@ use std::ops::Range;
 use super::event::TextPatch;
 use crate::causal::{Change, DotStore};
 use crate::model::VersionVector;
-use crate::model::{Anchor, Dot, DotSet, EditError, MarkSpan, Side, Timestamp, Value};
-use crate::sequence::{Chars, Content, Extent, Patch, Prebuilt, RunItems, Unit};
+use crate::model::{Anchor, Dot, DotRun, DotSet, EditError, MarkSpan, Side, Timestamp, Value};
+use crate::sequence::{Chars, Content, Extent, NewRun, Patch, Prebuilt, RunItems, Splice, Unit};
 use crate::types::{LwwMap, MapItem, Text};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::plain;
+pub(crate) use link::is_of_page;
 use marks::AnchorIndex;
 pub(crate) use relink::names_dots;
+use revivals::Revivals;
+pub(crate) use revivals::{Revival, CHUNK_REVIVALS_MAX};
 
 /// The name of the marks that turn a character into an embedded object, such as an image. No other mark may have this name.
 pub(crate) const EMBED: &str = "";
@@ -84,6 +88,8 @@ pub(crate) struct TextBody {
     pub(crate) marks: LwwMap<MarkSpan, Value>,
     /// The marks, indexed by anchor character.
     anchored: AnchorIndex,
+    /// The revivals, if there are any.
+    revivals: Option<Box<Revivals>>,
     /// The sequence number of the last locally typed character. Typing directly after that character can take the fast path
     /// while the cached insertion cursor is valid, because no mark ends at a tombstone there.
     typed: u64,
@@ -94,12 +100,36 @@ pub(crate) struct TextBody {
 pub(crate) struct TextPayload {
     pub(crate) runs: RunItems<Chars>,
     pub(crate) marks: Vec<MapItem<MarkSpan, Value>>,
+    /// The revivals, in dot order.
+    pub(crate) revivals: Box<[Revival]>,
 }
 
 impl TextPayload {
-    /// Iterates over the anchor characters of the marks.
-    pub(crate) fn anchors(&self) -> impl Iterator<Item = Dot> + '_ {
+    /// Whether the payload has only runs.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.marks.is_empty() && self.revivals.is_empty()
+    }
+
+    fn mark_anchors(&self) -> impl Iterator<Item = Dot> + '_ {
         plain(self.marks.iter().flat_map(|item| item.key.anchors()))
+    }
+
+    /// Iterates over the anchor characters of the marks, and the last original of each revival.
+    pub(crate) fn anchors(&self) -> impl Iterator<Item = Dot> + '_ {
+        let originals = self.revivals.iter().map(|it| it.originals);
+        plain(
+            self.mark_anchors()
+                .chain(originals.map(|it| it.start.plus(it.len - 1))),
+        )
+    }
+}
+
+impl From<RunItems<Chars>> for TextPayload {
+    fn from(runs: RunItems<Chars>) -> Self {
+        Self {
+            runs,
+            ..Self::default()
+        }
     }
 }
 
@@ -110,19 +140,36 @@ impl From<Text> for TextBody {
             chars,
             marks: LwwMap::default(),
             anchored: AnchorIndex::default(),
+            revivals: None,
             typed: 0,
         }
     }
 }
 
 impl TextBody {
+    /// Returns the number of visible characters and marks. A revived character counts once.
     pub(crate) fn live_len(&self) -> usize {
         self.chars.extent().chars + self.marks.live_len()
     }
 
-    /// Returns the characters if the text has no marks.
-    pub(crate) fn unmarked(&mut self) -> Option<&mut Text> {
-        self.anchored.is_empty().then_some(&mut self.chars)
+    /// Returns the characters if replacing `range` concerns neither marks nor revivals.
+    #[inline(always)]
+    pub(crate) fn unmarked(&mut self, range: &Range<usize>) -> Option<&mut Text> {
+        let is_plain = range.start == range.end || !self.has_revivals();
+        (is_plain && self.anchored.is_empty()).then_some(&mut self.chars)
+    }
+
+    /// Merges a keystroke like [`Text::try_apply`]. Returns `None` without changes if it deletes a revived character.
+    #[inline(always)]
+    pub(crate) fn try_apply(
+        &mut self,
+        removed: &[DotRun],
+        new: Option<&NewRun<'_, Chars>>,
+    ) -> Option<Splice> {
+        if !removed.is_empty() && self.has_revivals() && self.is_any_revived(removed) {
+            return None;
+        }
+        self.chars.try_apply(removed, new)
     }
 
     /// Replaces a range and returns its start and length. Text typed at the end of a mark that does not expand, such as a
@@ -134,8 +181,8 @@ impl TextBody {
         text: &str,
         change: &mut Change,
     ) -> Result<(Extent, Extent), EditError> {
-        if self.anchored.is_empty() {
-            return self.chars.replace(unit, range, text, change);
+        if let Some(chars) = self.unmarked(&range) {
+            return chars.replace(unit, range, text, change);
         }
         if range.start == range.end && self.typed == change.last() {
             if let Some(at) = self.chars.type_text(unit, range.start, text, change) {
@@ -156,7 +203,11 @@ impl TextBody {
         if start != end {
             let by = change.dot();
             let (at, len) = (start.chars + inserted, end.chars - start.chars);
-            self.chars.delete_at(at, len, by, change);
+            if self.has_revivals() {
+                self.delete_revived(at, len, by, change);
+            } else {
+                self.chars.delete_at(at, len, by, change);
+            }
             self.drop_marks(self.empty_marks(at), by, change);
         }
         Ok((start, end - start))
@@ -340,9 +391,10 @@ impl TextBody {
     ) -> Vec<TextPatch> {
         let mut patches = Vec::new();
         let event = emits_events.then_some(&mut patches);
-        let anchors: Vec<Dot> = items.anchors().collect();
+        let anchors = self.wanted(items, seen);
         self.chars
             .join_with(&items.runs, built, &anchors, seen, event);
+        self.join_revivals(&items.revivals, seen, &mut patches);
         let new = items
             .marks
             .iter()
@@ -359,7 +411,7 @@ impl TextBody {
     /// Removes the live characters and marks among `dots`.
     pub(crate) fn remove(&mut self, dots: &DotSet) -> Vec<TextPatch> {
         let mut patches: Vec<Patch<Chars>> = Vec::new();
-        self.chars.remove(dots, &mut patches);
+        self.remove_chars(dots, &mut patches);
         let mut marked = None;
         if !self.marks.is_empty() {
             let mut spans = Vec::new();
@@ -396,6 +448,7 @@ impl TextBody {
     #[cfg(any(test, debug_assertions))]
     pub(crate) fn assert_invariants(&self) {
         self.chars.assert_invariants();
+        self.assert_revivals();
         let mut anchored: BTreeSet<(Option<Dot>, Dot)> = BTreeSet::new();
         for (span, register) in self.marks.iter() {
             for end in [span.start, span.end] {

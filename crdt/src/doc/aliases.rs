@@ -36,13 +36,24 @@ impl Doc {
         copies.difference(&state.alive(&copies))
     }
 
-    /// Whether the dot is live in any container.
+    /// Whether a text has a live revival that `from` lacks.
+    pub(crate) fn has_revivals_since(&self, from: &VersionVector) -> bool {
+        let (state, to) = (self.inner.store(), self.version());
+        let interval = Interval { from, to };
+        let mut changed = state.containers_in(interval).into_iter();
+        changed.any(|id| match &state.get(id).body {
+            Body::Text(text) => text.has_revivals() && !text.collect_revivals(interval).is_empty(),
+            _ => false,
+        })
+    }
+
+    /// Whether the dot is live in any container, or is a revived character.
     pub(crate) fn is_alive(&self, dot: Dot) -> bool {
         let home = self.inner.store().body_of_dot(dot);
         home.is_some_and(|body| !body.alive_of(&[dot].into_iter().collect()).is_empty())
     }
 
-    /// Visits each run of deleted elements that an undo restored after `since`, with the new dot of its first
+    /// Visits each run of deleted elements or map entries that an undo restored after `since`, with the new dot of its first
     /// element. Only restorations still in the removal log are found.
     pub(crate) fn for_each_restored(
         &self,
@@ -58,13 +69,20 @@ impl Doc {
                 let cell = cells.cell(by);
                 cell.is_some_and(|cell| cell.place().is_none())
             };
+            let (replaced, links) = removal.split_links();
             let is_back = match state.body_of_dot(by) {
+                Some(Body::Map(_) | Body::Set(_)) => {
+                    links.iter().for_each(|&original| each(original, by));
+                    // An undo lists the previous copy, and a revert the value that it overwrites.
+                    let is_copy = |old: &DotRun| state.copies.earliest(*old).last() == links.last();
+                    replaced.iter().all(is_copy)
+                }
                 Some(Body::Text(text)) => text.chars.knows(by),
                 Some(Body::List(list)) => is_element(&list.cells),
                 Some(Body::Tree(tree)) => is_element(&tree.cells),
                 _ => false,
             };
-            if let (true, &[old]) = (is_back, removal.split_links().0) {
+            if let (true, &[old]) = (is_back, replaced) {
                 each(old, by);
             }
         }

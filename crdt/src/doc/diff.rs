@@ -64,6 +64,14 @@ impl Doc {
             state.gone_by((*by, removal), since, &mut counted, &mut found);
         }
         self.gone_after_writes(removals.iter().flatten(), since, &mut found);
+        for (&id, differences) in &mut found {
+            match &state.get(id).body {
+                Body::Text(text) if text.has_revivals() => {
+                    revived_in_text(text, interval, &counted, differences)
+                }
+                _ => {}
+            }
+        }
         found.remove(&ROOT);
         let mut containers: Vec<(Path, Vec<Difference>)> = found
             .into_iter()
@@ -249,6 +257,15 @@ impl DocState {
             let mut event = DotSet::new();
             for (dot, id, what) in self.recent_deletes.of(run) {
                 event.insert(dot);
+                if let DeletedItem::Revival(originals) = *what {
+                    let new = DotSet::from_iter([originals]).difference(counted);
+                    counted.extend(&new);
+                    let gone = new
+                        .runs()
+                        .flat_map(|run| self.gone_elements(id, run, by, minute));
+                    found.entry(id).or_default().extend(gone);
+                    continue;
+                }
                 if let DeletedItem::Moved(start) = *what {
                     // The deleted element had been moved, and `start` is the dot of that move. If the move already existed at
                     // `since`, its own removal is reported as the deletion. Report the deletion here only for a newer move.
@@ -356,6 +373,42 @@ impl DocState {
             Body::Map(_) | Body::Set(_) | Body::Counter(_) => {}
         }
         gone
+    }
+}
+
+/// Lists the older characters that the revivals in `interval` have brought back. Those in `deleted` were visible at its start.
+fn revived_in_text(
+    text: &LazyText,
+    interval: Interval<'_>,
+    deleted: &DotSet,
+    differences: &mut Vec<Difference>,
+) {
+    let (mut listed, count) = (text.chars.live_in(interval), differences.len());
+    let (from, to) = (&VersionVector::new(), interval.from);
+    for older in text.collect_revivals(Interval { from, to }) {
+        listed.insert_run(older.originals);
+    }
+    for revival in text.collect_revivals(interval) {
+        let new = DotSet::from_iter([revival.originals]).difference(&listed);
+        listed.extend(&new);
+        for (start, piece) in new
+            .difference(deleted)
+            .runs()
+            .flat_map(|run| text.chars.shown_in(run))
+        {
+            differences.push(Difference::TextInserted {
+                start: text.chars.offset_of(start).unwrap_or_default(),
+                text: piece.to_owned(),
+                by: revival.start.replica,
+                minute: revival.minute,
+            });
+        }
+    }
+    if differences.len() > count {
+        ordered::sort_by_key(differences, |difference| match difference {
+            Difference::TextInserted { start, .. } => (false, *start),
+            _ => (true, Extent::default()),
+        });
     }
 }
 

@@ -589,15 +589,7 @@ impl NodeEdit<'_> {
         at: ContainerId,
         write: &mut dyn FnMut(&mut Body, &mut Change) -> Result<(), EditError>,
     ) -> Result<CreatedDots, EditError> {
-        if let (Some(log), Body::Counter(counter)) = (
-            &mut self.state.rollback,
-            &self.state.containers.get(at).body,
-        ) {
-            // Any write to a counter replaces its author's tally.
-            if let Some(own) = counter.tally_of(self.change.replica()) {
-                log.push(at, SavedItem::Tally(own));
-            }
-        }
+        self.state.log_tallies(at, self.change.replica());
         let before = self.before(at);
         write(self.state.body_mut(at), self.change)?;
         Ok(self.settle(at, &before))

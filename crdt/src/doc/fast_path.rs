@@ -181,7 +181,7 @@ fn op_content_of(body: &Body, made: DotRun) -> Option<OpContent<'_>> {
             Some(OpContent::Element(element, sibling))
         }
         Body::Counter(counter) => {
-            let tally = counter.written(one?)?;
+            let tally = counter.written(one?).filter(|it| it.revives.is_none())?;
             Some(OpContent::Tally(tally))
         }
         Body::Tree(_) => None,

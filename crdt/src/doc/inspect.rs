@@ -130,10 +130,8 @@ impl Doc {
                 counter.add_deleted_totals(&earlier);
             }
         }
-        state.remove(
-            &later.erased_since(&VersionVector::new()),
-            &mut EventLog::silent(),
-        );
+        let erased = state.holders(&later.erased_since(&VersionVector::new()));
+        state.remove(&erased, &mut EventLog::silent());
         Ok(())
     }
 

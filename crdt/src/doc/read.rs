@@ -5,9 +5,11 @@ use std::ops::Range;
 use super::cursor::Cursor;
 use crate::container::{Body, Element, LazyList, LazyText, MapBody, Segment, TreeBody};
 use crate::limits;
+use crate::model::DotRun;
 use crate::model::{
     Anchor, Dot, EditError, KeyRef, Kind, Minute, Path, Side, Timestamp, Value, ValueMap,
 };
+use crate::sequence::content::part;
 use crate::sequence::{Blame, Extent, Unit};
 use crate::state::{ChildCursor, ContainerId, DocState, Visible, ROOT};
 use crate::types::{LwwMap, MvRegister, OrSet};
@@ -736,17 +738,27 @@ impl<'a> TextRef<'a> {
     /// See [`Self::slice`].
     pub fn blame(&self, unit: Unit, range: Range<usize>) -> Result<Vec<Blame>, EditError> {
         let empty = LazyText::default();
-        let chars = &self.text().unwrap_or(&empty).chars;
-        let (start, end) = chars.resolve_range(unit, range)?;
-        Ok(chars.blame(start, end))
+        let text = self.text().unwrap_or(&empty);
+        let (start, end) = text.chars.resolve_range(unit, range)?;
+        Ok(text.blame(start, end))
     }
 
     /// Visits the visible characters in order, in runs with consecutive IDs. Passes the ID of a run's first character, its text
-    /// and the minute of its insertion.
+    /// and the minute of its insertion. For characters that an undo has brought back, the ID and the minute are those of the undo.
     pub fn for_each_run(&self, visit: &mut dyn FnMut(Dot, &str, Minute)) {
         let Some(text) = self.text() else { return };
         for (dot, chars) in text.chars.shown() {
-            visit(dot, chars, text.chars.minute_of(dot).unwrap_or_default());
+            let (start, len) = (dot, chars.chars().count() as u64);
+            let mut rest = chars;
+            for (dots, minute) in text.holders(DotRun { start, len }) {
+                let end = rest
+                    .char_indices()
+                    .nth(dots.len as usize)
+                    .map_or(rest.len(), |it| it.0);
+                let minute = minute.or_else(|| text.chars.minute_of(dots.start));
+                visit(dots.start, part(rest, ..end), minute.unwrap_or_default());
+                rest = part(rest, end..);
+            }
         }
     }
 

@@ -5,7 +5,8 @@
 //! `PaPoC` 2024, except that undo never overwrites another replica's later write. It removes such a
 //! write only at a key that the step wrote in a map which it created.
 //!
-//! Restored content gets new dots, and [`Aliases`] maps old dots to new ones for older steps. Map
+//! Characters and counter tallies are revived, so concurrent undos bring them back once. Other restored
+//! content gets new dots, and [`Aliases`] maps old dots to new ones for older steps. Map
 //! values and marks keep their original timestamp, capped at the current time, so they rank as
 //! before. List elements and tree nodes keep their IDs, so concurrent edits inside them survive and
 //! concurrent restores do not duplicate them.
@@ -223,7 +224,8 @@ impl UndoManager {
         self.data = data;
     }
 
-    /// Undoes the latest step that still has an effect, or returns `None`. Later writes by other
+    /// Undoes the latest step, or returns `None` if no step has an effect. A step that later changes have left without an effect
+    /// gives an empty delta, so that one call never takes back an earlier step by surprise. Later writes by other
     /// replicas are preserved, with one exception. If the step created a nested map, the plain values at
     /// the keys that it wrote there go too, whoever wrote them last. Redo restores them.
     ///
@@ -237,7 +239,7 @@ impl UndoManager {
         self.reverse(doc, now_ms, |all| (&mut all.redo, &mut all.undo))
     }
 
-    /// Returns `true` if [`Self::undo`] would change the document. The cost is proportional to the
+    /// Returns `true` if [`Self::undo`] would change the document, now or at a later call. The cost is proportional to the
     /// steps that later changes have left without an effect.
     pub fn can_undo_in(&mut self, doc: &Doc) -> bool {
         self.has_effect(doc, |all| (&mut all.undo, &mut all.redo))
@@ -250,12 +252,12 @@ impl UndoManager {
 
     /// Returns `true` if the undo stack has a step. Remote changes may have made it a no-op; see [`Self::can_undo_in`].
     pub fn can_undo(&self) -> bool {
-        self.undo.last().is_some_and(|step| !step.writes.is_empty())
+        self.undo.iter().rev().any(|step| !step.writes.is_empty())
     }
 
     /// Returns `true` if the redo stack has a step.
     pub fn can_redo(&self) -> bool {
-        !self.redo.is_empty()
+        self.redo.iter().rev().any(|step| !step.writes.is_empty())
     }
 
     /// Returns cursors on the tombstones that the steps need. Pass them to
@@ -404,7 +406,7 @@ impl UndoManager {
         has_effect
     }
 
-    /// Inverts the steps of one stack, up to the first that has an effect, and pushes the inverses onto the other stack.
+    /// Inverts the latest step of one stack, and pushes the inverse onto the other stack.
     fn reverse(&mut self, doc: &mut Doc, now_ms: u64, steps: Stacks) -> Option<Undone> {
         self.open = None;
         if !self.has_effect(doc, steps) {
@@ -412,46 +414,35 @@ impl UndoManager {
             self.tidy();
             return None;
         }
+        let mut step = steps(self).0.pop()?;
         let mut edit = doc.edit(now_ms).watch();
-        let mut data = None;
-        while let Some(mut step) = steps(self).0.pop() {
-            step.forget(&self.erased);
-            step.forget(&step.unwanted(edit.state(), &self.names));
-            let is_seen = (step.writes.iter().rev()).any(|it| edit.has_effect(it, &self.names));
-            let mut writes = Vec::new();
-            for write in step.writes.iter().rev() {
-                writes.extend(edit.reverse(write, &mut self.names));
-            }
-            if writes.is_empty() {
-                continue;
-            }
-            if is_seen {
-                let fragments = edit.remove_fragments(&step.writes, &writes, &self.names);
-                writes.extend(fragments);
-            }
-            edit.mark_removed(&writes);
-            let back = UndoStep {
-                writes,
-                data: std::mem::replace(&mut self.data, step.data.clone()),
-                candidates: None,
-            };
-            steps(self).1.push(back);
-            data = Some(step.data);
-            if is_seen {
-                break;
-            }
+        step.forget(&self.erased);
+        step.forget(&step.unwanted(edit.state(), &self.names));
+        let is_seen = (step.writes.iter().rev()).any(|it| edit.has_effect(it, &self.names));
+        let mut writes = Vec::new();
+        for write in step.writes.iter().rev() {
+            writes.extend(edit.reverse(write, &mut self.names));
         }
+        if is_seen && !writes.is_empty() {
+            let fragments = edit.remove_fragments(&step.writes, &writes, &self.names);
+            writes.extend(fragments);
+        }
+        edit.mark_removed(&writes);
+        // An empty inverse is a step too, so that a redo after an undo never takes another one.
+        let back = UndoStep {
+            writes,
+            data: std::mem::replace(&mut self.data, step.data.clone()),
+            candidates: None,
+        };
+        steps(self).1.push(back);
         edit.record_restored(self.names.take_news());
-        let undone = data.map(|data| {
-            let (delta, changes) = edit.commit_with_changes();
-            Undone {
-                delta,
-                changes,
-                data,
-            }
-        });
+        let (delta, changes) = edit.commit_with_changes();
         self.tidy();
-        undone
+        Some(Undone {
+            delta,
+            changes,
+            data: step.data,
+        })
     }
 
     /// Drops the old-to-new dot mappings that no undo or redo step references, once enough have accumulated.
@@ -485,7 +476,7 @@ pub(crate) struct Aliases {
     /// The number of mappings after the last pruning or full read of the removal log. The next pruning is due when that
     /// number has more than doubled.
     then: usize,
-    /// Changes whenever a mapping is added.
+    /// Changes whenever a mapping is added or a character is revived.
     revision: u64,
 }
 
@@ -512,6 +503,7 @@ impl Aliases {
     pub(crate) fn learn_from(&mut self, doc: &Doc) {
         let seen = std::mem::replace(&mut self.seen, doc.version().clone());
         doc.for_each_restored(&seen, |old, new| self.learn(old, new));
+        self.revision += u64::from(doc.has_revivals_since(&seen));
         if seen.is_empty() {
             self.then = self.len();
         }

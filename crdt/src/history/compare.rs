@@ -482,7 +482,11 @@ impl<'a, 'v> Walk<'a, 'v> {
         });
         let to = self.versions.new.version();
         let tallies = [old, new].map(|it| it.collect(Interval { from: &from, to }));
-        let replicas: BTreeSet<_> = tallies.iter().flatten().map(|it| it.dot.replica).collect();
+        let replicas: BTreeSet<_> = tallies
+            .iter()
+            .flatten()
+            .map(|it| it.original().replica)
+            .collect();
         let sum =
             |it: Option<Tally>| it.map_or(0, |it| it.up.cast_signed() - it.down.cast_signed());
         for &replica in &replicas {

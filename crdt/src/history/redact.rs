@@ -137,10 +137,19 @@ impl Redaction {
                     let former = self.values.contains(&(path.clone(), key.clone()));
                     !goes(sibling.dot) && (!former || self.alive.contains(sibling.dot))
                 }),
-                BodyPayload::Counter(tallies) => tallies.retain(|tally| !goes(tally.dot)),
+                BodyPayload::Counter(tallies) => tallies.retain(|it| {
+                    let is_erased =
+                        self.dots.contains(it.original()) && !self.alive.contains(it.dot);
+                    !goes(it.dot) && !is_erased
+                }),
                 BodyPayload::List(runs) | BodyPayload::Tree(runs) => tombstone(runs, goes),
                 BodyPayload::Text(text) => {
                     tombstone(&mut text.runs, goes);
+                    let mut revivals = text.revivals_of(&self.dots);
+                    let own = text.revivals.iter().flat_map(|it| it.dots().dots());
+                    own.filter(|&dot| goes(dot))
+                        .for_each(|dot| revivals.insert(dot));
+                    text.drop_revivals(&revivals);
                     text.marks.retain(|MapItem { key, sibling }| {
                         // A deleted mark that was anchored to erased text is erased with it.
                         let former = key.anchors().any(|dot| self.dots.contains(dot));

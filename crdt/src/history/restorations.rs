@@ -6,7 +6,7 @@
 use super::redact::paths;
 use super::removers::{Author, Removed, Removers};
 use super::JournalError;
-use crate::container::{Body, BodyPayload, TextBody};
+use crate::container::{Body, BodyPayload, TextBody, TextPayload};
 use crate::doc::Doc;
 use crate::model::{Dot, DotRun, DotSet, Path, Value};
 use crate::replica::Delta;
@@ -143,6 +143,24 @@ fn link_text(
     }
 }
 
+/// Links the dots that hold characters in `old` to the new revivals of those characters.
+fn link_revivals(
+    text: &TextPayload,
+    old: &TextBody,
+    is_new: &dyn Fn(Dot) -> bool,
+    links: &mut Vec<(DotRun, Dot)>,
+) {
+    for revival in text.revivals.iter().filter(|it| is_new(it.start)) {
+        for chars in old.chars.alive_in(revival.originals) {
+            let mut copy = revival.dots_of(chars).start;
+            for (dots, _) in old.holders(chars) {
+                links.push((dots, copy));
+                copy = copy.plus(dots.len);
+            }
+        }
+    }
+}
+
 /// Returns `removers`, with the content of `old` credited to whoever removed its last copy.
 ///
 /// `steps` yields the deltas that lead from `old` to `new`, each with the dots that it removes. They are decoded only if several
@@ -178,6 +196,9 @@ pub(super) fn follow(
         let (paths, is_new) = (paths(&delta.items), |dot| !old.version().contains(dot));
         for (number, body) in &delta.items.bodies {
             let path = &paths[*number as usize];
+            if let (BodyPayload::Text(text), Some(old)) = (body, text_at(old, path)) {
+                link_revivals(text, old, &is_new, &mut text_links);
+            }
             let Some(lost) = lost.get(path) else {
                 continue;
             };

@@ -29,7 +29,7 @@ impl<C: Content> Sequence<C> {
         let new = |run: &RunLink| run.after(seen.get(run.dots.start.replica));
         let link = |run: u32| new(&items.link(run as usize));
         let known = |dot| self.runs.run_of(dot).is_some();
-        let is_brought = |dot| !seen.contains(dot) && items.contains(dot);
+        let is_brought = |dot| !seen.contains(dot) && items.run_of(dot).is_some();
         let mut needed = Vec::new();
         for &dot in wanted {
             if !is_brought(dot) && !known(dot) {

@@ -107,6 +107,41 @@ impl<C: Content> Sequence<C> {
         parts.finish(sink);
     }
 
+    /// Like [`Self::give`], but sends the live elements in `revived` as tombstones.
+    pub(crate) fn give_without(
+        &self,
+        interval: Interval<'_>,
+        revived: &DotSet,
+        sink: &mut dyn RunSink<C>,
+    ) {
+        let mut parts = RunCollector::with_capacity(self.count_in(interval));
+        let spans = interval.spans();
+        for link in spans.flat_map(|(replica, first, last)| self.runs.between(replica, first, last))
+        {
+            for (part, piece, skip) in self.spans_of(link.dots) {
+                let mut next = part.start.seq;
+                let mut push_up_to = |end: u64, is_alive: bool| {
+                    let (before, len) = (next - part.start.seq, end - next);
+                    next = end;
+                    if len > 0 {
+                        let view = is_alive.then(|| {
+                            piece.view(skip + before as usize..skip + (before + len) as usize)
+                        });
+                        parts.push(len, is_alive, view);
+                    }
+                };
+                let is_alive = piece.span.visibility().is_alive();
+                for gone in revived.parts_in(part) {
+                    push_up_to(gone.start.seq, is_alive);
+                    push_up_to(gone.end(), false);
+                }
+                push_up_to(part.end(), is_alive);
+            }
+            parts.close(&link, sink);
+        }
+        parts.finish(sink);
+    }
+
     /// Returns the earliest minute of insertion.
     pub(crate) fn first_minute(&self) -> Option<Minute> {
         self.runs.first_minute()

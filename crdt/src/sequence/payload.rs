@@ -416,11 +416,12 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// Whether one of the runs holds `dot`. O(log runs).
-    pub(super) fn contains(&self, dot: Dot) -> bool {
+    /// Returns the dots of the run that holds `dot`. O(log runs).
+    pub(crate) fn run_of(&self, dot: Dot) -> Option<DotRun> {
         let heads = self.many().map_or(&[][..], |table| &table.frame.heads);
         let after = heads.partition_point(|head| head.start <= dot);
-        !self.is_empty() && self.link(after.saturating_sub(1)).dots.contains(dot)
+        let run = (!self.is_empty()).then(|| self.link(after.saturating_sub(1)).dots);
+        run.filter(|it| it.contains(dot))
     }
 
     /// Iterates over the dots, Fugue parent, side and time of each run.

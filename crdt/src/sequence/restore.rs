@@ -1,7 +1,9 @@
-//! Finds the position at which undo reinserts deleted elements.
+//! Brings deleted elements back: in place of their tombstones, or as copies beside them.
 
 use super::content::{Content, Unit};
-use super::Sequence;
+use super::integrate::PatchBuilder;
+use super::span::{Span, Visibility};
+use super::{Patch, Sequence, SPAN_MAX};
 use crate::causal::Change;
 use crate::model::{Dot, DotRun};
 
@@ -25,6 +27,37 @@ impl RestorePoint {
 pub(crate) type LastRestored = Option<(Dot, Dot)>;
 
 impl<C: Content> Sequence<C> {
+    /// Makes the tombstones from `start` on visible again, with `content`. They must be known. Live elements stay as they are.
+    pub(crate) fn revive(&mut self, start: Dot, content: &C, patches: &mut Vec<Patch<C>>) {
+        let first = self.id(start).expect("the elements are known");
+        let (all, mut done) = (content.extent().chars as u64, 0);
+        self.last_insert = None;
+        while done < all {
+            let id = first.plus(done);
+            let (place, within) = self.locate(id).expect("the elements are known");
+            let span = self.index.span(place);
+            let len = (span.len() - within).min(all - done).min(SPAN_MAX);
+            if span.visibility() == Visibility::Dead {
+                self.cut_at(place, within + len);
+                let place = self.cut(id);
+                let part = C::owned(content.view(done as usize..(done + len) as usize));
+                let span = Span::new(id, len, Visibility::Shown);
+                self.index.change(place, span, Some(part));
+                let (at, piece) = (self.index.before(place), self.index.piece(place));
+                PatchBuilder::new(patches).came(at, piece.extent(), piece.view(0..len as usize));
+            }
+            done += len;
+        }
+    }
+
+    /// Splits the known elements of `dots` at the boundaries of the sequence's runs.
+    pub(crate) fn runs_in(&self, dots: DotRun) -> impl Iterator<Item = DotRun> + '_ {
+        let runs = self
+            .runs
+            .between(dots.start.replica, dots.start.seq, dots.end() - 1);
+        runs.map(|run| run.dots)
+    }
+
     /// Iterates over all elements and tombstones in document order.
     pub(crate) fn ordered_runs(&self) -> impl Iterator<Item = DotRun> + '_ {
         self.index.pieces().map(|it| self.run_of_span(it.span))

@@ -134,13 +134,13 @@ impl DocState {
         match &self.get(id).body {
             Body::Text(text) => {
                 let known = text.chunk().cloned();
-                let write = || codec::write_chunk(&text.chars);
+                let write = || codec::write_chunk(&text.chars, &text.revivals_for_chunk(all)?);
                 self.chunk_of(id, known, write)
             }
             Body::List(list) if WRITES_ALL => {
                 let known = list.chunk().cloned();
                 let is_plain = || list.cells.contents().all(CellsView::are_values);
-                let write = || codec::write_chunk(&list.cells);
+                let write = || codec::write_chunk(&list.cells, &[]);
                 self.chunk_of(id, known, || is_plain().then(write).flatten())
             }
             Body::Map(map) if WRITES_ALL => {
@@ -224,7 +224,12 @@ impl DocState {
                 settle(known, *id);
             }
         });
-        twice.map_or(Ok(()), |dot| Err(MergeError::DotConflict { dot }))
+        if let Some(dot) = twice {
+            return Err(MergeError::DotConflict { dot });
+        }
+        let erased: Vec<DotRun> = self.erased_dots().runs().collect();
+        self.drop_revivals_of(&erased, events);
+        Ok(())
     }
 
     /// Loads the values of a map that has none yet. Returns their dots and their count.

@@ -62,6 +62,8 @@ pub(crate) struct Copies {
     pruned_len: usize,
     /// The characters of a page that another replica has copied without knowing that this one had deleted their originals.
     pub(crate) late_deletions: DotSet,
+    /// The merged revivals that were dropped because their originals are erased.
+    pub(crate) erased_revivals: DotSet,
     /// Whether a merge has brought something that can call for a repair.
     pub(crate) is_unchecked: bool,
 }
@@ -135,6 +137,7 @@ impl Copies {
 
     /// Drops the links of these copies, for a rollback.
     pub(super) fn take_back(&mut self, copies: &DotSet) {
+        self.erased_revivals = self.erased_revivals.difference(copies);
         for DotRun { start, len } in copies.runs() {
             while let Some((&copy, _)) = self.links.range(start..start.plus(len)).next() {
                 for original in self.links.remove(&copy).into_iter().flat_map(|it| it.runs) {
@@ -157,7 +160,7 @@ impl Copies {
 }
 
 impl DocState {
-    /// Returns those of `dots` that are live in a container.
+    /// Returns those of `dots` that are live in a container, or revived.
     pub(crate) fn alive(&self, dots: &DotSet) -> DotSet {
         let mut alive = DotSet::new();
         for (part, id) in dots.runs().flat_map(|run| self.dot_index.of(run)) {
@@ -198,8 +201,9 @@ impl DocState {
 
     /// Returns the dots that erasures cover through links, and that no erasure lists yet.
     pub(crate) fn unerased_copies(&self) -> DotSet {
-        self.with_copies(self.erasures.covering())
-            .difference(self.erased_dots())
+        let mut all = self.with_copies(self.erasures.covering());
+        all.extend(&self.copies.erased_revivals);
+        all.difference(self.erased_dots())
     }
 
     fn has_live_copy(&self, start: Dot, link: &Removal) -> bool {

@@ -90,7 +90,7 @@ impl DocState {
             let splice = if self.mark_cache.contains(id) {
                 self.apply_with_marks(id, keystroke)
             } else if let Body::Text(text) = self.body_mut(id) {
-                text.chars.try_apply(keystroke.removed, new)
+                text.try_apply(keystroke.removed, new)
             } else {
                 return None;
             };
@@ -118,7 +118,7 @@ impl DocState {
         let Body::Text(text) = self.body_mut(id) else {
             return None;
         };
-        let splice = text.chars.try_apply(keystroke.removed, new);
+        let splice = text.try_apply(keystroke.removed, new);
         let typed = new.map_or("", |typed| typed.content);
         let patches = splice.as_ref().map(|splice| text_patches(splice, typed));
         let change = ChangeKind::Text(patches.unwrap_or_default());
@@ -432,7 +432,7 @@ impl Body {
         }
         Some(match (self, new) {
             (Self::Text(text), OpContent::Nothing) => {
-                let splice = text.chars.try_apply(removed, None)?;
+                let splice = text.try_apply(removed, None)?;
                 ChangeKind::Text(text_patches(&splice, ""))
             }
             (Self::Text(text), OpContent::Text(link, content)) => {
@@ -442,7 +442,7 @@ impl Body {
                     content,
                     extent,
                 };
-                let splice = text.chars.try_apply(removed, Some(&typed))?;
+                let splice = text.try_apply(removed, Some(&typed))?;
                 ChangeKind::Text(text_patches(&splice, content))
             }
             (Self::List(list), OpContent::List(link, cells)) if removed.is_empty() => {

@@ -1,6 +1,6 @@
 //! Frees unneeded containers, including the tombstones of erased ones.
 
-use super::{Container, ContainerId, DocState};
+use super::{Container, ContainerId, DocState, EventLog};
 use crate::model::{Dot, DotRun, DotSet, Key};
 use crate::util::ordered::BTreeSet;
 
@@ -10,6 +10,7 @@ const CANDIDATES_KEPT: usize = 16;
 impl DocState {
     /// Records that the change `by` erased these dots, which must already be removed.
     pub(crate) fn erase(&mut self, by: Dot, runs: Vec<DotRun>) {
+        self.drop_revivals_of(&runs, &mut EventLog::silent());
         self.clear_recent_deletes();
         self.queue_gc_of(&runs);
         self.erasures.insert(by, runs);
@@ -58,7 +59,7 @@ impl DocState {
         }
     }
 
-    /// Returns a superset of the live dots in `dots`: all live dots of the containers that hold them, and the dots
+    /// Returns a superset of the live or revived dots in `dots`: all those of the containers that hold them, and the dots
     /// of all erase operations.
     pub(crate) fn living_of(&self, dots: &DotSet) -> DotSet {
         let dot_index = dots.runs().flat_map(|run| self.dot_index.of(run));
@@ -67,7 +68,7 @@ impl DocState {
         for id in dot_index {
             living.extend(&self.get(id).body.live());
         }
-        living
+        self.with_revived(&living)
     }
 
     /// Frees the containers that have become unneeded. This invalidates their IDs.

@@ -129,7 +129,15 @@ impl DocState {
         (seen, events): (&VersionVector, &mut EventLog),
     ) {
         let mut plans = each.into_iter().peekable();
-        for (number, items) in bodies {
+        for (_, runs) in items.erasures.iter().filter(|(by, _)| !seen.contains(*by)) {
+            self.drop_revivals_of(runs, events);
+        }
+        self.erasures.join(&items.erasures, (), seen, &mut ());
+        for (number, mut items) in bodies {
+            let dropped = self.drop_erased_revivals(&mut items, seen);
+            if are_indexed {
+                self.unindex(dropped.runs(), Some(ids[number as usize]));
+            }
             let wanted = wanted.remove(&number).unwrap_or_default();
             let id = ids[number as usize];
             let plan = plans.next_if(|(planned, _)| *planned == number);
@@ -196,7 +204,6 @@ impl DocState {
             self.queue_gc_of(runs);
         }
         self.copies.is_unchecked |= !items.erasures.is_empty();
-        self.erasures.join(&items.erasures, (), seen, &mut ());
         if !seen.is_empty() {
             let new = items.markers.iter().filter(|it| !seen.contains(it.by));
             self.apply_markers(&new.copied().collect::<Vec<_>>(), events);
@@ -253,6 +260,9 @@ impl DocState {
     fn index_restored(&mut self, id: ContainerId) {
         // Bypass `body_mut`: the container was just written, and this call affects no cache.
         let restored = self.containers.arena[id].body.take_restored();
+        if let Some(log) = &mut self.rollback {
+            log.push_tombstones(id, &restored);
+        }
         self.dot_index.insert(id, restored);
     }
 
@@ -320,7 +330,7 @@ impl DocState {
 }
 
 /// Returns the part of `run` that is not in `seen`, if any.
-fn new_of(run: DotRun, seen: &VersionVector) -> Option<DotRun> {
+pub(super) fn new_of(run: DotRun, seen: &VersionVector) -> Option<DotRun> {
     let skip = (seen.get(run.start.replica) + 1).saturating_sub(run.start.seq);
     let len = run.len.checked_sub(skip).filter(|&len| len > 0)?;
     let start = run.start.plus(skip);

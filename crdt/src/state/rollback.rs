@@ -9,8 +9,8 @@
 use super::markers::MarkerInsertion;
 use super::recent_deletes::RecentDeletes;
 use super::{ContainerId, DocState, EventLog, LastTextEdit};
-use crate::container::SavedItem;
-use crate::model::{Address, Dot, DotRun, DotSet};
+use crate::container::{Body, SavedItem};
+use crate::model::{Address, Dot, DotRun, DotSet, ReplicaId};
 use crate::util::ordered::BTreeSet;
 
 /// The content that the open transactions have removed or replaced, oldest first.
@@ -28,6 +28,8 @@ pub(crate) struct RollbackLog {
 enum Entry {
     /// A write was about to remove this item. The write may have failed.
     Removed(ContainerId, SavedItem),
+    /// A merge brought back these collected tombstones.
+    Tombstones(ContainerId, DotRun),
     /// The cache of recent deletions gained this dot.
     Noted(Dot),
     /// An erasure emptied that cache.
@@ -48,6 +50,10 @@ pub(crate) struct LogPosition {
 impl RollbackLog {
     pub(crate) fn push(&mut self, id: ContainerId, item: SavedItem) {
         self.entries.push(Entry::Removed(id, item));
+    }
+
+    pub(super) fn push_tombstones(&mut self, id: ContainerId, runs: &[DotRun]) {
+        (self.entries).extend(runs.iter().map(|&run| Entry::Tombstones(id, run)));
     }
 
     pub(super) fn push_marker(&mut self, insertion: MarkerInsertion) {
@@ -96,6 +102,14 @@ impl DocState {
         }
     }
 
+    /// Saves the tallies that any write of `author` replaces, if the container is a counter and a transaction is open.
+    #[inline]
+    pub(crate) fn log_tallies(&mut self, id: ContainerId, author: ReplicaId) {
+        if let (Some(_), Body::Counter(counter)) = (&self.rollback, &self.get(id).body) {
+            self.log_removal(id, &counter.dots_of_owner(author));
+        }
+    }
+
     /// Remembers the keys and values that are about to be deleted, so that `Doc::changes_since` can report them and a rollback can
     /// restore them.
     pub(crate) fn record_deletes(&mut self, id: ContainerId, dots: &DotSet) {
@@ -131,7 +145,16 @@ impl DocState {
         let log = self.rollback.as_mut().expect("a transaction is open");
         for entry in log.entries.split_off(start.entries).into_iter().rev() {
             match entry {
+                Entry::Removed(id, SavedItem::Revival(revival)) => {
+                    let mut kept = self.alive(&DotSet::from_iter([revival.dots()]));
+                    kept.extend(new);
+                    for part in revival.without(&kept) {
+                        self.dot_index.insert(id, Some(part.dots()));
+                        self.put_back(id, SavedItem::Revival(Box::new(part)), new, events);
+                    }
+                }
                 Entry::Removed(id, item) => self.put_back(id, item, new, events),
+                Entry::Tombstones(id, run) => self.uninsert(id, run),
                 Entry::Noted(dot) => self.recent_deletes.take_back(dot),
                 Entry::Cleared(old) => self.recent_deletes = *old,
             }
@@ -166,11 +189,15 @@ impl DocState {
         for run in new.runs() {
             // An element's descendants in the Fugue tree are younger than it.
             for (tombstones, id) in self.dot_index.of(run).into_iter().rev() {
-                self.body_mut(id).uninsert(tombstones);
-                self.dot_index.remove(tombstones);
-                self.containers.gc_candidates.push(id);
+                self.uninsert(id, tombstones);
             }
         }
+    }
+
+    fn uninsert(&mut self, id: ContainerId, tombstones: DotRun) {
+        self.body_mut(id).uninsert(tombstones);
+        self.dot_index.remove(tombstones);
+        self.containers.gc_candidates.push(id);
     }
 
     fn put_back(&mut self, id: ContainerId, item: SavedItem, new: &DotSet, events: &mut EventLog) {

@@ -99,8 +99,13 @@ impl ContainerWrite {
         }
     }
 
-    /// Sets [`Self::new_keys`] from the container, directly after the write.
+    /// Sets [`Self::new_keys`] from the container, directly after the write. In a text, the revived characters take the place of
+    /// their revivals in [`Self::made`], because another replica may replace those.
     pub(crate) fn note_keys(&mut self, body: &Body) {
+        match body {
+            Body::Text(text) if text.has_revivals() => self.made = text.to_originals(&self.made),
+            _ => {}
+        }
         if let Body::Map(map) = body {
             let values = map.values.named(&self.made);
             self.new_keys = values.map(|(_, key)| key.clone()).collect();
@@ -126,6 +131,8 @@ pub(crate) enum RemovedContent {
     },
     Text {
         pieces: Vec<(RestorePoint, Chars)>,
+        /// Those of the characters that had never been revived, so that any revival of them is newer than the write.
+        unrevived: DotSet,
         marks: Vec<MapItem<MarkSpan, Value>>,
         /// Fallback anchors for formatting marks, sorted. Each pair maps an anchor on a previously deleted character to
         /// the nearest live character inside the mark. Undo needs them if it recreates the text, because the new text
@@ -225,7 +232,9 @@ impl RemovedContent {
     fn forget(&mut self, erased: &DotSet) {
         match self {
             Self::Nothing => {}
-            Self::Counter { tallies, .. } => tallies.retain(|tally| !erased.contains(tally.dot)),
+            Self::Counter { tallies, .. } => {
+                tallies.retain(|it| !erased.contains(it.dot) && !erased.contains(it.original()))
+            }
             Self::Map(entries) => entries.retain(|entry| !erased.contains(entry.dot)),
             Self::Cells { cells, .. } => cells.retain(|(spot, cell)| {
                 !erased.contains(spot.dot) && !erased.contains(cell.about().unwrap_or(spot.dot))
@@ -273,7 +282,8 @@ impl RemovedContent {
             Body::Text(text) => {
                 let marks = text.marks.items_of(dots);
                 Self::Text {
-                    pieces: capture_text(text, dots),
+                    pieces: capture_text(text, &text.to_originals(dots)),
+                    unrevived: text.without_revived(text.to_originals(dots)),
                     inner: inner_ends(text, &marks),
                     marks,
                 }
@@ -423,12 +433,18 @@ impl UndoRecord {
         let mut lost = std::mem::take(&mut self.lost);
         if !self.marks.is_empty() {
             let dropped = std::mem::take(&mut self.marks);
-            let (pieces, inner) = match lost {
-                RemovedContent::Text { pieces, inner, .. } => (pieces, inner),
+            let (pieces, unrevived, inner) = match lost {
+                RemovedContent::Text {
+                    pieces,
+                    unrevived,
+                    inner,
+                    ..
+                } => (pieces, unrevived, inner),
                 _ => Default::default(),
             };
             lost = RemovedContent::Text {
                 pieces,
+                unrevived,
                 marks: dropped,
                 inner,
             };

@@ -4,6 +4,7 @@ use crate::causal::{Change, DotStore};
 use crate::limits::{Limit, COUNTER_MAX};
 use crate::model::{Dot, DotRun, DotSet, EditError, Interval, MergeError, Minute, ReplicaId};
 use crate::model::{Timestamp, VersionVector};
+use crate::util::ordered::{self, BTreeMap, BTreeSet};
 use crate::util::plain;
 
 /// The top 24 bits of the replica ID under which a relay expires a document.
@@ -33,6 +34,31 @@ pub struct Tally {
     pub up: u64,
     /// The sum of the replica's decrements, at most [`COUNTER_MAX`].
     pub down: u64,
+    /// If the write brings a deleted tally back, that tally's ID. The totals are then those of its replica.
+    pub revives: Option<Dot>,
+}
+
+impl Tally {
+    /// Returns the ID of the write that first had these totals.
+    pub(crate) fn original(&self) -> Dot {
+        self.revives.unwrap_or(self.dot)
+    }
+}
+
+/// The live tallies that bring deleted ones back.
+#[derive(Clone, PartialEq, Default, Debug)]
+struct Revivals {
+    by_dot: BTreeMap<Dot, Tally>,
+    /// The original and the dot of each.
+    by_original: BTreeSet<(Dot, Dot)>,
+}
+
+impl Revivals {
+    /// Iterates over the originals and dots of the revivals of one replica's tallies, oldest original first.
+    fn of(&self, owner: ReplicaId) -> impl DoubleEndedIterator<Item = &(Dot, Dot)> {
+        let [first, last] = [0, u64::MAX].map(|seq| (Dot::new(owner, seq), Dot::new(owner, 0)));
+        self.by_original.range(first..last)
+    }
 }
 
 /// A counter with one [`Tally`] per replica. Each addition replaces the author's tally.
@@ -40,6 +66,9 @@ pub struct Tally {
 /// See Shapiro et al. 2011, section 3.1. A deletion removes only the tallies it has seen. This
 /// follows Baquero, Almeida and Lerche, "The problem with embedded CRDT counters and a solution",
 /// `PaPoC` 2016.
+///
+/// An undo of the deletion *revives* a tally. Of the tallies and revivals of one replica, only the latest counts, so concurrent undos
+/// and additions do not double the value.
 ///
 /// ```
 /// use driftwood_crdt::primitives::{PnCounter, Replicated};
@@ -55,6 +84,8 @@ pub struct PnCounter {
     /// The running totals of each replica, sorted by replica ID. There are at most
     /// [`REPLICAS_MAX`](crate::limits::REPLICAS_MAX).
     tallies: Vec<Tally>,
+    /// The revivals, if there are any.
+    revivals: Option<Box<Revivals>>,
 }
 
 impl PnCounter {
@@ -71,23 +102,7 @@ impl PnCounter {
         if up.max(down) > COUNTER_MAX {
             return Err(Limit::Counter.edit_error());
         }
-        let dot = change.dot();
-        change.removed(
-            dot,
-            old.map(|tally| DotRun {
-                start: tally.dot,
-                len: 1,
-            }),
-        );
-        let minute = change.stamp().into();
-        let tally = Tally {
-            dot,
-            minute,
-            up,
-            down,
-        };
-        self.replace(tally);
-        Ok(dot)
+        Ok(self.put(up, down, change))
     }
 
     fn place(&self, replica: ReplicaId) -> Result<usize, usize> {
@@ -112,10 +127,47 @@ impl PnCounter {
 
     /// Returns the exact sum of all additions.
     pub fn value(&self) -> i128 {
-        self.tallies
-            .iter()
-            .map(|tally| i128::from(tally.up) - i128::from(tally.down))
-            .sum()
+        let value = |tally: &Tally| i128::from(tally.up) - i128::from(tally.down);
+        match self.revivals {
+            None => self.tallies.iter().map(value).sum(),
+            Some(_) => self.counted().iter().map(value).sum(),
+        }
+    }
+
+    /// Returns the tally that counts for each replica.
+    pub(crate) fn counted(&self) -> Vec<Tally> {
+        let owners: BTreeSet<ReplicaId> = self.all().map(|it| it.original().replica).collect();
+        owners.iter().filter_map(|&it| self.tally_of(it)).collect()
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Tally> {
+        let revivals = self.revivals.iter().flat_map(|it| it.by_dot.values());
+        self.tallies.iter().chain(revivals)
+    }
+
+    /// Returns the dots of a replica's tally and of all revivals of its tallies.
+    pub(crate) fn dots_of_owner(&self, owner: ReplicaId) -> DotSet {
+        let revivals = self.revivals.iter().flat_map(|it| it.of(owner));
+        let own = self.own_tally(owner).map(|it| it.dot);
+        revivals.map(|it| it.1).chain(own).collect()
+    }
+
+    /// Brings a deleted tally back under a new dot.
+    pub(crate) fn revive(&mut self, tally: Tally, change: &mut Change) -> Dot {
+        let dot = change.dot();
+        self.add_revival(Tally {
+            dot,
+            minute: change.stamp().into(),
+            revives: Some(tally.original()),
+            ..tally
+        });
+        dot
+    }
+
+    fn add_revival(&mut self, tally: Tally) {
+        let all = self.revivals.get_or_insert_default();
+        all.by_original.insert((tally.original(), tally.dot));
+        all.by_dot.insert(tally.dot, tally);
     }
 
     /// Adds the totals of an earlier state to the tallies that cannot have continued them, because a deletion has reset them since.
@@ -123,7 +175,7 @@ impl PnCounter {
         for new in &mut self.tallies {
             let old = earlier
                 .tally_of(new.dot.replica)
-                .filter(|it| it.dot != new.dot);
+                .filter(|it| it.original() < new.dot);
             let generation = |tally: &Tally| tally.up.min(tally.down) / GENERATION;
             // Released clients start every tally at 0, so only a total that has not grown gives their reset away.
             let has_grown = |old: &Tally| {
@@ -137,39 +189,70 @@ impl PnCounter {
 
     /// Returns the tallies whose dots are in `dots`.
     pub(crate) fn tallies_of(&self, dots: &DotSet) -> Vec<Tally> {
-        let own = |run: DotRun| {
-            let tally = self.tally_of(run.start.replica);
-            tally.filter(|tally| run.contains(tally.dot))
-        };
-        dots.runs().filter_map(own).collect()
+        let mut found = Vec::new();
+        for run in dots.runs() {
+            found.extend(
+                self.own_tally(run.start.replica)
+                    .filter(|it| run.contains(it.dot)),
+            );
+            if let Some(all) = &self.revivals {
+                let inside = all.by_dot.range(run.start..run.start.plus(run.len));
+                found.extend(inside.map(|it| *it.1));
+            }
+        }
+        found
     }
 
     /// Returns the tally that `dot` wrote, if it is still live.
     pub(crate) fn written(&self, dot: Dot) -> Option<&Tally> {
-        let place = self.place(dot.replica).ok()?;
-        Some(&self.tallies[place]).filter(|tally| tally.dot == dot)
+        let own = self
+            .place(dot.replica)
+            .ok()
+            .map(|place| &self.tallies[place]);
+        own.filter(|tally| tally.dot == dot)
+            .or_else(|| self.revivals.as_ref()?.by_dot.get(&dot))
     }
 
-    pub(crate) fn tally_of(&self, replica: ReplicaId) -> Option<Tally> {
+    /// Returns the live tally that a replica has written itself.
+    pub(crate) fn own_tally(&self, replica: ReplicaId) -> Option<Tally> {
         let place = self.place(replica).ok()?;
         Some(self.tallies[place])
     }
 
-    /// Replaces the local replica's increment and decrement totals.
+    /// Returns the tally that counts for a replica: its own, or a revival of a later one.
+    pub(crate) fn tally_of(&self, replica: ReplicaId) -> Option<Tally> {
+        let own = self.own_tally(replica);
+        let Some(all) = &self.revivals else {
+            return own;
+        };
+        let latest = all.of(replica).next_back();
+        let latest = latest.filter(|it| own.is_none_or(|own| own.dot < it.0));
+        latest.map(|it| all.by_dot[&it.1]).or(own)
+    }
+
+    /// Replaces the local replica's increment and decrement totals, and the revivals of its earlier ones.
     pub(crate) fn put(&mut self, up: u64, down: u64, change: &mut Change) -> Dot {
         let dot = change.dot();
+        if self.revivals.is_some() {
+            let old = self.dots_of_owner(dot.replica);
+            change.removed(dot, old.runs());
+            self.remove(&old, &mut ());
+        }
         let tally = Tally {
             dot,
             minute: change.stamp().into(),
             up: up.min(COUNTER_MAX),
             down: down.min(COUNTER_MAX),
+            revives: None,
         };
         if let Some(old) = self.replace(tally) {
-            let old = DotRun {
-                start: old.dot,
-                len: 1,
-            };
-            change.removed(dot, [old]);
+            change.removed(
+                dot,
+                [DotRun {
+                    start: old.dot,
+                    len: 1,
+                }],
+            );
         }
         dot
     }
@@ -178,7 +261,7 @@ impl PnCounter {
     /// author's current totals, or `None` if the author has no totals yet. Otherwise this changes nothing and returns
     /// `None`.
     pub(crate) fn try_apply(&mut self, removed: Option<Dot>, tally: &Tally) -> Option<()> {
-        let old = self.tally_of(tally.dot.replica).map(|old| old.dot);
+        let old = self.own_tally(tally.dot.replica).map(|old| old.dot);
         if old != removed {
             return None;
         }
@@ -187,11 +270,11 @@ impl PnCounter {
     }
 
     pub(crate) fn live_len(&self) -> usize {
-        self.tallies.len()
+        self.tallies.len() + self.revivals.as_ref().map_or(0, |it| it.by_dot.len())
     }
 
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        plain(self.tallies.iter().map(|tally| tally.dot))
+        plain(self.all().map(|tally| tally.dot))
     }
 
     fn tallies_in<'a>(&'a self, interval: Interval<'a>) -> impl Iterator<Item = &'a Tally> + 'a {
@@ -203,18 +286,27 @@ impl PnCounter {
             Some(Err(_)) => &[],
             None => &self.tallies[..],
         };
-        plain(all.iter().filter(move |tally| interval.contains(tally.dot)))
+        let revivals = self.revivals.iter().flat_map(|it| it.by_dot.values());
+        plain(
+            all.iter()
+                .chain(revivals)
+                .filter(move |tally| interval.contains(tally.dot)),
+        )
     }
 }
 
 impl DotStore for PnCounter {
-    /// The running totals of each replica, sorted by replica ID.
+    /// The tallies, sorted by dot.
     type Items = Vec<Tally>;
     type Effects = ();
     type Plan = ();
 
     fn collect(&self, interval: Interval<'_>) -> Self::Items {
-        self.tallies_in(interval).copied().collect()
+        let mut all: Vec<Tally> = self.tallies_in(interval).copied().collect();
+        if self.revivals.is_some() {
+            ordered::sort_by_key(&mut all, |it| it.dot);
+        }
+        all
     }
 
     fn live_in(&self, interval: Interval<'_>) -> DotSet {
@@ -235,6 +327,10 @@ impl DotStore for PnCounter {
 
     fn join(&mut self, items: &Self::Items, (): (), seen: &VersionVector, (): &mut ()) {
         for tally in items.iter().filter(|tally| !seen.contains(tally.dot)) {
+            if tally.revives.is_some() {
+                self.add_revival(*tally);
+                continue;
+            }
             let place = self.place(tally.dot.replica).unwrap_or_else(|place| {
                 self.tallies.insert(place, *tally);
                 place
@@ -248,8 +344,16 @@ impl DotStore for PnCounter {
 
     fn remove(&mut self, dots: &DotSet, (): &mut ()) {
         // A tally may be replaced before the removal of its old dot arrives.
-        if !self.tallies_of(dots).is_empty() {
+        let gone = self.tallies_of(dots);
+        if gone.iter().any(|it| it.revives.is_none()) {
             self.tallies.retain(|tally| !dots.contains(tally.dot));
+        }
+        if let Some(all) = &mut self.revivals {
+            for tally in gone {
+                all.by_dot.remove(&tally.dot);
+                all.by_original.remove(&(tally.original(), tally.dot));
+            }
+            self.revivals.take_if(|all| all.by_dot.is_empty());
         }
     }
 }

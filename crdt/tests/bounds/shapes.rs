@@ -115,6 +115,30 @@ pub(crate) fn fitting(bytes: usize, make: impl Fn(u64) -> Vec<u8>) -> Vec<u8> {
     }
 }
 
+/// A text of tombstones, and `n` revivals of one character each, which take turns among `count` originals.
+fn revivals(n: u64, count: u64) -> Vec<u8> {
+    let mut out = Writer::new();
+    out.raw(&[0, 0, 0]);
+    out.raw(&repeat(n, |out, i| {
+        out.varint(2 * (count + i));
+        out.varint(2 * (i % count) + 1);
+        out.raw(&[0, 1, b'a' + (i % 7) as u8, 0, 0]);
+    }));
+    out.raw(&[1, 2]);
+    out.varint(2 * count);
+    out.raw(&[0; 5]);
+    lone(2, 2 * (count + n), &out.into_vec())
+}
+
+/// A counter with `n` revivals of one tally.
+fn revived_tallies(n: u64) -> Vec<u8> {
+    let tallies = repeat(n, |out, i| {
+        out.varint(2 * i);
+        out.raw(&[0, 1, 0, 1]);
+    });
+    lone(4, 2 * n, &[&[0], &tallies[..]].concat())
+}
+
 fn nulls(n: u64) -> Vec<u8> {
     let nulls = repeat(n, |out, _| out.raw(&[0, 0]));
     lone(3, 1, &[&[1, 7], &nulls[..], &[2, 0, 0]].concat())
@@ -500,7 +524,7 @@ pub(crate) fn removing(seqs: u64) -> Vec<u8> {
 
 pub(crate) type Shape = (&'static str, fn(u64) -> Vec<u8>);
 
-pub(crate) const SHAPES: [Shape; 34] = [
+pub(crate) const SHAPES: [Shape; 37] = [
     ("nulls", nulls),
     ("nested maps", nested_maps),
     ("entries", entries),
@@ -535,6 +559,9 @@ pub(crate) const SHAPES: [Shape; 34] = [
     ("many replicas", replicas),
     ("erased runs", erased_runs),
     ("erasures", erasures),
+    ("revivals", |n| revivals(n, n)),
+    ("revivals of few", |n| revivals(n, 100)),
+    ("revived tallies", revived_tallies),
 ];
 
 /// A text delta by a second replica. Its `runs` have their Fugue parents in the text that [`chain`] or [`prose`] builds.

@@ -248,12 +248,12 @@ impl Fork {
             }
         }
         assert_eq!(
-            done.is_some(),
+            done.as_ref().is_some_and(|it| !it.delta.is_empty()),
             *doc.version() != version,
-            "the version must change exactly when a step is undone"
+            "the version must change exactly when an undo has a delta"
         );
         let Some(done) = done else { return false };
-        self.world.deltas.push(done.delta.encode());
+        self.send(&done.delta);
         true
     }
 }

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{CHUNK, PIECE_BYTES, RUN_BYTES};
+use super::{CHUNK, PIECE_BYTES, REVIVED, RUN_BYTES};
 use crate::bytes::{DecodeError, RawReader, Reader};
 use crate::codec::runs::{side, LEFT, NEXT, RIGHT, TOP};
 use crate::codec::size::RUN_SIZE;
@@ -45,7 +45,7 @@ impl<'a> ChunkColumns<'a> {
         input: &mut Reader<'a>,
         replicas: &[ReplicaId],
     ) -> Result<Self, DecodeError> {
-        if input.byte()? != CHUNK {
+        if !matches!(input.byte()?, CHUNK | REVIVED) {
             return Err(input.error("unknown format"));
         }
         let (base, max) = (input.varint()?, u32::MAX as usize);

@@ -136,10 +136,7 @@ impl DecodedContent<'_> {
     fn into_items(self) -> Option<BodyPayload> {
         Some(match self {
             Self::Nothing => return None,
-            Self::Text(link, text) => BodyPayload::Text(TextPayload {
-                runs: lone(link, text.into()),
-                marks: Vec::new(),
-            }),
+            Self::Text(link, text) => BodyPayload::Text(TextPayload::from(lone(link, text.into()))),
             Self::List(link, cells) => BodyPayload::List(lone(link, cells)),
             Self::Value(key, sibling) => BodyPayload::Map {
                 values: vec![MapItem {
@@ -503,6 +500,7 @@ fn read_op_content<'a>(
                 minute,
                 up,
                 down,
+                revives: None,
             })
         }
         Kind::Tree => return Err(input.error("invalid compact delta")),

@@ -114,7 +114,20 @@ impl TextPayload {
     }
 }
 
+/// Whether a mark with this name belongs to the page format.
+pub(crate) fn is_of_page(name: &str) -> bool {
+    name == "block" || name.starts_with("block:")
+}
+
 impl TextBody {
+    /// Whether the text is a page. Its deleted characters return as copies, because the page format ranks those against the copies
+    /// that moves make.
+    pub(crate) fn is_page(&self) -> bool {
+        ["block", "block:start", COPY]
+            .iter()
+            .any(|name| self.spans_named(name).next().is_some())
+    }
+
     /// Reads the links of the live copies, and those that deletion marks keep for deleted ones.
     pub(crate) fn copies(&self, with_terminators: bool) -> Copies {
         self.copies_where(&|_| with_terminators)

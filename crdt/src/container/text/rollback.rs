@@ -22,6 +22,7 @@ impl TextBody {
                 inserted: part.to_owned(),
             });
         }
+        self.note_undeleted(DotRun { start, len });
         patches
     }
 

@@ -27,7 +27,7 @@ pub(crate) fn has_effect(
 }
 
 /// Whether all that `write` created is gone and it has nothing to restore without that. No remote change gives such a write
-/// an effect again, unless it adds to `names`.
+/// an effect again, unless it changes the revision of `names`.
 pub(crate) fn is_overwritten(state: &DocState, write: &RecordedWrite, names: &Aliases) -> bool {
     let [part] = &write.parts[..] else {
         return false;
@@ -102,12 +102,21 @@ impl<'a> Target<'a> {
                 let moves = Moves::new(&gone, beside, with_contents, names);
                 !inverse::restorable_cells(body, cells, &moves, names).is_empty()
             }
-            (_, RemovedContent::Text { pieces, marks, .. }) => {
+            (
+                Body::Text(text),
+                RemovedContent::Text {
+                    pieces,
+                    unrevived,
+                    marks,
+                    ..
+                },
+            ) => {
+                let back = text.brought_back(unrevived);
                 let chars = pieces.iter().flat_map(|(spot, chars)| {
                     (0..chars.extent().chars as u64).map(|offset| spot.dot.plus(offset))
                 });
                 let mut dots = chars.chain(marks.iter().map(|mark| mark.sibling.dot));
-                dots.any(|dot| !names.has(dot))
+                dots.any(|dot| !names.has(dot) && !back.contains(dot) && !text.chars.is_alive(dot))
             }
             (Body::Set(set), RemovedContent::Set(values)) => {
                 (values.iter()).any(|(dot, value)| !names.has(*dot) && !set.has(value))

@@ -19,7 +19,7 @@ use crate::container::Body;
 use crate::model::{
     Deleted, Dot, DotRun, DotSet, EditError, Key, Kind, Path, PathSegment, Slot, Value,
 };
-use crate::sequence::{Content, Sequence, Unit};
+use crate::sequence::{Chars, Content, Sequence, Unit};
 use crate::state::ContainerId;
 
 impl Edit<'_> {
@@ -142,7 +142,9 @@ impl NodeEdit<'_> {
         if covers_copies {
             dots.insert(by);
         }
-        self.state.erase(by, dots.runs().collect());
+        let runs: Vec<DotRun> = dots.runs().collect();
+        self.state.drop_revivals_of(&runs, self.events);
+        self.state.erase(by, runs);
         Ok(true)
     }
 
@@ -217,7 +219,8 @@ impl MapEdit<'_> {
 }
 
 impl ListEdit<'_> {
-    /// Erases a range of elements like [`Edit::erase`], including earlier deletions in the range.
+    /// Erases a range of elements like [`Edit::erase`], including earlier deletions between them. An empty range,
+    /// or the whole list, takes the deletions beside it too.
     ///
     /// # Errors
     /// See [`Self::delete`].
@@ -232,12 +235,18 @@ impl ListEdit<'_> {
         let mut known = self
             .0
             .known_at(elements.iter().map(|&element| element.into()));
+        let mut edges = DotSet::new();
+        if !range.is_empty() && range.len() < self.len() {
+            let cells = &list::list(&self.0).cells;
+            edges = dead_after(cells, start.checked_sub(1));
+            edges.extend(&dead_after(cells, Some(range.end - 1)));
+        }
         self.delete(range)?;
         let before = start.checked_sub(1);
         let list = list::list(&self.0);
         // Collect the tombstones in the deleted range, except those of elements that are still visible because they
         // were restored or contain concurrent writes.
-        let gone = dead_after(&list.cells, before);
+        let gone = dead_after(&list.cells, before).difference(&edges);
         let gone = gone
             .dots()
             .filter(|&element| list.by_dot(element).is_none());
@@ -264,7 +273,8 @@ impl ListEdit<'_> {
 
 impl TextEdit<'_> {
     /// Erases a range of Unicode scalar values like [`Edit::erase`], including earlier deletions in
-    /// the range whose tombstones remain.
+    /// the range whose tombstones remain. Of the deletions directly beside the range, it erases only a corrected typo: text by the
+    /// same author that is no longer than the range. An empty range, or the whole text, takes all deletions beside it.
     ///
     /// # Errors
     /// See [`Self::delete`].
@@ -282,15 +292,16 @@ impl TextEdit<'_> {
 
     fn erase_in(&mut self, unit: Unit, range: Range<usize>) -> Result<(), EditError> {
         let first = self.0.change.last();
-        let (start, _) = text::text(&self.0)
+        let (start, end) = text::text(&self.0)
             .chars
             .resolve_range(unit, range.clone())?;
+        let beside = spared_beside(&text::text(&self.0).chars, start.chars..end.chars);
         // The deletion drops the links that cover nothing else.
         let copies = text::text(&self.0).copies(true);
         let removed = text::text(&self.0).dots_in(unit, range.clone());
         self.replace_in(unit, range, "")?;
         let chars = &text::text(&self.0).chars;
-        let mut dead = dead_after(chars, start.chars.checked_sub(1));
+        let mut dead = dead_after(chars, start.chars.checked_sub(1)).difference(&beside);
         // A page's moved characters are erased at their former places too. The tombstones of a line that has only moved
         // away are spared, because undoing the move must restore them.
         let family = copies.family(&dead).difference(&dead);
@@ -337,6 +348,27 @@ impl TreeEdit<'_> {
         self.delete(node)?;
         self.0.erased(first, known)
     }
+}
+
+/// Returns the tombstones directly before and after a range of characters, except for typos.
+fn spared_beside(chars: &Sequence<Chars>, range: Range<usize>) -> DotSet {
+    let mut spared = DotSet::new();
+    if range.is_empty() || range.len() == chars.extent().chars {
+        return spared;
+    }
+    let (first, last) = (chars.dot_at(range.start), chars.dot_at(range.end - 1));
+    let left = range.start.checked_sub(1).and_then(|it| chars.dot_at(it));
+    let mut before: Vec<DotRun> = chars.gap_after(left).collect();
+    before.reverse();
+    for (edge, gap) in [(first, before), (last, chars.gap_after(last).collect())] {
+        let is_own = |run: &&DotRun| Some(run.start.replica) == edge.map(|it| it.replica);
+        let (own, others) = gap.split_at(gap.iter().take_while(is_own).count());
+        let is_typo = own.iter().map(|it| it.len).sum::<u64>() <= range.len() as u64;
+        for &run in if is_typo { others } else { &gap } {
+            spared.insert_run(run);
+        }
+    }
+    spared
 }
 
 /// Returns the tombstones between the element at `index`, or the start for `None`, and the next visible element.

@@ -1,19 +1,19 @@
 //! Applies the inverse of a recorded write, for undo and redo.
 //!
-//! The inverse removes the write's surviving dots and reinserts the removed content under new dots.
-//! It is an ordinary write, so inverting it again is a redo. Writes by other replicas are
-//! unaffected.
+//! The inverse removes the write's surviving dots and brings the removed content back. Characters and counter tallies are revived,
+//! and other content is written again under new dots. It is an ordinary write, so inverting it again is a redo. Writes by other
+//! replicas are unaffected.
 //!
-//! A counter holds one running tally per replica, so its inverse adjusts the current tally.
+//! A counter holds one running tally per replica, so the inverse of an addition adjusts the current tally.
 
 use super::{Edit, NodeEdit};
 use crate::causal::Change;
+use crate::container::{is_of_page, TextBody, TextPatch, Touched, TreeBody};
 use crate::container::{Body, Cell, ChangeKind, ListBody, ListPatch, MapBody, MoveOp, RestoreOp};
-use crate::container::{TextBody, TextPatch, Touched, TreeBody};
 use crate::doc::undo::Aliases;
 use crate::limits::COUNTER_MAX;
 use crate::model::{Anchor, Dot, DotRun, DotSet, MarkSpan, ReplicaId, Value};
-use crate::sequence::{Chars, Content, Extent, RestorePoint};
+use crate::sequence::{Chars, Content, Extent, RestorePoint, Visibility};
 use crate::state::{ContainerWrite, DocState, EntryContent, RecordedWrite};
 use crate::state::{RemovedContent, RemovedEntry};
 use crate::types::{MapItem, OrSet, PnCounter, Tally};
@@ -184,7 +184,8 @@ impl NodeEdit<'_> {
         };
         let chars = pieces
             .iter()
-            .flat_map(|(spot, chars)| (0..chars.extent().chars as u64).map(|i| spot.dot.plus(i)));
+            .flat_map(|(spot, chars)| (0..chars.extent().chars as u64).map(|i| spot.dot.plus(i)))
+            .filter(|&dot| names.has(dot));
         let old = text.marks_beside(chars);
         if old.is_empty() {
             return;
@@ -206,7 +207,7 @@ impl NodeEdit<'_> {
     /// Removes the surviving dots of a write and returns their content.
     pub(super) fn remove_created(&mut self, made: &DotSet) -> RemovedContent {
         let body = &self.state.get(self.at).body;
-        let mut dots = body.alive_of(made);
+        let mut dots = body.holders(made);
         match body {
             Body::List(list) => dots.extend(&list.places_with(&dots)),
             Body::Tree(tree) => dots.extend(&tree.places_with(&dots)),
@@ -285,11 +286,14 @@ pub(super) fn back(
             Body::Text(text),
             RemovedContent::Text {
                 pieces,
+                unrevived,
                 marks,
                 inner,
             },
         ) => {
-            let mut patches = reinsert_pieces(text, pieces, names, change);
+            let is_page = text.is_page() || marks.iter().any(|it| is_of_page(&it.key.name));
+            let back = text.brought_back(unrevived);
+            let mut patches = reinsert_pieces(text, (pieces, is_page), &back, names, change);
             if !marks.is_empty() {
                 patches.extend(TextPatch::of_marks(text.whole()));
             }
@@ -370,13 +374,18 @@ fn reinsert_values(
     }
 }
 
+/// Revives deleted characters. It writes copies instead in a page, and where a tombstone is gone. Another change has brought
+/// `back` back already.
 fn reinsert_pieces(
     text: &mut TextBody,
-    pieces: &[(RestorePoint, Chars)],
+    (pieces, is_page): (&[(RestorePoint, Chars)], bool),
+    back: &DotSet,
     names: &mut Aliases,
     change: &mut Change,
 ) -> Vec<TextPatch> {
     let (mut patches, mut before) = (Vec::new(), None);
+    // Consecutive characters form one revival, however the sequence had split them.
+    let mut pending: Vec<(DotRun, String)> = Vec::new();
     for (spot, piece) in pieces {
         let mut spot = named(spot, names);
         let mut chars = piece.as_str().chars();
@@ -387,10 +396,31 @@ fn reinsert_pieces(
             let start = spot.dot;
             let len = end.seq - start.seq;
             let len = text.chars.side_by_side(DotRun { start, len });
-            let run = DotRun { start, len };
-            let len = run.dots().take_while(|&dot| !names.has(dot)).count() as u64;
-            let inserted: String = chars.by_ref().take(len.max(1) as usize).collect();
-            if len > 0 {
+            let state = |dot| {
+                (
+                    names.has(dot) || back.contains(dot),
+                    text.chars.visibility_of(dot),
+                )
+            };
+            let (first, run) = (state(start), DotRun { start, len });
+            let len = run.dots().take_while(|&dot| state(dot) == first).count() as u64;
+            let inserted: String = chars.by_ref().take(len as usize).collect();
+            if first == (false, Some(Visibility::Dead)) && !is_page {
+                match pending
+                    .last_mut()
+                    .filter(|it| it.0.start.plus(it.0.len) == start)
+                {
+                    Some((run, content)) => {
+                        run.len += len;
+                        content.push_str(&inserted);
+                    }
+                    None => pending.push((DotRun { start, len }, inserted)),
+                }
+                (spot.left, before) = (Some(start.plus(len - 1)), None);
+            } else if matches!(first, (false, Some(Visibility::Dead) | None)) {
+                for (run, content) in pending.drain(..) {
+                    patches.extend(text.revive(run, content, change));
+                }
                 let new = (text.chars).restore_element(
                     spot,
                     inserted.as_str().into(),
@@ -406,8 +436,11 @@ fn reinsert_pieces(
                     inserted,
                 });
             }
-            spot.dot = spot.dot.plus(len.max(1));
+            spot.dot = spot.dot.plus(len);
         }
+    }
+    for (run, content) in pending {
+        patches.extend(text.revive(run, content, change));
     }
     patches
 }
@@ -612,6 +645,8 @@ fn reinsert_nodes(
 pub(super) struct CounterUndo {
     /// This replica's new increment and decrement totals, or `None` if its counter entry is not rewritten.
     says: Option<Sums>,
+    /// The deleted tallies to revive.
+    revived: Vec<Tally>,
     /// The dots of the removed counter entries whose amounts the new entry restores.
     again: Vec<Dot>,
     /// The dots that the original write created and that the inverse must remove.
@@ -675,16 +710,23 @@ impl CounterUndo {
             RemovedContent::Counter { tallies, added } => (&tallies[..], *added),
             _ => (&[][..], 0),
         };
+        if matches!(part.lost, RemovedContent::Nothing) || part.made.is_empty() && added == 0 {
+            return Self::of_deletion(counter, part, tallies, names);
+        }
         let own = counter.tally_of(replica);
         let says = own.map(Sums::from).unwrap_or_default();
         let lost = tallies.iter().filter(|tally| !names.has(tally.dot));
         let lost: Vec<Tally> = lost.copied().collect();
-        let again: Vec<Dot> = lost.iter().map(|tally| tally.dot).collect();
+        let again = lost
+            .iter()
+            .flat_map(|it| [it.dot].into_iter().chain(it.revives));
+        let again: Vec<Dot> = again.filter(|&dot| !names.has(dot)).collect();
         let Some(made) = part.made.dots().next().map(|dot| names.now(dot)) else {
             let sums = lost.into_iter().map(Sums::from).reduce(Sums::plus)?;
             let on_top = says.plus(sums);
             return Some(Self {
                 says: Some(on_top),
+                revived: Vec::new(),
                 again,
                 gone: DotSet::new(),
                 replaced: RemovedContent::Counter {
@@ -693,12 +735,14 @@ impl CounterUndo {
                 },
             });
         };
+        let made = counter.written(made).map_or(made, Tally::original);
         let there = counter.tally_of(made.replica)?;
         let opposite = added.saturating_neg();
-        if there.dot != made {
+        if there.original() != made {
             // This replica's counter entry has changed since the write, so subtract the added amount from the current totals.
             return (added != 0).then(|| Self {
                 says: Some(says.without(added)),
+                revived: Vec::new(),
                 again,
                 gone: DotSet::new(),
                 replaced: RemovedContent::Counter {
@@ -708,12 +752,13 @@ impl CounterUndo {
             });
         }
         let rest = Sums::from(there).without(added);
-        let other = own.filter(|own| own.dot != made);
+        let other = own.filter(|own| own.original() != made);
         let is_first = tallies.is_empty() && rest.up == rest.down;
         Some(Self {
             says: (!is_first).then(|| other.map_or(rest, |own| rest.plus(own.into()))),
+            revived: Vec::new(),
             again,
-            gone: [made].into_iter().collect(),
+            gone: counter.dots_of_owner(made.replica),
             replaced: RemovedContent::Counter {
                 tallies: [there]
                     .into_iter()
@@ -724,8 +769,45 @@ impl CounterUndo {
         })
     }
 
-    /// Writes this replica's new totals to the counter, if the inverse changes them.
+    /// Computes the inverse of a write that deleted the tallies `lost`, or revived some.
+    fn of_deletion(
+        counter: &PnCounter,
+        part: &ContainerWrite,
+        lost: &[Tally],
+        names: &Aliases,
+    ) -> Option<Self> {
+        let mut latest: BTreeMap<ReplicaId, Tally> = BTreeMap::new();
+        for &tally in lost {
+            let known = latest.entry(tally.original().replica).or_insert(tally);
+            if known.original() < tally.original() {
+                *known = tally;
+            }
+        }
+        let is_missing = |it: &Tally| {
+            let there = counter.tally_of(it.original().replica);
+            !names.has(it.dot) && there.is_none_or(|there| there.original() < it.original())
+        };
+        let revived: Vec<Tally> = latest.into_values().filter(is_missing).collect();
+        let mut gone = DotSet::new();
+        for tally in counter.tallies_of(&names.dots(&part.made)) {
+            let all = counter.tallies_of(&counter.dots_of_owner(tally.original().replica));
+            let same = all.iter().filter(|it| it.original() <= tally.original());
+            same.for_each(|it| gone.insert(it.dot));
+        }
+        (!revived.is_empty() || !gone.is_empty()).then_some(Self {
+            says: None,
+            revived,
+            again: Vec::new(),
+            gone,
+            replaced: RemovedContent::Nothing,
+        })
+    }
+
+    /// Writes the revivals, and this replica's new totals if the inverse changes them.
     pub(super) fn write(&self, counter: &mut PnCounter, names: &mut Aliases, change: &mut Change) {
+        for &tally in &self.revived {
+            names.add(tally.dot, counter.revive(tally, change));
+        }
         if let Some(Sums { up, down }) = self.says {
             let new = counter.put(up, down, change);
             for &dot in &self.again {

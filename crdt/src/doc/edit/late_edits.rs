@@ -7,9 +7,12 @@
 use super::list::{list, ListEdit};
 use super::text::{text, TextEdit};
 use super::{Edit, NodeEdit};
+use crate::causal::DotStore as _;
 use crate::container::{Body, ChangeKind, ListBody, TextBody, TextPatch};
 use crate::doc::Doc;
-use crate::model::{Dot, DotRun, DotSet, EditError, Kind, Path, ReplicaId, VersionVector};
+use crate::model::{
+    Dot, DotRun, DotSet, EditError, Interval, Kind, Path, ReplicaId, VersionVector,
+};
 use crate::sequence::Visibility;
 use crate::state::{DocState, ROOT};
 use crate::util::ordered::BTreeMap;
@@ -60,11 +63,18 @@ fn misplaced(
     let has_all = renamed.keys().all(|&it| now.chars.knows(it));
     let order = if has_all { now } else { then };
     for dot in order.chars.ordered_runs().flat_map(DotRun::dots) {
-        if let Some((before, after)) = renamed.get(&dot).and_then(|&it| now.chars.span_of(it)) {
+        let is_late = || {
+            now.holders(DotRun { start: dot, len: 1 })
+                .iter()
+                .any(|it| !base.contains(it.0.start))
+        };
+        if now.chars.is_alive(dot) && then.chars.is_alive(dot) && is_late() {
+            typed.extend(now.chars.offset_of(dot).map(|at| (dot, at.chars)));
+        } else if let Some((before, after)) =
+            renamed.get(&dot).and_then(|&it| now.chars.span_of(it))
+        {
             place(&mut typed, start, Some(before.chars));
             start = after.chars;
-        } else if !base.contains(dot) && now.chars.is_alive(dot) && then.chars.is_alive(dot) {
-            typed.extend(now.chars.offset_of(dot).map(|at| (dot, at.chars)));
         }
     }
     place(&mut typed, start, None);
@@ -97,10 +107,13 @@ impl Edit<'_> {
     /// If the document cannot take another change from this replica.
     pub fn repeat(&mut self, late: LateEdits<'_>) -> Result<(), EditError> {
         let (now, copy) = (self.inner.store(), late.copy.inner.store());
-        let (erased, kept) = (
+        let (erased, mut kept) = (
             late.copy.erased_since(late.base),
             late.copy.live_dots(false),
         );
+        // A late revival has survived the expiry, so its characters need no recovered copy.
+        let (from, to) = (&VersionVector::new(), late.base);
+        kept.extend(&copy.with_revived(&copy.live_in(Interval { from, to })));
         let (mut deleted, mut secret, mut sequences) = (DotSet::new(), DotSet::new(), Vec::new());
         for id in now.containers.subtree(ROOT) {
             let (body, path) = (&now.get(id).body, now.containers.address(id));

@@ -24,15 +24,16 @@ impl Doc {
     }
 
     /// Returns the live dots of an earlier state that this document has deleted, and has brought back under other dots. A counter's
-    /// tallies do not count, because one copy adds up several. O(document) if it has copies.
+    /// tallies do not count, because one copy adds up several. O(document) if it has copies or revivals.
     pub fn copied_from(&self, earlier: &Self) -> DotSet {
         let (now, then) = (self.inner.store(), earlier.inner.store());
-        if now.copies.is_empty() {
+        if now.copies.is_empty() && !now.has_revivals() {
             return DotSet::new();
         }
         let live = self.live_dots(false);
-        let mut back = now.copies.with_originals(&live);
+        let mut back = now.copies.with_originals(&now.with_revived(&live));
         back.extend(&then.copies.copies_of(&back));
+        back.extend(&then.revivals_of(&back));
         let lost = earlier.live_dots(false).difference(&live);
         (lost.intersection(&back)).difference(&earlier.live_dots(true))
     }

@@ -89,13 +89,14 @@ impl NodeEdit<'_> {
     /// Deletes the live ones of `dots`, and the marks that then cover nothing. Returns those marks. Unlike an ordinary deletion, it
     /// never creates the containers on the path again.
     pub(super) fn delete_anywhere(&mut self, dots: &DotSet) -> Result<DotSet, EditError> {
-        let (dots, mut marks) = (self.state.alive(dots), DotSet::new());
+        let (dots, mut marks) = (self.state.holders(dots), DotSet::new());
         if dots.is_empty() {
             return Ok(marks);
         }
         self.change.check_room()?;
+        let chars = self.state.with_revived(&dots);
         self.state.delete(&dots, self.events);
-        for (part, id) in dots.runs().flat_map(|run| self.state.dot_index.of(run)) {
+        for (part, id) in chars.runs().flat_map(|run| self.state.dot_index.of(run)) {
             if let Body::Text(text) = &self.state.get(id).body {
                 let mut rest = part;
                 while rest.len > 0 && !text.marks.is_empty() {

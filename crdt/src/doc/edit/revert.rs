@@ -1,7 +1,7 @@
 //! Reverts a document to an earlier state by writing only the differences.
 //!
 //! Dots that are live in both states are untouched. Newer content is deleted, and deleted content
-//! is reinserted under new dots. List elements and tree nodes keep their IDs.
+//! is brought back. Characters and counter tallies are revived, and list elements and tree nodes keep their IDs.
 
 mod links;
 
@@ -22,6 +22,7 @@ use crate::replica::Delta;
 use crate::sequence::content::part;
 use crate::sequence::Unit;
 use crate::state::{ContainerId, DocState, RecordedWrite, Visible, ROOT};
+use crate::types::Tally;
 use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::plain;
 
@@ -140,6 +141,11 @@ impl<'a> PastContainer<'a> {
             YJS_IMPORTS => self.purpose != Purpose::Recover && self.visible_at(name).is_some(),
             _ => false,
         }
+    }
+
+    /// Whether deleted content is revived. A recovery writes copies, so that a late deletion can be repeated in them.
+    fn may_revive(self) -> bool {
+        self.is_known && self.purpose != Purpose::Recover
     }
 
     fn body(self) -> Option<&'a Body> {
@@ -335,6 +341,11 @@ impl NodeEdit<'_> {
             Some(Body::Counter(counter)) => counter.value(),
             _ => 0,
         };
+        if let Some(Body::Counter(earlier)) = then.body().filter(|_| then.may_revive()) {
+            for tally in earlier.counted() {
+                self.revive_tally(tally)?;
+            }
+        }
         match i64::try_from(sum(then) - sum(self.now())) {
             Ok(0) => Ok(()),
             Ok(by) => CounterEdit(self.again()).add(by),
@@ -342,7 +353,53 @@ impl NodeEdit<'_> {
         }
     }
 
+    /// Revives a tally of an earlier state, unless its replica has one in the counter.
+    fn revive_tally(&mut self, tally: Tally) -> Result<(), EditError> {
+        let owner = tally.original().replica;
+        if matches!(self.now().body(), Some(Body::Counter(it)) if it.tally_of(owner).is_some()) {
+            return Ok(());
+        }
+        self.write(|body, change| {
+            if let Body::Counter(counter) = body {
+                counter.revive(tally, change);
+            }
+            Ok(((), ChangeKind::Counter))
+        })
+    }
+
+    /// Revives the characters of `then` that are tombstones here, unless copies or retyped text have taken their place.
+    fn revive_chars(&mut self, then: &TextBody) -> Result<(), EditError> {
+        let mut missing = DotSet::new();
+        for (was, is) in self.differing(then).into_iter().rev() {
+            let chars = then.dots_in(Unit::Chars, was.clone());
+            let are_known = chars
+                .runs()
+                .all(|run| text(self).chars.unknown_in(run).is_empty());
+            let (old, now) = self.contents(then, was, is.clone())?;
+            if old != now && are_known && !chars.meets(self.state.erased_dots()) {
+                missing.extend(&chars);
+                TextEdit(self.again()).replace(is, "")?;
+            }
+        }
+        for run in missing.runs() {
+            let content = then
+                .chars
+                .shown_in(run)
+                .into_iter()
+                .map(|it| it.1)
+                .collect();
+            self.write(|body, change| {
+                let Body::Text(text) = body else {
+                    unreachable!("the container is a text")
+                };
+                Ok(((), ChangeKind::Text(text.revive(run, content, change))))
+            })?;
+        }
+        Ok(())
+    }
+
     fn restore_text(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        let may_revive = then.may_revive();
         let (nothing, purpose) = (TextBody::default(), then.purpose);
         let then = match then.body() {
             Some(Body::Text(text)) => text,
@@ -362,6 +419,8 @@ impl NodeEdit<'_> {
                 }
             }
             self.reinsert_at_tombstones(then, Some(&missing))?;
+        } else if may_revive && !then.is_page() && !text(self).is_page() {
+            self.revive_chars(then)?;
         }
         self.restore_chars(then)?;
         if let Some(changes) = has_links.then(|| text(self).marks_unlike(then)).flatten() {

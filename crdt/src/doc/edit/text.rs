@@ -202,6 +202,11 @@ impl TextEdit<'_> {
     ) -> Result<(), EditError> {
         let places = self.0.state.mark_cache.take(self.0.at);
         let mut replaced = None;
+        if range.start != range.end && text(&self.0).has_revivals() {
+            let body = self.body();
+            let revivals = body.revivals_of(&body.dots_in(unit, range.clone()));
+            self.0.state.record_deletes(self.0.at, &revivals);
+        }
         self.0.record_removal(|body| match body {
             Body::Text(text) => text.dots_in(unit, range.clone()),
             _ => DotSet::new(),
@@ -255,7 +260,7 @@ impl NodeEdit<'_> {
         range: &Range<usize>,
         new: &str,
     ) -> Option<Result<(), EditError>> {
-        let chars = text_mut(self.state.body_mut(self.at)).unmarked()?;
+        let chars = text_mut(self.state.body_mut(self.at)).unmarked(range)?;
         let before = self.change.last();
         let is_appended = range.start == range.end
             && chars

@@ -5,7 +5,7 @@ use super::list::ListEdit;
 use super::text::TextEdit;
 use super::tree::TreeEdit;
 use super::NodeEdit;
-use crate::container::{Body, ChangeKind, MapBody, SavedItem};
+use crate::container::{Body, ChangeKind, MapBody};
 use crate::model::{DotRun, DotSet, EditError, Kind, Value};
 use crate::state::{check_key, RemovedContent};
 use crate::types::Tally;
@@ -207,11 +207,7 @@ pub struct CounterEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 impl NodeEdit<'_> {
     /// Stores this replica's previous totals for a rollback, and with the added amount for undo.
     fn record_addition(&mut self, added: i64, own: impl Fn(&Body) -> Option<Tally>) {
-        if let Some(log) = &mut self.state.rollback {
-            if let Some(own) = own(&self.state.containers.get(self.at).body) {
-                log.push(self.at, SavedItem::Tally(own));
-            }
-        }
+        self.state.log_tallies(self.at, self.change.replica());
         if let Some(record) = &mut self.state.record {
             let own = own(&self.state.containers.get(self.at).body);
             let tallies = own.into_iter().collect();

@@ -7,7 +7,7 @@ use std::ops::{ControlFlow, Range};
 use super::{Side, VersionOp, Walk};
 use crate::container::{Body, TextBody};
 use crate::history::removers::Author;
-use crate::model::{Dot, DotRun, Kind, Value};
+use crate::model::{DotRun, Kind, Minute, Value};
 use crate::sequence::Unit;
 use crate::util::ordered::{self, BTreeMap};
 
@@ -18,6 +18,8 @@ struct Piece<'a> {
     text: &'a str,
     /// Whether the other version has them too.
     is_shared: bool,
+    /// The minute of the revival, if `dots` are those of a revival.
+    revived: Option<Minute>,
 }
 
 impl Piece<'_> {
@@ -48,6 +50,7 @@ fn pieces<'a>(text: &'a TextBody, other: &TextBody) -> Vec<Piece<'a>> {
             dots: DotRun { start, len },
             text,
             is_shared: false,
+            revived: None,
         };
         for shared in other.chars.alive_in(rest.dots) {
             all.push(rest.take(shared.start.seq - rest.dots.start.seq));
@@ -64,9 +67,20 @@ fn pieces<'a>(text: &'a TextBody, other: &TextBody) -> Vec<Piece<'a>> {
     all
 }
 
-/// Removes the pieces before the next shared one.
-fn take_unshared<'a>(pieces: &mut Vec<Piece<'a>>) -> Vec<Piece<'a>> {
-    std::iter::from_fn(|| pieces.pop_if(|it| !it.is_shared)).collect()
+/// Removes the pieces before the next shared one. Revived characters get the dots of their revivals, which name who brought
+/// them back and who removed them again.
+fn take_unshared<'a>(pieces: &mut Vec<Piece<'a>>, text: &TextBody) -> Vec<Piece<'a>> {
+    let mut all = Vec::new();
+    while let Some(mut piece) = pieces.pop_if(|it| !it.is_shared) {
+        for (dots, revived) in text.holders(piece.dots) {
+            all.push(Piece {
+                dots,
+                revived,
+                ..piece.take(dots.len)
+            });
+        }
+    }
+    all
 }
 
 /// Joins neighbouring texts of one author.
@@ -216,17 +230,18 @@ impl<'a> Walk<'a, '_> {
         };
         let marks = LazyCell::new(|| [old, new].map(all_winners));
         loop {
-            let (removed, inserted) = (take_unshared(&mut was), take_unshared(&mut is));
+            let (removed, inserted) = (take_unshared(&mut was, old), take_unshared(&mut is, new));
             let [gone, added] =
                 [&removed, &inserted].map(|it| it.iter().map(|it| it.text).collect::<String>());
             let len = added.chars().count();
             let marks = |side: usize| marks_in(&marks[side], starts[side], len);
             if gone == added && (len == 0 || marks(0) == marks(1)) {
-                // Undo and restore insert the same text again under new dots.
+                // A copy has the same text under new dots.
                 share(&mut starts, len);
             } else {
-                self.replacement(start, removed, &inserted, &|dot| {
-                    let minute = new.chars.minute_of(dot)?;
+                self.replacement(start, removed, &inserted, &|piece| {
+                    let dot = piece.dots.start;
+                    let minute = piece.revived.or_else(|| new.chars.minute_of(dot))?;
                     Some(Author { dot, minute })
                 })?;
                 starts[0] += gone.chars().count();
@@ -252,7 +267,7 @@ impl<'a> Walk<'a, '_> {
         mut start: usize,
         removed: Vec<Piece<'_>>,
         inserted: &[Piece<'_>],
-        writer: &dyn Fn(Dot) -> Option<Author>,
+        writer: &dyn Fn(&Piece<'_>) -> Option<Author>,
     ) -> ControlFlow<()> {
         let removers = &self.versions.removers;
         let removed = removed.into_iter().flat_map(|mut piece| {
@@ -263,7 +278,7 @@ impl<'a> Walk<'a, '_> {
             let removed = Value::String(text);
             self.emit(Kind::Text, VersionOp::Remove { start, removed }, author)?;
         }
-        for (text, author) in grouped(inserted.iter().map(|it| (it.text, writer(it.dots.start)))) {
+        for (text, author) in grouped(inserted.iter().map(|it| (it.text, writer(it)))) {
             let (len, value) = (self.len(&text), Value::String(text));
             self.emit(Kind::Text, VersionOp::Insert { start, value }, author)?;
             start += len;

@@ -42,14 +42,14 @@ impl Copy {
         self.now += 1_000;
         let undone = self.undo.undo(&mut self.doc, self.now);
         self.doc.assert_invariants();
-        undone.map(|undone| assert!(!undone.delta.is_empty()))
+        undone.map(drop)
     }
 
     pub(crate) fn redo(&mut self) -> Option<()> {
         self.now += 1_000;
         let redone = self.undo.redo(&mut self.doc, self.now);
         self.doc.assert_invariants();
-        redone.map(|redone| assert!(!redone.delta.is_empty()))
+        redone.map(drop)
     }
 
     pub(crate) fn text(&self) -> String {

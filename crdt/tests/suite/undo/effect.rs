@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::copies::{bring, exchange, pair, seen, Copy};
 use crate::support;
 
-/// The root counter that each replica's oldest step changes. That step always has an effect, so undo really inverts all
+/// The root counter that each replica's oldest step changes. That step always has an effect, so undoing everything really inverts all
 /// steps above it that are predicted to have none.
 const OLDEST: &str = "oldest";
 
@@ -19,7 +19,8 @@ fn check_undo(doc: &Doc, manager: &UndoManager) -> Result<(), TestCaseError> {
         prop_assert!(above.undo(&mut undone, 0).is_some());
         return Ok(());
     }
-    prop_assert!(manager.clone().undo(&mut undone, 0).is_some());
+    let mut all = manager.clone();
+    while all.undo(&mut undone, 0).is_some() {}
     expected.edit(0).counter(OLDEST).add(-1).unwrap();
     prop_assert_eq!(seen(&undone), seen(&expected), "a step had an effect");
     Ok(())

@@ -10,6 +10,7 @@ mod names;
 mod order;
 mod others;
 mod records;
+mod revivals;
 
 use crate::docs::delete_unmarked;
 use std::collections::BTreeSet;
@@ -800,7 +801,7 @@ fn redoing_node_creation_reattaches_children_added_by_another_replica() {
 /// The last undo step created a list and added an element, which another replica has since replaced. Undoing that step
 /// would change nothing visible, so undo reverts the step before it.
 #[test]
-fn undo_skips_steps_with_no_visible_effect() {
+fn undo_takes_a_step_with_no_visible_effect_by_itself() {
     let (mut a, mut b) = pair(|_| ());
     a.edit(|e| e.text("t").insert(0, "typed").unwrap());
     a.edit(|e| e.list("l").push("mine").unwrap());
@@ -810,6 +811,8 @@ fn undo_skips_steps_with_no_visible_effect() {
         e.list("l").push("theirs").unwrap();
     });
     exchange(&mut a, &mut b);
+    a.undo().unwrap();
+    assert_eq!(a.text(), "typed");
     a.undo().unwrap();
     assert_eq!(a.text(), "");
     assert_eq!(a.values(), ["theirs"].map(Value::from));

@@ -96,7 +96,10 @@ fn play(steps: Vec<(u8, usize, Write)>) -> Result<(), TestCaseError> {
             5 => drop(copy.redo()),
             6 => {
                 if copy.undo().is_some() {
-                    prop_assert!(copy.redo().is_some(), "nothing to redo");
+                    prop_assert!(
+                        copy.redo().is_some() || seen(&copy.doc) == view,
+                        "nothing to redo"
+                    );
                     prop_assert!(
                         !has_no_overridden_moves || seen(&copy.doc) == view,
                         "undone and redone"

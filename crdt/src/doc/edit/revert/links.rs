@@ -39,8 +39,13 @@ fn originals(now: &Body, then: &Body, made: &DotSet) -> Vec<(DotRun, Dot)> {
                 add(then.elements().dots_at(value).next(), Some(copy));
             }
         }
-        (Body::Counter(_), Body::Counter(then)) => {
-            then.dots().for_each(|it| add(Some(it), made.dots().next()));
+        (Body::Counter(now), Body::Counter(then)) => {
+            for tally in now.tallies_of(made) {
+                match tally.revives {
+                    Some(original) => add(Some(original), Some(tally.dot)),
+                    None => then.dots().for_each(|it| add(Some(it), Some(tally.dot))),
+                }
+            }
         }
         (Body::List(now), Body::List(then)) if now.len() == then.len() => {
             for ((is, _), (was, _)) in now.elements().zip(then.elements()) {
