@@ -17,7 +17,7 @@ use super::cursor::Cursor;
 use super::edit::effect;
 use super::Doc;
 use crate::container::Changes;
-use crate::model::{Address, Dot, DotRun, DotSet, Key, Path, PathSegment, VersionVector};
+use crate::model::{Address, Dot, DotRun, DotSet, Key, Kind, Path, PathSegment, VersionVector};
 use crate::replica::Delta;
 use crate::state::{DocState, RecordedWrite};
 use crate::util::ordered::{BTreeMap, BTreeSet};
@@ -231,12 +231,12 @@ impl UndoManager {
     ///
     /// The cost is proportional to the step, plus the removals logged since the previous call.
     pub fn undo(&mut self, doc: &mut Doc, now_ms: u64) -> Option<Undone> {
-        self.reverse(doc, now_ms, |all| (&mut all.undo, &mut all.redo))
+        self.reverse(doc, now_ms, true)
     }
 
     /// Redoes the last undone step, or returns `None`. Recording a change clears the redo stack.
     pub fn redo(&mut self, doc: &mut Doc, now_ms: u64) -> Option<Undone> {
-        self.reverse(doc, now_ms, |all| (&mut all.redo, &mut all.undo))
+        self.reverse(doc, now_ms, false)
     }
 
     /// Returns `true` if [`Self::undo`] would change the document, now or at a later call. The cost is proportional to the
@@ -407,7 +407,12 @@ impl UndoManager {
     }
 
     /// Inverts the latest step of one stack, and pushes the inverse onto the other stack.
-    fn reverse(&mut self, doc: &mut Doc, now_ms: u64, steps: Stacks) -> Option<Undone> {
+    fn reverse(&mut self, doc: &mut Doc, now_ms: u64, is_undo: bool) -> Option<Undone> {
+        let steps: Stacks = if is_undo {
+            |all| (&mut all.undo, &mut all.redo)
+        } else {
+            |all| (&mut all.redo, &mut all.undo)
+        };
         self.open = None;
         if !self.has_effect(doc, steps) {
             steps(self).0.clear();
@@ -419,12 +424,18 @@ impl UndoManager {
         step.forget(&self.erased);
         step.forget(&step.unwanted(edit.state(), &self.names));
         let is_seen = (step.writes.iter().rev()).any(|it| edit.has_effect(it, &self.names));
+        // A redo that removes a restored entry repeats a deletion, which wins like the first one.
+        let parts = step.writes.iter().flat_map(|write| &write.parts);
+        let entries = parts.filter(|it| is_undo && it.at.kind() == Kind::Map);
+        let entries = entries.flat_map(|it| it.made.dots());
+        let restored = entries.filter(|&dot| self.names.has(dot));
+        let restored: DotSet = restored.map(|dot| self.names.now(dot)).collect();
         let mut writes = Vec::new();
         for write in step.writes.iter().rev() {
             writes.extend(edit.reverse(write, &mut self.names));
         }
         if is_seen && !writes.is_empty() {
-            let fragments = edit.remove_fragments(&step.writes, &writes, &self.names);
+            let fragments = edit.remove_fragments(&step.writes, &writes, (&self.names, &restored));
             writes.extend(fragments);
         }
         edit.mark_removed(&writes);

@@ -1,6 +1,6 @@
 //! Writes the markers that make a deletion win over concurrent edits; see [`crate::state::deletions`].
 
-use super::{Edit, NodeEdit};
+use super::{CreatedDots, Edit, NodeEdit};
 use crate::container::{Body, Cell, ChangeKind, Element, RestoreOp};
 use crate::model::{Deleted, Dot, DotRun, DotSet, Kind, Marker, Slot, Timestamp};
 use crate::sequence::RestorePoint;
@@ -30,14 +30,19 @@ impl NodeEdit<'_> {
             }
         }
         for slot in unlinked {
-            self.write_unrecorded(|body, change| {
-                if let Body::Map(map) = body {
-                    (map.children).add((key.into(), slot), (), Timestamp::default(), change);
-                }
-                ChangeKind::none(Kind::Map)
-            });
+            self.link(key, slot);
         }
         doomed
+    }
+
+    /// Adds the map entry of a container that has content.
+    pub(super) fn link(&mut self, key: &str, slot: Slot) -> CreatedDots {
+        self.write_unrecorded(|body, change| {
+            if let Body::Map(map) = body {
+                (map.children).add((key.into(), slot), (), Timestamp::default(), change);
+            }
+            ChangeKind::none(Kind::Map)
+        })
     }
 
     /// Clears and marks the containers whose links the change `by` has removed.

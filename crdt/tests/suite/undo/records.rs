@@ -193,3 +193,25 @@ fn undoing_writes_to_a_map_that_survived_a_deletion_keeps_its_older_entries() {
     a.undo().unwrap();
     assert_eq!(a.doc.map("m").map_at("all").keys(), ["theirs"]);
 }
+
+#[test]
+fn undoing_a_creation_keeps_additions_after_an_undone_deletion() {
+    let (mut ada, mut ben) = (Copy::new(1), Copy::new(2));
+    with_shape(&mut ada, Kind::Map, true, create);
+    exchange(&mut ada, &mut ben);
+    with_shape(&mut ben, Kind::Map, false, |shape| {
+        shape.set("x", 50).unwrap();
+        shape.set("colour", "red").unwrap();
+    });
+    exchange(&mut ada, &mut ben);
+    let whole = seen(&ada.doc);
+    ada.edit(|e| assert!(e.map("m").delete("shape").unwrap()));
+    ada.undo().unwrap();
+    ada.undo().unwrap();
+    exchange(&mut ada, &mut ben);
+    assert_eq!(ben.doc.map("m").map_at("shape").keys(), ["colour"]);
+    ada.redo().unwrap();
+    assert_eq!(seen(&ada.doc), whole);
+    ada.redo().unwrap();
+    assert_eq!(count(&ada.doc), 0);
+}
