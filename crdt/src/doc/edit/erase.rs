@@ -225,6 +225,11 @@ impl ListEdit<'_> {
     /// # Errors
     /// See [`Self::delete`].
     pub fn erase(&mut self, range: Range<usize>) -> Result<(), EditError> {
+        let takes_edges = range.is_empty() || range.len() == self.len();
+        self.erase_range(range, takes_edges)
+    }
+
+    fn erase_range(&mut self, range: Range<usize>, takes_edges: bool) -> Result<(), EditError> {
         if range.start > range.end || range.end > self.len() {
             // `delete` returns the appropriate error.
             return self.delete(range);
@@ -236,7 +241,7 @@ impl ListEdit<'_> {
             .0
             .known_at(elements.iter().map(|&element| element.into()));
         let mut edges = DotSet::new();
-        if !range.is_empty() && range.len() < self.len() {
+        if !takes_edges {
             let cells = &list::list(&self.0).cells;
             edges = dead_after(cells, start.checked_sub(1));
             edges.extend(&dead_after(cells, Some(range.end - 1)));
@@ -264,7 +269,7 @@ impl ListEdit<'_> {
             return Ok(false);
         };
         if let Some(index) = list.index_of(element) {
-            return self.erase(index..index + 1).map(|()| true);
+            return self.erase_range(index..index + 1, false).map(|()| true);
         }
         let known = self.0.known_at([element.into()]);
         self.0.erased(self.0.change.last(), known)

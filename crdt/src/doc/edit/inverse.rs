@@ -783,9 +783,14 @@ impl CounterUndo {
                 *known = tally;
             }
         }
+        // A nested counter's later tally was hidden. A concurrent deletion may remove it, and the revival then counts.
+        let is_nested = part.vanished && part.at.segments().len() > 1;
         let is_missing = |it: &Tally| {
-            let there = counter.tally_of(it.original().replica);
-            !names.has(it.dot) && there.is_none_or(|there| there.original() < it.original())
+            let there = counter
+                .tally_of(it.original().replica)
+                .map(|it| it.original());
+            let differs = |there| there < it.original() || is_nested && there > it.original();
+            !names.has(it.dot) && there.is_none_or(differs)
         };
         let revived: Vec<Tally> = latest.into_values().filter(is_missing).collect();
         let mut gone = DotSet::new();

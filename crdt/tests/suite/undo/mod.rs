@@ -9,6 +9,7 @@ mod links;
 mod names;
 mod order;
 mod others;
+mod record_model;
 mod records;
 mod revivals;
 
