@@ -2,7 +2,7 @@
 
 use super::Doc;
 use crate::bytes::{DecodeError, Reader, Writer};
-use crate::model::{Dot, ReplicaId, Side, VersionVector};
+use crate::model::{Dot, DotSet, ReplicaId, Side, VersionVector};
 use crate::sequence::{Ancestry, Descent};
 
 /// A stable position in a text or list, anchored to an element. If the element is deleted, the
@@ -153,9 +153,8 @@ impl Doc {
     /// Re-anchors a text cursor whose character was deleted and then restored by an undo, on any replica.
     /// Any other cursor is returned unchanged.
     ///
-    /// A restored character has a new ID. The removal log links it to the old one, so the link lasts as long
-    /// as that log entry. Costs O(log n) for a live character, and a scan of the removal log for a deleted
-    /// one.
+    /// A character that returns as a copy, as in a page, has a new ID, which is linked to the old one. Costs O(log n) for a live
+    /// character, and a scan of the removal log for a deleted one.
     ///
     /// ```
     /// use driftwood_crdt::{Doc, ReplicaId, Side, UndoManager, Unit};
@@ -189,6 +188,13 @@ impl Doc {
                 }
                 !old.contains(dot)
             });
+        }
+        if !self.is_alive(last) {
+            // An export lacks the removal log, but has the links of live copies.
+            let state = self.inner.store();
+            let originals = state.copies.with_originals(&DotSet::from_iter([dot]));
+            let copies = state.alive(&state.copies.copies_of(&originals));
+            last = copies.dots().next().unwrap_or(last);
         }
         Cursor {
             at: Some(last),

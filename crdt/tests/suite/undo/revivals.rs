@@ -147,6 +147,22 @@ fn cursor_stays_on_revived_text_in_any_copy() {
 }
 
 #[test]
+fn cursor_follows_the_restored_text_of_a_page_in_any_copy() {
+    let (mut a, _) = sharing(|e| {
+        let mut page = e.text("t");
+        page.insert(0, "Pack the tent.\n").unwrap();
+        page.mark(Unit::Chars, 14..15, "block", "paragraph", Expand::None)
+            .unwrap();
+    });
+    let cursor = a.doc.text("t").cursor(Unit::Chars, 9, Side::Left).unwrap();
+    delete(&mut a, 0..13);
+    a.undo().unwrap();
+    for doc in reloaded(&a.doc) {
+        assert_eq!(doc.text("t").resolve(&doc.follow_cursor(cursor)).chars, 9);
+    }
+}
+
+#[test]
 fn large_text_with_revivals_is_saved_as_a_chunk() {
     let (mut a, mut b) = with_text(&"Pack the ténts. ".repeat(200));
     for copy in [&mut a, &mut b] {
