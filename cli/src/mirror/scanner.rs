@@ -352,21 +352,10 @@ impl Scanner {
                 surroundings.home = Some(status.head.clone());
             }
         }
-        waiting.extend(
-            surroundings
-                .pinned
-                .iter()
-                .map(|it| (it.clone(), UNTIL_RETURN)),
-        );
+        let pinned = surroundings.pinned.iter();
+        waiting.extend(pinned.map(|it| (it.clone(), UNTIL_RETURN)));
         state.set_surroundings(surroundings);
-        Ok(waiting.first().map(|(path, until)| {
-            let others = if waiting.len() > 1 {
-                " and other files"
-            } else {
-                ""
-            };
-            format!("git has changed {path}{others}, which is no edit; waiting until {until}")
-        }))
+        Ok(describe_wait(&waiting))
     }
 
     /// Returns `false` if the listing may be outdated although no change was announced. Notifications can be late or missing, so
@@ -586,6 +575,19 @@ impl Scanner {
             }
         }
     }
+}
+
+/// Describes the first of these paths, with what it waits for.
+fn describe_wait(waiting: &[(String, &str)]) -> Option<String> {
+    let ((path, until), rest) = waiting.split_first()?;
+    let others = if rest.is_empty() {
+        ""
+    } else {
+        " and other files"
+    };
+    Some(format!(
+        "git has changed {path}{others}, which is no edit; waiting until {until}"
+    ))
 }
 
 /// Returns whether a writer may be about to append to the file of `entry`, which has this text.
