@@ -278,6 +278,42 @@ test("a moved document is saved once the new relay has it", async () => {
   expect(await unsent({ storage })).toEqual([]);
 });
 
+test("a saved document stays sent if it closes before the first comparison with its relay", async () => {
+  const { other, storage } = await beforeMove();
+  const proxy = await proxyTo(other);
+  let [disk, isCompared] = [Promise.resolve(), false];
+  const transact = (connection) => async (run) => {
+    await disk;
+    await connection.transact(async (reader) => {
+      const changes = await run(reader);
+      isCompared ||= [...changes.keys()].some((key) => key.startsWith("$cmp!") && key.includes(proxy.url));
+      return changes;
+    });
+  };
+  const slow = {
+    name: `slow ${storage.name}`,
+    async open(namespace) {
+      const connection = await storage.open(namespace);
+      const [tryLock, close] = [(name) => connection.tryLock(name), () => connection.close()];
+      return { transact: transact(connection), tryLock, close };
+    },
+  };
+  let resumeDisk;
+  proxy.hold();
+  await visit("move/own", { relay: proxy.url, storage: slow, newRelay: true }, (doc) => {
+    disk = new Promise((resolve) => (resumeDisk = resolve));
+    proxy.release();
+    return doc.saved("relay");
+  });
+  // A second upload would get no acknowledgement.
+  proxy.hold();
+  resumeDisk();
+  await expect.poll(() => isCompared).toBe(true);
+  const names = await unsent({ storage: slow });
+  proxy.release();
+  expect(names).toEqual([]);
+});
+
 test("a moved workspace is unsent until the new relay has it, also in a later session", async () => {
   const { other, storage } = await beforeMove();
   const proxy = await proxyTo(other);

@@ -343,6 +343,7 @@ impl Core {
     /// Stops syncing a document, and returns its last progress.
     pub fn close(&mut self, name: &DocumentName) -> Option<Progress> {
         let status = self.session.status(name);
+        self.comparison.on_closing(&self.session, name);
         let progress = self.session.close(name);
         self.scheduler.closed(&mut self.session, name, status?);
         progress

@@ -85,6 +85,8 @@ pub(crate) struct Comparison {
     /// The documents whose acknowledgements were withdrawn, until a relay has all their changes. The shell stores an outbox entry
     /// for each, but that write may fail.
     unconfirmed: BTreeSet<DocumentName>,
+    /// The documents that the newest link had [confirmed](Session::is_confirmed) when they closed, before the list arrived.
+    confirmed: BTreeSet<DocumentName>,
 }
 
 impl Comparison {
@@ -92,6 +94,7 @@ impl Comparison {
         self.epochs.retain(|(other, _)| *other != link);
         self.epochs.push((link, epoch));
         (self.is_read_due, self.covers_link) = (true, false);
+        self.confirmed = BTreeSet::new();
     }
 
     pub(crate) fn on_relay_version(
@@ -158,6 +161,12 @@ impl Comparison {
         if self.doubts(name) || ((self.is_incomplete || has_no_list) && !self.is_first) {
             self.unconfirmed.remove(name);
             self.withdraw(session, name);
+        }
+    }
+
+    pub(crate) fn on_closing(&mut self, session: &Session, name: &DocumentName) {
+        if (self.is_busy() || self.retry_at.is_some()) && session.is_confirmed(name) {
+            self.confirmed.insert(name.clone());
         }
     }
 
@@ -293,6 +302,8 @@ impl Comparison {
                 .commands
                 .push_back(Command::Notify(Notice::RelayLostData));
         }
+        let confirmed = take(&mut self.confirmed);
+        self.unopened.retain(|name| !confirmed.contains(name));
         (self.phase, self.is_running) = (Phase::Filtering, true);
         self.is_incomplete = !is_complete;
         for name in session.names() {

@@ -143,6 +143,10 @@ impl<S: Shell> Driver<S> {
         self.end_burst();
         self.review_burst(&self.shell());
         self.shell().commit();
+        if self.options.has_outbox() {
+            // A read of the outbox must find the last writes, which would otherwise wait for a running transaction.
+            self.commit_unless_failing();
+        }
         self.lifetime.has_ended.set(true);
         self.return_ids();
         self.disconnect_relays();

@@ -40,9 +40,22 @@ impl Session {
         })
     }
 
+    /// Returns whether the current links account for all changes and acknowledgements of an open document's stored copy.
+    pub(crate) fn is_confirmed(&self, name: &DocumentName) -> bool {
+        let [relay, replicated] = self.node.acks_on_current_links(name);
+        self.progress(name).is_some_and(|it| {
+            !(it.is_volatile || it.queued.is_empty())
+                && it.acks.relay == relay
+                && relay.includes(&it.queued)
+                && relay.includes(&it.to_upload)
+                && replicated.includes(&it.acks.replicated)
+        })
+    }
+
     /// Makes all changes count as unsent, except those that a relay has acknowledged on its current link. Returns `false` if the
-    /// document is closed, empty or purged, or its upload was abandoned.
+    /// document is closed, empty, purged or [confirmed](Self::is_confirmed), or its upload was abandoned.
     pub(crate) fn withdraw_acks(&mut self, name: &DocumentName) -> bool {
+        let is_confirmed = self.is_confirmed(name);
         let Some(document) = self.documents.get_mut(name) else {
             return false;
         };
@@ -58,12 +71,16 @@ impl Session {
             }
             return false;
         }
-        document.withdrawn.merge(&take(&mut progress.acks).relay);
+        // A confirmed document must not become unsent, even until the node repeats its acknowledgements. The report still replaces
+        // the stored ones, to which another client may have added.
+        if !is_confirmed {
+            document.withdrawn.merge(&take(&mut progress.acks).relay);
+        }
         document.expected = VersionVector::new();
         progress.to_upload.merge(&progress.queued);
         self.call(Call::WithdrawAcks(name.clone()));
         self.report_withdrawal(name);
-        true
+        !is_confirmed
     }
 
     /// Undoes [`Self::withdraw_acks`] for a purged document. The relay has dropped those changes on purpose, so they are not unsent.

@@ -88,6 +88,12 @@ impl Node {
         self.finish_call()
     }
 
+    /// Returns the acknowledgements that [`Self::withdraw_acks`] would keep: those of a relay, and those of a replication.
+    pub fn acks_on_current_links(&self, document: &DocumentName) -> [VersionVector; 2] {
+        let document = self.cx.documents.by_name(document);
+        document.map(acks::on_current_links).unwrap_or_default()
+    }
+
     /// Runs when a relay accepts a document, of which it has the version `theirs`. If the relay may merely have forgotten the document's
     /// purge, the client keeps the document refused, so that it does not upload the purged content. Returns whether it does so.
     pub(super) fn upholds_purge(

@@ -19,6 +19,7 @@ use crate::protocol::message::Message;
 use crate::protocol::output::{Level, Output};
 use crate::replication::packing;
 use crate::state::context::Context;
+use crate::state::document::Document;
 
 /// Takes the place of a channel in a warning that concerns every document.
 const ALL_DOCUMENTS: Channel = Channel::MAX;
@@ -324,6 +325,13 @@ pub(crate) fn withdraw(cx: &mut Context, key: DocumentKey) {
         return;
     };
     (document.elsewhere, document.replicated, document.relayed) = Default::default();
+    let [relay, replicated] = on_current_links(document);
+    raise(cx, key, Level::Relay, &relay);
+    raise(cx, key, Level::Replicated, &replicated);
+}
+
+/// Returns what relays have acknowledged on their current links, at [`Level::Relay`] and [`Level::Replicated`].
+pub(crate) fn on_current_links(document: &Document) -> [VersionVector; 2] {
     let (mut relay, mut replicated) = (VersionVector::new(), VersionVector::new());
     for peer in document.peers.values() {
         if let Some(uplink) = &peer.subscription {
@@ -331,8 +339,7 @@ pub(crate) fn withdraw(cx: &mut Context, key: DocumentKey) {
             replicated.merge(&uplink.acknowledged[1]);
         }
     }
-    raise(cx, key, Level::Relay, &relay);
-    raise(cx, key, Level::Replicated, &replicated);
+    [relay, replicated]
 }
 
 /// Records an acknowledgement on a client, and forwards it to the other tabs.
