@@ -80,8 +80,12 @@ pub enum EditError {
     #[error("the key holds a plain value, not a container; delete it first, or store it as a map (`assign` with `depth`)")]
     ValueThere,
     /// The container would be created at a key that holds one of another kind.
-    #[error("the key holds a {found:?}, not a {expected:?}; delete it first, or use another key")]
+    #[error(
+        "key \"{key}\" holds a {found:?}, not a {expected:?}; delete it first, or use another key"
+    )]
     OtherKind {
+        /// The key, or the name of a root container.
+        key: String,
         /// The requested kind.
         expected: Kind,
         /// The kind of the container at the key.

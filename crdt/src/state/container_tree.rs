@@ -619,9 +619,12 @@ impl ContainerTree {
                 (self.name_of(id), self.get(id).parent);
             let mut others = self.children_at(parent, key).filter(|&it| it != id);
             if let Some(other) = others.find(|&it| self.is_standing(it)) {
-                if matches!(key, KeyRef::Name(_)) && !self.is_linked(id) {
-                    let found = self.get(other).body.kind();
-                    return Err(EditError::OtherKind { expected, found });
+                if let (KeyRef::Name(name), false) = (key, self.is_linked(id)) {
+                    return Err(EditError::OtherKind {
+                        key: name.to_owned(),
+                        expected,
+                        found: self.get(other).body.kind(),
+                    });
                 }
             }
             id = parent;

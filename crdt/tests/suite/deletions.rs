@@ -221,10 +221,20 @@ fn second_kind_at_a_key_is_refused() {
     let mut ada = doc(1);
     record(&mut ada, Kind::Map);
     let (before, mut edit) = (ada.canonical(), ada.edit(2));
-    let refusal = |expected, found| Err(EditError::OtherKind { expected, found });
-    assert_eq!(edit.list("all").push(1), refusal(Kind::List, Kind::Map));
+    let refusal = |key: &str, expected, found| {
+        Err(EditError::OtherKind {
+            key: key.into(),
+            expected,
+            found,
+        })
+    };
+    assert_eq!(
+        edit.list("all").push(1),
+        refusal("all", Kind::List, Kind::Map)
+    );
     let nested = edit.map("all").map("trip").map("body").counter("n").add(1);
-    assert_eq!(nested, refusal(Kind::Map, Kind::Text));
+    assert_eq!(nested, refusal("body", Kind::Map, Kind::Text));
+    assert!(nested.is_err_and(|it| it.to_string().starts_with("key \"body\" holds a Text")));
     drop(edit);
     assert_eq!(ada.canonical(), before);
 }
