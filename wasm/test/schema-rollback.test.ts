@@ -250,9 +250,7 @@ describe.each(Object.entries(validators))("with %s", (_name, schema) => {
         expect(withoutIds(doc), `round ${round}`).toBe(withoutIds(twin));
         // Sometimes the next transaction meets edits that are not committed yet.
         if (random(2) === 0) continue;
-        // The peer may be ahead, because it erases the copies of erased content.
-        const lacking = (it: Doc): Uint8Array => doc.export({ since: it.version() });
-        await expect.poll(() => lacking(peer), { interval: 1 }).toEqual(lacking(doc));
+        await expect.poll(() => peer.version(), { interval: 1 }).toEqual(doc.version());
         expect([doc.toJSON(), shown], `round ${round}`).toEqual([peer.toJSON(), peer.toJSON()]);
         // An undo may return to a record that lacks a field.
         expect(

@@ -272,6 +272,7 @@ impl<'a> Edit<'a> {
         for (by, runs) in self.inner.store().erased_after(first) {
             let runs = self.inner.with_aliases(&runs).runs().collect();
             self.inner.store_mut().erase(by, runs);
+            self.inner.store_mut().copies.is_unchecked = true;
         }
     }
 }

@@ -16,7 +16,7 @@ impl Doc {
             || !state.abandoned(None).is_empty()
     }
 
-    /// Like [`Self::needs_repair`], but it returns `false` in O(1) unless a link or an erasure was merged since the last call.
+    /// Like [`Self::needs_repair`], but it returns `false` in O(1) unless a link or an erasure was added since the last call.
     #[doc(hidden)]
     pub fn newly_needs_repair(&mut self) -> bool {
         std::mem::take(&mut self.inner.store_mut().copies.is_unchecked) && self.needs_repair()
