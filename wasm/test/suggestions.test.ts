@@ -622,6 +622,30 @@ describe("erase", () => {
     for (const user of team) expect([holds(user, "euros"), statesOf(user)]).toEqual([false, ["open"]]);
   });
 
+  test("an erasure or an acceptance reaches the companion only if its transaction commits", async () => {
+    const team = await proposed("top", "start");
+    const [ada, page] = [team[0], pageOf(team[2])];
+    team[2].review.propose(new Transform(page).delete(5, 20).insert(10, page.child(1)));
+    await sync(...team);
+    const erase = () => ada.text.erase(ada.text.toString().indexOf("euros"), 5);
+    const fail = (write: () => unknown): void => {
+      const failing = (): never => {
+        write();
+        throw new Error("cancelled");
+      };
+      expect(() => ada.doc.transact(failing)).toThrow("cancelled");
+    };
+    const before = ada.review.companion.version();
+    fail(erase);
+    fail(() => ada.review.accept(ada.review.all[0]!));
+    ada.doc.transact(() => [ada.doc.map("meta").set("seen", true), fail(erase)]);
+    expect([ada.review.companion.version(), statesOf(ada)]).toEqual([before, ["open", "open"]]);
+
+    // An export commits the writes so far.
+    fail(() => [erase(), ada.doc.export()]);
+    expect([holds(ada, "euros"), statesOf(ada)]).toEqual([false, ["open"]]);
+  });
+
   test("erasing accepted text erases its suggestion", async () => {
     const team = await proposed();
     propose(team[2], "end", "close");

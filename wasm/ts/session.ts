@@ -78,6 +78,8 @@ export class Session {
   readonly #savepoints: Savepoint[] = [];
   /** The functions that take a transaction's changes out of a batch that is older than its savepoint. */
   readonly #reversals: (() => void)[] = [];
+  /** The edits of other documents that follow from the open transactions' writes. */
+  readonly #followers: (() => void)[] = [];
   #delivering = false;
   #deliveryDue = false;
   #apart = false;
@@ -308,7 +310,14 @@ export class Session {
       if (undone) this.ask((raw) => raw.transaction(false));
       if (paused) this.ask((raw) => raw.undoPause(false));
       this.settle();
+      if (this.#depth === 0 && this.#followers.length > 0) for (const follow of this.#followers.splice(0)) follow();
     }
+  }
+
+  /** Calls `follow` once the last write can no longer be rolled back, and never if it is. */
+  afterCommit(follow: () => void): void {
+    if (this.#depth === 0) follow();
+    else this.#followers.push(follow);
   }
 
   /** Runs an erasure, and then erases the live copies of its content, which can be in any container. */
@@ -339,9 +348,10 @@ export class Session {
       this.#savepoints.length = count - 1;
       const [batches, reversals, isSettleDue] = [this.#batches.length, this.#reversals.length, this.#isSettleDue];
       const [hadWritten, dropCalls] = [this.guard?.hasWritten ?? false, this.observers.savepoint()];
+      const followers = this.#followers.length;
       this.#savepoints.push(new Savepoint(this.savepoint, batches, () => {
         for (const reverse of this.#reversals.splice(reversals).reverse()) reverse();
-        [this.#batches.length, this.#isSettleDue] = [batches, isSettleDue];
+        [this.#batches.length, this.#followers.length, this.#isSettleDue] = [batches, followers, isSettleDue];
         if (this.guard !== undefined) this.guard.hasWritten = hadWritten;
         dropCalls();
       }));

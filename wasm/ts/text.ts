@@ -89,7 +89,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
     this.session.guard?.checkPatches(this, [{ at: offset, deleted, inserted: "" }]);
     const followers = [...this.session.companions].map((companion) => companion.prepareErase(this, offset, offset + deleted));
     const write = this.session.erase(() => this.session.write(this, (raw) => raw.textErase(this.handle, offset, deleted), replaced(offset, deleted, "")));
-    for (const follow of followers) follow();
+    for (const follow of followers) this.session.afterCommit(follow);
     return write;
   }
 

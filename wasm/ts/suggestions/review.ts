@@ -216,7 +216,9 @@ export class Reviewer implements Review {
         this.replacements.noteOwnAccept(writeAccepted(page, transform.doc, parts, origin, seen.revision));
         this.ledger.recordAccept(id, seen.revision, originalsOf(origin, seen));
       });
-      if (this.mayWriteCompanion) this.decide("accepted", id, seen);
+      (this.text as TextNode).session.afterCommit(() => {
+        if (!this.closing && this.mayWriteCompanion) this.decide("accepted", id, seen);
+      });
     });
   }
 
@@ -254,7 +256,7 @@ export class Reviewer implements Review {
   prepareErase(text: object, from: number, to: number): () => void {
     const isAffected = text === this.text && to <= this.text.length && this.mayWriteCompanion;
     const replacing = isAffected && this.all.length > 0 ? replacingIn(this.page(), from, to, this.ordered) : [];
-    return () => replacing.forEach(({ suggestion }) => this.remove(suggestion!));
+    return () => replacing.forEach(({ suggestion }) => this.closing || this.remove(suggestion!));
   }
 
   /** Shares an editor's page until the result is called. `current` returns that page, brought up to date. */
