@@ -320,7 +320,7 @@ export interface Doc<S = DocSnapshot, P = unknown> {
    * });
    * ```
    *
-   * `fill` writes to an empty document, and is called three times: it must do the same each time, no clock, no random
+   * `fill` writes to an empty document, and is called at least three times: it must do the same each time, no clock, no random
    * numbers. Throws `SEED_NOT_THE_SAME` if it does not, and `SEED_CHANGED` when the document has another seed of this
    * name: give a new version of a seed a new name.
    */

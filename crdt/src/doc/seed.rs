@@ -1,18 +1,25 @@
 //! Seeds: initial content that every replica may write, but that appears only once in the merged document.
+//!
+//! A seed is the same delta on every replica, so it writes to generation 0 of each container. Where a key was deleted, a *supplement*
+//! repeats that container's part in the current generation. Each supplement has its own replica ID, so that no content doubles if
+//! two replicas know different deletions.
 
 use super::edit::Edit;
 use super::Doc;
-use crate::container::Changes;
-use crate::model::{Dot, EditError, MergeError, ReplicaId};
+use crate::container::{BodyPayload, Changes};
+use crate::model::{
+    Deleted, Dot, EditError, Key, Marker, MergeError, Path, PathSegment, ReplicaId,
+};
 use crate::replica::Delta;
+use crate::state::ROOT;
 use crate::util::hash;
 
 impl Doc {
     /// Writes initial content that takes effect once, however many replicas write it. Returns the
-    /// delta and its events, or `None` if the seed is already present. Deleted content stays
-    /// deleted.
+    /// delta and its events, or `None` if the seed is already present. Deleted seed content stays
+    /// deleted. Under a key that was deleted earlier, a new seed writes where an edit would.
     ///
-    /// `fill` runs three times on an empty document and must be deterministic. The seed's replica
+    /// `fill` runs at least three times on an empty document and must be deterministic. The seed's replica
     /// ID derives from its name and content. Its time is zero, so it loses to concurrent writes.
     ///
     /// ```
@@ -56,8 +63,8 @@ impl Doc {
     /// Like [`Self::seed_by`], but XORs `mask` into the hash of the content. If the name and the mask are derived from the content
     /// under a key, the replica ID reveals nothing.
     ///
-    /// With `follows_deletions`, the seed writes to the generations that an edit would, so its content also depends on the deletions
-    /// that this document has. `fill` may then run a fourth time.
+    /// With `follows_deletions`, the seed needs no supplement, because it writes to the generations that an edit would. Its content
+    /// then also depends on the deletions that this document has.
     #[doc(hidden)]
     pub fn seed_masked<E: From<SeedError>>(
         &mut self,
@@ -67,22 +74,29 @@ impl Doc {
         mut fill: impl FnMut(Doc) -> Result<Doc, E>,
     ) -> Result<Option<(Delta, Changes)>, E> {
         let draft = ReplicaId::new(hash(name.as_bytes()) & NAME_HALF);
-        let (containers, mut markers) = (&self.inner.store().containers, Vec::new());
-        if follows_deletions && containers.has_deletions() {
+        // The markers are another replica's, so the seed's delta leaves them out.
+        let by = Dot::new(ReplicaId::new(!draft.get()), 1);
+        let mut renewed = Vec::new();
+        if self.inner.store().containers.has_deletions() {
             let filled = fill(Doc::new(draft))?;
-            // The markers are another replica's, so the seed's delta leaves them out.
-            let by = Dot::new(ReplicaId::new(!draft.get()), 1);
-            markers = containers.markers_for(&filled.inner.store().containers, by);
+            let (drafted, state) = (&filled.inner.store().containers, self.inner.store_mut());
+            for path in drafted.subtree(ROOT).into_iter().map(|id| drafted.path(id)) {
+                let marker = state.containers.marker_for(path.segments(), by);
+                renewed.extend(marker.map(|it| (path, it)));
+            }
+            state.sweep();
         }
-        let mut run = |replica| -> Result<Delta, E> {
+        let followed = renewed.drain(..if follows_deletions { renewed.len() } else { 0 });
+        let markers: Vec<Marker> = followed.map(|it| it.1).collect();
+        let mut run = |replica, markers: &[Marker]| -> Result<Delta, E> {
             let mut empty = Doc::new(replica);
-            for &marker in &markers {
+            for &marker in markers {
                 empty.inner.store_mut().add_marker(marker);
             }
             Ok(fill(empty)?.edit(0).commit())
         };
-        let written = run(draft)?;
-        if run(draft)? != written {
+        let written = run(draft, &markers)?;
+        if run(draft, &markers)? != written {
             return Err(SeedError::NotTheSame.into());
         }
         if written.is_empty() {
@@ -93,13 +107,77 @@ impl Doc {
         if self.version().iter().any(|(id, _)| other(id.get())) {
             return Err(SeedError::Changed.into());
         }
-        let delta = run(ReplicaId::new(replica))?;
+        let mut delta = run(ReplicaId::new(replica), &markers)?;
         if self.version().includes(delta.to()) {
             return Ok(None);
+        }
+        if !renewed.is_empty() {
+            let mut all = Doc::new(draft);
+            all.merge(&delta).map_err(SeedError::from)?;
+            for (path, _) in &renewed {
+                let is_above = |it: &&(Path, Marker)| path.segments().starts_with(it.0.segments());
+                let markers: Vec<Marker> = renewed.iter().filter(is_above).map(|it| it.1).collect();
+                let mut supplement = run(supplement_id(replica, &markers), &markers)?;
+                keep_only(&mut supplement, path.segments());
+                all.merge(&supplement).map_err(SeedError::from)?;
+            }
+            delta = all.whole();
         }
         let changes = self.merge(&delta).map_err(SeedError::from)?;
         Ok(Some((delta, changes)))
     }
+}
+
+/// Derives a supplement's replica ID from its seed's, and from the markers of its container and that container's ancestors.
+fn supplement_id(seed: u64, markers: &[Marker]) -> ReplicaId {
+    let mut id = seed;
+    for marker in markers {
+        if let Deleted::Named {
+            hash: name,
+            generation,
+        } = marker.deleted
+        {
+            id = hash(
+                [id, name, generation.into()]
+                    .map(u64::to_le_bytes)
+                    .as_flattened(),
+            );
+        }
+    }
+    ReplicaId::new(id)
+}
+
+/// Reduces a delta to one container's link and content. Its other dots then count as deleted.
+fn keep_only(delta: &mut Delta, path: &[PathSegment]) {
+    // For each container, the part of `path` that is left below it, unless it lies beside that path.
+    let mut rests = vec![Some(path)];
+    for entry in &delta.items.table {
+        rests.push(match rests[entry.parent as usize] {
+            Some([next, rest @ ..]) => (*next == entry.segment).then_some(rest),
+            inside_or_beside => inside_or_beside,
+        });
+    }
+    (delta.items.bodies).retain_mut(|(number, body)| match (rests[*number as usize], body) {
+        (Some([]), _) => true,
+        (
+            Some(
+                [PathSegment {
+                    key: Key::Name(name),
+                    kind,
+                }],
+            ),
+            BodyPayload::Map { values, children },
+        ) => {
+            values.clear();
+            children.retain(|link| *link.key.0 == **name && link.key.1.kind == *kind);
+            !children.is_empty()
+        }
+        _ => false,
+    });
+    delta.items.erasures.clear();
+    delta.items.markers.clear();
+    delta.removals.clear();
+    delta.complete = false;
 }
 
 /// A seed's replica ID has a hash of the seed's name in its high 32 bits and a hash of its content in the low 32 bits. This

@@ -10,7 +10,9 @@ use super::container_tree::ContainerTree;
 use super::events::EventLog;
 use super::markers::Markers;
 use super::{ContainerId, DocState, ROOT};
-use crate::model::{Address, Deleted, Dot, DotRun, DotSet, Key, KeyRef, Kind, Marker, Minute};
+use crate::model::{
+    Address, Deleted, Dot, DotRun, DotSet, Key, KeyRef, Kind, Marker, Minute, PathSegment,
+};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::{hash, ordered};
 
@@ -110,27 +112,26 @@ impl ContainerTree {
         marker.map_or(0, |(generation, ..)| generation.saturating_add(1))
     }
 
-    /// Returns the markers with which an empty document gives the containers of `draft` the generations that their paths have here.
-    pub(crate) fn markers_for(&self, draft: &Self, by: Dot) -> Vec<Marker> {
-        let marker = |id: ContainerId| {
-            let path = draft.path(id);
-            let (last, outer) = path.segments().split_last()?;
-            let (Key::Name(name), parent) = (&last.key, self.find(outer)?) else {
-                return None;
-            };
-            let generation = self.generation(parent, last.key.borrowed(), last.kind);
-            let deleted = Deleted::Named {
-                generation: generation.checked_sub(1)?,
-                hash: self.name_hash(parent, name, last.kind),
-            };
-            let minute = Minute::default();
-            Some(Marker {
-                by,
-                deleted,
-                minute,
-            })
+    /// Returns the marker with which an empty document gives a path's last segment the generation that it has here, unless that is 0.
+    /// The caller must sweep, because this creates the missing ancestors.
+    pub(crate) fn marker_for(&mut self, path: &[PathSegment], by: Dot) -> Option<Marker> {
+        let (last, outer) = path.split_last()?;
+        let is_in_maps = outer.iter().all(|it| matches!(it.key, Key::Name(_)));
+        let (Key::Name(name), true) = (&last.key, is_in_maps) else {
+            return None;
         };
-        draft.subtree(ROOT).into_iter().filter_map(marker).collect()
+        let parent = self.ensure_path(outer);
+        let generation = self.generation(parent, last.key.borrowed(), last.kind);
+        let deleted = Deleted::Named {
+            generation: generation.checked_sub(1)?,
+            hash: self.name_hash(parent, name, last.kind),
+        };
+        let minute = Minute::default();
+        Some(Marker {
+            by,
+            deleted,
+            minute,
+        })
     }
 
     /// Whether the container's key leads to it. Its ancestors are not checked.

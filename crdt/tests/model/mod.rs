@@ -208,6 +208,29 @@ impl History {
         id
     }
 
+    /// Repeats a seed's operations under another replica ID. Only those that create or write to the map or set `from` have an effect,
+    /// which they have on `to`.
+    pub(crate) fn supplement(
+        &mut self,
+        seed: &[OpId],
+        replica: u64,
+        from: Place,
+        to: Place,
+    ) -> Vec<OpId> {
+        let mut seen = OpSet::default();
+        for &op in seed {
+            let mut op = self.ops[op].clone();
+            op.what = match op.what {
+                What::Mark(place) if place == from => What::Mark(to),
+                What::Value(place, key, value) if place == from => What::Value(to, key, value),
+                _ => What::Nothing,
+            };
+            (op.dot.replica, op.removes, op.seen) = (replica, Vec::new(), seen.clone());
+            seen.insert(self.push(op));
+        }
+        seen.iter().collect()
+    }
+
     /// The highest timestamp of `replica` among `ops`. Characters, list elements and counter totals carry no timestamp.
     pub(crate) fn last_stamp(&self, ops: impl Iterator<Item = OpId>, replica: u64) -> Timestamp {
         let own = ops.map(|op| &self.ops[op]).filter(|op| {

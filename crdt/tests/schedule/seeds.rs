@@ -1,6 +1,6 @@
 //! Tests `Doc::seed`, which writes initial content that takes effect only once, however many replicas write it.
 
-use driftwood_crdt::{EditError, Expand, Kind, Path, SeedError};
+use driftwood_crdt::{Doc, EditError, Expand, Kind, Path, ReplicaId, SeedError};
 
 use super::calls::{on_doc, on_model, path_of, Do};
 use super::world::World;
@@ -43,7 +43,12 @@ impl World {
         peer.canonical = None;
         peer.heard();
 
-        let (replica, last) = delta.to().iter().next().expect("it wrote something");
+        let alone = Doc::new(ReplicaId::new(0)).seed(name, fill);
+        let (alone, _) = alone
+            .ok()
+            .flatten()
+            .expect("an empty document takes the seed");
+        let (replica, last) = alone.to().iter().next().expect("it wrote something");
         if !self.seeds.contains_key(&which) {
             let mut seeder = Replica::new(replica.get());
             let mut edit = Edit::new(&mut self.history, &mut seeder, 0);
@@ -63,8 +68,28 @@ impl World {
             replica.get(),
             "another seed"
         );
+        let mut ops = ops.clone();
+
+        // Each seed has one nested map or set, which gets a supplement if its key was deleted.
+        let map = self.history.place(TOP, Key::Name("c".into()), Kind::Map);
+        let (key, kind) = [("b", Kind::Map), ("a", Kind::Set)][which];
+        let first = self.history.place(map, Key::Name(key.into()), kind);
+        let mut edit = Edit::again(&mut self.history, &mut self.peers[who].model);
+        let current = edit.named(map, key.into(), kind);
+        let other = delta.to().iter().find(|it| it.0 != replica);
+        assert_eq!(other.is_some(), current != first, "the seed's supplement");
+        if let Some((other, _)) = other {
+            let (all, id) = (&self.history.ops, other.get());
+            let mut own: Vec<_> = (0..all.len())
+                .filter(|&it| all[it].dot.replica == id)
+                .collect();
+            if own.is_empty() {
+                own = self.history.supplement(&ops, id, first, current);
+            }
+            ops.extend(own);
+        }
         let mut seeder = Replica::new(replica.get());
-        for &op in ops {
+        for op in ops {
             self.peers[who].model.learn(&self.history, op);
             seeder.learn(&self.history, op);
         }

@@ -261,3 +261,82 @@ fn equal_writes_are_no_changes_unless_they_resolve_a_conflict() {
     write(&mut ada, 3, all);
     assert_eq!(ada.map("m").conflicts("k").len(), 1);
 }
+
+/// Seeds a root text, and the texts `all/a/body` and `all/b/body`. Returns whether the seed was new.
+fn seed(doc: &mut Doc) -> bool {
+    let mut peer = doc.clone();
+    let seeded = doc.seed("start", |edit| {
+        edit.text("title").insert(0, "Trip")?;
+        edit.map("all").set("count", 2)?;
+        edit.map("all").map("a").text("body").insert(0, "A")?;
+        edit.map("all").map("b").text("body").insert(0, "B")
+    });
+    seeded.unwrap().is_some_and(|(delta, _)| {
+        peer.merge_encoded(&delta.encode()).unwrap();
+        assert_eq!(peer.canonical(), doc.canonical());
+        true
+    })
+}
+
+fn seeded_texts(doc: &Doc) -> [String; 3] {
+    let body = |key| doc.map("all").map_at(key).text_at("body").to_string();
+    [doc.text("title").to_string(), body("a"), body("b")]
+}
+
+fn create_and_delete(doc: &mut Doc, key: &str) {
+    write(doc, 1, |e| {
+        e.map("all").map(key).text("body").insert(0, "old").unwrap();
+    });
+    write(doc, 2, |e| assert!(e.map("all").delete(key).unwrap()));
+}
+
+#[test]
+fn new_seed_under_a_deleted_key_shows_without_the_hidden_edits() {
+    let (mut ada, mut ben) = (doc(1), doc(2));
+    write(&mut ada, 1, |e| e.map("all").map("a").set("x", 1).unwrap());
+    exchange(&mut ada, &mut ben);
+    write(&mut ada, 2, |e| assert!(e.map("all").delete("a").unwrap()));
+    write(&mut ben, 3, |e| e.map("all").map("a").set("y", 1).unwrap());
+    exchange(&mut ada, &mut ben);
+    assert!(seed(&mut ada));
+    assert_eq!(seeded_texts(&ada), ["Trip", "A", "B"]);
+    assert_eq!(ada.map("all").map_at("a").keys(), ["body"]);
+
+    write(&mut ada, 4, |e| assert!(e.map("all").delete("a").unwrap()));
+    assert!(!seed(&mut ada));
+    assert_eq!(ada.map("all").keys(), ["b", "count"]);
+}
+
+#[test]
+fn new_seed_joins_containers_that_were_created_again() {
+    let mut ada = doc(1);
+    create_and_delete(&mut ada, "a");
+    write(&mut ada, 3, |e| {
+        e.map("all").map("a").text("body").insert(0, "x").unwrap();
+        e.map("all").map("a").set("done", true).unwrap();
+    });
+    write(&mut ada, 4, |e| {
+        assert!(e.map("all").map("a").delete("body").unwrap());
+    });
+    assert!(seed(&mut ada) && !seed(&mut ada));
+    assert_eq!(seeded_texts(&ada), ["Trip", "A", "B"]);
+    assert_eq!(ada.map("all").map_at("a").keys(), ["body", "done"]);
+}
+
+#[test]
+fn seed_shows_once_if_replicas_know_different_deletions() {
+    let mut docs = [doc(1), doc(2), doc(3)];
+    let [ada, ben, _] = &mut docs;
+    create_and_delete(ada, "a");
+    exchange(ada, ben);
+    create_and_delete(ben, "b");
+    assert!(docs.iter_mut().all(seed));
+    let [ada, ben, cy] = &mut docs;
+    exchange(ada, ben);
+    exchange(ben, cy);
+    exchange(ada, cy);
+    for doc in &mut docs {
+        assert!(!seed(doc));
+        assert_eq!(seeded_texts(doc), ["Trip", "A", "B"]);
+    }
+}
