@@ -256,7 +256,9 @@ export class Reviewer implements Review {
   prepareErase(text: object, from: number, to: number): () => void {
     const isAffected = text === this.text && to <= this.text.length && this.mayWriteCompanion;
     const replacing = isAffected && this.all.length > 0 ? replacingIn(this.page(), from, to, this.ordered) : [];
-    return () => replacing.forEach(({ suggestion }) => this.closing || this.remove(suggestion!));
+    return () => {
+      for (const { suggestion } of replacing) if (!this.closing) this.remove(suggestion!);
+    };
   }
 
   /** Shares an editor's page until the result is called. `current` returns that page, brought up to date. */
