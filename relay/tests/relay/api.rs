@@ -603,6 +603,7 @@ async fn an_edit_of_the_wrong_container_type_is_refused() {
     assert_eq!(post(&relay, "trip", &[], change).await.status, 200);
     let read = get(&relay, "trip", &[]).await;
     assert_eq!(read.body["meta"], json!({ "title": "My trip", "days": 3 }));
+    assert!(read.body.get("likes").is_none(), "{}", read.body);
     relay.stop().await.expect("a clean shutdown");
 }
 

@@ -93,11 +93,9 @@ impl Write {
         let extra = change_memory::estimate(&self.body);
         let memory = |size: u64| size * BUILD_FACTOR + extra;
         let mut built = resume(store, builds, &self.name, &memory)?;
-        let version = |built: &Built| built.doc.as_ref().map(|it| it.version().clone());
-        let stored = version(&built);
+        let is_stored = built.doc.is_some();
         let result = self.edit(&mut built, before, is_serial);
-        // A request that has failed halfway leaves changes in the document which no store will have.
-        if result.is_ok() || version(&built) == stored {
+        if is_stored || result.is_ok() {
             built.keep(builds, &self.name);
         }
         result

@@ -136,8 +136,7 @@ impl TryFrom<Vec<PathSegment>> for ContainerPath {
 }
 
 impl Changes {
-    /// Applies all changes and returns one delta, which is empty if nothing changed. After an error the document
-    /// may contain some of the changes.
+    /// Applies all changes and returns one delta, which is empty if nothing changed. After an error the document is unchanged.
     ///
     /// # Errors
     /// The first change that the document refuses.
@@ -146,11 +145,15 @@ impl Changes {
         doc: &mut Doc,
         now_ms: u64,
     ) -> Result<driftwood_crdt::Delta, Refused> {
-        let mut target = Target { doc, now_ms };
+        // Each change reads the document before it writes, which one edit cannot do.
+        doc.open_savepoint();
         for (number, change) in self.changes.into_iter().enumerate() {
-            let done = change.apply(&mut target);
-            done.map_err(|error| Refused { number, error })?;
+            if let Err(error) = change.apply(&mut Target { doc, now_ms }) {
+                doc.roll_back();
+                return Err(Refused { number, error });
+            }
         }
+        doc.release_savepoint();
         Ok(doc.edit(now_ms).commit())
     }
 }
