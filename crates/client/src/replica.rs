@@ -47,7 +47,7 @@ impl SharedReplica {
         })))
     }
 
-    /// Ignores poisoning: a panic in an app's closure happens between operations, and leaves the document valid.
+    /// Ignores poisoning: an edit whose closure panics is rolled back, so the document stays valid.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Replica> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -61,15 +61,6 @@ impl Replica {
             self.on_applied(&encoded);
             self.outbox.push(encoded);
             self.status.saved = None;
-        }
-    }
-
-    /// Commits and queues the writes of an edit whose closure panicked, if there are any.
-    pub(crate) fn commit_abandoned(&mut self) {
-        if self.doc.has_uncommitted() {
-            // This edit writes nothing, so its time does not matter.
-            let delta = self.doc.edit(0).commit();
-            self.queue(&delta);
         }
     }
 

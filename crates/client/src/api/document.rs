@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
-use std::panic::{catch_unwind, resume_unwind, AssertUnwindSafe};
 use std::sync::{Arc, MutexGuard};
 
 use driftwood_crdt::{Changes, Delta, Doc, Edit, EditError};
@@ -148,30 +147,13 @@ impl Document {
         &self,
         apply: impl FnOnce(&mut Replica) -> Result<Option<(Delta, Changes)>>,
     ) -> Result<()> {
-        self.commit_all(|replica, committed| {
-            if let Some((delta, changes)) = apply(replica)? {
-                committed(delta, changes);
-            }
-            Ok(())
-        })
-    }
-
-    /// Like [`commit_in`](Self::commit_in), for a closure that passes any number of deltas to its second argument.
-    pub(super) fn commit_all(
-        &self,
-        apply: impl FnOnce(&mut Replica, &mut dyn FnMut(Delta, Changes)) -> Result<()>,
-    ) -> Result<()> {
         let mut replica = self.replica.lock();
         if replica.closed {
             return Err(Error::Closed);
         }
-        let (was_empty, mut applied) = (replica.outbox.is_empty(), Vec::new());
-        let result = catch_unwind(AssertUnwindSafe(|| {
-            apply(&mut replica, &mut |delta, changes| {
-                applied.push((delta, changes));
-            })
-        }));
-        for (delta, changes) in applied.into_iter().filter(|(delta, _)| !delta.is_empty()) {
+        let was_empty = replica.outbox.is_empty();
+        let applied = apply(&mut replica)?;
+        if let Some((delta, changes)) = applied.filter(|(delta, _)| !delta.is_empty()) {
             replica.queue(&delta);
             let authors = authors(delta.from(), delta.to());
             replica.changes.push(Change {
@@ -180,14 +162,11 @@ impl Document {
                 authors,
                 changes,
             });
+            if was_empty {
+                self.registration.send(Engine::collect_commits);
+            }
         }
-        if result.is_err() {
-            replica.commit_abandoned();
-        }
-        if was_empty && !replica.outbox.is_empty() {
-            self.registration.send(Engine::collect_commits);
-        }
-        result.unwrap_or_else(|panic| resume_unwind(panic))
+        Ok(())
     }
 
     /// Waits until the content at the time of this call, and the attachments so far, are durable at `level`.

@@ -125,7 +125,6 @@ impl Journal {
             let recorded = self.load().await?;
             let past = past(name, &recorded, version)?;
             self.0.commit_in(|replica| {
-                replica.commit_abandoned();
                 // If content was erased after the journal was read, `past` still has it and must be read again.
                 if replica.doc.delta_since(recorded.version()).erases() {
                     return Ok(None);

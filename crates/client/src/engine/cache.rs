@@ -389,7 +389,7 @@ impl Cache {
                 && !entry.is_removed
                 && !since.includes(doc.version())
                 && durable.includes(doc.version());
-            if !doc.has_uncommitted() && !needs_log {
+            if !needs_log {
                 return Ok((doc.version().clone(), encode(doc)));
             }
         }

@@ -80,8 +80,7 @@ impl Engine {
         let replica = self.loaded(name).ok_or(Error::Closed)?;
         // The journal is built from copies, so that edits do not wait for it.
         let (doc, deltas) = {
-            let mut replica = replica.lock();
-            replica.commit_abandoned();
+            let replica = replica.lock();
             let backlog = replica.journal.as_ref().ok_or(Error::Closed)?;
             (replica.doc.clone(), backlog.deltas().to_vec())
         };

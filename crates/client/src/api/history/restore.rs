@@ -63,7 +63,6 @@ impl History {
         // Edits that arrive from now on are concurrent with the restore, and so survive it.
         let mut prepared = None;
         self.0.commit_in(|replica| {
-            replica.commit_abandoned();
             let now_ms = clock::system().as_millis();
             prepared = Restore::prepare((&replica.doc, &past), only, random(), now_ms)?;
             let ids = prepared.iter().flat_map(|it| it.delta().to().iter());
@@ -90,7 +89,6 @@ impl History {
             return Ok(false);
         }
         self.0.commit_in(|replica| {
-            replica.commit_abandoned();
             let mut applied = None;
             if !restore.is_in(replica.doc.version()) {
                 applied = Some((restore.delta().clone(), replica.doc.merge(restore.delta())?));

@@ -108,7 +108,6 @@ impl io::Content<Shell> for Content {
         if replica.closed {
             return Err(Error::Closed);
         }
-        replica.commit_abandoned();
         let Some(delta) = make(&replica.doc)? else {
             return Ok(false);
         };
