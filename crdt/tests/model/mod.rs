@@ -212,13 +212,13 @@ impl History {
     /// which they have on `to`.
     pub(crate) fn supplement(
         &mut self,
-        seed: &[OpId],
+        originals: &[OpId],
         replica: u64,
         from: Place,
         to: Place,
     ) -> Vec<OpId> {
         let mut seen = OpSet::default();
-        for &op in seed {
+        for &op in originals {
             let mut op = self.ops[op].clone();
             op.what = match op.what {
                 What::Mark(place) if place == from => What::Mark(to),
