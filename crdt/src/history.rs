@@ -1,17 +1,19 @@
 //! Optional document history: a journal of every delta, or a timeline of coarse versions.
 
 mod compare;
+mod overlap;
 mod redact;
 mod removers;
 mod restorations;
 mod timeline;
-
-use std::collections::VecDeque;
+mod tombstones;
 
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::doc::Doc;
 use crate::limits;
-use crate::model::{DotSet, MergeError, Minute, Path, ReplicaId, Timestamp, VersionVector};
+use crate::model::{
+    Dot, DotRun, DotSet, MergeError, Minute, Path, ReplicaId, Timestamp, VersionVector,
+};
 use crate::replica::Delta;
 use crate::util::checksum::crc32;
 use crate::util::ordered::BTreeSet;
@@ -19,6 +21,7 @@ pub use compare::{Comparison, PathStep, VersionChange, VersionOp};
 use redact::Redaction;
 pub use removers::Author;
 pub use timeline::{Timeline, TimelineVersion};
+use tombstones::TombstonePool;
 
 /// The history of a document: a base state and every later delta. A [`Doc`] holds only its current
 /// state.
@@ -48,13 +51,16 @@ pub use timeline::{Timeline, TimelineVersion};
 /// Recording an [erasure](crate::Edit::erase) removes the erased content from the journal.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Journal {
-    /// The initial state, as a delta from the empty version.
-    base: JournalEntry,
+    /// The base state, as a delta from the empty version, and then the deltas in the order of recording.
     entries: Vec<JournalEntry>,
+    /// Tombstones that an entry needs and no entry has. Each is encoded as a delta, which is never merged.
+    tombstones: Vec<JournalEntry>,
     version: VersionVector,
     names: Vec<NamedVersion>,
     /// The dots erased by the recorded deltas.
     erased: DotSet,
+    /// The elements of texts, lists and trees in `entries` and `tombstones`.
+    elements: DotSet,
 }
 
 /// An encoded delta and the version entries that it advances.
@@ -62,6 +68,15 @@ pub struct Journal {
 struct JournalEntry {
     to: VersionVector,
     bytes: Vec<u8>,
+}
+
+/// The erasures that an entry has added to a journal.
+struct Erasure {
+    /// The index of the entry.
+    entry: usize,
+    dots: DotSet,
+    /// The dots of the earlier erasures.
+    earlier: DotSet,
 }
 
 /// A version with a name.
@@ -135,62 +150,213 @@ impl JournalEntry {
         };
         delta
     }
+
+    /// Whether a replica at this version can merge the delta.
+    fn follows(&self, version: &VersionVector) -> bool {
+        Delta::span(&self.bytes).map_or(true, |(from, _)| version.includes(&from))
+    }
+}
+
+/// Applies to the version `start` all the entries that stay within `limit`. Returns the result, and the entries in causal order.
+fn reach<'a>(
+    entries: &'a [JournalEntry],
+    mut start: VersionVector,
+    limit: &VersionVector,
+) -> (VersionVector, Vec<&'a JournalEntry>) {
+    let is_within = |it: &&JournalEntry| limit.includes(&it.to) && !start.includes(&it.to);
+    let mut waiting: Vec<_> = entries.iter().filter(is_within).collect();
+    let mut ordered = Vec::new();
+    loop {
+        // An entry may precede one that it depends on, if an entry beyond the limit repeats those changes.
+        let count = ordered.len();
+        waiting.retain(|&entry| {
+            let is_ready = entry.follows(&start);
+            if is_ready {
+                start.merge(&entry.to);
+                ordered.push(entry);
+            }
+            !is_ready
+        });
+        if ordered.len() == count {
+            return (start, ordered);
+        }
+    }
+}
+
+fn dots_in(version: &VersionVector) -> DotSet {
+    let run = |(replica, len)| DotRun {
+        start: Dot::new(replica, 1),
+        len,
+    };
+    version.iter().map(run).collect()
+}
+
+fn joined(a: &VersionVector, b: &VersionVector) -> VersionVector {
+    let mut all = a.clone();
+    all.merge(b);
+    all
 }
 
 impl Journal {
     /// Creates a journal whose base is the document's current state.
     pub fn new(doc: &Doc) -> Self {
-        let whole = doc.whole();
+        let (mut journal, whole) = (Self::empty(), doc.whole());
+        journal.push(&whole, JournalEntry::of(&whole));
+        journal
+    }
+
+    /// Returns a journal that still lacks its base.
+    fn empty() -> Self {
         Self {
-            base: JournalEntry::of(&whole),
             entries: Vec::new(),
-            version: doc.version().clone(),
+            tombstones: Vec::new(),
+            version: VersionVector::new(),
             names: Vec::new(),
-            erased: erased_by(&whole),
+            erased: DotSet::new(),
+            elements: DotSet::new(),
         }
     }
 
+    fn push(&mut self, delta: &Delta, entry: JournalEntry) {
+        self.note(delta);
+        self.entries.push(entry);
+    }
+
+    /// Updates the fields that follow from the entries.
+    fn note(&mut self, delta: &Delta) {
+        self.version.merge(&delta.to);
+        self.erased.extend(&erased_by(delta));
+        self.elements.extend(&delta.elements());
+    }
+
+    /// Returns the version of the base state.
+    fn first(&self) -> &VersionVector {
+        &self.entries[0].to
+    }
+
     /// Records a local or merged delta and returns whether it had new changes. Record deltas in the
-    /// order they were applied. O(delta), or O(journal) for an erasure.
+    /// order they were applied. O(delta), or O(journal) if the delta erases content or repeats changes.
     ///
     /// # Errors
-    /// [`JournalError::Gap`] if an earlier delta is missing, and [`JournalError::Merge`] if the delta edits an erased container. In both
-    /// cases, call [`Self::catch_up`].
+    /// [`JournalError::Gap`] if an earlier delta is missing, and [`JournalError::Merge`] if the delta needs erased or garbage-collected
+    /// tombstones. In both cases, call [`Self::catch_up`].
     pub fn record(&mut self, delta: &Delta) -> Result<bool, JournalError> {
+        self.record_next(delta, &[])
+    }
+
+    fn record_next(&mut self, delta: &Delta, sources: &[&Doc]) -> Result<bool, JournalError> {
         if self.version.includes(&delta.to) {
             return Ok(false);
         }
+        let before = delta.erases().then(|| self.clone());
+        let erasure = self.add(delta, sources, self.entries.len())?;
+        if let Some((erasure, before)) = erasure.zip(before) {
+            self.redact(erasure).inspect_err(|_| *self = before)?;
+        }
+        Ok(true)
+    }
+
+    /// Records deltas that `doc` has merged, in any causal order, and takes missing tombstones from `doc`. Unlike [`Self::record`], it
+    /// also keeps a delta without new changes, unless it [has](Self::has_delta) that delta's versions.
+    ///
+    /// It skips a delta that cannot be recorded, so call [`Self::catch_up`] afterwards.
+    ///
+    /// # Errors
+    /// [`JournalError::Merge`] if the deltas conflict with the journal.
+    pub fn record_all(
+        &mut self,
+        mut deltas: impl Iterator<Item = Delta>,
+        doc: &Doc,
+    ) -> Result<(), JournalError> {
+        *self = self.with_all(&mut deltas, &[doc], self.first())?;
+        Ok(())
+    }
+
+    /// Returns a copy with those deltas that add a version after `floor`.
+    fn with_all(
+        &self,
+        deltas: &mut dyn Iterator<Item = Delta>,
+        sources: &[&Doc],
+        floor: &VersionVector,
+    ) -> Result<Self, JournalError> {
+        let (mut journal, mut erasures) = (self.clone(), Vec::new());
+        for delta in deltas {
+            if !journal.leads(&joined(floor, &delta.from), &delta.to) {
+                let added = journal.add(&delta, sources, self.entries.len());
+                erasures.extend(added.ok().flatten());
+            }
+        }
+        // The erasures come last, because later deltas may repeat their content or need their tombstones.
+        for erasure in erasures {
+            journal.redact(erasure)?;
+        }
+        if journal.entries.len() > self.entries.len() {
+            journal.tip()?;
+        }
+        Ok(journal)
+    }
+
+    /// Whether a delta with this [span](Delta::span) adds no version after the base, because recorded deltas lead from `from` to `to`.
+    pub fn has_delta(&self, from: &VersionVector, to: &VersionVector) -> bool {
+        self.leads(&joined(self.first(), from), to)
+    }
+
+    /// Whether recorded deltas add exactly the changes in `to` to the version `from`.
+    fn leads(&self, from: &VersionVector, to: &VersionVector) -> bool {
+        if !self.version.includes(to) {
+            return false;
+        }
+        // A duplicate is usually recent, so the search starts with the last entries.
+        let (limit, mut count) = (joined(from, to), 16);
+        loop {
+            let skipped = self.entries.len().saturating_sub(count);
+            let found = reach(&self.entries[skipped..], from.clone(), &limit).0 == limit;
+            if found || skipped == 0 {
+                return found;
+            }
+            count *= 4;
+        }
+    }
+
+    /// Adds the versions and names of another journal of `doc`. Its names win. O(journal) for each delta that repeats changes.
+    ///
+    /// # Errors
+    /// See [`Self::record_all`].
+    pub fn merge(&mut self, other: &Self, doc: &Doc) -> Result<(), JournalError> {
+        let mut deltas = other.entries.iter().map(JournalEntry::delta);
+        let mut pool = TombstonePool::of(other);
+        *self = self.with_all(&mut deltas, &[doc, pool.doc()], &VersionVector::new())?;
+        let is_moved = |it: &NamedVersion| other.names.iter().any(|new| new.label == it.label);
+        self.names.retain(|it| !is_moved(it));
+        self.names.extend_from_slice(&other.names);
+        Ok(())
+    }
+
+    /// Adds an entry, and returns its new erasure for [`Self::redact`]. Missing tombstones come from the `sources`.
+    /// The erasures of the first `redacted` entries have been applied.
+    fn add(
+        &mut self,
+        delta: &Delta,
+        sources: &[&Doc],
+        redacted: usize,
+    ) -> Result<Option<Erasure>, JournalError> {
         if !self.version.includes(&delta.from) {
             let have = self.version.clone();
             return Err(JournalError::Gap { have });
         }
-        let mut delta = delta.clone();
-        if !self.erased.is_empty() && self.overlaps(&delta) {
-            // The delta may contain content that was already erased. Merge it into the last recorded state and
-            // record the difference instead.
-            let mut doc = self.state_after(self.entries.len())?;
-            doc.merge(&delta)?;
-            delta = self.news_of(&doc)?;
-        } else if !self.erased.is_empty()
-            && delta.anchors().iter().any(|&it| self.erased.contains(it))
-        {
-            // The entries have lost the tombstones of an erased container, although the document may still have them.
-            self.state_after(self.entries.len())?.merge(&delta)?;
-        }
-        self.entries.push(JournalEntry::of(&delta));
-        let before = self.version.clone();
-        self.version.merge(&delta.to);
-        delta.items.erasures.retain(|(by, _)| !before.contains(*by));
-        let erased = erased_by(&delta);
-        if erased.is_empty() {
-            return Ok(true);
-        }
-        if let Err(error) = self.redact(erased) {
-            self.entries.pop();
-            self.version = before;
-            return Err(error);
-        }
-        Ok(true)
+        let (mut delta, state) = self.without_repeats(delta, redacted)?;
+        let sources: Vec<_> = state.iter().chain(sources.iter().copied()).collect();
+        let tombstones = self.missing_tombstones(&mut delta, &sources)?;
+        let entry = JournalEntry::of(&delta);
+        (delta.items.erasures).retain(|(by, _)| !self.version.contains(*by));
+        let erasure = delta.erases().then(|| Erasure {
+            entry: self.entries.len(),
+            dots: erased_by(&delta),
+            earlier: self.erased.clone(),
+        });
+        self.push_tombstones(&tombstones);
+        self.push(&delta, entry);
+        Ok(erasure)
     }
 
     /// Records all of the document's unrecorded changes as one entry. O(journal) if there are any.
@@ -201,18 +367,7 @@ impl Journal {
         if self.version.includes(doc.version()) {
             return Ok(false);
         }
-        self.record(&self.news_of(doc)?)
-    }
-
-    /// Returns the document's unrecorded changes, including any erased or garbage-collected tombstones needed to merge them.
-    fn news_of(&self, doc: &Doc) -> Result<Delta, JournalError> {
-        let delta = doc.delta_since(&self.version);
-        Ok(match self.state_after(self.entries.len())?.merge(&delta) {
-            Err(MergeError::MissingAnchors { anchors }) => {
-                doc.delta_with_anchors(&self.version, &anchors)
-            }
-            _ => delta,
-        })
+        self.record_next(&doc.delta_since(&self.version), &[doc])
     }
 
     /// Returns the newest recorded version.
@@ -222,11 +377,12 @@ impl Journal {
 
     /// Returns the recorded versions, oldest first.
     pub fn versions(&self) -> impl Iterator<Item = VersionVector> + '_ {
-        let mut version = self.base.to.clone();
+        let mut version = self.first().clone();
         let first = version.clone();
-        let rest = self.entries.iter().map(move |entry| {
+        let rest = self.entries.iter().filter_map(move |entry| {
+            let is_new = !version.includes(&entry.to);
             version.merge(&entry.to);
-            version.clone()
+            is_new.then(|| version.clone())
         });
         std::iter::once(first).chain(rest)
     }
@@ -276,19 +432,8 @@ impl Journal {
     /// # Errors
     /// [`JournalError::NotRecorded`] if the recorded deltas do not add up to the version.
     pub fn at(&self, version: &VersionVector) -> Result<Doc, JournalError> {
-        let covered = self.entries.iter().filter(|it| version.includes(&it.to));
-        let mut waiting: VecDeque<_> = covered.collect();
-        let (mut reached, mut ordered) = (self.base.to.clone(), Vec::new());
-        // An entry may have been recorded before one that it depends on, if an uncovered entry repeats those changes.
-        while let Some(entry) = waiting
-            .iter()
-            .position(|it| Delta::span(&it.bytes).map_or(true, |(from, _)| reached.includes(&from)))
-            .and_then(|ready| waiting.remove(ready))
-        {
-            reached.merge(&entry.to);
-            ordered.push(entry);
-        }
-        if reached == *version {
+        let (reached, ordered) = reach(&self.entries, VersionVector::new(), version);
+        if reached == *version && (!version.is_empty() || self.first().is_empty()) {
             match self.replay(&mut ordered.into_iter()) {
                 Ok(mut doc) => {
                     doc.keep_tombstones(false);
@@ -300,31 +445,26 @@ impl Journal {
             }
         }
         Err(JournalError::NotRecorded {
-            first: self.base.to.clone(),
+            first: self.first().clone(),
             last: self.version.clone(),
         })
     }
 
-    /// Whether the delta's range includes changes that are already recorded.
-    fn overlaps(&self, delta: &Delta) -> bool {
-        let mut raised = delta.to.iter();
-        raised.any(|(replica, seq)| delta.from.get(replica) < seq.min(self.version.get(replica)))
+    /// Rebuilds the newest version.
+    fn tip(&self) -> Result<Doc, JournalError> {
+        self.replay(&mut self.entries.iter())
     }
 
-    fn state_after(&self, count: usize) -> Result<Doc, JournalError> {
-        self.replay(&mut self.entries[..count].iter())
-    }
-
-    /// Applies some entries to the base.
-    fn replay<'a>(
-        &'a self,
-        entries: &mut dyn Iterator<Item = &'a JournalEntry>,
+    /// Applies some entries to an empty document.
+    fn replay(
+        &self,
+        entries: &mut dyn Iterator<Item = &JournalEntry>,
     ) -> Result<Doc, JournalError> {
-        let mut doc = Doc::new(ReplicaId::new(0));
+        let (mut doc, mut pool) = (Doc::new(ReplicaId::new(0)), TombstonePool::of(self));
         // Later deltas may reference tombstones that an erasure would otherwise drop.
         doc.keep_tombstones(true);
-        for entry in std::iter::once(&self.base).chain(entries) {
-            doc.merge(&entry.delta())?;
+        for entry in entries {
+            pool.merge(&mut doc, &entry.delta())?;
         }
         Ok(doc)
     }
@@ -334,8 +474,9 @@ impl Journal {
     /// containers. O(journal).
     pub fn dots_at(&self, map: &Path, key: &str) -> DotSet {
         let mut dots = DotSet::new();
-        let tip = self.state_after(self.entries.len());
-        let deltas = tip.and_then(|tip| Ok(self.with_explicit_path(&tip)?));
+        let deltas = self
+            .tip()
+            .and_then(|tip| Ok(self.with_explicit_path(&tip)?));
         for delta in deltas.iter().flatten() {
             redact::dots_at(delta, map, key, &mut dots);
         }
@@ -349,24 +490,30 @@ impl Journal {
     /// [`JournalError::Merge`] if the journal is inconsistent.
     pub fn compact(&mut self, before: &VersionVector) -> Result<usize, JournalError> {
         let versions = self.versions().take_while(|at| before.includes(at));
-        let Some(count) = versions.count().checked_sub(1).filter(|&count| count > 0) else {
+        let Some((count, version)) = versions.enumerate().skip(1).last() else {
             return Ok(0);
         };
-        let doc = self.state_after(count)?;
-        self.base = JournalEntry::of(&doc.whole());
-        self.entries.drain(..count);
-        let first = &self.base.to;
-        self.names.retain(|named| named.version.includes(first));
-        self.erased = erased_by(&self.base.delta());
-        for entry in &self.entries {
-            self.erased.extend(&erased_by(&entry.delta()));
+        let is_dropped = |entry: &JournalEntry| version.includes(&entry.to);
+        let doc = self.replay(&mut self.entries.iter().take_while(|it| is_dropped(it)))?;
+        let (mut rest, mut pool) = (Self::new(&doc), TombstonePool::of(self));
+        for entry in self.entries.iter().filter(|it| !is_dropped(it)) {
+            let delta = entry.delta();
+            // The dropped entries may have had tombstones that the base lacks.
+            let anchors = rest.unknown_anchors(&delta);
+            if !anchors.is_empty() {
+                rest.push_tombstones(&[tombstones::of(pool.doc(), &anchors)]);
+            }
+            rest.push(&delta, entry.clone());
         }
+        rest.names = std::mem::take(&mut self.names);
+        rest.names.retain(|named| named.version.includes(&version));
+        *self = rest;
         Ok(count)
     }
 
     /// Returns the approximate length of [`Self::to_bytes`].
     pub fn len_bytes(&self) -> usize {
-        let entries = std::iter::once(&self.base).chain(&self.entries);
+        let entries = self.entries.iter().chain(&self.tombstones);
         let names = self.names.iter();
         let lens = entries.map(|entry| entry.bytes.len());
         lens.map(|len| len + 1 + len.max(1).ilog2() as usize / 7)
@@ -377,34 +524,41 @@ impl Journal {
     }
 
     /// Removes erased content from all recorded deltas.
-    fn redact(&mut self, mut dots: DotSet) -> Result<(), JournalError> {
-        let mut tip = self.state_after(self.entries.len())?;
-        let mut deltas = self.with_explicit_path(&tip)?;
-        tip.keep_tombstones(false);
-        let earlier = self.erased.clone();
-        self.erased.extend(&dots);
-        dots.extend(&tip.deleted_copies_of_erased());
-        let mut redaction = Redaction::of(dots, earlier);
+    fn redact(&mut self, mut erasure: Erasure) -> Result<(), JournalError> {
+        let mut state = self.replay(&mut self.entries[..=erasure.entry].iter())?;
+        let mut deltas = self.with_explicit_path(&state)?;
+        state.keep_tombstones(false);
+        erasure.dots.extend(&state.deleted_copies_of_erased());
+        let mut redaction = Redaction::of(erasure.dots, erasure.earlier);
         for delta in &deltas {
             redaction.look_at(delta);
         }
-        redaction.spare(&tip);
-        let entries = std::iter::once(&mut self.base).chain(&mut self.entries);
+        redaction.spare(&state);
+        // The changes that were recorded after the erasure stay, with the tombstones in their containers.
+        let later = dots_in(&self.version).difference(&dots_in(state.version()));
+        redaction.spare_dots(&later);
+        for delta in &deltas[erasure.entry + 1..self.entries.len()] {
+            redaction.spare_paths(redact::paths_with(&delta.items, &later));
+        }
+        self.elements = DotSet::new();
+        let entries = self.entries.iter_mut().chain(&mut self.tombstones);
         for (entry, delta) in entries.zip(&mut deltas) {
             if redaction.redact(delta) {
                 delta.items.omit_path();
                 entry.bytes = delta.encode();
             }
+            self.elements.extend(&delta.elements());
         }
         Ok(())
     }
 
-    /// Decodes all recorded deltas, and adds the container path to those that were encoded without one. `tip` is the document
-    /// after the last delta.
+    /// Decodes the entries and the tombstones, and adds the container path to those that were encoded without one. `tip` should
+    /// know most of their anchors.
     fn with_explicit_path(&self, tip: &Doc) -> Result<Vec<Delta>, MergeError> {
-        let mut deltas = Vec::with_capacity(self.entries.len() + 1);
-        for entry in std::iter::once(&self.base).chain(&self.entries) {
-            deltas.push(tip.with_explicit_path(entry.delta())?);
+        let (mut deltas, mut pool) = (Vec::new(), TombstonePool::of(self));
+        for entry in self.entries.iter().chain(&self.tombstones) {
+            let delta = tip.with_explicit_path(entry.delta());
+            deltas.push(delta.or_else(|_| pool.doc().with_explicit_path(entry.delta()))?);
         }
         Ok(deltas)
     }
@@ -412,11 +566,8 @@ impl Journal {
     /// Encodes the journal with a checksum.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Writer::new();
-        out.bytes(&self.base.bytes);
-        out.varint(self.entries.len() as u64);
-        self.entries
-            .iter()
-            .for_each(|entry| out.bytes(&entry.bytes));
+        out.bytes(&self.entries[0].bytes);
+        write_entries(&mut out, &self.entries[1..]);
         out.varint(self.names.len() as u64);
         for NamedVersion {
             label,
@@ -427,6 +578,9 @@ impl Journal {
             out.str(label);
             version.write(&mut out);
             out.varint(u64::from(minute.get()));
+        }
+        if !self.tombstones.is_empty() {
+            write_entries(&mut out, &self.tombstones);
         }
         let content = out.into_vec();
         let mut bytes = Vec::with_capacity(content.len() + 9);
@@ -468,7 +622,7 @@ fn erased_by(delta: &Delta) -> DotSet {
 
 const MAGIC: &[u8; 4] = b"DWJ\x1a";
 
-/// Format 1 has the same layout, and its deltas have no deletion markers or generations.
+/// Format 1 has no list of tombstones, and its deltas have no deletion markers or generations.
 const FORMAT: u8 = 2;
 
 /// The minimum encoded sizes of a length-prefixed delta and of a named version.
@@ -476,20 +630,23 @@ const ENTRY_BYTES: usize = 8;
 
 const NAME_BYTES: usize = 3;
 
+fn write_entries(out: &mut Writer, entries: &[JournalEntry]) {
+    out.varint(entries.len() as u64);
+    for entry in entries {
+        out.bytes(&entry.bytes);
+    }
+}
+
 fn read(input: &mut Reader<'_>) -> Result<Journal, DecodeError> {
-    let mut version = VersionVector::new();
-    let mut erased = DotSet::new();
-    let (base, _) = read_entry(input, &mut version, &mut erased)?;
-    let max = usize::MAX;
-    let entries = input.many(max, "too many deltas", ENTRY_BYTES, |input, _| {
-        let (entry, news) = read_entry(input, &mut version, &mut erased)?;
-        if !news {
-            return Err(input.error("redundant delta"));
-        }
-        Ok(entry)
+    let (mut journal, max) = (Journal::empty(), usize::MAX);
+    let base = read_entry(input, &mut journal)?;
+    journal.entries = input.many(max, "too many deltas", ENTRY_BYTES, |input, _| {
+        read_entry(input, &mut journal)
     })?;
+    journal.entries.reserve_exact(1);
+    journal.entries.insert(0, base);
     let mut labels = BTreeSet::new();
-    let names = input.many(max, "too many names", NAME_BYTES, |input, _| {
+    journal.names = input.many(max, "too many names", NAME_BYTES, |input, _| {
         let label = input.str()?;
         if label.len() > limits::KEY_BYTES_MAX {
             return Err(input.over("label too long", limits::KEY_BYTES_MAX));
@@ -507,32 +664,33 @@ fn read(input: &mut Reader<'_>) -> Result<Journal, DecodeError> {
             minute: Minute::new(minutes),
         })
     })?;
-    Ok(Journal {
-        base,
-        entries,
-        version,
-        names,
-        erased,
-    })
+    if input.remaining() > 0 {
+        journal.tombstones = input.many(max, "too many deltas", ENTRY_BYTES, |input, _| {
+            let bytes = input.bytes()?.to_vec();
+            let delta = Delta::decode(&bytes)?;
+            journal.elements.extend(&delta.elements());
+            Ok(JournalEntry {
+                to: delta.to,
+                bytes,
+            })
+        })?;
+        if journal.tombstones.is_empty() {
+            return Err(input.error("empty list of tombstones"));
+        }
+    }
+    Ok(journal)
 }
 
-/// Reads a recorded delta and returns whether it advances `version`.
-fn read_entry(
-    input: &mut Reader<'_>,
-    version: &mut VersionVector,
-    erased: &mut DotSet,
-) -> Result<(JournalEntry, bool), DecodeError> {
-    let bytes = input.bytes()?;
-    let delta = Delta::decode(bytes)?;
-    if !version.includes(&delta.from) {
+/// Reads the next recorded delta of `journal`. The caller adds the entry.
+fn read_entry(input: &mut Reader<'_>, journal: &mut Journal) -> Result<JournalEntry, DecodeError> {
+    let bytes = input.bytes()?.to_vec();
+    let delta = Delta::decode(&bytes)?;
+    if !journal.version.includes(&delta.from) {
         return Err(input.error("a delta is missing"));
     }
-    let news = !version.includes(&delta.to);
-    version.merge(&delta.to);
-    erased.extend(&erased_by(&delta));
-    let entry = JournalEntry {
+    journal.note(&delta);
+    Ok(JournalEntry {
         to: delta.to,
-        bytes: bytes.to_vec(),
-    };
-    Ok((entry, news))
+        bytes,
+    })
 }

@@ -26,10 +26,35 @@ pub fn resume(
     log: &[&[u8]],
     doc: &Doc,
 ) -> Result<(Journal, Option<JournalError>), JournalError> {
-    match stored.map(|bytes| load(bytes, log, doc)) {
+    resume_from(stored, None, log, doc)
+}
+
+/// Like [`resume`], for a document that has merged its stored copy. `own` is its journal from before that merge. The result has
+/// its versions and names too.
+///
+/// # Errors
+/// See [`resume`].
+pub fn resume_from(
+    stored: Option<&[u8]>,
+    own: Option<Journal>,
+    log: &[&[u8]],
+    doc: &Doc,
+) -> Result<(Journal, Option<JournalError>), JournalError> {
+    let loaded = stored.map(|bytes| {
+        let mut journal = Journal::from_bytes(bytes)?;
+        if let Some(own) = &own {
+            journal.merge(own, doc)?;
+        }
+        extend(journal, log, doc)
+    });
+    match loaded {
         Some(Ok(journal)) => Ok((journal, None)),
         Some(Err(error @ JournalError::FormatTooNew { .. })) => Err(error),
-        other => Ok((Journal::new(doc), other.and_then(Result::err))),
+        other => {
+            let own = own.and_then(|it| extend(it, log, doc).ok());
+            let journal = own.unwrap_or_else(|| Journal::new(doc));
+            Ok((journal, other.and_then(Result::err)))
+        }
     }
 }
 
@@ -46,73 +71,32 @@ pub fn load(stored: &[u8], deltas: &[&[u8]], doc: &Doc) -> Result<Journal, Journ
 ///
 /// # Errors
 /// If the journal conflicts with the document.
-pub fn extend(journal: Journal, deltas: &[&[u8]], doc: &Doc) -> Result<Journal, JournalError> {
-    let mut journal = with_deltas(&journal, deltas, doc).unwrap_or(journal);
-    journal.catch_up(doc)?;
-    Ok(journal)
-}
-
-/// Returns a copy of the journal with the deltas that can be recorded. Returns `None` if none is new, or if that copy cannot
-/// be replayed, because a delta needs garbage-collected tombstones that only the document has regained.
-fn with_deltas(journal: &Journal, deltas: &[&[u8]], doc: &Doc) -> Option<Journal> {
+pub fn extend(mut journal: Journal, deltas: &[&[u8]], doc: &Doc) -> Result<Journal, JournalError> {
     let mut waiting = VecDeque::new();
     for bytes in deltas {
         let span = Delta::span(bytes).ok();
-        let is_new = |(_, to): &_| doc.version().includes(to) && !journal.version().includes(to);
+        let is_new = |(from, to): &_| doc.version().includes(to) && !journal.has_delta(from, to);
         waiting.extend(span.filter(is_new).map(|(from, to)| (from, to, *bytes)));
     }
-    waiting.front()?;
-    let mut journal = journal.clone();
-    for (_, _, bytes) in recording_order(waiting, journal.version()) {
-        if let Ok(delta) = Delta::decode(bytes) {
-            // The caller takes the changes of a delta that cannot be recorded from the document.
-            let _ = journal.record(&delta);
-        }
+    if !waiting.is_empty() {
+        let mut version = journal.version().clone();
+        let ordered = std::iter::from_fn(|| {
+            let (_, to, bytes) = waiting.remove(next_delta(&waiting, &version)?)?;
+            version.merge(&to);
+            Some(bytes)
+        });
+        // After a failure, the changes come from the document.
+        let _ = journal.record_all(ordered.filter_map(|it| Delta::decode(it).ok()), doc);
     }
-    journal.at(journal.version()).is_ok().then_some(journal)
+    journal.catch_up(doc)?;
+    Ok(journal)
 }
 
 /// The versions from and to which an encoded delta leads, and that delta.
 type Span<'a> = (VersionVector, VersionVector, &'a [u8]);
 
-/// Tries to order deltas so that each adds a version. Those that earlier deltas contain get priority in a second attempt.
-fn recording_order<'a>(waiting: VecDeque<Span<'a>>, version: &VersionVector) -> VecDeque<Span<'a>> {
-    let (order, skipped) = causal_order(waiting, version.clone());
-    if skipped.is_empty() {
-        return order;
-    }
-    let mut waiting = order.clone();
-    for &index in &skipped {
-        if let Some(span) = waiting.remove(index) {
-            waiting.push_front(span);
-        }
-    }
-    let (other, still_skipped) = causal_order(waiting, version.clone());
-    if still_skipped.len() < skipped.len() {
-        other
-    } else {
-        order
-    }
-}
-
-/// Orders the deltas that can follow `version`. Also returns the positions of those that add nothing, except for duplicates.
-fn causal_order(
-    mut waiting: VecDeque<Span<'_>>,
-    mut version: VersionVector,
-) -> (VecDeque<Span<'_>>, Vec<usize>) {
-    let (mut order, mut skipped) = (VecDeque::<Span<'_>>::new(), Vec::new());
-    while let Some(next) = next_delta(&waiting, &version).and_then(|it| waiting.remove(it)) {
-        if version.includes(&next.1) && !order.iter().rev().any(|it| it.1 == next.1) {
-            skipped.push(order.len());
-        }
-        version.merge(&next.1);
-        order.push_back(next);
-    }
-    (order, skipped)
-}
-
 /// Chooses the delta to record after `version`: the first whose dependencies are recorded, which keeps the given order wherever
-/// it is causal. A delta that it contains goes before it, or that delta's version would be skipped.
+/// it is causal. A delta that it contains goes before it, so that the journal stores those changes once.
 fn next_delta(waiting: &VecDeque<Span<'_>>, version: &VersionVector) -> Option<usize> {
     let mut chosen: Option<(usize, VersionVector)> = None;
     for (index, (from, to, _)) in waiting.iter().enumerate() {
@@ -324,6 +308,24 @@ mod tests {
         let (written, erasure) = (insert(&mut doc, 0, "ab").encode(), erase(&mut doc).encode());
         let journal = load(&stored, &[&erasure, &written], &doc).unwrap();
         assert_eq!(bodies(&journal), ["", "b", "b"]);
+    }
+
+    #[test]
+    fn a_journal_in_memory_joins_the_stored_one_and_its_log() {
+        let (mut disk, mut doc) = (new_doc(1), new_doc(2));
+        let (stored, mut own) = (Journal::new(&disk).to_bytes(), Journal::new(&doc));
+        let log = ["a", "b"].map(|text| insert(&mut disk, 0, text).encode());
+        own.record(&insert(&mut doc, 0, "m")).unwrap();
+        own.name("draft", 0).unwrap();
+        let first = Delta::span(&log[0]).unwrap().1;
+        doc.merge(&disk.whole()).unwrap();
+        for stored in [Some(&*stored), None, Some(b"damaged")] {
+            let log = [&*log[1], &*log[0]];
+            let (journal, _) = resume_from(stored, Some(own.clone()), &log, &doc).unwrap();
+            let body = |version| journal.at(version).unwrap().text("body").to_string();
+            assert_eq!(body(&journal.names()[0].version), "m");
+            assert_eq!([body(&first), body(disk.version())], ["a", "ba"]);
+        }
     }
 
     #[test]

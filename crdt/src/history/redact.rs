@@ -104,6 +104,11 @@ impl Redaction {
         self.alive.extend(dots);
     }
 
+    /// Keeps the tombstones of these containers, even if they are erased.
+    pub(super) fn spare_paths(&mut self, paths: Vec<Path>) {
+        self.there.extend(paths);
+    }
+
     /// Removes the erased content from a delta and returns whether the delta changed.
     pub(super) fn redact(&self, delta: &mut Delta) -> bool {
         let before = delta.items.clone();
@@ -228,6 +233,19 @@ pub(super) fn paths(items: &DeltaPayload) -> Vec<Path> {
         paths.push(paths[*parent as usize].child(segment.clone()));
     }
     paths
+}
+
+/// Returns the paths of the containers that have one of these dots, and of their ancestors.
+pub(super) fn paths_with(items: &DeltaPayload, dots: &DotSet) -> Vec<Path> {
+    let mut has = vec![false; items.table.len() + 1];
+    for (number, body) in &items.bodies {
+        body.for_each_run(&mut |run| has[*number as usize] |= dots.parts_in(run).next().is_some());
+    }
+    for (index, entry) in items.table.iter().enumerate().rev() {
+        has[entry.parent as usize] |= has[index + 1];
+    }
+    let all = paths(items).into_iter().zip(has);
+    all.filter_map(|(path, has)| has.then_some(path)).collect()
 }
 
 /// Turns the live elements that satisfy `goes` into tombstones.

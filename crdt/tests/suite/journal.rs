@@ -1,5 +1,7 @@
 //! A journal reproduces every recorded version, without erased content. Reverting to a version takes one change.
 
+mod overlaps;
+
 use crate::support::{Step, World};
 use crate::testing::test;
 use driftwood_crdt::{

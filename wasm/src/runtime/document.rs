@@ -116,8 +116,9 @@ pub(crate) struct Decoded {
     pub(crate) stored: Stored,
     /// See [`Collector::verified_ms`].
     pub(crate) verified_ms: Option<u64>,
-    /// The stored journal, and the records that continue it.
-    pub(crate) journal: Option<(Vec<u8>, loading::Records)>,
+    pub(crate) journal: Option<Vec<u8>>,
+    /// The records from which `loaded` was read. They continue a journal.
+    pub(crate) records: loading::Records,
 }
 
 /// The work that waits for the outermost [savepoint] to be released.

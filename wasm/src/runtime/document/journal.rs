@@ -41,7 +41,7 @@ impl Document {
         if self.has_journal() {
             return Ok(());
         }
-        self.start_journal(stored.as_deref(), &records)?;
+        self.start_journal(stored.as_deref(), None, &records)?;
         if stored.is_none() && self.is_open() {
             // Only a stored journal tells other tabs and later sessions to keep the history.
             self.put_journal();
@@ -82,10 +82,12 @@ impl Document {
         Some(update)
     }
 
-    /// Continues a stored journal with the deltas among the document's `records`, or starts a new one.
+    /// Continues a stored journal with the deltas among the document's `records`, or starts a new one. It keeps the
+    /// versions of `own`, the journal from before the document merged those records.
     pub(crate) fn start_journal(
         &self,
         stored: Option<&[u8]>,
+        own: Option<Journal>,
         records: &Records,
     ) -> Result<(), Failure> {
         self.commit();
@@ -95,8 +97,8 @@ impl Document {
             Some(Err(Unreadable::TooNew)) => return Err(too_new()),
             Some(_) => (None, Some(damaged())),
         };
-        let (journal, error) =
-            journal::resume(payload, &deltas(self.format, records), &self.doc.borrow())?;
+        let log = deltas(self.format, records);
+        let (journal, error) = journal::resume_from(payload, own, &log, &self.doc.borrow())?;
         *self.journal.borrow_mut() = Some(journal);
         if let Some(failure) = failure.or(error.map(Failure::from)) {
             self.tell(Event::Storage(failure));

@@ -15,7 +15,7 @@ use crate::runtime::document::sink::Event;
 use crate::runtime::document::{Decoded, Document};
 use crate::runtime::workspace::copies;
 use crate::storage::layout::{Key, RECEIPT};
-use crate::storage::loading::{corrupt, Backups, Loaded};
+use crate::storage::loading::{corrupt, Backups, Loaded, Records};
 use crate::storage::{outbox_entry, record};
 
 /// A larger document is closed and loaded again for its upload, because hundreds of continued uploads can be in memory.
@@ -57,6 +57,10 @@ impl Content<Client> for Document {
 
     fn merge_decoded(&self, decoded: Box<Decoded>) -> Result<(), Failure> {
         let damaged = decoded.loaded.damaged.clone();
+        self.commit_edits();
+        let adds_versions =
+            decoded.journal.is_some() || !self.version().includes(decoded.loaded.doc.version());
+        let own = adds_versions.then(|| self.journal.borrow().clone());
         if !self.merge_loaded(decoded.loaded) {
             let message = "the stored copy cannot be merged with the copy in memory";
             return Err(Failure::new("STORE_CORRUPT", message));
@@ -64,9 +68,9 @@ impl Content<Client> for Document {
         if !self.persistent.get() {
             self.stored.borrow_mut().damaged = damaged;
         }
-        match decoded.journal.filter(|_| self.journal.borrow().is_some()) {
-            Some((journal, records)) => self.start_journal(Some(&journal), &records),
+        match own.flatten() {
             None => Ok(()),
+            own => self.start_journal(decoded.journal.as_deref(), own, &decoded.records),
         }
     }
 
@@ -141,6 +145,7 @@ impl Content<Client> for Document {
             stored,
             verified_ms,
             journal: None,
+            records: Records::new(),
         }))
     }
 

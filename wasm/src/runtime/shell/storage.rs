@@ -264,7 +264,8 @@ impl Storage for Client {
                     ..Stored::default()
                 },
                 verified_ms: None,
-                journal: copy.journal.map(|it| (it, copy.records)),
+                journal: copy.journal,
+                records: copy.records,
             }),
         })
     }
