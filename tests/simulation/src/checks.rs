@@ -23,6 +23,7 @@ use driftwood_sync::{DocumentName, LinkId};
 
 use self::purges::Purge;
 use self::removals::Removed;
+use crate::content::Shown;
 use crate::ledger::Ledger;
 use crate::search::Tally;
 use crate::server::{Server, Versions};
@@ -48,7 +49,7 @@ struct Watch {
     /// For each document whose `saved()` waits only for an acknowledgement: since when, and for which changes.
     unacknowledged: BTreeMap<DocumentName, (u64, VersionVector)>,
     /// For each document with a journal: the versions that it reached.
-    journaled: BTreeMap<DocumentName, Vec<VersionVector>>,
+    journaled: BTreeMap<DocumentName, Vec<Shown>>,
     unstored: Vec<bursts::Unstored>,
 }
 

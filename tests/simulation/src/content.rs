@@ -2,6 +2,8 @@
 //!
 //! Every write inserts a letter that no other write uses, so a document's text shows which changes it has.
 
+use std::collections::BTreeSet;
+
 use driftwood_client_core::attachments::reference_key;
 use driftwood_client_core::Action;
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, Value, VersionVector};
@@ -65,6 +67,24 @@ impl Change {
         match self.edit {
             Edit::EraseSecret(place) => Some(place),
             _ => None,
+        }
+    }
+}
+
+/// What a document has shown at a version.
+#[derive(Clone, Debug)]
+pub(crate) struct Shown {
+    pub(crate) version: VersionVector,
+    pub(crate) text: String,
+    pub(crate) secrets: [BTreeSet<char>; secrets::PLACES],
+}
+
+impl Shown {
+    pub(crate) fn of(doc: &Doc) -> Self {
+        Self {
+            version: doc.version().clone(),
+            text: text(doc),
+            secrets: std::array::from_fn(|place| secrets::at(doc, place)),
         }
     }
 }

@@ -20,13 +20,6 @@ pub(crate) struct Entry {
 pub(crate) struct Ledger(BTreeMap<DocumentName, Vec<Entry>>);
 
 impl Ledger {
-    /// Returns whether two restorations of a document may have been concurrent, and thus share some of their dots.
-    pub(crate) fn has_several_restorations(&self, name: &DocumentName) -> bool {
-        let is_restoration = |it: &&Entry| matches!(it.change.edit, Edit::Mark(Action::Restore, _));
-        let entries = self.0.get(name).into_iter().flatten();
-        entries.filter(is_restoration).count() > 1
-    }
-
     /// Records a change. Returns the first dot that an earlier change had too, which that one loses.
     ///
     /// Reusing a dot is correct only if a power cut has destroyed the earlier change everywhere.

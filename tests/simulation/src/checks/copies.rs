@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use driftwood_crdt::{Doc, Dot, ReplicaId, VersionVector};
 use driftwood_sync::{deletion, DocumentName, DocumentState, WorkspaceEntry};
 
-use crate::content::{text, Edit};
+use crate::content::{text, Edit, Shown};
 use crate::device::{Effect, Shell};
 use crate::ledger::Entry;
+use crate::secrets::PLACES;
 use crate::story::User;
 use crate::violation::Kind;
 use crate::world::World;
@@ -43,14 +44,9 @@ impl World {
                     self.report_on(Kind::DotReused, device, &name);
                 }
             }
-            Effect::Overlapped(name) => {
-                for tab in self.monitor.tabs(device) {
-                    self.monitor.watches[tab].journaled.remove(&name);
-                }
-            }
-            Effect::Reached(name, version) => {
+            Effect::Reached(name, shown) => {
                 if let Some(versions) = self.monitor.watches[device].journaled.get_mut(&name) {
-                    versions.push(version);
+                    versions.push(shown);
                 }
             }
             Effect::Abandoned(user, name, version) => {
@@ -107,6 +103,33 @@ impl World {
         (!is_right).then(|| Kind::WrongContent(format!("{text:?} instead of {expected:?}")))
     }
 
+    /// Compares a version in a journal with what the document has shown. It must lack the secrets that the version `now` has erased.
+    fn wrong_past(
+        &self,
+        name: &DocumentName,
+        (shown, past): (&Shown, &Shown),
+        now: &VersionVector,
+    ) -> Option<Kind> {
+        let ledger = &self.monitor.ledger;
+        let is_right = |place: usize| {
+            let erasures = ledger.erasures(name, now);
+            let erasures: Vec<_> = erasures
+                .filter(|it| it.erased_place() == Some(place))
+                .collect();
+            // An erasure also takes the earlier values of its place. The copies of a secret go once a writer has repaired them.
+            let is_later = erasures.iter().any(|it| !shown.version.contains(it.last));
+            let is_copy = |letter| !erasures.is_empty() && ledger.is_copied(name, letter);
+            let is_erased = |letter| erasures.iter().any(|it| it.removed.contains(&letter));
+            let (shown, past) = (&shown.secrets[place], &past.secrets[place]);
+            past.is_subset(shown)
+                && past.iter().all(|&it| !is_erased(it) || is_copy(it))
+                && shown.difference(past).all(|&it| is_later || is_copy(it))
+        };
+        let is_right = past.text == shown.text && (0..PLACES).all(is_right);
+        let difference = || format!("a journal has {past:?} instead of {shown:?}");
+        (!is_right).then(|| Kind::WrongContent(difference()))
+    }
+
     /// Checks a document that the app is about to use.
     pub(crate) fn check_opened(&mut self, index: usize, name: &DocumentName) {
         let device = &self.devices[index];
@@ -121,12 +144,12 @@ impl World {
             // Until the client applies a removal, the app may hold the removed copy, whose versions go with it.
             .filter(|_| !device.host.disk.has_new_removals())
         {
-            let may_combine = self.monitor.ledger.has_several_restorations(name);
             let journaled = &mut self.monitor.watches[index].journaled;
-            for version in journaled.entry(name.clone()).or_default().drain(..) {
-                if journal.at(&version).is_err() && !may_combine {
-                    found.push(Kind::JournalGap);
-                }
+            for shown in std::mem::take(journaled.entry(name.clone()).or_default()) {
+                found.extend(match journal.at(&shown.version) {
+                    Ok(past) => self.wrong_past(name, (&shown, &Shown::of(&past)), doc.version()),
+                    Err(_) => Some(Kind::JournalGap),
+                });
             }
         }
         drop(doc);

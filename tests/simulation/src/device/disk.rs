@@ -517,6 +517,19 @@ impl Disk {
         Some(flushed)
     }
 
+    /// Returns a copy with the queued deltas and journal.
+    pub(super) fn upcoming(&self, user: User, name: &DocumentName) -> StoredCopy {
+        let mut copy = self.copy(user, name).cloned().unwrap_or_default();
+        for (_, _, write) in self.queue.iter().filter(|it| it.0 == user && it.1 == *name) {
+            match write {
+                Write::Delta(delta, _) => copy.deltas.push(delta.clone()),
+                Write::Journal(journal) => copy.journal = Some(journal.clone()),
+                _ => {}
+            }
+        }
+        copy
+    }
+
     /// Runs a transaction past the queue, which is not repeated. Returns whether it succeeded.
     pub(super) fn write_unqueued(
         &mut self,

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::disk::{Disk, Removal, Write};
 use super::Request;
-use crate::content::{self, Change, Edit};
+use crate::content::{self, Change, Edit, Shown};
 use crate::rng::Rng;
 use crate::secrets::Editor;
 use crate::story::{DeviceSetup, Notebook, Profile, Setup, User, NOTES};
@@ -69,11 +69,7 @@ pub(crate) enum Effect {
     FileSaved(FileId),
     Changed(User, DocumentName, Change),
     /// The document reached this version.
-    Reached(DocumentName, VersionVector),
-    /// A document has merged a whole state from memory, or has covered an unreadable log. Or it has an erasure, and has merged a delta
-    /// that repeats some of its changes, or that edits the erased text while no journal is loaded. A journal stores such a delta as
-    /// the difference from its newest version.
-    Overlapped(DocumentName),
+    Reached(DocumentName, Shown),
     /// The client gave up the upload of a document at this version, because it considers the document discarded.
     Abandoned(User, DocumentName, VersionVector),
     /// Tombstones were dropped.

@@ -37,6 +37,9 @@ impl Client {
             self.pump();
             let opened = result.inspect_err(|_| self.release())?;
             self.check_replacement(&opened);
+            if self.host().setup.has_journal {
+                opened.open_journal();
+            }
             document = Some(opened);
         }
         let document = document.expect("it has been opened");

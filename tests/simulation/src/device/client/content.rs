@@ -13,7 +13,7 @@ use driftwood_sync::deletion;
 use driftwood_sync::{ErrorCode, Level};
 
 use super::{Client, Failure, Handle};
-use crate::content::Edit;
+use crate::content::{Edit, Shown};
 use crate::device::disk::{StoredCopy, Write};
 use crate::device::Effect;
 use crate::secrets::Editor;
@@ -24,8 +24,6 @@ pub(in crate::device) struct Content {
     pub(in crate::device) doc: RefCell<Doc>,
     pub(in crate::device) journal: RefCell<Option<Journal>>,
     editor: RefCell<Editor>,
-    /// Whether a delta has repeated changes while there was no journal. A journal may record it after a later erasure.
-    has_unrecorded_repeat: Cell<bool>,
     /// How many parts of the app have the document open.
     pub(in crate::device) users: Cell<usize>,
 }
@@ -38,19 +36,29 @@ impl Content {
         if is_current && handle != Some(Handle::Draft) {
             host.collect_garbage(&state.name, &mut doc);
         }
-        // Only the app's `open()` has the option that keeps a journal.
-        let journal = (handle == Some(Handle::Open) && host.setup.has_journal).then(|| {
-            let resumed = journal::resume(copy.journal.as_deref(), &copy.log(), &doc);
-            resumed.expect("a known format").0
-        });
         drop(host);
         Self {
             state,
             doc: RefCell::new(doc),
-            journal: RefCell::new(journal),
+            journal: RefCell::default(),
             editor: RefCell::default(),
-            has_unrecorded_repeat: Cell::new(false),
             users: Cell::new(0),
+        }
+    }
+
+    /// Opens the journal as the npm package does after `open()`: it reads the records again, after the queued writes.
+    pub(in crate::device) fn open_journal(&self) {
+        let (user, host) = (self.user(), self.client.host());
+        let copy = self
+            .is_stored()
+            .then(|| host.disk.upcoming(user, &self.name));
+        let copy = copy.unwrap_or_default();
+        drop(host);
+        let resumed = journal::resume(copy.journal.as_deref(), &copy.log(), &self.doc.borrow());
+        self.journal
+            .replace(Some(resumed.expect("a known format").0));
+        if copy.journal.is_none() {
+            io::Content::store_journal(self);
         }
     }
 
@@ -90,24 +98,7 @@ impl Content {
 
     fn merge(&self, delta: &Delta) -> Result<(), MergeError> {
         self.prepare_for_expiry(delta);
-        let before = self.doc.borrow().version().clone();
-        let secrets = crate::secrets::at(&self.doc.borrow(), crate::secrets::TEXT);
         self.doc.borrow_mut().merge_as_writer(delta)?;
-        let repeats =
-            |(replica, seq): (_, u64)| delta.from().get(replica) < seq.min(before.get(replica));
-        let edits_secrets = || {
-            let doc = self.doc.borrow();
-            doc.needs_repair() || crate::secrets::at(&doc, crate::secrets::TEXT) != secrets
-        };
-        let is_repeat = delta.to().iter().any(repeats) || self.has_unrecorded_repeat.get();
-        let is_unrecorded = self.journal.borrow().is_none();
-        let has_erasures = self.doc.borrow().has_erasures();
-        (self.has_unrecorded_repeat).set(is_repeat && is_unrecorded && !has_erasures);
-        let may_combine = is_repeat || is_unrecorded && edits_secrets();
-        if has_erasures && may_combine {
-            let overlapped = Effect::Overlapped(self.name.clone());
-            self.client.host().effects.push(overlapped);
-        }
         self.record(delta);
         Ok(())
     }
@@ -115,7 +106,7 @@ impl Content {
     /// Records a delta that the document has applied.
     fn record(&self, delta: &Delta) {
         let doc = self.doc.borrow();
-        let reached = Effect::Reached(self.name.clone(), doc.version().clone());
+        let reached = Effect::Reached(self.name.clone(), Shown::of(&doc));
         self.client.host().effects.push(reached);
         let must_store =
             (self.journal.borrow_mut().as_mut()).is_some_and(|it| journal::record(it, delta, &doc));
@@ -170,15 +161,14 @@ impl io::Content<Client> for Content {
     }
 
     fn merge_decoded(&self, copy: StoredCopy) -> Result<(), Failure> {
-        if !self.version().includes(&copy.version) {
+        let is_new = !self.version().includes(&copy.version);
+        let stored = copy.journal.as_deref().filter(|_| !self.persistent.get());
+        let own = (is_new || stored.is_some()).then(|| self.journal.borrow().clone());
+        if is_new {
             self.merge(&copy.load(ReplicaId::new(0)).whole())?;
-            if self.journal.borrow().is_some() {
-                let overlapped = Effect::Overlapped(self.name.clone());
-                self.client.host().effects.push(overlapped);
-            }
         }
-        if self.journal.borrow().is_some() && copy.journal.is_some() && !self.persistent.get() {
-            let resumed = journal::resume(copy.journal.as_deref(), &copy.log(), &self.doc.borrow());
+        if let Some(own) = own.flatten() {
+            let resumed = journal::resume_from(stored, Some(own), &copy.log(), &self.doc.borrow());
             self.journal
                 .replace(Some(resumed.expect("a known format").0));
         }
@@ -187,8 +177,6 @@ impl io::Content<Client> for Content {
 
     fn merge_retained(&self, state: &[u8]) -> Result<(), Failure> {
         self.merge(&Delta::decode(state).expect("the state was encoded here"))?;
-        let overlapped = Effect::Overlapped(self.name.clone());
-        self.client.host().effects.push(overlapped);
         self.submit_local(state.into());
         Ok(())
     }
@@ -213,10 +201,6 @@ impl io::Content<Client> for Content {
         } else {
             self.client.calls.mark(self)
         };
-        if unread.is_some() {
-            let overlapped = Effect::Overlapped(self.name.clone());
-            self.client.host().effects.push(overlapped);
-        }
         self.prepare_for_expiry(&delta);
         self.client.host().mark(
             &self.name,
@@ -301,14 +285,6 @@ impl io::Content<Client> for Content {
                 client
                     .replaced
                     .replace(self.is_background().then_some(version));
-            }
-            Stage::Opened => {
-                let user = self.user();
-                let is_stored = (client.host().disk.copy(user, &self.name))
-                    .is_some_and(|it| it.journal.is_some());
-                if !is_stored {
-                    self.store_journal();
-                }
             }
             Stage::DraftStored => client.host().effects.push(Effect::EditedInBatch),
             _ => {}

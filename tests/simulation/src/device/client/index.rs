@@ -10,6 +10,7 @@ use driftwood_crdt::ReplicaId;
 use driftwood_sync::DocumentName;
 
 use super::{Client, Errors, Failure};
+use crate::content::Shown;
 use crate::device::disk::{try_lock, Lock, Write};
 use crate::device::Effect;
 use crate::story::Profile;
@@ -194,23 +195,23 @@ async fn store_updates(workspace: &Workspace<Client>) -> bool {
                 .map(delta)
                 .chain([Write::Acks(copy.acks)]);
             writes.extend(all.map(|it| (user, name.clone(), it)));
-            versions.insert(name, doc.version().clone());
+            versions.insert(name, Shown::of(&doc));
         }
     }
     let now = client.host().now;
     if !client.host().disk.write_unqueued(now, writes) {
         versions.clear();
     }
-    for (&name, version) in &versions {
+    for (&name, shown) in &versions {
         let effects = &mut client.host().effects;
-        effects.push(Effect::Reached(name.clone(), version.clone()));
+        effects.push(Effect::Reached(name.clone(), shown.clone()));
         effects.push(Effect::MergedInBatch);
     }
     // Anything can happen before the page hears that the transaction has completed.
     let due = client.host().after_disk_latency();
     client.sleep_until(due, true).await;
     for name in &names {
-        let version = versions.get(name);
+        let version = versions.get(name).map(|it| &it.version);
         if version.is_some() {
             client.note_written(name);
         }
