@@ -68,7 +68,7 @@ impl<C: Content> RunsView<'_, C> {
             Self::Many(runs, _) => runs.heads().iter().for_each(|head| each(head.dots())),
             Self::Dense(runs, _) => runs.each(|run| each(run.dots)),
             Self::Stored(sequence, _) | Self::Revived(sequence, ..) => {
-                sequence.known_runs().for_each(each)
+                sequence.known_runs().for_each(each);
             }
         }
     }
@@ -125,7 +125,7 @@ impl<C: Content> RunsView<'_, C> {
                 std::iter::once(*content).for_each(each);
             }
             Self::Stored(sequence, _) | Self::Revived(sequence, ..) => {
-                sequence.all_contents().for_each(each)
+                sequence.all_contents().for_each(each);
             }
         }
     }

@@ -72,7 +72,9 @@ impl Doc {
             let (replaced, links) = removal.split_links();
             let is_back = match state.body_of_dot(by) {
                 Some(Body::Map(_) | Body::Set(_)) => {
-                    links.iter().for_each(|&original| each(original, by));
+                    for &original in links {
+                        each(original, by);
+                    }
                     // An undo lists the previous copy, and a revert the value that it overwrites.
                     let is_copy = |old: &DotRun| state.copies.earliest(*old).last() == links.last();
                     replaced.iter().all(is_copy)

@@ -67,7 +67,7 @@ impl Doc {
         for (&id, differences) in &mut found {
             match &state.get(id).body {
                 Body::Text(text) if text.has_revivals() => {
-                    revived_in_text(text, interval, &counted, differences)
+                    revived_in_text(text, interval, &counted, differences);
                 }
                 _ => {}
             }

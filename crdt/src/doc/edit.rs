@@ -10,7 +10,7 @@ pub(crate) mod late_edits;
 pub(super) mod list;
 mod recovery;
 mod repair;
-mod revert;
+pub(super) mod revert;
 pub(super) mod text;
 mod transaction;
 pub(super) mod tree;

@@ -233,7 +233,7 @@ impl RemovedContent {
         match self {
             Self::Nothing => {}
             Self::Counter { tallies, .. } => {
-                tallies.retain(|it| !erased.contains(it.dot) && !erased.contains(it.original()))
+                tallies.retain(|it| !erased.contains(it.dot) && !erased.contains(it.original()));
             }
             Self::Map(entries) => entries.retain(|entry| !erased.contains(entry.dot)),
             Self::Cells { cells, .. } => cells.retain(|(spot, cell)| {

@@ -118,15 +118,65 @@ fn hidden_edits_are_removed_after_a_week() {
 }
 
 #[test]
-fn revert_brings_a_record_back_without_its_hidden_edits() {
+fn revert_brings_a_record_back_and_leaves_its_hidden_edits_listed() {
     for holder in HOLDERS {
         let mut before = doc(1);
-        record(&mut before, holder);
+        let old = record(&mut before, holder);
         let (mut ada, mut ben, ..) = crossed(holder, &mut UndoManager::default());
+        let contents = |doc: &Doc| -> Vec<Value> {
+            doc.hidden_edits()
+                .into_iter()
+                .map(|it| it.content)
+                .collect()
+        };
+        let hidden = contents(&ben);
         ada.revert_to(&before, 5).unwrap();
         exchange(&mut ada, &mut ben);
-        assert_eq!(ben.to_value(), before.to_value());
+        let content = |doc: &Doc, path: &Path| doc.at(path).to_value();
+        let node = ben.tree("all").nodes().first().copied();
+        let path = match ben.list("all").id(0).or(node) {
+            Some(id) => Path::root("all", holder).element(id, Kind::Map),
+            None => old.clone(),
+        };
+        assert_eq!(content(&ben, &path), content(&before, &old));
+        assert_eq!((hidden.len(), contents(&ben)), (1, hidden));
     }
+}
+
+#[test]
+fn concurrent_write_outranks_a_value_that_a_revert_brings_back() {
+    let (mut ada, mut ben) = (doc(1), doc(2));
+    let path = record(&mut ada, Kind::Map);
+    exchange(&mut ada, &mut ben);
+    let before = ada.clone();
+    write(&mut ben, 2, |e| {
+        e.map("all").map("trip").set("title", "Oslo").unwrap();
+    });
+    write(&mut ada, 3, |e| delete(e, &path));
+    ada.revert_to(&before, 4).unwrap();
+    let expected = ben.to_value();
+    exchange(&mut ada, &mut ben);
+    assert_eq!(ada.to_value(), expected);
+}
+
+#[test]
+fn undo_keeps_a_deleted_record_as_a_conflict_if_its_key_has_a_new_one() {
+    let (mut ada, mut ben, mut undo) = (doc(1), doc(2), UndoManager::default());
+    let path = record(&mut ada, Kind::Map);
+    let old = ada.at(&path).to_value();
+    delete(&mut ada.edit_recorded(2, &mut undo), &path);
+    exchange(&mut ada, &mut ben);
+    write(&mut ben, 3, |e| {
+        e.map("all").map("trip").set("done", true).unwrap();
+    });
+    exchange(&mut ada, &mut ben);
+    assert!(undo.undo(&mut ada, 4).is_some());
+    assert_eq!(ada.to_value(), ben.to_value());
+    assert!(ada
+        .map("all")
+        .conflicts("trip")
+        .iter()
+        .any(|it| it.value == old));
 }
 
 #[test]

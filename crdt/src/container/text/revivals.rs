@@ -295,7 +295,7 @@ impl TextBody {
                 let (replica, minute) = (dots.start.replica, minute.unwrap_or_default());
                 match parts.last_mut() {
                     Some(last) if (last.replica, last.minute) == (replica, minute) => {
-                        last.end = end
+                        last.end = end;
                     }
                     _ => parts.push(Blame {
                         start,
@@ -412,15 +412,17 @@ impl TextBody {
         if pieces.is_empty() {
             return;
         }
-        pieces
-            .iter()
-            .for_each(|it| originals.insert_run(it.originals));
+        for piece in &pieces {
+            originals.insert_run(piece.originals);
+        }
         let all = self.revivals.get_or_insert_default();
         let first_time = originals.difference(&all.covered(&originals));
         for run in first_time.runs().flat_map(|run| self.chars.alive_in(run)) {
             all.undeleted.insert_run(run);
         }
-        pieces.into_iter().for_each(|piece| all.insert(piece));
+        for piece in pieces {
+            all.insert(piece);
+        }
         self.show(&originals, patches);
     }
 
@@ -517,7 +519,7 @@ impl TextBody {
 
     #[cfg(any(test, debug_assertions))]
     pub(super) fn assert_revivals(&self) {
-        for all in self.revivals.iter() {
+        if let Some(all) = &self.revivals {
             assert!(!all.pieces.is_empty() && all.pieces.len() == all.by_original.len());
             assert_eq!(all.covered(&all.undeleted), all.undeleted);
             for piece in all.pieces.values() {

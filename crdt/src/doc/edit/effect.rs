@@ -93,7 +93,7 @@ impl<'a> Target<'a> {
         if let Body::Counter(counter) = body {
             return CounterUndo::new(counter, part, replica, names).map(|_| true);
         }
-        let gone = inverse::removable(body, part, names)?;
+        let gone = inverse::removable((self.state, body), part, names)?;
         let restores = match (body, &part.lost) {
             (Body::Map(map), RemovedContent::Map(entries)) => {
                 self.restores_entry(map, entries, &gone, names)

@@ -39,11 +39,13 @@ impl Edit<'_> {
         // Reinsert parents before their children, and remove them after their children.
         let mut done: Vec<Option<Restored>> = Vec::new();
         let with_contents = write.parts.len() > 1;
+        let mut is_outranked = false;
         for part in &write.parts {
             let mut node = self.at_address(&names.address(&part.at));
-            let restored = node.reinsert(part, with_contents, names);
-            if restored.is_none() && done.is_empty() {
-                return None;
+            let restored = node.reinsert(part, (with_contents, is_outranked), names);
+            if done.is_empty() {
+                restored.as_ref()?;
+                is_outranked = node.has_outranked(&part.lost);
             }
             done.push(restored);
         }
@@ -113,15 +115,16 @@ impl Edit<'_> {
 
 impl NodeEdit<'_> {
     /// Reinserts the content that a write removed. Returns `None` if another replica overwrote the
-    /// write or the container is deleted.
+    /// write or the container is deleted. With `is_outranked`, it is inside one that has returned as a conflict.
     fn reinsert(
         &mut self,
         part: &ContainerWrite,
-        with_contents: bool,
+        (with_contents, is_outranked): (bool, bool),
         names: &mut Aliases,
     ) -> Option<Restored> {
         self.change.check_room().ok()?;
-        let may_be_filled = part.vanished || part.kept > 0 && self.above(part.kept).is_found();
+        let may_be_filled =
+            is_outranked || part.vanished || part.kept > 0 && self.above(part.kept).is_found();
         if !(may_be_filled && self.state.containers.is_known(self.at) || self.is_found()) {
             return None;
         }
@@ -131,7 +134,7 @@ impl NodeEdit<'_> {
             let plan = CounterUndo::new(counter, part, replica, names)?;
             return Some(self.reinsert_in_counter(plan, names));
         }
-        let gone = removable(body, part, names)?;
+        let gone = removable((self.state, body), part, names)?;
         let new = self.write_unrecorded(|body, change| {
             back(body, (part, with_contents), &gone, names, change)
         });
@@ -144,6 +147,18 @@ impl NodeEdit<'_> {
             new: new.into(),
             gone,
             replaced: RemovedContent::Nothing,
+        })
+    }
+
+    /// Whether one of these map entries is back, and a later container at its key outranks it.
+    fn has_outranked(&self, lost: &RemovedContent) -> bool {
+        let (RemovedContent::Map(entries), all) = (lost, &self.state.containers) else {
+            return false;
+        };
+        entries.iter().any(|entry| match entry.what {
+            EntryContent::Child(slot) => (all.child_in(self.at, entry.key.as_str().into(), slot))
+                .is_some_and(|id| all.is_linked(id) && !all.is_current(id)),
+            EntryContent::Value(_) => false,
         })
     }
 
@@ -228,8 +243,16 @@ impl NodeEdit<'_> {
 }
 
 /// Returns the write's surviving dots that its inverse removes, or `None` if another replica has overwritten the write.
-pub(super) fn removable(body: &Body, part: &ContainerWrite, names: &Aliases) -> Option<DotSet> {
+pub(super) fn removable(
+    (state, body): (&DocState, &Body),
+    part: &ContainerWrite,
+    names: &Aliases,
+) -> Option<DotSet> {
     let mut made = names.dots(&part.made);
+    if !state.copies.is_empty() && !matches!(body, Body::Text(_)) {
+        // Other replicas may have restored the same content. It goes whole, like characters with all their revivals.
+        made.extend(&state.copies.copies_of(&state.copies.with_originals(&made)));
+    }
     let mut alive = body.alive_of(&made);
     if let (Body::Text(text), true) = (body, alive.len() < made.len()) {
         // The characters may have been moved with their line of a page. Its terminator stays, because the line has a
@@ -325,7 +348,15 @@ pub(super) fn restorable_entries<'a>(
         // back the value only if the key has not been written since.
         let beside = entries.iter().flat_map(|entry| &entry.beside);
         let beside: BTreeSet<Dot> = beside.map(|&dot| names.now(dot)).collect();
-        !made.is_empty() || map.dots_at(key).all(|dot| beside.contains(&dot))
+        // A container returns beside a later one of its kind, as after a concurrent undo. A write through an old handle makes one.
+        let is_earlier = |it: &&RemovedEntry| match it.what {
+            EntryContent::Child(old) => (map.marks_at(key))
+                .any(|(new, _)| new.kind == old.kind && new.generation > old.generation),
+            EntryContent::Value(_) => false,
+        };
+        !made.is_empty()
+            || map.dots_at(key).all(|dot| beside.contains(&dot))
+            || entries.iter().all(is_earlier)
     });
     restorable.collect()
 }
@@ -784,7 +815,7 @@ impl CounterUndo {
             }
         }
         // A nested counter's later tally was hidden. A concurrent deletion may remove it, and the revival then counts.
-        let is_nested = part.vanished && part.at.segments().len() > 1;
+        let is_nested = part.at.segments().len() > 1;
         let is_missing = |it: &Tally| {
             let there = counter
                 .tally_of(it.original().replica)

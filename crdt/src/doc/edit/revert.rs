@@ -2,6 +2,8 @@
 //!
 //! Dots that are live in both states are untouched. Newer content is deleted, and deleted content
 //! is brought back. Characters and counter tallies are revived, and list elements and tree nodes keep their IDs.
+//!
+//! A container that holds hidden edits returns as a copy. Reverting it in place would delete those edits, which no version shows.
 
 mod links;
 
@@ -243,6 +245,8 @@ impl NodeEdit<'_> {
                     matches!(self.now().visible_at(key), Some(Visible::Value(now)) if now == value);
                 return if same {
                     Ok(())
+                } else if then.may_revive() && self.now().visible_at(key).is_none() {
+                    self.restore_value(key, then)
                 } else {
                     MapEdit(self.again()).set(key, value.clone())
                 };
@@ -267,7 +271,13 @@ impl NodeEdit<'_> {
                 .any(|(it, _)| it.kind == slot.kind && it.generation >= slot.generation)
         };
         self.delete_slots(key, &|slot| !stays(slot))?;
-        for &(slot, then) in &containers {
+        for &(mut slot, then) in &containers {
+            let id = self.child_in(key, slot).at;
+            let all = &self.state.containers;
+            if all.has_live_dots(id) && !all.is_current(id) {
+                let unmarked = all.first_unmarked(self.at, key, slot.kind);
+                slot.generation = slot.generation.max(unmarked);
+            }
             let mut child = self.child_in(key, slot);
             if !child.state.containers.is_current(child.at) {
                 child.create()?;
@@ -279,6 +289,28 @@ impl NodeEdit<'_> {
         }
         self.show(key, wanted);
         Ok(())
+    }
+
+    /// Writes a deleted value with its earlier timestamp, so that a concurrent write outranks it, as after an undo.
+    fn restore_value(&mut self, key: &str, then: PastContainer<'_>) -> Result<(), EditError> {
+        let values = then.body().and_then(Body::as_map).map(|it| &it.values);
+        let Some(old) = values.and_then(|it| it.register(key)?.winner()) else {
+            return Ok(());
+        };
+        self.write(|body, change| {
+            if let Body::Map(map) = body {
+                (map.values).add(key.into(), old.value.clone(), old.stamp, change);
+            }
+            Ok(((), super::key_changed(key)))
+        })
+    }
+
+    /// Whether a deletion hides edits inside this list element or tree node.
+    fn has_hidden_edits(&self, start: Dot) -> bool {
+        let containers = &self.state.containers;
+        let inside = containers.children_in(self.at, DotRun { start, len: 1 });
+        let is_hidden = |id| containers.has_live_dots(id) && !containers.is_current(id);
+        inside.into_iter().any(|(_, id)| is_hidden(id))
     }
 
     /// Removes a key that the earlier map `then` lacks.
@@ -724,7 +756,7 @@ impl NodeEdit<'_> {
         let list = list(self.now());
         let is_known = |dot: &Dot| list.is_some_and(|list| list.cells.knows(*dot));
         for wanted in &mut *wanted {
-            wanted.now = Some(wanted.then).filter(is_known);
+            wanted.now = Some(wanted.then).filter(|it| is_known(it) && !self.has_hidden_edits(*it));
         }
         let cells = wanted.iter().map(|wanted| {
             let cell = wanted.cell.clone();
@@ -857,7 +889,8 @@ impl NodeEdit<'_> {
                             index = self.index_before(next, under, Some(node));
                         }
                         let len = self.len_without(under, Some(node));
-                        let made = TreeEdit(self.again()).create_as(Some(node), under, index)?;
+                        let again = Some(node).filter(|&it| !self.has_hidden_edits(it));
+                        let made = TreeEdit(self.again()).create_as(again, under, index)?;
                         names.insert(node, made);
                         index += 1;
                         // Restoring the node moves its surviving children back under it, which can shift the sibling indexes.
@@ -938,7 +971,7 @@ impl NodeEdit<'_> {
 
 /// Flags the members of a longest increasing subsequence. Moving only the others sorts the numbers with the
 /// fewest moves. O(n log n).
-fn longest_increasing(numbers: &[usize]) -> Vec<bool> {
+pub(in crate::doc) fn longest_increasing(numbers: &[usize]) -> Vec<bool> {
     // The tail of the best subsequence of each length, and each number's predecessor.
     let mut ends: Vec<usize> = Vec::new();
     let mut before: Vec<Option<usize>> = Vec::with_capacity(numbers.len());

@@ -162,14 +162,11 @@ fn concurrent_restorations_give_one_element() {
     assert_eq!((seen(&a.doc), ids(&a)), (before, names));
     b.redo().unwrap();
     exchange(&mut a, &mut b);
-    assert_eq!(
-        ids(&a).0.len(),
-        3,
-        "the other replica also restored the element"
+    assert!(
+        a.doc.list("l").is_empty(),
+        "a redo removes both restorations"
     );
-    a.redo().unwrap();
-    exchange(&mut a, &mut b);
-    assert!(a.doc.list("l").is_empty());
+    assert!(a.redo().is_none());
 }
 
 /// An element that undo restored stays visible when its content is deleted. In contrast, a deleted element that is

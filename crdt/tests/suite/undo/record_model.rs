@@ -120,7 +120,7 @@ fn shown_in(doc: &Doc) -> BTreeMap<Path, Content> {
         .chain(doc.tree("tree").nodes().into_iter().map(Record::Node));
     let content = |path: Path| {
         let map = doc.at(&path).as_map();
-        let keys = map.keys().into_iter().map(|it| it.to_string());
+        let keys = map.keys().into_iter();
         let fields = keys.filter(|it| it.parse::<u32>().is_ok()).collect();
         let mut chars: Vec<char> = map.text_at("body").to_string().chars().collect();
         chars.sort_unstable();

@@ -215,3 +215,28 @@ fn undoing_a_creation_keeps_additions_after_an_undone_deletion() {
     ada.redo().unwrap();
     assert_eq!(count(&ada.doc), 0);
 }
+
+#[test]
+fn record_that_another_replica_has_restored_too_goes_whole() {
+    for kind in [Kind::Map, Kind::List, Kind::Tree] {
+        let (mut ada, mut ben) = (Copy::new(1), Copy::new(2));
+        with_shape(&mut ada, kind, true, create);
+        exchange(&mut ada, &mut ben);
+        let (whole, node) = (seen(&ada.doc), ada.doc.tree("t").nodes().first().copied());
+        for copy in [&mut ada, &mut ben] {
+            copy.edit(|e| match (kind, node) {
+                (_, Some(node)) => assert!(e.tree("t").delete(node).unwrap()),
+                (Kind::List, _) => e.list("l").delete(0..1).unwrap(),
+                _ => assert!(e.map("m").delete("shape").unwrap()),
+            });
+            copy.undo().unwrap();
+        }
+        exchange(&mut ada, &mut ben);
+        ben.redo().unwrap();
+        assert_eq!(count(&ben.doc), 0, "{kind:?}");
+        ben.undo().unwrap();
+        assert_eq!(seen(&ben.doc), whole, "{kind:?}");
+        ada.undo().unwrap();
+        assert_eq!(count(&ada.doc), 0, "{kind:?}");
+    }
+}

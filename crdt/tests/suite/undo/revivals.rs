@@ -45,7 +45,7 @@ fn card(doc: &Doc) -> (i128, String) {
     let card = Path::root("m", Kind::Map).key("a", Kind::Map);
     let points = doc.at(&card.key("n", Kind::Counter)).as_counter().value();
     let text = doc.at(&card.key("t", Kind::Text)).as_text().to_string();
-    (points.into(), text)
+    (points, text)
 }
 
 fn reloaded(doc: &Doc) -> [Doc; 2] {
@@ -112,7 +112,7 @@ fn concurrent_typing_and_formatting_stay_in_revived_text() {
     b.edit(|e| {
         e.text("t")
             .mark(Unit::Chars, 3..6, "bold", true, Expand::None)
-            .unwrap()
+            .unwrap();
     });
     exchange(&mut a, &mut b);
     let parts: Vec<_> = a
@@ -439,7 +439,7 @@ impl Peer {
                 .gap_runs(at + side)
                 .unwrap()
                 .into_iter()
-                .flat_map(|it| it.dots());
+                .flat_map(driftwood_crdt::DotRun::dots);
             let mut gap: Vec<Dot> = gap.collect();
             if side == 0 {
                 gap.reverse();
@@ -469,9 +469,9 @@ fn check_history(acts: &[(u8, usize, usize, usize)]) {
     // An erased text without any content would drop its tombstones.
     peers[0].copy.doc.edit(0).text("t").insert(0, "$").unwrap();
     let first = peers[0].copy.doc.clone();
-    peers
-        .iter_mut()
-        .for_each(|it| it.hear(&first, &Known::default()));
+    for peer in &mut peers {
+        peer.hear(&first, &Known::default());
+    }
     let (mut names, mut before) = (BTreeMap::new(), BTreeSet::new());
     let mut unused = '\u{100}'..'\u{d000}';
     for (holder, &(act, who, a, b)) in acts.iter().enumerate() {
@@ -487,7 +487,11 @@ fn check_history(acts: &[(u8, usize, usize, usize)]) {
                 peer.copy
                     .edit(|e| e.text("t").insert(at, &String::from_iter(&chars)).unwrap());
                 let runs = peer.copy.doc.text("t").dot_runs(at..at + b).unwrap();
-                names.extend(runs.into_iter().flat_map(|it| it.dots()).zip(chars.clone()));
+                names.extend(
+                    runs.into_iter()
+                        .flat_map(driftwood_crdt::DotRun::dots)
+                        .zip(chars.clone()),
+                );
                 peer.known
                     .holders
                     .extend(chars.iter().map(|&it| (it, holder)));
@@ -505,7 +509,7 @@ fn check_history(acts: &[(u8, usize, usize, usize)]) {
                 _ = peer
                     .copy
                     .doc
-                    .collect_garbage(0, 0, &peer.copy.undo.gc_roots())
+                    .collect_garbage(0, 0, &peer.copy.undo.gc_roots());
             }
             _ => peer.copy.doc = Doc::load(peer.copy.doc.replica(), &peer.copy.doc.save()).unwrap(),
         }
