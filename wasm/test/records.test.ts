@@ -61,6 +61,23 @@ describe("insertMaps", () => {
   });
 });
 
+test("assign moves and replaces a list's records by ID, so concurrent edits stay with their record", async () => {
+  const [ada, ben] = [await newDoc(), await newDoc()];
+  const items = (doc) => doc.map("form").list("items");
+  items(ada).insertMaps(0, [{ id: 1 }, { id: 2 }, { id: 3 }, { id: 4 }]);
+  ben.import(ada.export());
+  ada.map("form").assign({ items: [{ id: 4, note: "first" }, { id: 1 }, { id: 5 }, { id: 3 }] });
+  for (const index of [1, 3]) items(ben).map(index).set("done", true);
+  ada.import(ben.export());
+  items(ada).map(2).set("note", "new");
+  expect(items(ada).toJSON()).toEqual([
+    { id: 4, note: "first", done: true },
+    { id: 1 },
+    { id: 5, note: "new" },
+    { id: 3 },
+  ]);
+});
+
 test("a seed has the same operations whether it assigns a record or sets its keys", async () => {
   const [assigned, set] = [await newDoc(), await newDoc()];
   const fields = { z: 1, a: { b: 2 }, m: "text" };

@@ -147,27 +147,58 @@ export class Assignment {
   }
 
   /** Updates the elements that correspond, and inserts or deletes the others. */
-  #list(list: DocList, key: string, before: readonly Value[], after: readonly Value[]): void {
+  #list(list: DocList, key: string, stored: readonly Value[], after: readonly Value[]): void {
+    const order = this.#reorder(list, stored, after);
+    const before = order.map((index) => stored[index] as Value);
+    const firstRecord = stored.findIndex(isFields);
+    const holdsMaps = firstRecord >= 0 && asContainer(list.get(firstRecord))?.kind === "map";
     const pairs: Pair[] = [];
     pairElements(before, after, [0, 0], [isSameStored, isSimilar], pairs);
     let [old, now] = [0, 0];
     // The list holds the start of `after` followed by the rest of `before`, so each write uses an index of `after`.
     for (const [nextOld, next] of [...pairs, [before.length, after.length] as const]) {
-      const current =
-        nextOld < before.length && !isSameStored(before[nextOld], after[next]) ? list.get(nextOld) : undefined;
-      this.#splice(list, now, nextOld - old, after.slice(now, next));
+      const index = order[nextOld];
+      const current = index !== undefined && !isSameStored(before[nextOld], after[next]) ? list.get(index) : undefined;
+      this.#splice(list, now, nextOld - old, after.slice(now, next), holdsMaps);
       const container = asContainer(current);
       if (current !== undefined && !(container && this.#container(container, key, before[nextOld], after[next], 0))) {
-        this.#splice(list, next, 1, after.slice(next, next + 1));
+        this.#splice(list, next, 1, after.slice(next, next + 1), false);
       }
       [old, now] = [nextOld + 1, next + 1];
     }
   }
 
-  #splice(list: DocList, at: number, deleted: number, values: readonly Value[]): void {
+  /** Moves the records with an `id` into their new order. Returns the elements' earlier indexes. */
+  #reorder(list: DocList, before: readonly Value[], after: readonly Value[]): number[] {
+    const [order, indexes] = [before.map((_, index) => index), new Map(before.map((it, index) => [idOf(it), index]))];
+    indexes.delete(undefined);
+    const wanted = [...new Set(after.flatMap((it) => indexes.get(idOf(it)) ?? []))];
+    const sorted = [...wanted];
+    sorted.sort((a, b) => a - b);
+    const parts = diffArrays(sorted, wanted, { maxEditLength: EDITS_MAX }) ?? [];
+    const staying = new Set(parts.flatMap(({ added, removed, value }) => (added || removed ? [] : value)));
+    let previous = -1;
+    for (const index of wanted) {
+      if (!staying.has(index)) {
+        const from = order.indexOf(index);
+        order.splice(from, 1);
+        const to = order.indexOf(previous) + 1;
+        order.splice(to, 0, index);
+        this.steps.push(() => list.move(from, to));
+      }
+      previous = index;
+    }
+    return order;
+  }
+
+  /** With `asMaps`, objects become child maps, like their neighbours. */
+  #splice(list: DocList, at: number, deleted: number, values: readonly Value[], asMaps: boolean): void {
     for (const value of values) checkEntry(this.session, "", value);
-    for (let done = 0; done < values.length; done += INSERT_MAX)
-      this.steps.push(() => list.insert(at + done, ...values.slice(done, done + INSERT_MAX)));
+    for (let done = 0; done < values.length; done += INSERT_MAX) {
+      const part = values.slice(done, done + INSERT_MAX);
+      const areMaps = asMaps && part.every(isFields);
+      this.steps.push(() => (areMaps ? list.insertMaps(at + done, part as never[]) : list.insert(at + done, ...part)));
+    }
     if (deleted > 0) this.steps.push(() => list.delete(at + values.length, deleted));
   }
 
@@ -183,6 +214,12 @@ const asContainer = (item: Item | undefined): Container | undefined =>
 /** `shown` is the key's content. No container shows `null` or a boolean. */
 function containerAt(map: DocMap, key: string, shown: unknown): Container | undefined {
   return shown === null || typeof shown === "boolean" ? undefined : asContainer(map.get(key));
+}
+
+/** A record's `id`, if that is a string or a number. */
+function idOf(value: unknown): string | number | undefined {
+  const id = isFields(value) ? own(value, "id") : undefined;
+  return typeof id === "string" || typeof id === "number" ? id : undefined;
 }
 
 /** Whether two objects look like versions of one record: they have the same `id`, or else share half of their fields. */
@@ -203,7 +240,9 @@ function pairElements(
 ): void {
   if (before.length === 0 || after.length === 0) return;
   if (comparator === undefined) {
-    for (let i = 0; i < Math.min(before.length, after.length); i++) pairs.push([old + i, now + i]);
+    // A record with another ID must not get the concurrent edits of the one that it replaces.
+    for (let i = 0; i < Math.min(before.length, after.length); i++)
+      if (idOf(before[i]) === undefined || idOf(before[i]) === idOf(after[i])) pairs.push([old + i, now + i]);
     return;
   }
   let [i, j, fromI, fromJ] = [0, 0, 0, 0];

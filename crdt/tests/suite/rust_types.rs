@@ -431,6 +431,29 @@ fn omitted_keys_follow_their_list_element() {
 }
 
 #[test]
+fn concurrent_edits_stay_with_the_record_that_has_their_id() {
+    let (mut ada, mut ben) = (doc(1), doc(2));
+    let before = json!({ "items": [{ "id": 1 }, { "id": 2 }, { "id": 3 }, { "id": 4 }] });
+    assign(&mut ada, "form", &before);
+    exchange(&mut ada, &mut ben);
+    let mut after =
+        json!({ "items": [{ "id": 4, "n": 1 }, { "id": 1 }, { "id": 5 }, { "id": 3 }] });
+    assign(&mut ada, "form", &after);
+    for index in [1, 3] {
+        let mut edit = ben.edit(1);
+        let mut form = edit.map("form");
+        let mut items = form.list("items");
+        items.map(index).unwrap().set("done", true).unwrap();
+    }
+    exchange(&mut ada, &mut ben);
+    after["items"][0]["done"] = json!(true);
+    assert_eq!(
+        serde_json::to_value(ben.map("form").to_value()).unwrap(),
+        after
+    );
+}
+
+#[test]
 fn editing_a_list_element_leaves_its_unknown_containers_alone() {
     let mut doc = doc(1);
     let mut trip = trip();

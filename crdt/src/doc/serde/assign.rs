@@ -7,6 +7,7 @@ use super::merge::merge;
 use super::ser::Shape;
 use super::AssignError;
 use crate::doc::edit::list::ListEdit;
+use crate::doc::edit::revert::longest_increasing;
 use crate::doc::edit::text::TextEdit;
 use crate::doc::edit::unordered::{CounterEdit, MapEdit, SetEdit};
 use crate::doc::edit::NodeEdit;
@@ -24,7 +25,8 @@ impl NodeEdit<'_> {
     /// suffix of the rest. The remaining elements are paired in order, and updated in place if they are containers of the
     /// same kind. Texts are diffed by word, and equal words keep their marks.
     ///
-    /// Elements are never moved, so concurrent edits do not follow a reordered element. Reorder with [`ListEdit::move_to`].
+    /// A record with an `id` field is moved to its new place, so concurrent edits follow it. Reorder other elements with
+    /// [`ListEdit::move_to`].
     ///
     /// # Errors
     /// [`AssignError::Unsupported`] if the container cannot hold the value, or [`AssignError::Refused`] if a limit is
@@ -188,12 +190,54 @@ fn keep_tree(tree: ItemRef<'_>, list: &Shape) -> Result<(), AssignError> {
         .ok_or_else(|| AssignError::custom(advice))
 }
 
+/// Returns a record's ID.
+fn id_of(shape: &Shape) -> Option<Value> {
+    let id = match shape {
+        Shape::Map(fields) => fields.get("id")?.clone().into_value(),
+        Shape::Plain(Value::Map(fields)) => fields.get("id")?.clone(),
+        _ => return None,
+    };
+    (id != Value::Null).then_some(id)
+}
+
+/// Moves the records with an ID into the order of `ids`.
+fn reorder(list: &mut ListEdit<'_>, ids: &[Option<Value>]) -> Result<(), EditError> {
+    let old = list.0.found().as_list().items().zip(0..);
+    let old = old.filter_map(|(item, index)| Some((id_of(&Shape::found(item))?, index)));
+    let mut indexes: BTreeMap<Value, usize> = old.collect();
+    let wanted = ids.iter().flatten().filter_map(|id| indexes.remove(id));
+    let (wanted, mut previous): (Vec<usize>, _) = (wanted.collect(), None);
+    let mut order: Vec<usize> = (0..list.len()).collect();
+    for (&index, stays) in wanted.iter().zip(longest_increasing(&wanted)) {
+        if !stays {
+            let from = order.iter().take_while(|&&it| it != index).count();
+            order.remove(from);
+            let before = order.iter().position(|&it| Some(it) == previous);
+            let to = before.map_or(0, |at| at + 1);
+            order.insert(to, index);
+            list.move_to(from, to)?;
+        }
+        previous = Some(index);
+    }
+    Ok(())
+}
+
 fn assign_list(mut list: ListEdit<'_>, items: Vec<Shape>) -> Result<(), AssignError> {
+    let ids: Vec<_> = items.iter().map(id_of).collect();
+    if ids.iter().any(Option::is_some) {
+        reorder(&mut list, &ids)?;
+    }
     let old: Vec<_> = list.0.found().as_list().items().collect();
     let lens = (old.len(), items.len());
     // Convert each element once, because it may be compared thousands of times.
     let found: Vec<Shape> = old.iter().copied().map(Shape::found).collect();
-    let mut kept = common(lens, |at, item| items[item].is(&found[at]));
+    let old_ids: Vec<_> = found.iter().map(id_of).collect();
+    let mut kept = common(lens, |at, item| match (&old_ids[at], &ids[item]) {
+        (Some(old), Some(new)) => old == new,
+        _ => items[item].is(&found[at]),
+    });
+    let is_edited = |&&(at, item): &&(usize, usize)| !items[item].is(&found[at]);
+    let edited: BTreeSet<usize> = kept.iter().filter(is_edited).map(|it| it.1).collect();
     drop(found);
     kept.push(lens);
     // Do not update in place a deleted element that is visible only because it has live content. Replacing that
@@ -211,19 +255,26 @@ fn assign_list(mut list: ListEdit<'_>, items: Vec<Shape>) -> Result<(), AssignEr
     let mut items = items.into_iter();
     let (mut old_at, mut at) = (0, 0);
     for (old_end, end) in kept {
-        // Between two unchanged elements, pair the old and new ones in order.
-        let mut gone = old[old_at..old_end].iter();
+        // Between two matched elements, pair the old and new ones in order.
+        let mut gone = old_at..old_end;
         for (index, item) in (at..end).zip(&mut items) {
             let done = match gone.next() {
-                Some(kind) => assign_element(&mut list, index, *kind, item),
+                Some(at) => {
+                    // A record with another ID must not get the concurrent edits of the one that it replaces.
+                    let is_same = old_ids[at].is_none() || old_ids[at] == ids[index];
+                    assign_element(&mut list, index, old[at].filter(|_| is_same), item)
+                }
                 None => insert(&mut list, index, item),
             };
             done.map_err(|error| error.within(format_args!("[{index}]")))?;
         }
-        if gone.len() > 0 {
+        if !gone.is_empty() {
             list.delete(end..end + gone.len())?;
         }
-        items.next();
+        if let Some(item) = items.next().filter(|_| edited.contains(&end)) {
+            let done = assign_element(&mut list, end, old[old_end], item);
+            done.map_err(|error| error.within(format_args!("[{end}]")))?;
+        }
         (old_at, at) = (old_end + 1, end + 1);
     }
     Ok(())
