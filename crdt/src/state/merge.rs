@@ -261,7 +261,7 @@ impl DocState {
         // Bypass `body_mut`: the container was just written, and this call affects no cache.
         let restored = self.containers.arena[id].body.take_restored();
         if let Some(log) = &mut self.rollback {
-            log.push_tombstones(id, &restored);
+            log.push_tombstones(&restored);
         }
         self.dot_index.insert(id, restored);
     }

@@ -29,7 +29,7 @@ enum Entry {
     /// A write was about to remove this item. The write may have failed.
     Removed(ContainerId, SavedItem),
     /// A merge brought back these collected tombstones.
-    Tombstones(ContainerId, DotRun),
+    Tombstones(DotRun),
     /// The cache of recent deletions gained this dot.
     Noted(Dot),
     /// An erasure emptied that cache.
@@ -52,8 +52,8 @@ impl RollbackLog {
         self.entries.push(Entry::Removed(id, item));
     }
 
-    pub(super) fn push_tombstones(&mut self, id: ContainerId, runs: &[DotRun]) {
-        (self.entries).extend(runs.iter().map(|&run| Entry::Tombstones(id, run)));
+    pub(super) fn push_tombstones(&mut self, runs: &[DotRun]) {
+        (self.entries).extend(runs.iter().copied().map(Entry::Tombstones));
     }
 
     pub(super) fn push_marker(&mut self, insertion: MarkerInsertion) {
@@ -154,7 +154,7 @@ impl DocState {
                     }
                 }
                 Entry::Removed(id, item) => self.put_back(id, item, new, events),
-                Entry::Tombstones(id, run) => self.uninsert(id, run),
+                Entry::Tombstones(run) => self.uninsert(run),
                 Entry::Noted(dot) => self.recent_deletes.take_back(dot),
                 Entry::Cleared(old) => self.recent_deletes = *old,
             }
@@ -187,17 +187,17 @@ impl DocState {
     fn remove_new(&mut self, new: &DotSet, events: &mut EventLog) {
         self.delete(new, events);
         for run in new.runs() {
-            // An element's descendants in the Fugue tree are younger than it.
-            for (tombstones, id) in self.dot_index.of(run).into_iter().rev() {
-                self.uninsert(id, tombstones);
-            }
+            self.uninsert(run);
         }
     }
 
-    fn uninsert(&mut self, id: ContainerId, tombstones: DotRun) {
-        self.body_mut(id).uninsert(tombstones);
-        self.dot_index.remove(tombstones);
-        self.containers.gc_candidates.push(id);
+    fn uninsert(&mut self, run: DotRun) {
+        // An element's descendants in the Fugue tree are younger than it.
+        for (tombstones, id) in self.dot_index.of(run).into_iter().rev() {
+            self.body_mut(id).uninsert(tombstones);
+            self.dot_index.remove(tombstones);
+            self.containers.gc_candidates.push(id);
+        }
     }
 
     fn put_back(&mut self, id: ContainerId, item: SavedItem, new: &DotSet, events: &mut EventLog) {
