@@ -42,8 +42,10 @@ test("an erasure warns only if it finds nothing", async () => {
 
 test("the eraser's own views and subscribers lose a second copy too", async () => {
   const [ada, ben] = await Promise.all([1, 2].map(() => syncedDoc("doubled", device(relay))));
-  await ada.text("body").insert(0, "code 4471.").saved("relay");
-  await eventually(() => expect(body(ben)).toBe("code 4471."));
+  // The mark makes the text a page, whose undo writes copies.
+  ada.text("body").insert(0, "code 4471.");
+  await ada.text("body").mark(9, 10, "block", "paragraph").saved("relay");
+  await eventually(() => expect(ben.text("body").toDelta()).toHaveLength(2));
   for (const doc of [ada, ben]) {
     const undo = doc.undoManager();
     doc.text("body").delete(5, 4);
