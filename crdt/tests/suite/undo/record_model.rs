@@ -297,7 +297,11 @@ fn check_history(seed: u64) {
         let Copy { doc, undo, now } = &mut peers[who].copy;
         match random.below(20) {
             0 => _ = doc.collect_garbage(*now, 0, &undo.gc_roots()),
-            1 => *doc = Doc::load(doc.replica(), &doc.save()).unwrap(),
+            1 => {
+                *doc = Doc::load(doc.replica(), &doc.save()).unwrap();
+                undo.clear();
+                peers[who].deletions.clear();
+            }
             2 => peers[who].fail_transaction(random, (who, step)),
             3..=8 => hear(&mut peers, who, (who + 1 + random.below(2)) % 3),
             _ => peers[who].act(random, (who, step)),
