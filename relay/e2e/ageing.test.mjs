@@ -154,7 +154,7 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
       await ada.notes.delete(name);
     }
     await ada.notes.synced();
-    const { notes, edit } = await device(t, relay);
+    const { notes, edit, lists } = await device(t, relay);
     await notes.synced();
     assert.deepEqual(
       [notes.deletedNames(), notes.revision("notes/1"), notes.status.bytes],
@@ -162,7 +162,9 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
     );
     assert.deepEqual(await notes.read("notes/1"), { body: "notes/1" });
     assert.equal(await edit("notes/2", (note) => note.text("body").toString()), "notes/2");
-    assert.deepEqual(notes.names(), []);
+    // The index follows the stored copy, whose deletion is stored after its content.
+    await lists();
+    assert.deepEqual(notes.deletedNames(), ["notes/1", "notes/2"]);
   });
 
   void it("a discard frees the quota of documents and of bytes", async (t) => {
