@@ -154,7 +154,7 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
       await ada.notes.delete(name);
     }
     await ada.notes.synced();
-    const { notes, edit, lists } = await device(t, relay);
+    const { notes, edit } = await device(t, relay);
     await notes.synced();
     assert.deepEqual(
       [notes.deletedNames(), notes.revision("notes/1"), notes.status.bytes],
@@ -162,9 +162,31 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
     );
     assert.deepEqual(await notes.read("notes/1"), { body: "notes/1" });
     assert.equal(await edit("notes/2", (note) => note.text("body").toString()), "notes/2");
-    // The index follows the stored copy, whose deletion is stored after its content.
-    await lists();
-    assert.deepEqual(notes.deletedNames(), ["notes/1", "notes/2"]);
+    assert.deepEqual(notes.names(), []);
+  });
+
+  void it("a new device never lists a deleted document while it opens it", async (t) => {
+    const relay = await startRelay(t);
+    const ada = await device(t, relay);
+    const names = ["notes/1", "notes/2", "notes/3"];
+    for (const name of names) {
+      await ada.edit(name, (note) => note.text("body").insert(0, name).saved("relay"));
+      await ada.notes.delete(name);
+    }
+    await ada.notes.synced();
+    const visit = async () => {
+      const { notes, edit } = await device(t, relay);
+      await notes.synced();
+      const listed = [];
+      notes.on("change", () => listed.push(...notes.names()));
+      for (const name of names) {
+        assert.equal(await edit(name, (note) => note.text("body").toString()), name);
+        listed.push(...notes.names());
+      }
+      await notes.synced();
+      assert.deepEqual([listed, notes.deletedNames()], [[], names]);
+    };
+    await Promise.all(Array.from({ length: 6 }, visit));
   });
 
   void it("a discard frees the quota of documents and of bytes", async (t) => {

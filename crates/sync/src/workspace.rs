@@ -15,6 +15,7 @@ use std::sync::Arc;
 use driftwood_crdt::VersionVector;
 
 use crate::algo::timer::Alarm;
+use crate::base::deletion;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
 
@@ -24,8 +25,19 @@ use crate::protocol::output::Output;
 use crate::protocol::workspace::{Summary, WorkspaceMessage};
 use crate::replication::uplink;
 use crate::state::context::Context;
-use crate::workspace::entry::{Keep, WorkspaceEntry};
+use crate::state::document::Document;
+use crate::workspace::entry::{DocumentState, Keep, WorkspaceEntry};
 use crate::workspace::subscription::Workspace;
+
+/// Whether a document's stored content precedes a deletion that is still being downloaded or stored.
+fn awaits_deletion(document: &Document) -> bool {
+    let durable = &document.durable;
+    let targets = document.peers.values().filter_map(|it| it.target.as_ref());
+    let mut coming = targets.chain([&document.version]);
+    !durable.is_empty()
+        && !deletion::is_deleted(durable)
+        && coming.any(|it| deletion::is_deleted(it) && it.includes(durable))
+}
 
 /// A client's open workspaces.
 #[derive(Debug, Default)]
@@ -123,7 +135,11 @@ impl Workspaces {
         for workspace in self.containing(cx, name) {
             if let Some(document) = cx.documents.by_name(name).filter(|it| it.open) {
                 // A copy that cannot be read opens empty. Its purge must not be forgotten.
-                if !(document.durable.is_empty() && workspace.lists_as_purged(name)) {
+                let keeps_purge = document.durable.is_empty() && workspace.lists_as_purged(name);
+                let state = workspace.index.get(name).map(WorkspaceEntry::state);
+                let stays_deleted =
+                    state == Some(DocumentState::Deleted) && awaits_deletion(document);
+                if !(keeps_purge || stays_deleted) {
                     workspace.set_stored(name, &document.durable);
                 }
                 // The relay may have refused the document before it had a copy, and does not repeat that refusal.
