@@ -6,15 +6,15 @@ mod text;
 use std::ops::{ControlFlow, Range};
 
 use super::removers::{Author, Removers};
-use crate::causal::{DotStore as _, Sibling};
+use crate::causal::Sibling;
 use crate::container::Body;
 use crate::doc::{Doc, ItemRef, NodeRef, TreeRef};
 use crate::limits::DEPTH_MAX;
-use crate::model::{Dot, DotSet, Interval, Kind, PathSegment, Slot, Value, VersionVector};
+use crate::model::{Dot, DotSet, Kind, PathSegment, Slot, Value};
 use crate::sequence::Unit;
 use crate::state::{ContainerId, DocState, Visible, ROOT};
 use crate::types::{PnCounter, Tally};
-use crate::util::ordered::{BTreeMap, BTreeSet};
+use crate::util::ordered::BTreeMap;
 
 /// Two versions of a document, from [`Timeline::compare`](crate::Timeline::compare).
 #[derive(Debug)]
@@ -475,24 +475,18 @@ impl<'a, 'v> Walk<'a, 'v> {
     }
 
     fn counter(&mut self, old: Side<'a>, new: Side<'a>) -> ControlFlow<()> {
-        let (empty, from) = (PnCounter::default(), VersionVector::new());
+        let empty = PnCounter::default();
         let [old, new] = [old, new].map(|side| match side.body() {
             Some(Body::Counter(counter)) => counter,
             _ => &empty,
         });
-        let to = self.versions.new.version();
-        let tallies = [old, new].map(|it| it.collect(Interval { from: &from, to }));
-        let replicas: BTreeSet<_> = tallies
-            .iter()
-            .flatten()
-            .map(|it| it.original().replica)
-            .collect();
-        let sum =
-            |it: Option<Tally>| it.map_or(0, |it| it.up.cast_signed() - it.down.cast_signed());
-        for &replica in &replicas {
-            let (was, is) = (old.tally_of(replica), new.tally_of(replica));
-            let value = sum(is) - sum(was);
+        for replica in old.owners_with(new) {
+            let value = new.share(replica) - old.share(replica);
             if value != 0 {
+                let rows = |it: &PnCounter| [it.tally_of(replica), it.correction_of(replica)];
+                let (was, is) = (rows(old), rows(new));
+                let changed = usize::from(was[0] == is[0] || was[1] != is[1] && is[1].is_some());
+                let (was, is) = (was[changed], is[changed]);
                 let writer = is.map(|Tally { dot, minute, .. }| Author { dot, minute });
                 let author = writer.or_else(|| self.last_remover(was?.dot));
                 self.emit(Kind::Counter, VersionOp::Add { value }, author)?;

@@ -1,7 +1,7 @@
 //! A counter that supports increments and decrements.
 
 use crate::causal::{Change, DotStore};
-use crate::limits::{Limit, COUNTER_MAX};
+use crate::limits::{Limit, COUNTER_MAX, SEQ_MAX};
 use crate::model::{Dot, DotRun, DotSet, EditError, Interval, MergeError, Minute, ReplicaId};
 use crate::model::{Timestamp, VersionVector};
 use crate::util::ordered::{self, BTreeMap, BTreeSet};
@@ -16,6 +16,18 @@ const GENERATION: u64 = 1 << 40;
 
 /// Keeps the start of a tally below 1 % of [`COUNTER_MAX`].
 const GENERATIONS_MAX: usize = 64;
+
+/// The original of a correction has a sequence number from here up, which no replica reaches.
+const CORRECTIONS: u64 = SEQ_MAX - u32::MAX as u64;
+
+/// Returns the sequence number for a correction that is void while its owner has the totals of this tally.
+fn void_at(tally: Option<Tally>) -> u64 {
+    let mix = |it: Tally| {
+        let start = it.up.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ it.down;
+        start.wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 33
+    };
+    CORRECTIONS + tally.map_or(1, |it| 2 + mix(it))
+}
 
 /// Returns the amount at which both totals of a new tally start, in a document with this version. O(replicas).
 pub(crate) fn tally_start(version: &VersionVector) -> u64 {
@@ -35,6 +47,7 @@ pub struct Tally {
     /// The sum of the replica's decrements, at most [`COUNTER_MAX`].
     pub down: u64,
     /// If the write brings a deleted tally back, that tally's ID. The totals are then those of its replica.
+    /// A revert's correction has the replica whose share it corrects, with a reserved sequence number.
     pub revives: Option<Dot>,
 }
 
@@ -43,9 +56,18 @@ impl Tally {
     pub(crate) fn original(&self) -> Dot {
         self.revives.unwrap_or(self.dot)
     }
+
+    /// Whether this is a revert's correction of the share of its original's replica.
+    pub(crate) fn is_correction(&self) -> bool {
+        self.revives.is_some_and(|it| it.seq >= CORRECTIONS)
+    }
+
+    fn value(self) -> i64 {
+        self.up.cast_signed() - self.down.cast_signed()
+    }
 }
 
-/// The live tallies that bring deleted ones back.
+/// The live tallies that bring deleted ones back, and the corrections.
 #[derive(Clone, PartialEq, Default, Debug)]
 struct Revivals {
     by_dot: BTreeMap<Dot, Tally>,
@@ -54,9 +76,13 @@ struct Revivals {
 }
 
 impl Revivals {
-    /// Iterates over the originals and dots of the revivals of one replica's tallies, oldest original first.
-    fn of(&self, owner: ReplicaId) -> impl DoubleEndedIterator<Item = &(Dot, Dot)> {
-        let [first, last] = [0, u64::MAX].map(|seq| (Dot::new(owner, seq), Dot::new(owner, 0)));
+    /// Iterates over the originals and dots of the entries whose originals are in a range of one replica, oldest original first.
+    fn between(
+        &self,
+        owner: ReplicaId,
+        seqs: [u64; 2],
+    ) -> impl DoubleEndedIterator<Item = &(Dot, Dot)> {
+        let [first, last] = seqs.map(|seq| (Dot::new(owner, seq), Dot::new(ReplicaId::new(0), 0)));
         self.by_original.range(first..last)
     }
 }
@@ -69,6 +95,9 @@ impl Revivals {
 ///
 /// An undo of the deletion *revives* a tally. Of the tallies and revivals of one replica, only the latest counts, so concurrent undos
 /// and additions do not double the value.
+///
+/// A revert writes a *correction* of each replica's share. Only the largest one counts, and none that the replica has made unnecessary
+/// by an undo, so concurrent reverts and undos take an addition back once.
 ///
 /// ```
 /// use driftwood_crdt::primitives::{PnCounter, Replicated};
@@ -89,6 +118,11 @@ pub struct PnCounter {
 }
 
 impl PnCounter {
+    pub(crate) const EMPTY: Self = Self {
+        tallies: Vec::new(),
+        revivals: None,
+    };
+
     /// Adds `by`, which may be negative.
     ///
     /// # Errors
@@ -127,17 +161,76 @@ impl PnCounter {
 
     /// Returns the exact sum of all additions.
     pub fn value(&self) -> i128 {
-        let value = |tally: &Tally| i128::from(tally.up) - i128::from(tally.down);
-        match self.revivals {
-            None => self.tallies.iter().map(value).sum(),
-            Some(_) => self.counted().iter().map(value).sum(),
+        if self.revivals.is_none() {
+            return self.tallies.iter().map(|it| i128::from(it.value())).sum();
         }
+        let owners = self.owners_with(self);
+        owners.iter().map(|&it| i128::from(self.share(it))).sum()
     }
 
-    /// Returns the tally that counts for each replica.
-    pub(crate) fn counted(&self) -> Vec<Tally> {
-        let owners: BTreeSet<ReplicaId> = self.all().map(|it| it.original().replica).collect();
-        owners.iter().filter_map(|&it| self.tally_of(it)).collect()
+    /// Returns the replicas that have a share in this counter or in `other`.
+    pub(crate) fn owners_with(&self, other: &Self) -> BTreeSet<ReplicaId> {
+        let all = self.all().chain(other.all());
+        all.map(|it| it.original().replica).collect()
+    }
+
+    /// Returns what a replica's additions contribute to the value.
+    pub(crate) fn share(&self, owner: ReplicaId) -> i64 {
+        let value = |it: Option<Tally>| it.map_or(0, Tally::value);
+        value(self.tally_of(owner)) + value(self.correction_of(owner))
+    }
+
+    /// Returns all corrections of a replica's share.
+    pub(crate) fn corrections(&self, owner: ReplicaId) -> Vec<Tally> {
+        let Some(all) = &self.revivals else {
+            return Vec::new();
+        };
+        let found = all.between(owner, [CORRECTIONS, u64::MAX]);
+        found.map(|it| all.by_dot[&it.1]).collect()
+    }
+
+    /// Returns the correction that counts for a replica.
+    pub(crate) fn correction_of(&self, owner: ReplicaId) -> Option<Tally> {
+        let void = void_at(self.tally_of(owner));
+        let all = self.corrections(owner).into_iter();
+        all.filter(|it| it.original().seq != void)
+            .max_by_key(|it| it.up + it.down)
+    }
+
+    /// Returns the corrections that give each replica its share of an earlier state. Write them with [`Self::revive`].
+    pub(crate) fn corrections_to(&self, earlier: &Self) -> Result<Vec<Tally>, EditError> {
+        let totals = |it: Option<Tally>| it.map_or((0, 0), |it| (it.up, it.down));
+        let mut all = Vec::new();
+        for owner in self.owners_with(earlier) {
+            let by = earlier.share(owner) - self.share(owner);
+            if by == 0 {
+                continue;
+            }
+            // Each correction includes the one before it, which counts again after an undo of the revert.
+            let (up, down) = totals(self.correction_of(owner));
+            let up = up + by.max(0).cast_unsigned();
+            let down = down + by.min(0).unsigned_abs();
+            if up.max(down) > COUNTER_MAX {
+                return Err(Limit::Counter.edit_error());
+            }
+            // Only an undo lowers totals. If an addition could reach them too, it must not void the correction.
+            let target = earlier.tally_of(owner);
+            let (then, now) = (totals(target), totals(self.tally_of(owner)));
+            let is_undoable = then.0 < now.0 || then.1 < now.1;
+            let seq = if is_undoable {
+                void_at(target)
+            } else {
+                CORRECTIONS
+            };
+            all.push(Tally {
+                dot: Dot::new(owner, seq),
+                minute: Minute::default(),
+                up,
+                down,
+                revives: None,
+            });
+        }
+        Ok(all)
     }
 
     fn all(&self) -> impl Iterator<Item = &Tally> {
@@ -145,11 +238,16 @@ impl PnCounter {
         self.tallies.iter().chain(revivals)
     }
 
-    /// Returns the dots of a replica's tally and of all revivals of its tallies.
+    /// Returns the dots that a replica's next write replaces: its tally, the revivals of its tallies, and its void corrections.
     pub(crate) fn dots_of_owner(&self, owner: ReplicaId) -> DotSet {
-        let revivals = self.revivals.iter().flat_map(|it| it.of(owner));
-        let own = self.own_tally(owner).map(|it| it.dot);
-        revivals.map(|it| it.1).chain(own).collect()
+        let mut dots: DotSet = self.own_tally(owner).iter().map(|it| it.dot).collect();
+        if let Some(all) = &self.revivals {
+            let void = void_at(self.tally_of(owner));
+            for seqs in [[0, CORRECTIONS], [void, void + 1]] {
+                all.between(owner, seqs).for_each(|it| dots.insert(it.1));
+            }
+        }
+        dots
     }
 
     /// Brings a deleted tally back under a new dot.
@@ -225,7 +323,7 @@ impl PnCounter {
         let Some(all) = &self.revivals else {
             return own;
         };
-        let latest = all.of(replica).next_back();
+        let latest = all.between(replica, [0, CORRECTIONS]).next_back();
         let latest = latest.filter(|it| own.is_none_or(|own| own.dot < it.0));
         latest.map(|it| all.by_dot[&it.1]).or(own)
     }

@@ -6,6 +6,7 @@ mod compact;
 mod context;
 #[cfg(target_arch = "wasm32")]
 mod convergence;
+mod corrections;
 mod deletions;
 mod dependencies;
 mod docs;

@@ -769,7 +769,9 @@ impl CounterUndo {
         let made = counter.written(made).map_or(made, Tally::original);
         let there = counter.tally_of(made.replica)?;
         let opposite = added.saturating_neg();
-        if there.original() != made {
+        // A tally that moved to this replica's new ID would leave its corrections behind.
+        let is_corrected = made.replica != replica && counter.correction_of(made.replica).is_some();
+        if there.original() != made || is_corrected {
             // This replica's counter entry has changed since the write, so subtract the added amount from the current totals.
             return (added != 0).then(|| Self {
                 says: Some(says.without(added)),
@@ -808,7 +810,12 @@ impl CounterUndo {
         names: &Aliases,
     ) -> Option<Self> {
         let mut latest: BTreeMap<ReplicaId, Tally> = BTreeMap::new();
+        let mut revived = Vec::new();
         for &tally in lost {
+            if tally.is_correction() {
+                revived.extend((!names.has(tally.dot)).then_some(tally));
+                continue;
+            }
             let known = latest.entry(tally.original().replica).or_insert(tally);
             if known.original() < tally.original() {
                 *known = tally;
@@ -823,12 +830,21 @@ impl CounterUndo {
             let differs = |there| there < it.original() || is_nested && there > it.original();
             !names.has(it.dot) && there.is_none_or(differs)
         };
-        let revived: Vec<Tally> = latest.into_values().filter(is_missing).collect();
+        revived.extend(latest.into_values().filter(is_missing));
         let mut gone = DotSet::new();
         for tally in counter.tallies_of(&names.dots(&part.made)) {
-            let all = counter.tallies_of(&counter.dots_of_owner(tally.original().replica));
-            let same = all.iter().filter(|it| it.original() <= tally.original());
-            same.for_each(|it| gone.insert(it.dot));
+            let owner = tally.original().replica;
+            let mut same;
+            if tally.is_correction() {
+                same = counter.corrections(owner);
+                same.retain(|it| (it.up, it.down) == (tally.up, tally.down));
+            } else {
+                same = counter.tallies_of(&counter.dots_of_owner(owner));
+                same.retain(|it| it.original() <= tally.original());
+            }
+            for it in same {
+                gone.insert(it.dot);
+            }
         }
         (!revived.is_empty() || !gone.is_empty()).then_some(Self {
             says: None,

@@ -24,7 +24,7 @@ use crate::replica::Delta;
 use crate::sequence::content::part;
 use crate::sequence::Unit;
 use crate::state::{ContainerId, DocState, RecordedWrite, Visible, ROOT};
-use crate::types::Tally;
+use crate::types::{PnCounter, Tally};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::plain;
 
@@ -369,31 +369,42 @@ impl NodeEdit<'_> {
     }
 
     fn restore_counter(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
-        let sum = |of: PastContainer<'_>| match of.body() {
-            Some(Body::Counter(counter)) => counter.value(),
-            _ => 0,
-        };
-        if let Some(Body::Counter(earlier)) = then.body().filter(|_| then.may_revive()) {
-            for tally in earlier.counted() {
-                self.revive_tally(tally)?;
+        const NONE: &PnCounter = &PnCounter::EMPTY;
+        fn counter(of: PastContainer<'_>) -> &PnCounter {
+            match of.body() {
+                Some(Body::Counter(counter)) => counter,
+                _ => NONE,
             }
         }
-        match i64::try_from(sum(then) - sum(self.now())) {
+        let earlier = counter(then);
+        if then.may_revive() {
+            let now = counter(self.now());
+            let owners = earlier.owners_with(NONE).into_iter();
+            let missing = owners.filter(|&it| now.tally_of(it).is_none());
+            self.revive_tallies(
+                &missing
+                    .filter_map(|it| earlier.tally_of(it))
+                    .collect::<Vec<_>>(),
+            )?;
+        }
+        let now = counter(self.now());
+        match i64::try_from(earlier.value() - now.value()) {
             Ok(0) => Ok(()),
+            Ok(_) if then.may_revive() => self.revive_tallies(&now.corrections_to(earlier)?),
             Ok(by) => CounterEdit(self.again()).add(by),
             Err(_) => Err(Limit::Counter.edit_error()),
         }
     }
 
-    /// Revives a tally of an earlier state, unless its replica has one in the counter.
-    fn revive_tally(&mut self, tally: Tally) -> Result<(), EditError> {
-        let owner = tally.original().replica;
-        if matches!(self.now().body(), Some(Body::Counter(it)) if it.tally_of(owner).is_some()) {
+    fn revive_tallies(&mut self, tallies: &[Tally]) -> Result<(), EditError> {
+        if tallies.is_empty() {
             return Ok(());
         }
         self.write(|body, change| {
             if let Body::Counter(counter) = body {
-                counter.revive(tally, change);
+                for &tally in tallies {
+                    counter.revive(tally, change);
+                }
             }
             Ok(((), ChangeKind::Counter))
         })

@@ -42,6 +42,11 @@ fn originals(now: &Body, then: &Body, made: &DotSet) -> Vec<(DotRun, Dot)> {
         (Body::Counter(now), Body::Counter(then)) => {
             for tally in now.tallies_of(made) {
                 match tally.revives {
+                    Some(Dot { replica, .. }) if tally.is_correction() => {
+                        for was in [then.tally_of(replica), then.correction_of(replica)] {
+                            add(was.map(|it| it.dot), Some(tally.dot));
+                        }
+                    }
                     Some(original) => add(Some(original), Some(tally.dot)),
                     None => then.dots().for_each(|it| add(Some(it), Some(tally.dot))),
                 }
