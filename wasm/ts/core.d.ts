@@ -562,6 +562,7 @@ export class RawDocument {
   park(): Uint8Array | undefined;
   unpark(saved: Uint8Array): void;
   isInParent(handle: Handle): boolean;
+  generation(handle: Handle): number;
   releaseHandle(handle: Handle): void;
   /** The result holds the upload of changes that remain only in memory. */
   close(): Promise<[Promise<void>] | undefined>;

@@ -2,6 +2,7 @@ import { Assignment, type Fields, isFields, own } from "./assign.js";
 import type { Handle, Mark, RawDocument } from "./core.js";
 import { DriftwoodError } from "./error.js";
 import { numberOf, putString, putValue, takeKeys } from "./hatch.js";
+import { microtask } from "./microtask.js";
 import { type AnyNode, ContainerNode, type Detail, kindNumber, KINDS } from "./node.js";
 import { patched } from "./patch.js";
 import { isSameValue } from "./same-value.js";
@@ -19,6 +20,33 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
   #changed: Map<string, Value | undefined> | undefined;
   /** The keys of the snapshot, in order, once keys came or went. */
   #keys: string[] | undefined;
+  /** The module's `generation` at the last merge that changed this map's key. A deletion changes it, unlike an undone creation. */
+  #generation = this.outer?.kind === "map" ? this.ask((raw) => raw.generation(this.handle)) : 0;
+  /**
+   * Set once another replica has deleted this map. All lookups of a key share one node, so a lookup permits writes only until the next
+   * microtask. Otherwise a render that only reads the key would let an open editor re-create the record.
+   */
+  #deletion: { isLookedUp: boolean } | undefined;
+
+  override get isOrphaned(): boolean {
+    if (this.#deletion?.isLookedUp === false) {
+      if (!this.ask((raw) => raw.isInParent(this.handle))) return true;
+      // A rollback could remove the new map again.
+      if (!this.session.inTransaction) this.#deletion = undefined;
+    }
+    return super.isOrphaned;
+  }
+
+  /** Notes which child maps a merged change has deleted or brought back. */
+  noteMerge(detail: Detail): void {
+    for (const child of this.within(detail)) {
+      if (!(child instanceof MapNode)) continue;
+      const generation = this.ask((raw) => raw.generation(child.handle));
+      const wasDeleted = child.#deletion !== undefined || generation !== child.#generation;
+      child.#deletion = wasDeleted && !this.ask((raw) => raw.isInParent(child.handle)) ? { isLookedUp: false } : undefined;
+      child.#generation = generation;
+    }
+  }
 
   get size(): number {
     return this.ask((raw) => raw.mapSize(this.handle));
@@ -112,10 +140,16 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
   #child<C extends Container>(key: string, kind: Kind, extra?: unknown[]): C {
     if (extra?.length) checkNoValue(extra, kind, `${kind === "set" ? "setOf" : kind}(key)`, "set(key, value)");
     const known = this.inside(key).find((child) => child.kind === kind) as unknown as C | undefined;
-    return known ?? this.session.child(
+    const child = known ?? this.session.child<C>(
       this.ask((raw) => raw.child(this.handle, checkedCharacters(key, "a key"), kindNumber(kind))),
       kind, this, key,
     );
+    const deletion = child instanceof MapNode ? child.#deletion : undefined;
+    if (deletion?.isLookedUp === false) {
+      deletion.isLookedUp = true;
+      microtask(() => (deletion.isLookedUp = false));
+    }
+    return child;
   }
 
   /** A plain value as the snapshot has it, so that it is the same object each time. */

@@ -1,5 +1,6 @@
 import type { Handle, RawDocument, RawKind } from "./core.js";
 import { type Dated, Listeners } from "./emitter.js";
+import { DriftwoodError } from "./error.js";
 import { opaque } from "./opaque.js";
 import type { Session } from "./session.js";
 import { type Grow, takeSnapshot } from "./snapshot.js";
@@ -124,6 +125,18 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
   emptying(): [AnyNode, Detail][] {
     const detail = this.emptied();
     return [[this, detail], ...this.within(detail).flatMap((child) => child.emptying())];
+  }
+
+  /** Whether a write would re-create a map that another replica has deleted, without a new lookup of that map. */
+  get isOrphaned(): boolean {
+    return this.outer !== undefined && this.outer.isOrphaned;
+  }
+
+  /** Refuses a write that would leave a part of a deleted record. */
+  checkNotOrphaned(): void {
+    if (!this.isOrphaned) return;
+    const remedy = 'to start a new one, call create(key, "map") on its parent';
+    throw new DriftwoodError("DELETED", `cannot write to ${JSON.stringify(this.path())}, because another replica has deleted its record; ${remedy}`);
   }
 
   /** A call into the module, for reading: it works as long as the module does, also after `close`. */

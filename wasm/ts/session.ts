@@ -228,6 +228,8 @@ export class Session {
    * elements of lists around may go too: those that were deleted before, and were there for what others wrote in them.
    */
   write(node: AnyNode, call: (raw: RawDocument) => Mark, detail: Detail, gone?: readonly AnyNode[]): Write {
+    // Erasing a whole container creates nothing.
+    if (gone?.[0] !== node) node.checkNotOrphaned();
     this.guard?.beginWrite();
     const emptied = gone?.flatMap((child) => child.emptying());
     const first = detail.patches?.[0];
@@ -248,6 +250,7 @@ export class Session {
 
   /** As {@link write}, of what comes most, so without a function made for it: a replacement that does not empty its text. */
   replace(text: AnyNode, at: number, deleted: number, inserted: string, detail: Detail): Write {
+    text.checkNotOrphaned();
     this.#prepare("local");
     checkSound();
     let mark: Mark;
@@ -457,6 +460,7 @@ export class Session {
   record(origin: Origin, node: AnyNode, detail: Detail): void {
     this.nodes.keep(node);
     node.invalidate(detail);
+    if (origin === "remote" && node.hasInnerNodes && node instanceof MapNode) node.noteMerge(detail);
     this.#touch(origin);
     if (this.audience.size === 0) return;
     this.#noteChanged(origin, node);

@@ -69,6 +69,16 @@ impl Doc {
         hidden.map(|id| HiddenEdit::of(state, id)).collect()
     }
 
+    /// Returns a number that changes when a map's `delete` or `set` removes the container at `path` or an ancestor. The undo of the
+    /// container's first creation keeps it. O(depth).
+    #[doc(hidden)]
+    pub fn generation(&self, path: &Path) -> u32 {
+        self.inner
+            .store()
+            .containers
+            .generations_hash(path.segments())
+    }
+
     /// Returns whether [`Edit::repair_copies`](crate::Edit::repair_copies) would remove edits that have been hidden for a week.
     pub fn has_old_hidden_edits(&self, now_ms: u64) -> bool {
         !self

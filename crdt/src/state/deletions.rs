@@ -105,6 +105,19 @@ impl ContainerTree {
         self.first_unmarked(map, name, kind)
     }
 
+    /// Hashes the generations along a path.
+    pub(crate) fn generations_hash(&self, path: &[PathSegment]) -> u32 {
+        let (mut at, mut hash) = (Some(ROOT).filter(|_| self.deletions.exist), 0u32);
+        for segment in path {
+            let generation = at.map_or(0, |it| {
+                self.generation(it, segment.key.borrowed(), segment.kind)
+            });
+            hash = hash.wrapping_mul(65_599).wrapping_add(generation);
+            at = at.and_then(|it| self.child(it, segment));
+        }
+        hash
+    }
+
     /// Returns the first generation at a key that no marker covers.
     pub(crate) fn first_unmarked(&self, map: ContainerId, name: &str, kind: Kind) -> u32 {
         let markers = Some(&self.deletions.markers).filter(|it| it.has_names());

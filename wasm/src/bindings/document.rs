@@ -189,6 +189,13 @@ impl RawDocument {
         Ok(described)
     }
 
+    /// A number that changes when a container, or one around it, is deleted from its map.
+    pub fn generation(&self, handle: Handle) -> u32 {
+        let handles = self.0.handles.borrow();
+        let path = handles.path(handle);
+        path.map_or(0, |path| self.0.doc.borrow().generation(path))
+    }
+
     /// The index of a container in its parent list, or -1 if it was deleted.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ export function seed(doc: Doc, text: DocText, schema: Schema, content: Node | ob
       );
   }
   const node = parsePage(schema, content, "seed");
-  if (text.length > 0) return;
+  if (text.length > 0 || (text as unknown as AnyNode).isOrphaned) return;
   checkExpansion(node);
   const path = text.path() as string[];
   doc.seed(`page:${keyOf(path)}`, (roots) => {

@@ -253,6 +253,7 @@ export class Guard {
 
   /** Inside a transaction, only the supplied values are checked here, because a later write may resolve any other issue. */
   #check<T>(node: AnyNode, result: (old: T) => unknown, isWritten?: IsWritten): void {
+    node.checkNotOrphaned();
     this.beginWrite();
     const { inTransaction } = this.session;
     if (this.#schema === undefined || this.#isPrechecked || (inTransaction && isWritten === undefined)) return;

@@ -60,6 +60,7 @@ export class RowSeeds {
         addsUp(own(this.kinds, field)) && ["string", "number"].includes(typeof value) && Boolean(value),
     );
     if (path === undefined || additive.length === 0) return false;
+    (record as unknown as AnyNode).checkNotOrphaned();
     const fill = (draft: Session): void => {
       const map = path.slice(1).reduce((outer, key) => outer.map(key), draft.root<DocMap>(path[0] as string, "map"));
       for (const step of planFields(map, {}, row, this.kinds)) step();
