@@ -161,9 +161,7 @@ impl Doc {
     /// [`MergeError::Gap`] if the delta depends on missing changes. Another [`MergeError`] if it
     /// conflicts with the document or exceeds a limit. The document is then unchanged.
     pub fn merge(&mut self, delta: &Delta) -> Result<Changes, MergeError> {
-        // The fast path does not log what it removes.
-        let is_plain = self.savepoints.is_empty();
-        match is_plain.then(|| self.apply_op(delta)).flatten() {
+        match self.apply_op(delta) {
             Some(changes) => Ok(changes),
             None => self.merge_with_effects(delta, EventLog::default()),
         }
@@ -174,16 +172,27 @@ impl Doc {
         delta: &Delta,
         events: EventLog,
     ) -> Result<Changes, MergeError> {
-        self.check_erased(delta)?;
-        let events = self.inner.merge_with_effects(delta, events)?;
-        Ok(self.finish_merge(events))
+        self.begin_merge(delta)?;
+        let events = self.inner.merge_with_effects(delta, events);
+        self.end_merge(events)
     }
 
     /// Like [`Self::merge`], but consumes the delta.
     pub(crate) fn take(&mut self, delta: Delta, events: EventLog) -> Result<Changes, MergeError> {
-        self.check_erased(&delta)?;
-        let events = self.inner.merge_owned(delta, events)?;
-        Ok(self.finish_merge(events))
+        self.begin_merge(&delta)?;
+        let events = self.inner.merge_owned(delta, events);
+        self.end_merge(events)
+    }
+
+    fn begin_merge(&mut self, delta: &Delta) -> Result<(), MergeError> {
+        self.check_erased(delta)?;
+        self.inner.store_mut().recent_deletes.overwritten = delta.overwritten();
+        Ok(())
+    }
+
+    fn end_merge(&mut self, events: Result<EventLog, MergeError>) -> Result<Changes, MergeError> {
+        self.inner.store_mut().recent_deletes.overwritten = DotSet::new();
+        Ok(self.finish_merge(events?))
     }
 
     /// Rejects a delta that erases dots that are in neither the document nor the delta: a future change cannot be erased.

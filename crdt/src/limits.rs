@@ -7,6 +7,10 @@ pub const REPLICAS_MAX: usize = 32_768;
 /// The replica IDs under which whole documents are expired, deleted and restored.
 const RESERVED_IDS: std::ops::Range<u64> = 0x00de_1e7d << 40..0x00de_1e80 << 40;
 
+/// The replica IDs that the sync layer derives, which include the reserved ones. Replicas at different versions may write the same
+/// dots under one of them.
+pub(crate) const DERIVED_IDS: std::ops::Range<u64> = 0x00de_1e78 << 40..RESERVED_IDS.end;
+
 /// The number of reserved IDs that do not count towards [`REPLICAS_MAX`].
 const RESERVED_MAX: usize = 1_024;
 

@@ -7,6 +7,7 @@ use crate::limits::{self, Limit};
 use crate::model::VersionVector;
 use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, Minute, ReplicaId, Timestamp};
 pub use delta::Delta;
+pub(crate) use delta::Heads;
 
 /// A replica of a CRDT: a [`DotStore`] with its version vector and removal log.
 ///
@@ -34,10 +35,10 @@ pub struct Replicated<S> {
     stamp: Timestamp,
     /// The sequence number of the last committed local change.
     committed: u64,
-    /// The remote changes merged before the last local change and not yet listed as dependencies by a local delta.
+    /// The frontier that the uncommitted changes depend on, apart from what this replica's earlier deltas imply.
     news: VersionVector,
-    /// The remote changes merged after the last local change. The next delta lists them as dependencies, but later
-    /// deltas must list them again, because no local change depends on them yet.
+    /// The remote part of the causal frontier: the entries that no other known change implies. Together with this replica's own entry,
+    /// they imply the whole version. The next delta lists them, and so do later ones until a local change implies them.
     late: VersionVector,
     /// The current or latest edit, reused to avoid setup costs per keystroke.
     change: Change,
@@ -83,15 +84,39 @@ impl<S: DotStore> Replicated<S> {
     /// one. Returns the delta of the uncommitted changes.
     pub fn set_replica(&mut self, replica: ReplicaId) -> Delta<S::Items> {
         let rest = self.commit();
+        let (former, was_derived) = (self.replica, self.is_derived());
         self.replica = replica;
         self.stamp = Timestamp::default();
         self.committed = self.version.get(replica);
-        // A delta omits the dependencies that its author's earlier deltas listed. A new replica ID has no earlier
-        // delta, so its first delta must list them all.
-        let others = self.version.iter().filter(|&(other, _)| other != replica);
-        self.news = others.collect();
-        self.late = VersionVector::new();
+        // A delta omits the dependencies that its author's earlier changes imply. The former ID's last change now implies them.
+        self.late.advance(former, self.version.get(former));
+        if was_derived || self.is_derived() {
+            self.late = self.version.clone();
+        }
+        self.late.drop_up_to(replica, limits::SEQ_MAX);
         rest
+    }
+
+    /// Whether other replicas may write the same dots under this replica's ID. Those dots imply no other change.
+    pub(crate) fn is_derived(&self) -> bool {
+        limits::DERIVED_IDS.contains(&self.replica.get())
+    }
+
+    /// Whether this replica's deltas name their heads. With two authors, a frontier would hardly be shorter than the version.
+    #[inline]
+    pub(crate) fn names_heads(&self) -> bool {
+        self.version.len() > 2 && !self.is_derived()
+    }
+
+    /// Returns the heads of a delta that ends at the current version.
+    fn heads(&self, from: &VersionVector, to: &VersionVector) -> Heads {
+        let mut frontier = self.late.clone();
+        frontier.advance(self.replica, self.version.get(self.replica));
+        let entries = from.len() + to.iter().filter(|it| from.get(it.0) == 0).count();
+        // The compact encoding can name no head but the author.
+        let is_wanted = frontier.len() < entries && (to.len() > 1 || frontier == *to);
+        let heads = frontier.iter().filter(|_| is_wanted);
+        heads.map(|it| it.0).collect()
     }
 
     /// Returns the version vector of all changes that this replica has seen.
@@ -107,6 +132,11 @@ impl<S: DotStore> Replicated<S> {
     /// Returns the store. The caller must keep the version consistent with it.
     pub(crate) fn store_mut(&mut self) -> &mut S {
         &mut self.store
+    }
+
+    /// Returns the store and the version, for a fast-path merge. [`Self::note_next`] must follow.
+    pub(crate) fn merging(&mut self) -> (&mut S, &VersionVector) {
+        (&mut self.store, &self.version)
     }
 
     /// Runs `edit` and returns its result with the delta to send. `now_ms` is the Unix time in
@@ -211,8 +241,7 @@ impl<S: DotStore> Replicated<S> {
         if before == last {
             return Delta::empty();
         }
-        // List as dependencies only the remote changes merged since the previous local delta. That delta implies
-        // the older ones, so a keystroke needs no full version vector.
+        // The previous local delta and the frontier imply all other changes, so a keystroke needs no full version vector.
         let mut from = std::mem::take(&mut self.news);
         from.merge(&self.late);
         from.advance(own, before);
@@ -222,6 +251,7 @@ impl<S: DotStore> Replicated<S> {
             items: S::Items::default(),
             from,
             to,
+            heads: Heads::new(),
             removals: self.removals.between(own, before, last),
             complete: true,
         };
@@ -231,6 +261,9 @@ impl<S: DotStore> Replicated<S> {
 
     fn finish_head(&self, head: &mut Delta<S::Items>) {
         head.omit_transient_removals(&self.version);
+        if self.names_heads() {
+            head.heads = self.heads(&head.from, &head.to);
+        }
         let (from, to) = (&head.from, &head.to);
         self.store
             .add_links(Interval { from, to }, &mut head.removals);
@@ -322,6 +355,7 @@ impl<S: DotStore> Replicated<S> {
             items: S::Items::default(),
             from,
             to,
+            heads: Heads::new(),
             complete: removals.is_some() && self.removals.has_all_since(since),
             removals: removals.unwrap_or_default(),
         };
@@ -408,26 +442,10 @@ impl<S: DotStore> Replicated<S> {
         Ok(Some((plan, listed.is_some_and(|it| it == removed))))
     }
 
-    /// Whether a delta holds exactly the next changes of one other replica.
-    pub(crate) fn is_next(&self, delta: &Delta<S::Items>) -> bool {
-        let mut to = delta.to.iter();
-        let (Some((replica, _)), None) = (to.next(), to.next()) else {
-            return false;
-        };
-        self.accepts_replica(replica)
-            && delta.from.get(replica) == self.version.get(replica)
-            && self.version.includes(&delta.from)
-    }
-
     /// Whether `replica` is remote and fits within the replica limit.
     pub(crate) fn accepts_replica(&self, replica: ReplicaId) -> bool {
         replica != self.replica
             && (self.version.len() < limits::REPLICAS_MAX || self.version.get(replica) > 0)
-    }
-
-    /// Updates the version and the removal log after a merge.
-    pub(crate) fn note_merged(&mut self, delta: &Delta<S::Items>) {
-        self.note_seen(delta, self.own_stamp(delta), false);
     }
 
     /// Returns the greatest timestamp among the delta's changes that were made under this replica's ID.
@@ -450,13 +468,38 @@ impl<S: DotStore> Replicated<S> {
             self.committed = self.committed.max(delta.to.get(own));
         }
         self.note_stamp(stamp);
-        for (replica, seq) in delta.to.iter().filter(|&(replica, _)| replica != own) {
-            if seq > self.version.get(replica) {
+        self.advance_frontier(delta);
+        self.note_removals(delta, None, lists_removals);
+        self.version.merge(&delta.to);
+    }
+
+    /// Adds a delta's new entries to the frontier, and drops the entries that its heads imply.
+    fn advance_frontier(&mut self, delta: &Delta<S::Items>) {
+        // Heads without a new change cannot imply one, and could leave the frontier empty.
+        let is_new = |&head: &ReplicaId| delta.to.get(head) > self.version.get(head);
+        let has_heads = delta.heads.iter().any(is_new);
+        let is_implied = |replica| has_heads && delta.heads.binary_search(&replica).is_err();
+        if has_heads {
+            let end = |replica| delta.from.get(replica).max(delta.to.get(replica));
+            let kept = self
+                .late
+                .iter()
+                .filter(|it| it.1 > end(it.0) || !is_implied(it.0));
+            self.late = kept.collect();
+        }
+        for (replica, seq) in delta.to.difference(&self.version) {
+            if replica != self.replica && !is_implied(replica) {
                 self.late.advance(replica, seq);
             }
         }
-        self.note_removals(delta, None, lists_removals);
-        self.version.merge(&delta.to);
+    }
+
+    /// Drops from the frontier the entries that a merged operation implies.
+    #[inline(never)]
+    pub(crate) fn note_covered(&mut self, covered: &mut dyn Iterator<Item = (ReplicaId, u64)>) {
+        for (replica, seq) in covered {
+            self.late.drop_up_to(replica, seq);
+        }
     }
 
     /// Adds to the removal log the delta's removals that are newer than `seen`, which defaults to the current version.
@@ -536,10 +579,16 @@ impl<S: DotStore> Replicated<S> {
         let Dot { replica, seq } = last;
         self.late.advance(replica, seq);
         if !removed.is_empty() {
-            self.removals.push_of(last, minute, removed);
-            self.trim();
+            self.note_removal(last, minute, removed);
         }
         self.version.advance(replica, seq);
+    }
+
+    /// Logs what one operation of a fast-path merge has removed.
+    #[inline]
+    pub(crate) fn note_removal(&mut self, by: Dot, minute: Minute, removed: &[DotRun]) {
+        self.removals.push_of(by, minute, removed);
+        self.trim();
     }
 
     /// Adds to `removed` the locally live dots that are in the delta's version range but not in its payload. The

@@ -1,6 +1,5 @@
 //! A bounded log of recent removals, which lets a replica export incremental deltas.
 
-use smallvec::SmallVec;
 use std::collections::VecDeque;
 
 use super::change::{Removal, Removals, RemovedRun};
@@ -353,22 +352,6 @@ impl RemovalLog {
         // If the change had removed a second range, that range would be in the previous entry.
         let is_only = last.last() == by.seq && (last.count() > 1 || before.last()?.last() < by.seq);
         is_only.then(|| (last.minute, self.removed_by(last, by.seq)))
-    }
-
-    /// Returns the time and the removed dots of the last change in `changes`, or `None` if an earlier change in
-    /// that range also removed dots.
-    pub(crate) fn by_last_of(&self, changes: DotRun) -> Option<(Minute, SmallVec<[DotRun; 1]>)> {
-        let last = changes.start.plus(changes.len - 1);
-        if let Some((minute, run)) = self.only_of(last).filter(|_| changes.len == 1) {
-            return Some((minute, SmallVec::from_buf([run])));
-        }
-        let (mut when, mut runs) = (Some(Minute::default()), SmallVec::new());
-        self.each_of(changes, &mut |by, minute, run| {
-            when = (by == last).then_some(minute);
-            runs.push(run);
-            by == last
-        });
-        Some((when?, runs))
     }
 
     /// Returns the removals of a replica's changes in `after + 1..=last`.

@@ -1,29 +1,32 @@
-//! The compact encoding of a delta that holds a single operation by one replica.
+//! The compact encoding: a list of consecutive operations by one replica.
 //!
-//! The operation writes one run or value, removes some runs, or both. It may also create the
-//! containers on its path.
+//! An operation writes one run or value, removes some runs, or both. It may also create the containers on its path. A list of one
+//! operation has a shorter header.
 
+mod convert;
 pub(super) mod header;
 pub(super) mod keystroke;
 pub(super) mod read;
+mod write;
+
+use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use super::compression::PLAIN_MAX;
-use super::payload::kind_code;
-use super::removals::DOT_RUN_BYTES;
+use super::runs;
 use super::runs::{LEFT, RIGHT};
-use super::{runs, value};
-use crate::bytes::Writer;
 use crate::causal::Sibling;
-use crate::container::{BodyPayload, Cell, CellRef, CellsView, TableEntry};
-use crate::limits;
+use crate::container::{BodyPayload, Cells, CellsView};
 use crate::model::VersionVector;
-use crate::model::{Dot, DotRun, Key, Minute, PathSegment, ReplicaId, Timestamp, Value};
-use crate::replica::Delta;
-use crate::sequence::{Content, RunItem, RunLink};
-use crate::types::{MapItem, Tally};
-use crate::util::plain;
+use crate::model::{Dot, DotRun, KeyRef, Minute, ReplicaId, Slot, Timestamp, Value};
+use crate::sequence::{Chars, Content, RunItem, RunLink};
+use crate::types::Tally;
+
+/// The first byte of a list of two or more operations.
+const OPERATIONS: u8 = 0x26;
+
+/// The most operations, and the most path segments, that a list can have.
+pub(crate) const OPS_MAX: usize = 1_024;
 
 /// The bit in the first byte that marks a compact delta.
 const COMPACT: u8 = 0x80;
@@ -40,6 +43,18 @@ const REMOVED: u8 = 0x20;
 
 /// Flag: this is the replica's first change.
 const FIRST: u8 = 0x10;
+
+/// The meaning of [`OTHERS`] after a list's first operation: the map key is the index of an earlier key.
+const KNOWN_KEY: u8 = OTHERS;
+
+/// The meaning of [`FIRST`] after a list's first operation: the timestamp is omitted, and equals the previous one.
+const SAME_TIME: u8 = FIRST;
+
+/// The longest key, in bytes, that a later operation can repeat by its index.
+const KNOWN_KEY_BYTES_MAX: usize = 32;
+
+/// The byte before the list of other replicas, if the author had merged all of their listed changes before its last operation.
+const COVERED: u8 = 0;
 
 /// The bits of the first byte that select the inserted content: list items, text or one character. They are zero if the
 /// operation inserts nothing into a sequence.
@@ -75,6 +90,11 @@ pub(super) fn is_compact(first: u8) -> bool {
     first & (COMPACT | SEVERAL) != 0
 }
 
+/// Whether this first byte starts a compact delta or a list of operations.
+pub(super) fn has_ops(first: u8) -> bool {
+    is_compact(first) || first == OPERATIONS
+}
+
 /// Normalizes the first byte of a compact delta to the flag layout for one removed run. Also returns whether the delta
 /// removes several runs.
 #[inline]
@@ -91,6 +111,18 @@ const EPOCH: u32 = 26_297_280;
 
 const MINUTES: u32 = 1 << 24;
 
+/// The marker byte that precedes the count when several list values follow. No value's encoding starts with this byte.
+const MANY: u8 = 0x10;
+
+/// The marker byte that precedes the kind of a container in a list. Only a list of operations can have it.
+const CHILD: u8 = 0x11;
+
+/// The minimum encoded size of a dependency: a replica ID and a sequence number.
+const OTHER_BYTES: usize = 9;
+
+/// The number of milliseconds in a minute.
+const MINUTE: u16 = 60_000;
+
 /// The content that an operation writes.
 #[derive(Clone, Copy)]
 pub(crate) enum OpContent<'a> {
@@ -103,177 +135,225 @@ pub(crate) enum OpContent<'a> {
     Tally(&'a Tally),
 }
 
-/// A single operation that fits the compact encoding. The encoder always uses that encoding for such an operation.
-pub(crate) struct CompactOp<'a> {
-    context: OpContext,
-    minute: Minute,
-    removed: Option<DotRun>,
-    /// The second and later runs that the operation removes.
-    more: &'a [DotRun],
-    op_content: OpContent<'a>,
-    made: CreatedContainers,
+/// An operation's content, which is owned if it is not contiguous in the input or the document.
+pub(crate) enum Written<'a> {
+    Borrowed(OpContent<'a>),
+    Text(RunLink, Chars),
+    List(RunLink, Cells),
+    Value(&'a str, Sibling<Value>),
+    Element(Value, Sibling<()>),
+    Tally(Tally),
 }
 
-/// The author and causal dependencies of an operation.
-struct OpContext {
-    own: ReplicaId,
-    /// The author's previous sequence number.
-    seen: u64,
-    others: SmallVec<[Dependency; 1]>,
+/// A container on the path of an operation.
+#[derive(Clone, Copy)]
+pub(crate) struct Place<'a> {
+    /// The number of the parent. Places count from 1, and 0 is the document root.
+    pub(crate) parent: u32,
+    pub(crate) key: KeyRef<'a>,
+    pub(crate) slot: Slot,
+    /// Whether the operation that adds this place also writes the container's entry in the parent map.
+    pub(crate) is_created: bool,
+}
+
+/// An operation. Its dots are those of its content, then one for a removal in a text or list, then one for each container that it
+/// creates, innermost first.
+pub(crate) struct Op<'a> {
+    written: Written<'a>,
+    /// The sequence number of the last dot, which also identifies the removal.
+    pub(crate) last: u64,
+    /// The timestamp of a map value, a set element and the created containers.
+    pub(crate) stamp: Timestamp,
+    /// The number of the container's place. It is 0 without content, or if the Fugue parent implies the container.
+    pub(crate) container: u32,
+    /// The indexes of the places that this operation adds to the previous path.
+    places: Range<u32>,
+    /// The indexes of the runs that it removes.
+    removed: Range<u32>,
+}
+
+impl Written<'_> {
+    #[inline]
+    pub(crate) fn content(&self) -> OpContent<'_> {
+        match self {
+            Self::Borrowed(content) => *content,
+            Self::Text(link, chars) => OpContent::Text(*link, chars.as_str()),
+            Self::List(link, cells) => OpContent::List(*link, cells.all()),
+            Self::Value(key, sibling) => OpContent::Value(key, sibling),
+            Self::Element(element, sibling) => OpContent::Element(element, sibling),
+            Self::Tally(tally) => OpContent::Tally(tally),
+        }
+    }
+}
+
+impl Op<'_> {
+    #[inline]
+    pub(crate) fn content(&self) -> OpContent<'_> {
+        self.written.content()
+    }
 }
 
 /// A causal dependency: another replica's ID, and the last sequence number that the author saw from it (0 if none).
 type Dependency = (ReplicaId, u64);
 
-impl<'a> CompactOp<'a> {
-    /// Creates the operation with dots `first..=last`, or returns `None` if it has no compact
-    /// encoding.
-    pub(crate) fn new(
-        first: Dot,
-        last: u64,
-        removal: Option<(Minute, &'a [DotRun])>,
-        (op_content, made): (OpContent<'a>, CreatedContainers),
-    ) -> Option<Self> {
-        // The operation's dots must be consecutive.
-        let (start, len, minute) = op_content.dots()?;
-        let after = match op_content {
-            OpContent::Text(..) | OpContent::List(..) => len + u64::from(removal.is_some()),
-            _ => len,
-        };
-        if let Some(stamp) = made.stamp() {
-            let with = op_content.stamp().is_none_or(|other| other == stamp);
-            if !with || minute != Some(Minute::from(stamp)) || removal.is_some() {
-                return None;
-            }
+/// Consecutive operations that one replica made within one minute. None of them removes what another has written.
+pub(crate) struct OpList<'a> {
+    /// The author's previous dot.
+    pub(crate) seen: Dot,
+    others: SmallVec<[Dependency; 1]>,
+    /// Whether the last dot implies all of `others`.
+    covers_others: bool,
+    pub(crate) minute: Minute,
+    pub(crate) places: SmallVec<[Place<'a>; 2]>,
+    removed: SmallVec<[DotRun; 1]>,
+    pub(crate) ops: SmallVec<[Op<'a>; 1]>,
+}
+
+impl<'a> OpList<'a> {
+    /// Starts an empty list after the dot `seen`. It depends on the other replicas' entries in `from`.
+    #[inline]
+    pub(crate) fn new(seen: Dot, from: &VersionVector, covers_others: bool) -> Self {
+        let mut others = SmallVec::new();
+        if !from.is_empty() {
+            others.extend(from.iter().filter(|it| it.0 != seen.replica));
         }
-        let minute = minute.or(removal.map(|(minute, _)| minute))?;
-        let seen = first.seq - 1;
-        let is_compact = start.is_none_or(|start| start == first)
-            && seen + after + made.len() == last
-            && removal.is_none_or(|(of_removal, _)| of_removal == minute)
-            && (EPOCH..EPOCH + MINUTES).contains(&minute.get());
-        let (removed, more) = match removal {
-            None => (None, &[][..]),
-            Some((_, runs)) => {
-                let (&first, more) = runs.split_first()?;
-                (Some(first), more)
-            }
-        };
-        is_compact.then_some(Self {
-            context: OpContext {
-                own: first.replica,
-                seen,
-                others: SmallVec::new(),
-            },
-            minute,
-            removed,
-            more,
-            op_content,
-            made,
-        })
+        Self {
+            seen,
+            covers_others: covers_others && !others.is_empty(),
+            others,
+            minute: Minute::default(),
+            places: SmallVec::new(),
+            removed: SmallVec::new(),
+            ops: SmallVec::new(),
+        }
     }
 
-    /// Returns the single operation of a delta, if it has a compact encoding.
-    pub(super) fn of(delta: &'a Delta) -> Option<Self> {
-        let mut to = delta.to.iter();
-        let (own, last) = to.next()?;
-        if to.next().is_some() || !delta.complete || !delta.items.is_only_content() {
-            return None;
-        }
-        let removal = match delta.removals.len() {
-            0 => None,
-            1 => Some(delta.removals.get(&Dot::new(own, last))?),
-            _ => return None,
-        };
-        let removal = removal.map(|removal| (removal.minute, &removal.runs[..]));
-        let table = &delta.items.table;
-        let is_path = (0..).zip(table).all(|(above, place)| place.parent == above);
-        let first = Dot::new(own, delta.from.get(own) + 1);
-        let op_content = match &delta.items.bodies[..] {
-            [] if table.is_empty() => (OpContent::Nothing, CreatedContainers::default()),
-            [marks @ .., (number, items)] if is_path && *number as usize == table.len() => {
-                let op_content = OpContent::of(items)?;
-                let (_, len, _) = op_content.dots()?;
-                (
-                    op_content,
-                    CreatedContainers::of(marks, table, first.plus(len))?,
-                )
-            }
-            _ => return None,
-        };
-        let mut step = Self::new(first, last, removal, op_content)?;
-        // Without a path, the content would belong to the document root, which cannot hold it.
-        if table.is_empty() && !delta.items.bodies.is_empty() && !step.has_implicit_path() {
-            return None;
-        }
-        if !step.named(table).all(|dot| step.context.knows(dot)) {
-            return None;
-        }
-        step.context.others = step.others(&delta.from, table);
-        Some(step)
+    /// Returns the last dot.
+    #[inline]
+    pub(crate) fn last(&self) -> Dot {
+        let last = self.ops.last().map_or(self.seen.seq, |op| op.last);
+        Dot::new(self.seen.replica, last)
     }
 
-    /// Iterates over the dots that the operation references outside its path: the last dot of each removed run, and the
-    /// Fugue parent if it is encoded explicitly.
-    fn dependencies(&self) -> impl Iterator<Item = Dot> + '_ {
-        let removed = self.removed.iter().chain(self.more);
-        let removed = removed.map(|run| run.start.plus(run.len - 1));
-        plain(removed.chain(self.op_content.parent()))
+    /// Returns the runs that an operation removes.
+    #[inline]
+    pub(crate) fn removed_by(&self, op: &Op<'_>) -> &[DotRun] {
+        &self.removed[op.removed.start as usize..op.removed.end as usize]
     }
 
-    fn named<'p>(&'p self, path: &'p [TableEntry]) -> impl Iterator<Item = Dot> + 'p {
-        let elements = path.iter().filter_map(|place| match &place.segment.key {
-            Key::Element(dot) => Some(*dot),
-            Key::Name(_) => None,
+    /// Returns the places that an operation adds, outermost first.
+    #[inline]
+    pub(crate) fn places_of(&self, op: &Op<'_>) -> &[Place<'a>] {
+        &self.places[op.places.start as usize..op.places.end as usize]
+    }
+
+    /// Returns the dependencies that the last dot implies.
+    pub(crate) fn covered(&self) -> &[Dependency] {
+        if self.covers_others {
+            &self.others
+        } else {
+            &[]
+        }
+    }
+
+    /// Whether these are their author's next operations after `version`, and `version` covers their dependencies.
+    pub(crate) fn follows(&self, version: &VersionVector) -> bool {
+        let is_seen = |&(other, seen): &Dependency| seen <= version.get(other);
+        version.get(self.seen.replica) == self.seen.seq && self.others.iter().all(is_seen)
+    }
+
+    /// Adds a run to those that the next operation removes.
+    #[inline]
+    pub(crate) fn push_removed(&mut self, run: DotRun) -> Option<()> {
+        self.removed.push(run);
+        self.refer_to(run.start.plus(run.len - 1), self.seen.seq)
+    }
+
+    /// Adds a place to the path of the next operation, and returns its number.
+    #[inline]
+    pub(crate) fn push_place(&mut self, place: Place<'a>) -> Option<u32> {
+        match place.key {
+            KeyRef::Element(dot) => self.refer_to(dot, self.last().seq)?,
+            // The code for a created container with an empty name means an element.
+            KeyRef::Name("") if place.is_created => return None,
+            KeyRef::Name(_) => {}
+        }
+        self.places.push(place);
+        (self.places.len() <= OPS_MAX).then_some(self.places.len() as u32)
+    }
+
+    /// Appends an operation with the runs and places that were pushed since the previous one. `removal` is the minute in which it
+    /// removed those runs, and `created` the time at which it created containers. Returns `None` if it cannot be encoded.
+    #[inline]
+    pub(crate) fn push(
+        &mut self,
+        (written, container): (Written<'a>, u32),
+        removal: Option<Minute>,
+        created: Option<Timestamp>,
+    ) -> Option<()> {
+        let content = written.content();
+        let (seen, (start, len, minute)) = (self.last(), content.dots()?);
+        let (places, removed) = self
+            .ops
+            .last()
+            .map_or((0, 0), |it| (it.places.end, it.removed.end));
+        let minute = minute.or(removal)?;
+        if self.ops.is_empty() {
+            self.minute = minute;
+        }
+        let stamp = content.stamp().or(created);
+        let is_timed = |it| stamp == Some(it) && Minute::from(it) == minute && removal.is_none();
+        let fits = start.is_none_or(|start| start == seen.plus(1))
+            && minute == self.minute
+            && (EPOCH..EPOCH + MINUTES).contains(&minute.get())
+            && removal.is_none_or(|it| it == minute)
+            && removal.is_some() == (self.removed.len() > removed as usize)
+            && created.is_none_or(is_timed)
+            && self.ops.len() < OPS_MAX;
+        if let Some(parent) = content.parent() {
+            self.refer_to(parent, seen.seq)?;
+        }
+        let new_places = self.places[places as usize..].iter();
+        let links = new_places.filter(|it| it.is_created).count() as u64;
+        let last = seen.seq + len + u64::from(content.is_run() && removal.is_some()) + links;
+        self.ops.push(Op {
+            written,
+            last,
+            stamp: stamp.unwrap_or_default(),
+            container,
+            places: places..self.places.len() as u32,
+            removed: removed..self.removed.len() as u32,
         });
-        plain(self.dependencies().chain(elements))
+        fits.then_some(())
     }
 
-    /// Whether the operation creates containers or removes several runs. Older stored data may hold such an operation in the
-    /// full (non-compact) encoding, so the decoder accepts both forms.
+    /// Lists the replica of `dot` among the others. Returns `None` if it is the author's, and after sequence number `seen`.
+    #[inline]
+    fn refer_to(&mut self, dot: Dot, seen: u64) -> Option<()> {
+        if dot.replica == self.seen.replica {
+            return (dot.seq <= seen).then_some(());
+        }
+        if let Err(at) = self.number_of(dot.replica) {
+            self.others.insert(at, (dot.replica, 0));
+        }
+        Some(())
+    }
+
+    fn number_of(&self, other: ReplicaId) -> Result<usize, usize> {
+        self.others.binary_search_by_key(&other, |it| it.0)
+    }
+
+    /// Whether the first operation creates containers or removes several runs. Older stored data may hold such an operation in the
+    /// general encoding, so the decoder accepts both forms.
     pub(super) fn is_new(&self) -> bool {
-        self.made.len() > 0 || !self.more.is_empty()
-    }
-
-    /// Whether `dot` is an earlier dot of the operation's author, and so needs no entry in the dependency list.
-    pub(crate) fn can_name(&self, dot: Dot) -> bool {
-        dot.replica == self.context.own && self.context.knows(dot)
-    }
-
-    /// Fills the dependency list with every other replica that the operation references or that occurs in `from`. Returns
-    /// whether all references can be encoded. The container path must not pass through an element that another replica
-    /// created.
-    pub(crate) fn add_dependencies(&mut self, from: &VersionVector) -> bool {
-        let own = self.context.own;
-        if !from.is_empty() || self.dependencies().any(|dot| dot.replica != own) {
-            self.context.others = self.others(from, &[]);
-        }
-        self.dependencies().all(|dot| self.context.knows(dot))
-    }
-
-    fn others(&self, from: &VersionVector, path: &[TableEntry]) -> SmallVec<[Dependency; 1]> {
-        let named = self.named(path).map(|dot| dot.replica);
-        let named = named.map(|replica| (replica, from.get(replica)));
-        let mut others: SmallVec<[Dependency; 1]> = SmallVec::new();
-        for (replica, seen) in from.iter().chain(named) {
-            let place = others.binary_search_by_key(&replica, |&(other, _)| other);
-            if let Some(place) = place.err().filter(|_| replica != self.context.own) {
-                others.insert(place, (replica, seen));
-            }
-        }
-        others
-    }
-
-    /// Whether a delta of `len` bytes is too small to be compressed.
-    pub(crate) fn fits(len: usize) -> bool {
-        len <= PLAIN_MAX
+        self.places.iter().any(|it| it.is_created) || self.removed.len() > 1
     }
 }
 
 impl<'a> OpContent<'a> {
-    /// Wraps list elements, or returns `None` unless all are plain values.
-    pub(crate) fn list(link: RunLink, cells: CellsView<'a>) -> Option<Self> {
-        cells.are_values().then_some(Self::List(link, cells))
+    /// Whether the content is a run of a text or list.
+    pub(crate) fn is_run(self) -> bool {
+        matches!(self, Self::Text(..) | Self::List(..))
     }
 
     /// Returns the Fugue parent.
@@ -284,11 +364,6 @@ impl<'a> OpContent<'a> {
         }
     }
 
-    /// Whether the Fugue parent identifies the container, so that the path is omitted.
-    fn has_implicit_path(self, made: CreatedContainers) -> bool {
-        self.origin().is_some() && made.len() == 0
-    }
-
     /// Returns the live dots that the content creates.
     pub(crate) fn run(self) -> Option<DotRun> {
         let (start, len, _) = self.dots()?;
@@ -296,7 +371,7 @@ impl<'a> OpContent<'a> {
     }
 
     /// Returns the content of a payload that consists of a single run or value.
-    pub(crate) fn of(items: &'a BodyPayload) -> Option<Self> {
+    fn of(items: &'a BodyPayload) -> Option<Self> {
         Some(match items {
             BodyPayload::Text(text) if text.is_plain() => {
                 let (link, chars) = lone(text.runs.lone())?;
@@ -304,7 +379,7 @@ impl<'a> OpContent<'a> {
             }
             BodyPayload::List(runs) => {
                 let (link, cells) = lone(runs.lone())?;
-                Self::list(link, cells.all())?
+                Some(Self::List(link, cells.all())).filter(|_| cells.are_values())?
             }
             BodyPayload::Map { values, children } => match (&values[..], &children[..]) {
                 ([item], []) => Self::Value(&item.key, &item.sibling),
@@ -350,18 +425,6 @@ impl<'a> OpContent<'a> {
         }
     }
 
-    fn code(self) -> u8 {
-        match self {
-            Self::Nothing => NOTHING,
-            Self::Value(..) => VALUE,
-            Self::Element(..) => ELEMENT,
-            Self::Tally(_) => TALLY,
-            Self::List(link, _) => LIST | place(&link),
-            Self::Text(link, text) if is_one(text) => CHARACTER | place(&link),
-            Self::Text(link, _) => TEXT | place(&link),
-        }
-    }
-
     /// Returns the Fugue parent if it must be written explicitly.
     fn parent(self) -> Option<Dot> {
         let (Self::Text(link, _) | Self::List(link, _)) = self else {
@@ -380,311 +443,4 @@ fn place(link: &RunLink) -> u8 {
 fn lone<C: Content>(runs: &[RunItem<C>]) -> Option<(RunLink, &C)> {
     let [run] = runs else { return None };
     Some((run.link(), run.lone()?))
-}
-
-fn is_one(text: &str) -> bool {
-    let mut chars = text.chars();
-    chars.next().is_some() && chars.next().is_none()
-}
-
-/// The marker byte that precedes the count when several list values follow. No value's encoding starts with this byte.
-const MANY: u8 = 0x10;
-
-/// The minimum encoded size of a dependency: a replica ID and a sequence number.
-const OTHER_BYTES: usize = 9;
-
-impl OpContext {
-    /// Whether the operation may reference `dot`: it belongs to another replica, or to an earlier operation of the author.
-    fn knows(&self, dot: Dot) -> bool {
-        dot.replica != self.own || dot.seq <= self.seen
-    }
-
-    /// Returns the encoded form of a dot: a replica index and a sequence number. For the author's own dots, the number
-    /// is the distance back from the author's previous dot.
-    fn short(&self, dot: Dot) -> (u64, u64) {
-        if dot.replica == self.own {
-            return (0, self.seen - dot.seq);
-        }
-        let others = &self.others;
-        let number = others.binary_search_by_key(&dot.replica, |&(other, _)| other);
-        let number = number.expect("every referenced replica is a dependency");
-        (number as u64 + 1, dot.seq)
-    }
-
-    fn write_replica(&self, out: &mut Writer, number: u64) {
-        if !self.others.is_empty() {
-            out.varint(number);
-        }
-    }
-
-    fn write_dot(&self, out: &mut Writer, dot: Dot) {
-        let (number, seq) = self.short(dot);
-        self.write_replica(out, number);
-        out.varint(seq);
-    }
-
-    fn write_removed(&self, out: &mut Writer, run: DotRun) {
-        let (replica, seq) = self.short(run.start);
-        self.write_replica(out, replica);
-        out.varint(seq << 1 | u64::from(run.len > 1));
-        if run.len > 1 {
-            out.varint(run.len - 2);
-        }
-    }
-}
-
-/// The number of milliseconds in a minute.
-const MINUTE: u16 = 60_000;
-
-impl CompactOp<'_> {
-    /// Encodes the operation with the path from `delta`.
-    pub(crate) fn write(&self, delta: &Delta, out: &mut Writer) {
-        let table = &delta.items.table;
-        self.write_head(out);
-        if table.is_empty() && self.has_implicit_path() {
-            Self::write_implicit_path(out);
-        }
-        for (at, place) in table.iter().enumerate() {
-            self.write_place(
-                (&place.segment, place.generation),
-                at,
-                at + 1 == table.len(),
-                out,
-            );
-        }
-        self.write_op_content(out);
-    }
-
-    /// Writes everything that precedes the path.
-    pub(crate) fn write_head(&self, out: &mut Writer) {
-        let Self {
-            context,
-            op_content,
-            ..
-        } = self;
-        let flag = |flag: u8, is_set: bool| if is_set { flag } else { 0 };
-        let (names_others, first) = (!context.others.is_empty(), flag(FIRST, context.seen == 0));
-        out.byte(match self.more {
-            [] => {
-                let removed = flag(REMOVED, self.removed.is_some());
-                COMPACT | flag(OTHERS, names_others) | removed | first | op_content.code()
-            }
-            _ => SEVERAL | flag(OTHERS >> 1, names_others) | first | op_content.code(),
-        });
-        out.u64_le(context.own.get());
-        if context.seen > 0 {
-            out.varint(context.seen);
-        }
-        if !context.others.is_empty() {
-            out.count(context.others.len(), OTHER_BYTES);
-            for &(other, seen) in &*context.others {
-                out.u64_le(other.get());
-                out.varint(seen);
-            }
-        }
-        out.raw(&(self.minute.get() - EPOCH).to_le_bytes()[..3]);
-        if let Some(run) = self.removed {
-            context.write_removed(out, run);
-        }
-        if !self.more.is_empty() {
-            out.count(self.more.len(), DOT_RUN_BYTES);
-            for run in self.more {
-                context.write_dot(out, run.start);
-                out.varint(run.len);
-            }
-        }
-    }
-
-    /// Whether the Fugue parent identifies the container, so that the path is omitted.
-    pub(crate) fn has_implicit_path(&self) -> bool {
-        self.op_content.has_implicit_path(self.made)
-    }
-
-    /// Writes the code that replaces an omitted path.
-    pub(crate) fn write_implicit_path(out: &mut Writer) {
-        out.varint(IMPLICIT_PATH);
-    }
-
-    /// Writes the path segment with index `at`.
-    pub(crate) fn write_place(
-        &self,
-        (step, generation): (&PathSegment, u32),
-        at: usize,
-        is_last: bool,
-        out: &mut Writer,
-    ) {
-        let more = u64::from(!is_last);
-        if generation > 0 {
-            out.varint(GENERATIONS + u64::from(generation));
-        }
-        match &step.key {
-            Key::Name(name) => {
-                let made = u64::from(self.made.has(at)) << 1;
-                out.varint((name.len() as u64) << 2 | made | more);
-                out.raw(name.as_bytes());
-            }
-            Key::Element(dot) => {
-                out.varint(2 | more);
-                self.context.write_dot(out, *dot);
-            }
-        }
-        if !is_last {
-            out.byte(kind_code(step.kind));
-        }
-    }
-
-    /// Writes the content, which follows the path.
-    pub(crate) fn write_op_content(&self, out: &mut Writer) {
-        if let (Some(stamp), None) = (self.made.stamp(), self.op_content.stamp()) {
-            write_stamp(out, stamp);
-        }
-        if let Some(dot) = self.op_content.parent() {
-            self.context.write_dot(out, dot);
-        }
-        match self.op_content {
-            OpContent::Nothing => {}
-            OpContent::Text(_, text) if is_one(text) => out.raw(text.as_bytes()),
-            OpContent::Text(_, text) => out.str(text),
-            OpContent::List(_, cells) => {
-                if cells.len() > 1 {
-                    out.byte(MANY);
-                    out.count(cells.len(), value::VALUE_BYTES);
-                }
-                for cell in cells.iter() {
-                    match cell {
-                        CellRef::Int(int) => value::write(out, &Value::Int(int)),
-                        CellRef::Any(Cell::Value(value)) => value::write(out, value),
-                        CellRef::Any(_) => {
-                            unreachable!("a compact list insertion holds only plain values")
-                        }
-                    }
-                }
-            }
-            OpContent::Value(key, sibling) => {
-                write_stamp(out, sibling.stamp);
-                out.str(key);
-                value::write(out, &sibling.value);
-            }
-            OpContent::Element(element, sibling) => {
-                write_stamp(out, sibling.stamp);
-                value::write(out, element);
-            }
-            OpContent::Tally(tally) => {
-                out.varint(tally.up);
-                out.varint(tally.down);
-            }
-        }
-    }
-}
-
-/// Writes a timestamp as milliseconds since the start of its minute. A nonzero HLC counter is rare, so it is written
-/// only when needed: first the escape value [`MINUTE`], then the counter, then the milliseconds.
-fn write_stamp(out: &mut Writer, stamp: Timestamp) {
-    let within = (stamp.millis() % u64::from(MINUTE)) as u16;
-    if stamp.counter() > 0 {
-        out.raw(&MINUTE.to_le_bytes());
-        out.varint(u64::from(stamp.counter()));
-    }
-    out.raw(&within.to_le_bytes());
-}
-
-/// The containers that an operation creates along its path. Each is linked into its parent map by an entry with its own
-/// dot. These dots follow the content's dots, innermost container first, and share one timestamp.
-#[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct CreatedContainers {
-    /// One bit per path segment, with the root container in the lowest bit.
-    places: u64,
-    stamp: Timestamp,
-}
-
-const _: () = assert!(limits::DEPTH_MAX <= u64::BITS as usize);
-
-impl CreatedContainers {
-    /// Creates the set of new containers. `places` has one bit per path segment, set if the operation creates that container.
-    pub(super) fn new(places: u64, stamp: Timestamp) -> Self {
-        Self { places, stamp }
-    }
-
-    /// Returns the number of created containers.
-    pub(crate) fn len(self) -> u64 {
-        u64::from(self.places.count_ones())
-    }
-
-    /// Whether the operation creates the container at path index `at`.
-    pub(crate) fn has(self, at: usize) -> bool {
-        at < limits::DEPTH_MAX && self.places >> at & 1 != 0
-    }
-
-    /// Returns the timestamp at which the containers are created, or `None` if there are none.
-    pub(crate) fn stamp(self) -> Option<Timestamp> {
-        (self.places != 0).then_some(self.stamp)
-    }
-
-    /// Records that the container at path index `at` is created. Returns `None` if its timestamp differs from that of
-    /// the containers already added, or if it cannot be encoded.
-    pub(crate) fn add(&mut self, at: usize, key: &Key, stamp: Timestamp) -> Option<()> {
-        let Key::Name(name) = key else { return None };
-        let fits = at < limits::DEPTH_MAX && !name.is_empty() && !self.has(at);
-        let fits = fits && self.stamp().is_none_or(|other| other == stamp);
-        fits.then(|| {
-            self.places |= 1 << at;
-            self.stamp = stamp;
-        })
-    }
-
-    /// Derives the created containers from the payloads of the maps on `path`. `first` is the dot of the map entry that
-    /// links the innermost created container. Returns `None` if the payloads hold anything except such link entries.
-    pub(crate) fn of(
-        items: &[(u32, BodyPayload)],
-        path: &[TableEntry],
-        first: Dot,
-    ) -> Option<Self> {
-        let mut made = Self::default();
-        for (number, items) in items.iter().rev() {
-            let at = *number as usize;
-            let place = path.get(at)?;
-            let step = &place.segment;
-            let BodyPayload::Map { values, children } = items else {
-                return None;
-            };
-            let ([], [MapItem { key, sibling }]) = (&values[..], &children[..]) else {
-                return None;
-            };
-            let (name, slot) = key;
-            let fits = *slot == place.slot()
-                && step.key.is_name(name)
-                && sibling.dot == first.plus(made.len());
-            if !fits {
-                return None;
-            }
-            made.add(at, &step.key, sibling.stamp)?;
-        }
-        Some(made)
-    }
-
-    /// Returns the payloads that link each created container into its parent map. `after` is the operation's last dot.
-    pub(super) fn items(
-        self,
-        path: &[TableEntry],
-        after: Dot,
-    ) -> impl Iterator<Item = (u32, BodyPayload)> + '_ {
-        let made = plain(path.iter().enumerate().filter(move |&(at, _)| self.has(at)));
-        // The map entry that links the outermost created container has the operation's last dot.
-        made.enumerate().map(move |(outer, (at, place))| {
-            let Key::Name(name) = &place.segment.key else {
-                unreachable!("created containers always have a name as key")
-            };
-            let sibling = Sibling {
-                dot: Dot::new(after.replica, after.seq - outer as u64),
-                stamp: self.stamp,
-                value: (),
-            };
-            let key = ((**name).into(), place.slot());
-            let items = BodyPayload::Map {
-                values: Vec::new(),
-                children: vec![MapItem { key, sibling }],
-            };
-            (at as u32, items)
-        })
-    }
 }

@@ -8,7 +8,7 @@ use super::replica_table::ReplicaTable;
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
 use crate::container::{BodyPayload, DeltaPayload, PayloadView, TableEntry};
 use crate::limits::{self, Limit};
-use crate::model::{Key, KeyRef, Kind, PathSegment};
+use crate::model::{Key, KeyRef, Kind, PathSegment, Slot};
 
 /// A delta with at least this many containers stores their fields in columns that all containers share.
 pub(super) const WIDE_MIN: usize = 8;
@@ -226,8 +226,34 @@ fn read_place(
     })
 }
 
+/// Checks that a container of the kind `parent`, whose path has `depth` segments, can have this child.
+#[inline]
+pub(super) fn check_nesting(
+    input: &Reader<'_>,
+    (parent, depth): (Kind, usize),
+    key: KeyRef<'_>,
+    slot: Slot,
+) -> Result<(), DecodeError> {
+    let fits = match (key, parent) {
+        (KeyRef::Name(_), Kind::Map) | (KeyRef::Element(_), Kind::List) => true,
+        // A tree node's data is always a map.
+        (KeyRef::Element(_), Kind::Tree) => slot.kind == Kind::Map,
+        _ => false,
+    };
+    if !fits {
+        return Err(input.error("invalid container"));
+    }
+    if slot.generation > 0 && (depth == 0 || parent != Kind::Map) {
+        return Err(input.error("invalid generation"));
+    }
+    if depth >= limits::DEPTH_MAX {
+        return Err(input.exceeds(Limit::ContainerDepth));
+    }
+    Ok(())
+}
+
 /// Checks that a delta's containers are in path order and that none is unused. O(depth) per container.
-pub(crate) struct OrderCheck {
+struct OrderCheck {
     /// The table indexes of the most recently added container and its ancestors, root first.
     way: [u32; limits::DEPTH_MAX + 1],
     /// The position of the most recently added container in `way`.
@@ -252,7 +278,7 @@ impl OrderCheck {
         Some(self.way[self.depth.checked_sub(levels as usize)?])
     }
 
-    pub(super) fn add(
+    fn add(
         &mut self,
         input: &Reader<'_>,
         table: &[TableEntry],
@@ -266,21 +292,12 @@ impl OrderCheck {
             Some(at) => table[at as usize].segment.kind,
             None => Kind::Map,
         };
-        let fits = match (&place.segment.key, kind) {
-            (Key::Name(_), Kind::Map) | (Key::Element(_), Kind::List) => true,
-            // A tree node's data is always a map.
-            (Key::Element(_), Kind::Tree) => place.segment.kind == Kind::Map,
-            _ => false,
-        };
-        if !fits {
-            return Err(input.error("invalid container"));
-        }
-        if place.generation > 0 && (depth == 0 || kind != Kind::Map) {
-            return Err(input.error("invalid generation"));
-        }
-        if depth >= limits::DEPTH_MAX {
-            return Err(input.exceeds(Limit::ContainerDepth));
-        }
+        check_nesting(
+            input,
+            (kind, depth),
+            place.segment.key.borrowed(),
+            place.slot(),
+        )?;
         if let Some(&before) = way.get(depth + 1) {
             let before = &table[before as usize - 1];
             if (&before.segment, before.generation) >= (&place.segment, place.generation) {

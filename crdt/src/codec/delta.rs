@@ -1,7 +1,7 @@
 //! Encodes and decodes document deltas.
 
-use super::compact::read::DecodedOp;
-use super::compact::{read, CompactOp};
+use super::compact::read::read_delta;
+use super::compact::OpList;
 use super::containers::WIDE_MIN;
 use super::removals::DOT_RUN_BYTES;
 use super::replica_table::ReplicaTable;
@@ -13,7 +13,7 @@ use crate::bytes::{ColumnWriter, DecodeError, Reader, Writer};
 use crate::container::{BodyPayload, PayloadView, TableEntry};
 use crate::limits::{self, Limit};
 use crate::model::{Deleted, Dot, DotRun, Key, Kind, Minute, ReplicaId, Timestamp, VersionVector};
-use crate::replica::Delta;
+use crate::replica::{Delta, Heads};
 
 /// The first byte of a delta in the full (non-compact) encoding. It is combined with the flag bits below.
 const FULL: u8 = 0x08;
@@ -21,8 +21,14 @@ const FULL: u8 = 0x08;
 /// The first byte of a full (non-compact) delta whose containers share their columns.
 const WIDE: u8 = 0x18;
 
-/// The byte that precedes a full delta which ends with deletion markers.
-const MARKED: u8 = 0x23;
+/// A full delta with optional parts is preceded by one byte: this value, plus the flags [`MARKERS`] and [`HEADS`].
+const EXTENDED: u8 = 0x22;
+
+/// Flag: the delta ends with deletion markers.
+const MARKERS: u8 = 1;
+
+/// Flag: the heads follow the versions.
+const HEADS: u8 = 2;
 
 /// Flag: `removals` is complete, so it also lists the dots that were both created and removed within the delta.
 const COMPLETE: u8 = 1;
@@ -79,7 +85,7 @@ impl Delta {
         let mut unpacked = compression::unpack_prefix(bytes, HEADER_BYTES_MAX)?;
         // The end version of a compact delta depends on its content, so decompress the whole delta.
         if let Some((plain, _)) = &unpacked {
-            if plain.len() == HEADER_BYTES_MAX && compact::is_compact(plain[0]) {
+            if plain.len() == HEADER_BYTES_MAX && compact::has_ops(plain[0]) {
                 unpacked = compression::unpack(bytes)?;
             }
         }
@@ -117,7 +123,7 @@ impl Delta {
         }
         let plain = compression::unpack_prefix(bytes, 2).unwrap_or_default();
         let plain = plain.as_ref().map_or(bytes, |(plain, _)| plain);
-        let first = plain.strip_prefix(&[MARKED]).unwrap_or(plain).first();
+        let first = plain.iter().take(2).find(|&&byte| extras(byte) == 0);
         first.is_some_and(|&flags| is_full(flags) && flags & ERASED != 0)
     }
 
@@ -184,8 +190,8 @@ fn read_all(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeErro
 
 /// Encodes a delta without compression.
 fn write(out: &mut Writer, delta: &Delta, may_be_wide: bool) {
-    if let Some(step) = CompactOp::of(delta) {
-        step.write(delta, out);
+    if let Some(list) = OpList::of(delta) {
+        list.write(out);
     } else {
         let full = FullDelta::of(delta);
         write_full(out, &full, may_be_wide && full.is_wide());
@@ -237,8 +243,10 @@ fn write_full(out: &mut Writer, full: &FullDelta<'_>, is_wide: bool) {
     let erased = !delta.items.erasures.is_empty();
     let flags = flag(COMPLETE, delta.complete) | flag(TIMED, base.is_some());
     let form = if is_wide { WIDE } else { FULL };
-    if !delta.items.markers.is_empty() {
-        out.byte(MARKED);
+    let extras =
+        flag(MARKERS, !delta.items.markers.is_empty()) | flag(HEADS, !delta.heads.is_empty());
+    if extras != 0 {
+        out.byte(EXTENDED + extras);
     }
     out.byte(form | flags | flag(ERASED, erased));
     if let Some(base) = base {
@@ -251,6 +259,12 @@ fn write_full(out: &mut Writer, full: &FullDelta<'_>, is_wide: bool) {
         .for_each(|replica| out.u64_le(replica.get()));
     write_version(out, &delta.from, &VersionVector::new(), names);
     write_version(out, &delta.to, &delta.from, names);
+    if !delta.heads.is_empty() {
+        out.count(delta.heads.len(), ENTRY_BYTES);
+        for &head in &delta.heads {
+            names.write_replica(out, head);
+        }
+    }
     containers::write(out, ColumnWriter::new(is_wide), full, names);
     removals::write(out, &delta.removals, names);
     if erased {
@@ -292,6 +306,7 @@ pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>
         }
     };
     delta.to.iter().for_each(|(replica, _)| note(replica));
+    delta.heads.iter().for_each(|&head| note(head));
     let removals = delta.removals.values().map(|removal| removal.minute);
     let mut first = removals.min();
     for (_, payload) in &full.bodies {
@@ -379,9 +394,10 @@ const ERASURE_BYTES: usize = 4;
 
 fn read_span(input: &mut Reader<'_>) -> Result<(VersionVector, VersionVector), DecodeError> {
     let flags = input.byte()?;
-    if compact::is_compact(flags) {
-        let step = read::read(input, flags)?.into_delta();
-        return Ok((step.from, step.to));
+    if compact::has_ops(flags) {
+        let mut list = OpList::unread();
+        list.read(input, flags)?;
+        return Ok(list.span());
     }
     let header = read_header(input, flags)?;
     Ok((header.from, header.to))
@@ -395,6 +411,7 @@ struct Header {
     names: ReplicaTable,
     from: VersionVector,
     to: VersionVector,
+    heads: Heads,
 }
 
 /// Whether this is the first byte of a delta in the full (non-compact) encoding.
@@ -402,9 +419,31 @@ fn is_full(flags: u8) -> bool {
     matches!(flags & !(COMPLETE | TIMED | ERASED), FULL | WIDE)
 }
 
+/// Returns the flags of a byte that announces optional parts, or 0 for any other byte.
+fn extras(first: u8) -> u8 {
+    let flags = first.wrapping_sub(EXTENDED);
+    flags * u8::from(flags <= MARKERS | HEADS)
+}
+
+fn read_heads(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Heads, DecodeError> {
+    let mut heads = Heads::new();
+    for _ in 0..input.count(names.replicas.len(), "too many heads", ENTRY_BYTES)? {
+        let head = names.read_replica(input)?;
+        if heads.last() >= Some(&head) {
+            return Err(input.error("replicas out of order"));
+        }
+        heads.push(head);
+    }
+    if heads.is_empty() {
+        return Err(input.error("no heads"));
+    }
+    Ok(heads)
+}
+
 fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError> {
-    let has_markers = flags == MARKED;
-    let flags = if has_markers { input.byte()? } else { flags };
+    let extras = extras(flags);
+    let has_markers = extras & MARKERS != 0;
+    let flags = if extras == 0 { flags } else { input.byte()? };
     if !is_full(flags) {
         return Err(input.error("unknown format"));
     }
@@ -429,6 +468,10 @@ fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError>
     };
     let from = read_version(input, &VersionVector::new(), &names)?;
     let to = read_version(input, &from, &names)?;
+    let heads = match extras & HEADS {
+        0 => Heads::new(),
+        _ => read_heads(input, &names)?,
+    };
     Ok(Header {
         flags,
         has_markers,
@@ -436,13 +479,14 @@ fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError>
         names,
         from,
         to,
+        heads,
     })
 }
 
 fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
     let flags = input.byte()?;
-    if compact::is_compact(flags) && chunked.is_empty() {
-        return read::read(input, flags).map(DecodedOp::into_delta);
+    if compact::has_ops(flags) && chunked.is_empty() {
+        return read_delta(input, flags);
     }
     let Header {
         flags,
@@ -451,6 +495,7 @@ fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
         names,
         from,
         to,
+        heads,
     } = read_header(input, flags)?;
     let is_wide = flags & WIDE == WIDE;
     let mut items = containers::read(input, &names, chunked, is_wide)?;
@@ -472,6 +517,7 @@ fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
     let delta = Delta {
         from,
         to,
+        heads,
         items,
         removals,
         complete: flags & COMPLETE != 0,
@@ -479,7 +525,7 @@ fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
     validate::check(&delta, base, &names.replicas).map_err(|reason| input.error(reason))?;
     // A single operation must use the compact encoding. The exceptions create containers or remove several runs: older stored
     // data may hold those in the full encoding.
-    if chunked.is_empty() && CompactOp::of(&delta).is_some_and(|step| !step.is_new()) {
+    if chunked.is_empty() && OpList::of(&delta).is_some_and(|list| !list.is_new()) {
         return Err(input.error("non-canonical delta: compact encoding required"));
     }
     Ok(delta)

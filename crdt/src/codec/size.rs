@@ -24,6 +24,10 @@ pub(super) const RUN_SIZE: usize = 2;
 pub(super) const MARK_SIZE: usize = 5;
 pub(super) const REFERENCE_SIZE: usize = 2;
 
+/// The size of an operation in a list, and of each container on its path.
+pub(super) const OP_SIZE: usize = 5;
+pub(super) const CONTAINER_SIZE: usize = 9;
+
 /// The extra size of a deletion marker.
 pub(super) const MARKER_SIZE: usize = 2;
 

@@ -358,10 +358,15 @@ impl ListBody {
         }
     }
 
-    /// Inserts plain values, or returns `None` without changes if their Fugue parent is unknown. O(log n).
-    pub(crate) fn try_apply(&mut self, link: RunLink, content: CellsView<'_>) -> Option<ListPatch> {
+    /// Whether no move, restore or nested content refers to these dots yet.
+    pub(crate) fn are_new(&self, dots: DotRun) -> bool {
         let is_known = |dot| self.place_of(dot).is_some() || self.kept_kind(dot).is_some();
-        if self.len() == 0 || link.dots.dots().any(is_known) {
+        !dots.dots().any(is_known)
+    }
+
+    /// Inserts new elements, or returns `None` without changes if their Fugue parent is unknown. O(log n).
+    pub(crate) fn try_apply(&mut self, link: RunLink, content: CellsView<'_>) -> Option<ListPatch> {
+        if !self.are_new(link.dots) {
             return None;
         }
         let inserted = content.len();

@@ -11,6 +11,7 @@ use crate::causal::{Change, DotStore};
 use crate::model::{Dot, DotRun, DotSet, EditError, Interval, Minute, Side, VersionVector};
 use crate::sequence::Unit;
 use crate::sequence::{Chars, Content, Extent, ParentGraph, Prebuilt, RunItems, RunLink, Sequence};
+use crate::sequence::{NewRun, Splice};
 
 /// Returns the `RunLink` (dots, parent and time) for `content` as a single run under the Fugue root.
 pub(super) fn link<C: Content>(start: Dot, minute: Minute, content: &C) -> RunLink {
@@ -227,6 +228,21 @@ impl LazyText {
         let source = FrozenSource::Run(change.dots(len as u64), change.stamp().into());
         *self = Self::from_frozen(chars, source);
         Ok(<(Extent, Extent)>::default())
+    }
+
+    /// Merges the first run of an empty text in packed form. Returns `None` without changes for any other text or run.
+    #[inline]
+    pub(crate) fn start_packed(&mut self, run: &NewRun<'_, Chars>) -> Option<Splice> {
+        if !matches!(self, Self::Empty)
+            || run.link.parent.is_some()
+            || run.extent.chars >= CHUNK_MIN
+        {
+            return None;
+        }
+        let source = FrozenSource::Run(run.link.dots.start, run.link.minute);
+        *self = Self::from_frozen(run.content.into(), source);
+        let (gone, came) = (None, Some(Extent::default()));
+        Some(Splice { gone, came })
     }
 
     /// Returns the run metadata and text of `dots`, like [`Sequence::typed`], without building the full `Sequence`.

@@ -31,6 +31,17 @@ impl Delta {
 
     /// Replaces the delta's dependencies on the replicas that it does not advance with those in `version`.
     pub fn set_dependencies(&mut self, version: &VersionVector) {
+        self.heads.clear();
+        self.swap_dependencies(version);
+    }
+
+    /// Whether the delta says which of its entries imply the others.
+    pub fn has_heads(&self) -> bool {
+        !self.heads.is_empty()
+    }
+
+    /// Like [`Self::set_dependencies`], for a transport that takes the dependencies out and later puts the same ones back.
+    pub fn swap_dependencies(&mut self, version: &VersionVector) {
         let mut from = VersionVector::new();
         for (source, is_advanced) in [(version, false), (&self.from, true)] {
             for (replica, seq) in source.iter() {

@@ -224,6 +224,8 @@ impl Delta {
 /// Drops the unneeded tombstones from a whole-state delta. A tombstone is needed if it has a live descendant in the
 /// Fugue tree, anchors a formatting mark, contains live content or is in `pins`.
 pub(super) fn prune(mut whole: Delta, pins: &DotSet) -> Delta {
+    // The frontier that a replica knows depends on the deltas that it has merged.
+    whole.heads.clear();
     let mut kept = whole.items.wanted();
     for (number, items) in &mut whole.items.bodies {
         match items {

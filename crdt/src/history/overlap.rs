@@ -87,6 +87,7 @@ impl Journal {
             items,
             removals,
             complete: false,
+            ..Delta::empty()
         };
         let is_valid = Delta::decode(&difference.encode()).is_ok();
         Ok(is_valid.then_some((difference, state)))

@@ -164,6 +164,17 @@ impl VersionVector {
         }
     }
 
+    /// Removes the entry of `replica`, unless it is above `seq`.
+    pub(crate) fn drop_up_to(&mut self, replica: ReplicaId, seq: u64) {
+        if !(1..=seq).contains(&self.get(replica)) {
+            return;
+        }
+        match self.place(replica) {
+            Ok(place) => _ = self.rest.remove(place),
+            Err(_) => self.first = (!self.rest.is_empty()).then(|| self.rest.remove(0)),
+        }
+    }
+
     /// Takes the entry-wise maximum with `other`.
     pub fn merge(&mut self, other: &VersionVector) {
         for (replica, seq) in other.iter() {

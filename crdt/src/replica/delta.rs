@@ -1,8 +1,13 @@
 //! Deltas: the unit of replication.
 
+use smallvec::SmallVec;
+
 use crate::causal::Removals;
-use crate::container::DeltaPayload;
-use crate::model::{DotRun, Interval, VersionVector};
+use crate::container::{BodyPayload, DeltaPayload};
+use crate::model::{DotRun, DotSet, Interval, ReplicaId, VersionVector};
+
+/// The replicas of a causal frontier, in ascending order.
+pub(crate) type Heads = SmallVec<[ReplicaId; 1]>;
 
 /// The surviving content and the removals of the changes between two versions.
 ///
@@ -12,6 +17,8 @@ use crate::model::{DotRun, Interval, VersionVector};
 pub struct Delta<I = DeltaPayload> {
     pub(crate) from: VersionVector,
     pub(crate) to: VersionVector,
+    /// The entries of `from` and `to` that imply all the others, or nothing if the sender does not say.
+    pub(crate) heads: Heads,
     pub(crate) items: I,
     pub(crate) removals: Removals,
     /// Whether `removals` includes transient dots, which were created and removed within the delta.
@@ -38,6 +45,7 @@ impl<I> Delta<I> {
         Self {
             from: nothing.clone(),
             to: nothing,
+            heads: Heads::new(),
             items: I::default(),
             removals,
             complete: true,
@@ -94,5 +102,33 @@ impl<I> Delta<I> {
             from: &self.from,
             to: &self.to,
         }
+    }
+}
+
+impl Delta {
+    /// Returns the map values that the delta's values have replaced, directly or through a chain of writes.
+    pub(crate) fn overwritten(&self) -> DotSet {
+        let mut all = DotSet::new();
+        for body in self
+            .items
+            .bodies()
+            .take_while(|_| !self.removals.is_empty())
+        {
+            let BodyPayload::Map { values, .. } = body else {
+                continue;
+            };
+            for mut by in values.iter().map(|it| it.sibling.dot) {
+                while let Some(&[DotRun { start, len: 1 }]) =
+                    self.removals.get(&by).map(|it| &it.runs[..])
+                {
+                    if all.contains(start) {
+                        break;
+                    }
+                    all.insert(start);
+                    by = start;
+                }
+            }
+        }
+        all
     }
 }

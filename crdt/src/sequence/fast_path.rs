@@ -49,6 +49,16 @@ impl<C: Content> Sequence<C> {
         is_whole.then_some((place, within))
     }
 
+    /// Like [`Self::typed`], for the longest start of `dots` that lies in one run, whatever its spans. It must be live.
+    pub(crate) fn live_run(&self, mut dots: DotRun) -> Option<(RunLink, C)> {
+        dots.len = dots
+            .len
+            .min(self.runs.run_of(dots.start)?.end() - dots.start.seq);
+        let parts: Vec<_> = self.shown_in(dots).into_iter().map(|it| it.1).collect();
+        let content = Some(C::concat(&parts)).filter(|it| it.extent().chars as u64 == dots.len);
+        self.runs.part_of(dots).zip(content)
+    }
+
     /// Returns the run metadata (`RunLink`) and content of `dots` if they belong to one run and one visible span. O(log n).
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn typed(&self, dots: DotRun) -> Option<(RunLink, C::View<'_>)> {

@@ -91,7 +91,7 @@ impl EventLog {
         self.omitted = later.omitted;
     }
 
-    fn add(&mut self, id: ContainerId, change: ChangeKind) {
+    pub(super) fn add(&mut self, id: ContainerId, change: ChangeKind) {
         // The root map only gains and loses root containers, which have their own events.
         let is_wanted = id != ROOT && id != self.omitted;
         let Some(containers) = self.containers.as_mut().filter(|_| is_wanted) else {

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::ContainerId;
 use crate::container::DeletedItem;
-use crate::model::{Dot, DotRun, ReplicaId};
+use crate::model::{Dot, DotRun, DotSet, ReplicaId};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::plain;
 
@@ -18,6 +18,8 @@ pub(crate) struct RecentDeletes {
     order: VecDeque<Dot>,
     /// The most recently deleted dot that has left the cache by eviction or clearing.
     pub(crate) forgotten: Option<Dot>,
+    /// The map values that the current merge replaces with others. They are no deletions, and must not evict any.
+    pub(crate) overwritten: DotSet,
 }
 
 /// The maximum number of cached items. It matches the size of the removal log.

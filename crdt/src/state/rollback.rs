@@ -115,6 +115,9 @@ impl DocState {
     pub(crate) fn record_deletes(&mut self, id: ContainerId, dots: &DotSet) {
         self.log_removal(id, dots);
         for (dot, what) in self.get(id).body.names_of(dots) {
+            if self.recent_deletes.overwritten.contains(dot) {
+                continue;
+            }
             let is_new = self.recent_deletes.note(dot, id, what);
             match &mut self.rollback {
                 Some(log) => log.entries.extend(is_new.then_some(Entry::Noted(dot))),

@@ -29,6 +29,8 @@ const BLOCK: u8 = 0x10;
 pub(crate) const WIDE: u8 = 0x18;
 /// The first byte of a snapshot that stores texts in separate chunks.
 pub(crate) const PAGED: u8 = 0x20;
+/// The first byte of a list of operations.
+pub(crate) const LIST: u8 = 0x26;
 const SMALL: usize = 64 << 10;
 /// Bytes of memory that merging may use per input byte. The worst case is many one-element containers, at 13 input
 /// bytes each. Other deltas stay within [`DECODE_FACTOR`] when merged into an empty document; see `bounds.rs`.
@@ -85,7 +87,7 @@ fn decode(bytes: &[u8]) -> Option<Delta> {
 
 /// Checks that re-encoding a decoded delta reproduces `bytes`. Returns whether `bytes` decode.
 ///
-/// A few alternative encodings are allowed: compressed deltas, the full form of a compact delta that creates containers
+/// A few alternative encodings are allowed: compressed deltas, lists of operations, the full form of a compact delta that creates containers
 /// or removes several runs, and the ordinary form of a delta that qualifies for the many-container ([`WIDE`]) form.
 pub(crate) fn delta(bytes: &[u8]) -> bool {
     let Some(delta) = decode(bytes) else {
@@ -94,7 +96,7 @@ pub(crate) fn delta(bytes: &[u8]) -> bool {
     let span = (delta.from().clone(), delta.to().clone());
     assert_eq!(Delta::span(bytes), Ok(span));
     let plain = delta.canonical();
-    let is_packed = matches!(bytes[0], PACKED | BLOCK | PAGED);
+    let is_packed = matches!(bytes[0], PACKED | BLOCK | PAGED | LIST);
     let in_full = bytes[0] & 0xc0 == 0 && plain[0] & 0xc0 != 0;
     let own = delta.encode();
     let is_wide = bytes[0] & !7 == WIDE && (own == bytes || own[0] == PACKED);

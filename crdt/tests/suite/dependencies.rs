@@ -6,7 +6,9 @@ use driftwood_crdt::{Delta, Doc, Dot, ImportError, MergeError, ReplicaId, Versio
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-const REPLICAS: usize = 4;
+const REPLICAS: usize = 6;
+
+const NOW: u64 = 1_700_000_000_000;
 
 /// One action of a replica. Each index is reduced modulo its valid range.
 #[derive(Clone, Debug)]
@@ -16,6 +18,8 @@ enum Action {
     Reload {
         has_new_id: bool,
     },
+    /// Goes on under a new replica ID.
+    Rename,
     /// Exports the changes that another replica lacks.
     ExportFor(usize),
     /// Merges any delta that was sent so far, counted from the latest.
@@ -27,17 +31,18 @@ fn action() -> impl Strategy<Value = Action> {
         3 => Just(Action::Edit),
         3 => Just(Action::Commit),
         1 => any::<bool>().prop_map(|has_new_id| Action::Reload { has_new_id }),
-        1 => (0..REPLICAS).prop_map(Action::ExportFor),
-        8 => (0..12_usize).prop_map(Action::Receive),
+        1 => Just(Action::Rename),
+        3 => (0..REPLICAS).prop_map(Action::ExportFor),
+        16 => (0..12_usize).prop_map(Action::Receive),
     ]
 }
 
 /// Runs the actions, and returns whether every replica's version was causally closed after each. `alter` may change each commit.
-fn stays_causal(actions: &[(usize, Action)], alter: fn(&mut Delta)) -> bool {
+fn stays_causal(actions: &[(usize, Action)], alter: fn(Vec<u8>) -> Vec<u8>) -> bool {
     let mut docs: Vec<Doc> = (1..=REPLICAS as u64).map(doc).collect();
     let mut sent: Vec<Vec<u8>> = Vec::new();
     let mut pasts: Vec<(Dot, VersionVector)> = Vec::new();
-    for ((at, action), now) in actions.iter().zip(100..) {
+    for ((at, action), now) in actions.iter().zip(NOW..) {
         let (at, own) = (*at, docs[*at].replica());
         match *action {
             Action::Edit => {
@@ -47,13 +52,12 @@ fn stays_causal(actions: &[(usize, Action)], alter: fn(&mut Delta)) -> bool {
                 docs[at]
                     .edit(now)
                     .map(&own.to_string())
-                    .set("k", 1)
+                    .set(&now.to_string(), 1)
                     .unwrap();
             }
+            Action::Rename => sent.push(docs[at].set_replica(ReplicaId::new(now)).encode()),
             Action::Commit if docs[at].has_uncommitted() => {
-                let mut delta = Delta::decode(&docs[at].edit(now).commit_encoded()).unwrap();
-                alter(&mut delta);
-                sent.push(delta.encode());
+                sent.push(alter(docs[at].edit(now).commit_encoded()));
             }
             Action::Reload { has_new_id } => {
                 let id = if has_new_id { ReplicaId::new(now) } else { own };
@@ -80,11 +84,11 @@ fn stays_causal(actions: &[(usize, Action)], alter: fn(&mut Delta)) -> bool {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..cases(64) })]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..cases(512) })]
 
     #[test]
-    fn delivery_in_any_order_stays_causal(actions in prop::collection::vec((0..REPLICAS, action()), 120)) {
-        prop_assert!(stays_causal(&actions, |_| ()));
+    fn delivery_in_any_order_stays_causal(actions in prop::collection::vec((0..REPLICAS, action()), 240)) {
+        prop_assert!(stays_causal(&actions, |it| it));
     }
 }
 
@@ -99,23 +103,83 @@ fn first_commit_after_a_load_must_name_authors_whose_content_it_does_not_touch()
         (1, Action::Commit),
         (2, Action::Receive(0)),
     ];
-    assert!(stays_causal(&actions, |_| ()));
-    assert!(!stays_causal(&actions, |delta| delta
-        .set_dependencies(&VersionVector::new())));
+    assert!(stays_causal(&actions, |it| it));
+    assert!(!stays_causal(&actions, |bytes| {
+        let mut delta = Delta::decode(&bytes).unwrap();
+        delta.set_dependencies(&VersionVector::new());
+        delta.encode()
+    }));
 }
 
-/// A receiver therefore cannot compute a causal frontier from the deltas that it merges.
+/// Returns a document to which each of 50 writers has added a change after merging the earlier ones. `send` carries each change.
+fn written_in_turn(send: fn(&mut Doc, &VersionVector) -> Vec<u8>) -> Doc {
+    let mut all = doc(1_000);
+    for id in 1..=50 {
+        let mut writer = Doc::load(ReplicaId::new(id), &all.save()).unwrap();
+        writer.edit(NOW).text("t").insert(0, "x").unwrap();
+        all.merge_encoded(&send(&mut writer, all.version()))
+            .unwrap();
+    }
+    all
+}
+
 #[test]
-fn export_of_a_concurrent_change_has_the_same_bytes_as_a_commit_of_a_later_one() {
-    let set = |doc: &mut Doc, map| write(doc, 1, |e| e.map(map).set("k", 1).unwrap());
-    let first = set(&mut doc(1), "a");
+fn first_commit_names_only_the_frontier() {
+    let senders: [fn(&mut Doc, &VersionVector) -> Vec<u8>; 3] = [
+        |writer, _| writer.edit(NOW).commit_encoded(),
+        |writer, since| writer.encode_since(since),
+        |writer, _| {
+            writer.edit(NOW).map("m").set("k", 1).unwrap();
+            writer.edit(NOW).commit_encoded()
+        },
+    ];
+    for send in senders {
+        let all = written_in_turn(send);
+        let mut copies = [
+            Doc::load(ReplicaId::new(51), &all.save()).unwrap(),
+            doc(52),
+            all.clone(),
+        ];
+        copies[1]
+            .merge_encoded(&all.encode_since(&VersionVector::new()))
+            .unwrap();
+        copies[2].set_replica(ReplicaId::new(53));
+        for mut copy in copies {
+            let first = write(&mut copy, NOW, |e| e.map("other").set("k", 1).unwrap());
+            let named: Vec<u64> = first.from().iter().map(|it| it.0.get()).collect();
+            assert_eq!(named, [50]);
+        }
+    }
+}
 
-    let mut informed = doc(2);
-    informed.merge(&first).unwrap();
-    let later = set(&mut informed, "b");
+#[test]
+fn concurrent_changes_stay_in_the_frontier() {
+    let mut all = written_in_turn(|writer, _| writer.edit(NOW).commit_encoded());
+    let saved = all.save();
+    for id in [60, 61] {
+        let mut writer = Doc::load(ReplicaId::new(id), &saved).unwrap();
+        all.merge(&write(&mut writer, NOW, |e| {
+            e.map("m").set("k", 1).unwrap();
+        }))
+        .unwrap();
+    }
+    let mut next = Doc::load(ReplicaId::new(62), &all.save()).unwrap();
+    let first = write(&mut next, NOW, |e| e.map("other").set("k", 1).unwrap());
+    let named: Vec<u64> = first.from().iter().map(|it| it.0.get()).collect();
+    assert_eq!(named, [60, 61]);
+}
 
-    let mut relay = doc(3);
-    relay.merge(&first).unwrap();
-    relay.merge(&set(&mut doc(2), "b")).unwrap();
-    assert_eq!(relay.encode_since(first.to()), later.encode());
+#[test]
+fn heads_survive_a_transport_that_takes_the_dependencies_out() {
+    let mut all = written_in_turn(|writer, _| writer.edit(NOW).commit_encoded());
+    let earlier = all.version().iter().take(10).collect();
+    let commit = write(&mut all, NOW, |e| e.map("m").set("k", 1).unwrap());
+    for delta in [commit, all.delta_since(&earlier)] {
+        assert!(delta.has_heads());
+        let mut reduced = delta.clone();
+        reduced.swap_dependencies(&VersionVector::new());
+        let mut restored = Delta::decode(&reduced.encode()).unwrap();
+        restored.swap_dependencies(delta.from());
+        assert_eq!(restored.encode(), delta.encode());
+    }
 }

@@ -439,3 +439,40 @@ fn changes_since_is_incomplete_for_keys_deleted_before_reload() {
     assert!(!loaded.changes_since(&before).complete);
     assert!(loaded.changes_since(loaded.version()).complete);
 }
+
+#[test]
+fn overwritten_values_do_not_evict_a_deletion() {
+    let (mut ada, mut ben) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
+    let drag = |doc: &mut Doc, to: u32| {
+        let mut edit = doc.edit(1_700_000_000_000);
+        for shape in 0..100 {
+            edit.map("shapes")
+                .map(&shape.to_string())
+                .set("x", to)
+                .unwrap();
+        }
+    };
+    drag(&mut ada, 0);
+    ada.edit(0).map("shapes").set("gone", true).unwrap();
+    ben.merge(&ada.edit(0).commit()).unwrap();
+    let left = ben.version().clone();
+    ada.edit(0).map("shapes").delete("gone").unwrap();
+    let (mut as_lists, mut as_deltas) = (ben.clone(), ben);
+    for frame in 1..50 {
+        drag(&mut ada, frame);
+        let bytes = ada.edit(0).commit_encoded();
+        as_lists.merge_encoded(&bytes).unwrap();
+        as_deltas
+            .merge(&driftwood_crdt::Delta::decode(&bytes).unwrap())
+            .unwrap();
+    }
+    for doc in [ada, as_lists, as_deltas] {
+        let changes = doc.changes_since(&left);
+        let all = changes.containers.iter().flat_map(|it| &it.1);
+        let deleted: Vec<_> = all
+            .filter(|it| matches!(it, Difference::Deleted { .. }))
+            .collect();
+        assert!(changes.complete);
+        assert!(matches!(deleted[..], [Difference::Deleted { key, .. }] if key == "gone"));
+    }
+}

@@ -20,6 +20,9 @@ const ADA: u64 = 0x0ada;
 const BEN: u64 = 0x0be4;
 const READER: u64 = 9;
 
+/// The first byte of a list of operations.
+const LIST: u8 = 0x26;
+
 /// A test case: two writers, and their deltas in the order in which the reader merges them.
 struct Case {
     name: &'static str,
@@ -65,6 +68,16 @@ impl Case {
         self
     }
 
+    /// Like [`Self::ada`], for an edit that travels as a list of operations.
+    fn listed(mut self, edit: impl FnOnce(&mut Edit<'_>) -> Result<(), EditError>) -> Self {
+        self.now_ms += 61_000;
+        let mut open = self.ada.edit(self.now_ms);
+        edit(&mut open).unwrap();
+        self.deltas.push(open.commit_encoded());
+        assert_eq!(self.deltas.last().unwrap()[0], LIST);
+        self
+    }
+
     /// Syncs the two writers.
     fn meet(mut self) -> Self {
         let news = self.ben.delta_since(self.ada.version());
@@ -98,8 +111,40 @@ fn cases() -> Vec<Case> {
     cases.extend(sequences());
     cases.extend([tree(), erasure(), removals()]);
     cases.extend([seed(), skeletons(), page()]);
-    cases.extend([copies(), deletions()]);
+    cases.extend([copies(), deletions(), operations(), heads()]);
     cases
+}
+
+fn operations() -> Case {
+    let drag = |e: &mut Edit<'_>, to: f64| {
+        ["a", "b"].into_iter().try_for_each(|name| {
+            e.map("shapes").map(name).set("x", to)?;
+            e.map("shapes").map(name).set("y", to)
+        })
+    };
+    Case::new("transactions as lists of operations")
+        .ben(|e| e.text("t").insert(0, "one two three"))
+        .meet()
+        .listed(|e| drag(e, 0.5))
+        .listed(|e| drag(e, 1.5))
+        .listed(|e| {
+            e.text("t").replace(0..3, "1")?;
+            e.text("t").delete(6..11)?;
+            e.list("page").insert_map(0)?.text("text").insert(0, "né")?;
+            e.set("s").add(7)?;
+            e.counter("c").add(-2)?;
+            e.map("shapes").map("a").delete("y").map(drop)
+        })
+}
+
+fn heads() -> Case {
+    let mut case = Case::new("a third writer names only the frontier, and becomes the only head")
+        .ada(|e| e.map("m").set("a", 1))
+        .ben(|e| e.map("m").set("b", 1))
+        .meet();
+    case.ada.set_replica(ReplicaId::new(0x0c11));
+    case = case.ada(|e| e.map("m").set("c", 1)).meet();
+    case.ben(|e| e.list("l").insert_map(0).map(drop))
 }
 
 fn deletions() -> Case {
@@ -521,7 +566,7 @@ fn golden_bytes_round_trip() {
             }
             let encoded = bytes(delta);
             let delta = Delta::decode(&encoded).unwrap();
-            assert_eq!(delta.encode(), encoded, "{name}");
+            assert!(encoded[0] == LIST || delta.encode() == encoded, "{name}");
             doc.merge(&delta).unwrap();
             assert!(doc.merge(&delta).unwrap().is_empty(), "{name}");
         }

@@ -165,7 +165,7 @@ impl Node {
             let max = max.min(PACKED_DECODED_MAX as u64) as usize;
             match Delta::decode_within(reduced, max) {
                 Ok(Some((mut decoded, _))) => {
-                    decoded.set_dependencies(&from);
+                    decoded.swap_dependencies(&from);
                     delta = decoded.encode().into();
                 }
                 Ok(None) => return self.fail(link, ErrorCode::FrameTooLarge, max as u64),

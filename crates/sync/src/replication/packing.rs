@@ -129,7 +129,7 @@ impl<'a> Outgoing<'a> {
         let version = peer.pack(self.from)?;
         if self.reduced.is_none() {
             let mut delta = Delta::decode(self.bytes).ok()?;
-            delta.set_dependencies(&VersionVector::new());
+            delta.swap_dependencies(&VersionVector::new());
             self.reduced = Some(delta.encode().into());
         }
         let frame = Packed::Delta(channel, version, self.reduced.clone()?).encode();

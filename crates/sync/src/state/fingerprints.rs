@@ -33,7 +33,8 @@ impl Fingerprints {
         let (replica, seq) = delta.to().iter().next()?;
         let step = Fingerprint {
             seq,
-            from: delta.from().digest(),
+            // Only some senders of one change can tell that it implies its dependencies, and the bytes differ by that.
+            from: delta.from().digest() ^ u64::from(delta.has_heads()),
             bytes: fnv1a(bytes),
         };
         Some((replica, step))

@@ -1,6 +1,6 @@
 //! Header compression for consecutive compact deltas by one replica.
 
-use super::{flags_of, is_compact, FIRST, OTHERS};
+use super::{flags_of, is_compact, COVERED, FIRST, OTHERS};
 use crate::bytes::RawReader;
 use crate::model::ReplicaId;
 
@@ -84,7 +84,11 @@ fn read_head(step: &[u8], id: usize) -> Option<(u64, usize)> {
     let mut input = RawReader(step.get(1 + id..)?);
     let mut number_if = |is_present| if is_present { input.varint() } else { Some(0) };
     let seen = number_if(flags & FIRST == 0)?;
-    for _ in 0..number_if(flags & OTHERS != 0)? {
+    let mut others = number_if(flags & OTHERS != 0)?;
+    if flags & OTHERS != 0 && others == u64::from(COVERED) {
+        others = number_if(true)?;
+    }
+    for _ in 0..others {
         input.raw::<ID>()?;
         input.varint()?;
     }

@@ -1,7 +1,7 @@
 //! The fast path for reading and writing a text keystroke in the compact encoding. For any other input it returns
 //! `None`, and the general codec takes over.
 
-use super::{flags_of, is_compact, place, CHARACTER, COMPACT, CONTENT, EPOCH, FIRST};
+use super::{flags_of, is_compact, place, CHARACTER, COMPACT, CONTENT, COVERED, EPOCH, FIRST};
 use super::{IMPLICIT_PATH, MINUTES, NOTHING, OTHERS, PLACE, REMOVED, SEQUENCE, TEXT};
 use crate::bytes::{varint_word, RawReader};
 use crate::codec::compression::PLAIN_MAX;
@@ -13,7 +13,7 @@ use crate::limits;
 use crate::model::{Dot, DotRun, Minute, ReplicaId, VersionVector};
 use crate::sequence::{content, Chars, NewRun, RunLink};
 
-/// The largest number that this fast path writes. Larger numbers fall back to the general `CompactOp` encoder.
+/// The largest number that this fast path writes. Larger numbers fall back to the encoder of `OpList`.
 const NUMBER_MAX: u64 = (1 << 28) - 1;
 
 /// An operation that inserts text next to an existing element, deletes, or both.
@@ -23,6 +23,8 @@ pub(crate) struct Keystroke<'a, 'r> {
     pub(crate) minute: Minute,
     pub(crate) removed: &'r [DotRun],
     pub(crate) new: Option<NewRun<'a, Chars>>,
+    /// The encoded dependencies that the keystroke implies.
+    pub(crate) covered: &'a [u8],
 }
 
 /// Storage for removed runs. A single run needs no allocation.
@@ -57,8 +59,15 @@ impl<'a, 'r> Keystroke<'a, 'r> {
             others: &[],
             unused: 0,
         };
+        let mut covered = &[][..];
         if flags & OTHERS != 0 {
+            let rest = input.0.strip_prefix(&[COVERED]);
+            input.0 = rest.unwrap_or(input.0);
             (names, input) = KeystrokeContext::read(seen, input, version)?;
+            if rest.is_some() {
+                covered = names.others;
+                dependencies(covered).find(|it| it.1 > 0)?;
+            }
         }
         let [a, b, c] = input.raw()?;
         let minute = Minute::new(EPOCH + u32::from_le_bytes([a, b, c, 0]));
@@ -122,7 +131,13 @@ impl<'a, 'r> Keystroke<'a, 'r> {
             minute,
             removed,
             new,
+            covered,
         })
+    }
+
+    /// Iterates over the dependencies that the keystroke implies.
+    pub(crate) fn covered(&self) -> impl Iterator<Item = (ReplicaId, u64)> + 'a {
+        dependencies(self.covered)
     }
 
     /// Appends the keystroke. `seen` is the author's previous sequence number. The author must have merged no
@@ -309,6 +324,12 @@ impl<'a> KeystrokeContext<'a> {
     }
 }
 
+/// Iterates over an encoded dependency list.
+fn dependencies(list: &[u8]) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
+    let mut input = RawReader(list);
+    std::iter::from_fn(move || read_seen(&mut input).map(|it| (it.replica, it.seq)))
+}
+
 /// Reads a replica ID and the last sequence number seen from it.
 #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
 fn read_seen(input: &mut RawReader<'_>) -> Option<Dot> {
@@ -396,6 +417,7 @@ mod tests {
                 minute,
                 removed: &all,
                 new: None,
+                covered: &[],
             };
             let read = |written: Option<()>, bytes: &[u8]| {
                 assert_eq!((bytes[0], bytes.len() > 1), (7, written.is_some()));

@@ -1,175 +1,243 @@
-//! Decodes and validates compact deltas.
+//! Decodes and validates a list of operations.
 
 use smallvec::SmallVec;
 
-use super::{flags_of, is_compact, CreatedContainers, Dependency, OpContent, OpContext, CHARACTER};
-use super::{CONTENT, ELEMENT, EPOCH, FIRST, IMPLICIT_PATH, LIST, MANY, MINUTE, NOTHING, OTHERS};
-use super::{OTHER_BYTES, PLACE, REMOVED, SEQUENCE, TALLY, TEXT, VALUE};
+use super::{flags_of, has_ops, is_compact, Op, OpContent, OpList, Place, Written, CHARACTER};
+use super::{CHILD, CONTENT, COVERED, ELEMENT, EPOCH, FIRST, GENERATIONS, IMPLICIT_PATH};
+use super::{KNOWN_KEY, KNOWN_KEY_BYTES_MAX, LIST, MANY, MINUTE, NOTHING, OPERATIONS, OPS_MAX};
+use super::{OTHERS, OTHER_BYTES, PLACE, REMOVED, SAME_TIME, SEQUENCE, TALLY, TEXT, VALUE};
 use crate::bytes::{DecodeError, Reader};
-use crate::causal::{Removal, Removals, Sibling};
-use crate::codec::containers::OrderCheck;
+use crate::causal::Sibling;
+use crate::codec::containers::check_nesting;
 use crate::codec::payload::{kind_of, read_key};
 use crate::codec::removals::DOT_RUN_BYTES;
 use crate::codec::replica_table::read_counter;
 use crate::codec::runs::{LEFT, NEXT, TOP};
-use crate::codec::size::REFERENCE_SIZE;
+use crate::codec::size::{CONTAINER_SIZE, OP_SIZE, REFERENCE_SIZE};
 use crate::codec::{runs, value};
-use crate::container::{BodyPayload, Cell, Cells, DeltaPayload, TableEntry, TextPayload};
+use crate::container::Cell;
 use crate::limits::{self, Limit};
-use crate::model::VersionVector;
-use crate::model::{Dot, DotRun, Key, Kind, Minute, PathSegment, ReplicaId, Timestamp, Value};
+use crate::model::{Dot, DotRun, KeyRef, Kind, Minute, ReplicaId, Slot, Timestamp, VersionVector};
 use crate::replica::Delta;
-use crate::sequence::{content, Content, PieceItem, RunItem, RunItems, RunLink};
-use crate::types::{MapItem, Tally};
+use crate::sequence::{content, RunLink};
+use crate::types::Tally;
 
-/// A validated compact operation that borrows its strings from the input.
-pub(crate) struct DecodedOp<'a> {
-    pub(super) context: OpContext,
-    /// The operation's last dot.
-    pub(crate) last: Dot,
-    pub(crate) minute: Minute,
-    /// The runs of dots that the operation removes. The dot `last` identifies the removal.
-    pub(crate) removed: SmallVec<[DotRun; 1]>,
-    pub(super) path: Vec<TableEntry>,
-    pub(crate) made: CreatedContainers,
-    pub(super) written: DecodedContent<'a>,
+const INVALID: &str = "invalid compact delta";
+
+/// What an operation takes over from the earlier ones of its list.
+#[derive(Default)]
+struct Earlier<'a> {
+    is_list: bool,
+    /// The last container, and the length of its path.
+    container: u32,
+    depth: usize,
+    stamp: Option<Timestamp>,
+    keys: SmallVec<[&'a str; 4]>,
 }
 
-/// The decoded content of an operation, from which an [`OpContent`] borrows.
-pub(super) enum DecodedContent<'a> {
-    Nothing,
-    Text(RunLink, &'a str),
-    List(RunLink, Cells),
-    Value(&'a str, Sibling<Value>),
-    Element(Value, Sibling<()>),
-    Tally(Tally),
+/// Decodes operations, whose first byte was already read, as a general delta.
+pub(in crate::codec) fn read_delta(
+    input: &mut Reader<'_>,
+    first: u8,
+) -> Result<Delta, DecodeError> {
+    let mut list = OpList::unread();
+    list.read(input, first)?;
+    list.into_delta().ok_or_else(|| input.error(INVALID))
 }
 
-impl DecodedOp<'_> {
-    /// Borrows the written content.
-    pub(crate) fn op_content(&self) -> OpContent<'_> {
-        match &self.written {
-            DecodedContent::Nothing => OpContent::Nothing,
-            DecodedContent::Text(link, text) => OpContent::Text(*link, text),
-            DecodedContent::List(link, cells) => OpContent::List(*link, cells.all()),
-            DecodedContent::Value(key, sibling) => OpContent::Value(key, sibling),
-            DecodedContent::Element(element, sibling) => OpContent::Element(element, sibling),
-            DecodedContent::Tally(tally) => OpContent::Tally(tally),
-        }
+impl<'a> OpList<'a> {
+    /// Returns a list for [`Self::decode`] to fill. A list is too large to be returned cheaply.
+    #[inline]
+    pub(crate) fn unread() -> Self {
+        Self::new(Dot::new(ReplicaId::new(0), 0), &VersionVector::new(), false)
     }
 
-    /// Returns the container's path, or an empty one if the Fugue parent implies it.
-    pub(crate) fn path(&self) -> &[TableEntry] {
-        if self.op_content().has_implicit_path(self.made) {
-            return &[];
-        }
-        &self.path
+    /// Decodes uncompressed operations, which borrow their strings from the input. Returns `None` for any other input.
+    pub(crate) fn decode(&mut self, bytes: &'a [u8]) -> Option<()> {
+        let mut input = Reader::new(bytes);
+        let first = input.byte().ok().filter(|&first| has_ops(first))?;
+        self.read(&mut input, first).ok()?;
+        (input.remaining() == 0).then_some(())
     }
 
-    /// Whether the operation is its author's next one after `version`, and `version` covers its dependencies.
-    pub(crate) fn follows(&self, version: &VersionVector) -> bool {
-        let OpContext { own, seen, others } = &self.context;
-        let is_seen = |&(other, seen): &(ReplicaId, u64)| seen <= version.get(other);
-        version.get(*own) == *seen && others.iter().all(is_seen)
+    /// Decodes operations whose first byte was already read.
+    pub(in crate::codec) fn read(
+        &mut self,
+        input: &mut Reader<'a>,
+        mut first: u8,
+    ) -> Result<(), DecodeError> {
+        let mut earlier = Earlier {
+            is_list: first == OPERATIONS,
+            ..Earlier::default()
+        };
+        loop {
+            if earlier.is_list {
+                first = input.byte()?;
+                if !is_compact(first) {
+                    return Err(input.error(INVALID));
+                }
+                input.weigh_as(0, OP_SIZE)?;
+            }
+            let (mut flags, is_several) = flags_of(first);
+            if self.ops.is_empty() {
+                self.read_head(input, flags)?;
+                flags &= !(OTHERS | FIRST);
+            } else if self.ops.len() == OPS_MAX {
+                return Err(input.over("too many operations", OPS_MAX));
+            }
+            self.read_op(input, (flags, is_several), &mut earlier)?;
+            if !earlier.is_list || self.ops.len() > 1 && input.remaining() == 0 {
+                break;
+            }
+        }
+        if !self.uses_others() {
+            return Err(input.error("unused entry in the replica table"));
+        }
+        Ok(())
+    }
+
+    /// Reads the author, the dependencies and the minute.
+    fn read_head(&mut self, input: &mut Reader<'_>, flags: u8) -> Result<(), DecodeError> {
+        let own = ReplicaId::new(input.u64_le()?);
+        let is_first = flags & FIRST != 0;
+        let seen = if is_first { 0 } else { input.varint()? };
+        if seen >= limits::SEQ_MAX || is_first != (seen == 0) {
+            return Err(input.error("seq out of range"));
+        }
+        self.seen = Dot::new(own, seen);
+        if flags & OTHERS != 0 {
+            self.read_others(input)?;
+        }
+        let minute = input.raw(3)?.iter().rev();
+        let minute = minute.fold(0, |minute, &byte| minute << 8 | u32::from(byte));
+        self.minute = Minute::new(EPOCH + minute);
+        Ok(())
+    }
+
+    fn read_others(&mut self, input: &mut Reader<'_>) -> Result<(), DecodeError> {
+        self.covers_others = input.bytes.get(input.offset) == Some(&COVERED);
+        input.offset += usize::from(self.covers_others);
+        let count = input.count_within(2 * limits::REPLICAS_MAX, Limit::Replicas, OTHER_BYTES)?;
+        let mut known = 0;
+        for _ in 0..count {
+            let other = ReplicaId::new(input.u64_le()?);
+            let is_next = self.others.last().is_none_or(|&(last, _)| last < other);
+            if !is_next || other == self.seen.replica {
+                return Err(input.error("replicas out of order"));
+            }
+            let seen = input.varint()?;
+            if seen > limits::SEQ_MAX {
+                return Err(input.error("seq out of range"));
+            }
+            known += usize::from(seen > 0);
+            self.others.push((other, seen));
+        }
+        if known + usize::from(self.seen.seq > 0) > limits::VERSION_ENTRIES_MAX {
+            return Err(input.exceeds(Limit::Replicas));
+        }
+        if count == 0 || self.covers_others && known == 0 {
+            return Err(input.error("no other replicas"));
+        }
+        Ok(())
     }
 
     /// Whether every replica in the dependency list is needed: it has a nonzero sequence number, or one of its dots is
     /// referenced.
     fn uses_others(&self) -> bool {
-        let others = &self.context.others;
-        if others.iter().all(|&(_, seen)| seen > 0) {
+        if self.others.iter().all(|&(_, seen)| seen > 0) {
             return true;
         }
-        let mut unused: Vec<bool> = others.iter().map(|&(_, seen)| seen == 0).collect();
+        let mut unused: Vec<bool> = self.others.iter().map(|&(_, seen)| seen == 0).collect();
         let mut name = |dot: Dot| {
-            if let Ok(number) = others.binary_search_by_key(&dot.replica, |&(other, _)| other) {
+            if let Ok(number) = self.number_of(dot.replica) {
                 unused[number] = false;
             }
         };
         self.removed.iter().for_each(|run| name(run.start));
-        for place in &self.path {
-            if let Key::Element(dot) = place.segment.key {
+        for place in &self.places {
+            if let KeyRef::Element(dot) = place.key {
                 name(dot);
             }
         }
-        self.op_content().parent().map(name);
+        for op in &self.ops {
+            op.content().parent().map(&mut name);
+        }
         !unused.contains(&true)
     }
 
-    /// Converts the operation to a general delta.
-    pub(in crate::codec) fn into_delta(self) -> Delta {
-        let (last, minute) = (self.last, self.minute);
-        let mut delta = Delta {
-            from: VersionVector::new(),
-            to: VersionVector::new(),
-            items: DeltaPayload::default(),
-            removals: Removals::new(),
-            complete: true,
+    fn read_op(
+        &mut self,
+        input: &mut Reader<'a>,
+        (flags, is_several): (u8, bool),
+        earlier: &mut Earlier<'a>,
+    ) -> Result<(), DecodeError> {
+        let (seen, has_removal) = (self.last().seq, flags & REMOVED != 0);
+        let (places, removed) = (self.places.len(), self.removed.len() as u32);
+        if has_removal {
+            self.read_removed(input, is_several)?;
+        }
+        let kind = match (flags & SEQUENCE, flags & CONTENT) {
+            (TEXT | CHARACTER, _) => Some(Kind::Text),
+            (LIST, _) => Some(Kind::List),
+            (_, VALUE) => Some(Kind::Map),
+            (_, ELEMENT) => Some(Kind::Set),
+            (_, TALLY) => Some(Kind::Counter),
+            (_, NOTHING) if has_removal => None,
+            _ => return Err(input.error(INVALID)),
         };
-        delta.from.advance(self.context.own, self.context.seen);
-        for &(other, seen) in &*self.context.others {
-            delta.from.advance(other, seen);
+        let mut container = 0;
+        if let Some(kind) = kind {
+            self.read_path(input, kind, earlier)?;
+            container = earlier.container;
         }
-        delta.to.advance(last.replica, last.seq);
-        if !self.removed.is_empty() {
-            let runs = self.removed.to_vec();
-            delta.removals.insert(last, Removal { minute, runs });
+        let links = self.places[places..]
+            .iter()
+            .filter(|it| it.is_created)
+            .count() as u64;
+        let has_time = links > 0 || matches!(kind, Some(Kind::Map | Kind::Set));
+        let is_same_time = flags & SAME_TIME != 0;
+        if has_time && !is_same_time {
+            earlier.stamp = Some(read_stamp(input, self.minute)?);
         }
-        if let Some(body) = self.written.into_items() {
-            let marks = self.made.items(&self.path, last);
-            delta.items.bodies = marks.chain([(self.path.len() as u32, body)]).collect();
-            delta.items.table = self.path;
+        if links > 0 && has_removal
+            || is_same_time && !(has_time && earlier.stamp.is_some())
+            || flags & KNOWN_KEY != 0 && kind != Some(Kind::Map)
+        {
+            return Err(input.error(INVALID));
         }
-        delta
+        let written = match kind {
+            Some(kind) => self.read_content(input, (kind, flags), earlier)?,
+            None => Written::Borrowed(OpContent::Nothing),
+        };
+        let mut op = Op {
+            written,
+            last: seen + links + 1,
+            stamp: earlier.stamp.unwrap_or_default(),
+            container,
+            places: places as u32..self.places.len() as u32,
+            removed: removed..self.removed.len() as u32,
+        };
+        let content = op.content();
+        if kind.is_some() && container == 0 && content.origin().is_none() {
+            return Err(input.error(INVALID));
+        }
+        if let OpContent::Text(link, _) | OpContent::List(link, _) = content {
+            // In a text or list, a removal has its own dot instead of sharing the dot of the written content.
+            op.last += link.dots.len - 1 + u64::from(has_removal);
+        }
+        if op.last > limits::SEQ_MAX {
+            return Err(input.error("seq out of range"));
+        }
+        self.ops.push(op);
+        Ok(())
     }
-}
 
-impl DecodedContent<'_> {
-    /// Returns the number of dots that the content takes.
-    pub(super) fn len(&self) -> u64 {
-        match self {
-            Self::Text(link, _) | Self::List(link, _) => link.dots.len,
-            _ => 1,
-        }
-    }
-
-    fn into_items(self) -> Option<BodyPayload> {
-        Some(match self {
-            Self::Nothing => return None,
-            Self::Text(link, text) => BodyPayload::Text(TextPayload::from(lone(link, text.into()))),
-            Self::List(link, cells) => BodyPayload::List(lone(link, cells)),
-            Self::Value(key, sibling) => BodyPayload::Map {
-                values: vec![MapItem {
-                    key: key.into(),
-                    sibling,
-                }],
-                children: Vec::new(),
-            },
-            Self::Element(key, sibling) => BodyPayload::Set(vec![MapItem { key, sibling }]),
-            Self::Tally(tally) => BodyPayload::Counter(vec![tally]),
-        })
-    }
-}
-
-/// Builds a payload of one live run.
-fn lone<C: Content>(link: RunLink, content: C) -> RunItems<C> {
-    let (len, content) = (link.dots.len, Some(content));
-    RunItems::from(RunItem {
-        start: link.dots.start,
-        parent: link.parent,
-        side: link.side,
-        minute: link.minute,
-        pieces: PieceItem { len, content }.into(),
-    })
-}
-
-impl OpContext {
     fn read_replica(&self, input: &mut Reader<'_>) -> Result<ReplicaId, DecodeError> {
         if self.others.is_empty() {
-            return Ok(self.own);
+            return Ok(self.seen.replica);
         }
         let Some(number) = input.varint()?.checked_sub(1) else {
-            return Ok(self.own);
+            return Ok(self.seen.replica);
         };
         let other = usize::try_from(number).ok();
         let other = other.and_then(|number| self.others.get(number));
@@ -177,10 +245,10 @@ impl OpContext {
         other.ok_or_else(|| input.error("unknown replica"))
     }
 
-    /// Decodes a dot. For the author's dots, `seq` is a distance back from the previous dot.
+    /// Decodes a dot. For the author's dots, `seq` is a distance back from the dot before the operation.
     fn dot(&self, replica: ReplicaId, seq: u64, input: &Reader<'_>) -> Result<Dot, DecodeError> {
-        let seq = if replica == self.own {
-            self.seen.checked_sub(seq)
+        let seq = if replica == self.seen.replica {
+            self.last().seq.checked_sub(seq)
         } else {
             Some(seq)
         };
@@ -195,44 +263,207 @@ impl OpContext {
         self.dot(replica, seq, input)
     }
 
-    /// Returns `len` if it is a valid length for a removed run that begins at `start`.
-    fn checked_len(&self, start: Dot, len: Option<u64>) -> Option<u64> {
-        let most = if start.replica == self.own {
-            self.seen
+    /// Adds a removed run, which must precede the list if it is the author's.
+    fn add_removed(&mut self, start: Dot, len: u64, input: &Reader<'_>) -> Result<(), DecodeError> {
+        let most = if start.replica == self.seen.replica {
+            self.seen.seq
         } else {
             limits::SEQ_MAX
         };
-        len.filter(|&len| len > 0 && len <= most + 1 - start.seq)
+        if len == 0 || len > (most + 1).saturating_sub(start.seq) {
+            return Err(input.error("invalid removal"));
+        }
+        self.removed.push(DotRun { start, len });
+        Ok(())
     }
 
-    fn read_removed(&self, input: &mut Reader<'_>) -> Result<DotRun, DecodeError> {
+    fn read_removed(
+        &mut self,
+        input: &mut Reader<'_>,
+        is_several: bool,
+    ) -> Result<(), DecodeError> {
         let replica = self.read_replica(input)?;
         let code = input.varint()?;
         let start = self.dot(replica, code >> 1, input)?;
-        let len = if code & 1 == 0 {
-            Some(1)
-        } else {
-            input.varint()?.checked_add(2)
+        let len = match code & 1 {
+            0 => 1,
+            _ => input.varint()?.saturating_add(2),
         };
-        let len = self.checked_len(start, len);
-        let len = len.ok_or_else(|| input.error("invalid removal"))?;
-        Ok(DotRun { start, len })
-    }
-
-    /// Reads the second and later runs that the operation removes.
-    fn read_more_removed(&self, input: &mut Reader<'_>) -> Result<Vec<DotRun>, DecodeError> {
-        let (max, each) = (usize::MAX, DOT_RUN_BYTES);
-        let more = input.many(max, "too many removals", each, |input, _| {
-            let start = self.read_dot(input)?;
-            let len = self.checked_len(start, Some(input.varint()?));
-            let len = len.ok_or_else(|| input.error("invalid removal"))?;
-            Ok(DotRun { start, len })
-        })?;
-        if more.is_empty() {
+        self.add_removed(start, len, input)?;
+        if !is_several {
+            return Ok(());
+        }
+        let more = input.count(usize::MAX, "too many removals", DOT_RUN_BYTES)?;
+        if more == 0 {
             return Err(input.error("invalid removal"));
         }
-        input.weigh_as(0, more.len() * REFERENCE_SIZE)?;
-        Ok(more)
+        input.weigh_as(0, more.saturating_mul(REFERENCE_SIZE))?;
+        self.removed.reserve_exact(more);
+        for _ in 0..more {
+            let start = self.read_dot(input)?;
+            self.add_removed(start, input.varint()?, input)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the kind of the container at a place.
+    fn kind_at(&self, number: u32) -> Kind {
+        let place = (number as usize).checked_sub(1).map(|at| &self.places[at]);
+        place.map_or(Kind::Map, |it| it.slot.kind)
+    }
+
+    /// Reads the path to a container of the kind `last`, and makes that the last container. It stays 0 if the Fugue parent implies it.
+    fn read_path(
+        &mut self,
+        input: &mut Reader<'a>,
+        last: Kind,
+        earlier: &mut Earlier<'_>,
+    ) -> Result<(), DecodeError> {
+        let mut has_more = true;
+        if !self.ops.is_empty() {
+            let code = input.varint()?;
+            has_more = code & 1 == 1;
+            for _ in 0..code >> 1 {
+                let depth = earlier.depth.checked_sub(1);
+                earlier.depth = depth.ok_or_else(|| input.error("unknown container"))?;
+                earlier.container = self.places[earlier.container as usize - 1].parent;
+            }
+        }
+        while has_more {
+            let code = input.varint()?;
+            if code == IMPLICIT_PATH && earlier.depth == 0 && !earlier.is_list {
+                return Ok(());
+            }
+            let (code, generation) = match code.checked_sub(GENERATIONS) {
+                None | Some(0) => (code, 0),
+                Some(generation) => (input.varint()?, generation),
+            };
+            let generation =
+                u32::try_from(generation).map_err(|_| input.error("invalid generation"))?;
+            has_more = code & 1 == 1;
+            // Codes 2 and 3 mean that the key is the dot of a list element or tree node. All other codes hold a name's length.
+            let key = if code >> 1 == 1 {
+                KeyRef::Element(self.read_dot(input)?)
+            } else {
+                let len = usize::try_from(code >> 2).unwrap_or(usize::MAX);
+                let name = std::str::from_utf8(input.raw(len)?);
+                let name = name.map_err(|_| input.error("text is not UTF-8"))?;
+                if name.len() > limits::KEY_BYTES_MAX {
+                    return Err(input.exceeds(Limit::KeyBytes));
+                }
+                KeyRef::Name(name)
+            };
+            let kind = if has_more {
+                let code = input.byte()?;
+                kind_of(code, input)?
+            } else {
+                last
+            };
+            let (parent, slot) = (earlier.container, Slot { kind, generation });
+            check_nesting(input, (self.kind_at(parent), earlier.depth), key, slot)?;
+            if self.places.len() == OPS_MAX {
+                return Err(input.over("too many containers", OPS_MAX));
+            }
+            if earlier.is_list {
+                input.weigh_as(0, CONTAINER_SIZE)?;
+            }
+            self.places.push(Place {
+                parent,
+                key,
+                slot,
+                is_created: code & 2 != 0 && code > 3,
+            });
+            (earlier.container, earlier.depth) = (self.places.len() as u32, earlier.depth + 1);
+        }
+        if earlier.container == 0 || self.kind_at(earlier.container) != last {
+            return Err(input.error("invalid container"));
+        }
+        Ok(())
+    }
+
+    /// Reads the content that follows the path and the time.
+    fn read_content(
+        &self,
+        input: &mut Reader<'a>,
+        (kind, flags): (Kind, u8),
+        earlier: &mut Earlier<'a>,
+    ) -> Result<Written<'a>, DecodeError> {
+        let (dot, minute) = (self.last().plus(1), self.minute);
+        let stamp = earlier.stamp.unwrap_or_default();
+        Ok(match kind {
+            Kind::Text | Kind::List => {
+                let place = flags & PLACE;
+                let mut link = RunLink {
+                    dots: DotRun { start: dot, len: 0 },
+                    parent: self.read_parent(input, place)?,
+                    side: runs::side(place),
+                    minute,
+                };
+                let run = if kind == Kind::Text {
+                    let (text, len) = read_typed(input, flags, earlier.is_list)?;
+                    link.dots.len = len as u64;
+                    Written::Borrowed(OpContent::Text(link, text))
+                } else {
+                    let cells = read_cells(input, earlier.is_list)?;
+                    link.dots.len = cells.len() as u64;
+                    Written::List(link, cells.into())
+                };
+                if link.dots.len == 0 {
+                    return Err(input.error("empty run"));
+                }
+                run
+            }
+            Kind::Map => {
+                let key = earlier.read_key(input, flags)?;
+                let value = value::read(input)?;
+                Written::Value(key, Sibling { dot, stamp, value })
+            }
+            Kind::Set => {
+                let value = ();
+                Written::Element(value::read(input)?, Sibling { dot, stamp, value })
+            }
+            Kind::Counter => {
+                let (up, down) = (input.varint()?, input.varint()?);
+                if up.max(down) > limits::COUNTER_MAX {
+                    return Err(input.exceeds(Limit::Counter));
+                }
+                Written::Tally(Tally {
+                    dot,
+                    minute,
+                    up,
+                    down,
+                    revives: None,
+                })
+            }
+            Kind::Tree => return Err(input.error(INVALID)),
+        })
+    }
+
+    fn read_parent(&self, input: &mut Reader<'_>, place: u8) -> Result<Option<Dot>, DecodeError> {
+        let before = self.last();
+        let parent = match place {
+            TOP => return Ok(None),
+            NEXT => Some(before).filter(|before| before.seq > 0),
+            _ => Some(self.read_dot(input)?).filter(|&parent| place == LEFT || parent != before),
+        };
+        parent
+            .map(Some)
+            .ok_or_else(|| input.error("invalid parent"))
+    }
+}
+
+impl<'a> Earlier<'a> {
+    fn read_key(&mut self, input: &mut Reader<'a>, flags: u8) -> Result<&'a str, DecodeError> {
+        if flags & KNOWN_KEY != 0 {
+            let index = usize::try_from(input.varint()?).ok();
+            let key = index.and_then(|index| self.keys.get(index)).copied();
+            return key.ok_or_else(|| input.error("unknown key"));
+        }
+        let key = read_key(input)?;
+        if self.is_list && key.len() <= KNOWN_KEY_BYTES_MAX {
+            self.keys.push(key);
+        }
+        Ok(key)
     }
 }
 
@@ -252,188 +483,12 @@ fn read_stamp(input: &mut Reader<'_>, minute: Minute) -> Result<Timestamp, Decod
     Ok(Timestamp::new(minute.millis() + u64::from(within), counter))
 }
 
-/// Reads the header, from the second byte through the first removed run.
-fn read_head<'a>(input: &mut Reader<'_>, flags: u8) -> Result<DecodedOp<'a>, DecodeError> {
-    let own = ReplicaId::new(input.u64_le()?);
-    let is_first = flags & FIRST != 0;
-    let seen = if is_first { 0 } else { input.varint()? };
-    if seen >= limits::SEQ_MAX || is_first != (seen == 0) {
-        return Err(input.error("seq out of range"));
-    }
-    let others = if flags & OTHERS == 0 {
-        SmallVec::new()
-    } else {
-        read_others(input, own, seen)?
-    };
-    let context = OpContext { own, seen, others };
-    let minute = input.raw(3)?.iter().rev();
-    let minute = minute.fold(0, |minute, &byte| minute << 8 | u32::from(byte));
-    let minute = Minute::new(EPOCH + minute);
-    let mut removed = SmallVec::new();
-    if flags & REMOVED != 0 {
-        removed.push(context.read_removed(input)?);
-    }
-    Ok(DecodedOp {
-        last: Dot::new(own, seen + 1),
-        context,
-        minute,
-        removed,
-        path: Vec::new(),
-        made: CreatedContainers::default(),
-        written: DecodedContent::Nothing,
-    })
-}
-
-impl<'a> DecodedOp<'a> {
-    /// Decodes an uncompressed compact delta, or returns `None`.
-    pub(crate) fn of(bytes: &'a [u8]) -> Option<Self> {
-        let mut input = Reader::new(bytes);
-        let first = input.byte().ok().filter(|&first| is_compact(first))?;
-        let step = read(&mut input, first).ok()?;
-        (input.remaining() == 0).then_some(step)
-    }
-}
-
-/// Decodes a compact delta whose first byte was already read.
-pub(crate) fn read<'a>(input: &mut Reader<'a>, first: u8) -> Result<DecodedOp<'a>, DecodeError> {
-    let (flags, is_several) = flags_of(first);
-    let mut step = read_head(input, flags)?;
-    if is_several {
-        for run in step.context.read_more_removed(input)? {
-            step.removed.push(run);
-        }
-    }
-    let removes = !step.removed.is_empty();
-    let kind = match (flags & SEQUENCE, flags & CONTENT) {
-        (TEXT | CHARACTER, _) => Some(Kind::Text),
-        (LIST, _) => Some(Kind::List),
-        (_, VALUE) => Some(Kind::Map),
-        (_, ELEMENT) => Some(Kind::Set),
-        (_, TALLY) => Some(Kind::Counter),
-        (_, NOTHING) if removes => None,
-        _ => return Err(input.error("invalid compact delta")),
-    };
-    if let Some(kind) = kind {
-        let (path, made) = read_path(input, &step.context, kind)?;
-        if made != 0 && removes {
-            return Err(input.error("invalid compact delta"));
-        }
-        let stamp = if made != 0 || matches!(kind, Kind::Map | Kind::Set) {
-            read_stamp(input, step.minute)?
-        } else {
-            Timestamp::new(step.minute.millis(), 0)
-        };
-        (step.path, step.made) = (path, CreatedContainers::new(made, stamp));
-        step.written = read_op_content(input, &step, (kind, flags), stamp)?;
-        if step.path.is_empty() && !step.op_content().has_implicit_path(step.made) {
-            return Err(input.error("invalid compact delta"));
-        }
-        // In a text or list, a removal has its own dot instead of sharing the dot of the written content.
-        let removal = u64::from(removes && matches!(kind, Kind::Text | Kind::List));
-        step.last.seq = step.context.seen + step.written.len() + step.made.len() + removal;
-        if step.last.seq > limits::SEQ_MAX {
-            return Err(input.error("seq out of range"));
-        }
-    }
-    if !step.uses_others() {
-        return Err(input.error("unused entry in the replica table"));
-    }
-    Ok(step)
-}
-
-fn read_others(
-    input: &mut Reader<'_>,
-    own: ReplicaId,
-    seen: u64,
-) -> Result<SmallVec<[Dependency; 1]>, DecodeError> {
-    let count = input.count_within(2 * limits::REPLICAS_MAX, Limit::Replicas, OTHER_BYTES)?;
-    let mut known = usize::from(seen > 0);
-    let mut others: SmallVec<[Dependency; 1]> = SmallVec::new();
-    for _ in 0..count {
-        let other = ReplicaId::new(input.u64_le()?);
-        let is_next = others.last().is_none_or(|&(last, _)| last < other);
-        if !is_next || other == own {
-            return Err(input.error("replicas out of order"));
-        }
-        let seen = input.varint()?;
-        if seen > limits::SEQ_MAX {
-            return Err(input.error("seq out of range"));
-        }
-        known += usize::from(seen > 0);
-        others.push((other, seen));
-    }
-    if known > limits::VERSION_ENTRIES_MAX {
-        return Err(input.exceeds(Limit::Replicas));
-    }
-    if others.is_empty() {
-        return Err(input.error("no other replicas"));
-    }
-    Ok(others)
-}
-
-/// Reads the container path, which is empty if the Fugue parent implies it. Also returns a bit mask of the path
-/// segments whose containers the operation creates.
-fn read_path(
-    input: &mut Reader<'_>,
-    context: &OpContext,
-    last: Kind,
-) -> Result<(Vec<TableEntry>, u64), DecodeError> {
-    let mut order = OrderCheck::default();
-    let (mut table, mut made) = (Vec::new(), 0u64);
-    loop {
-        let code = input.varint()?;
-        if code == IMPLICIT_PATH && table.is_empty() {
-            return Ok((table, 0));
-        }
-        let (code, generation) = match code.checked_sub(super::GENERATIONS) {
-            None | Some(0) => (code, 0),
-            Some(generation) => (input.varint()?, generation),
-        };
-        let generation =
-            u32::try_from(generation).map_err(|_| input.error("invalid generation"))?;
-        let is_last = code & 1 == 0;
-        // Codes 2 and 3 mean that the key is the dot of a list element or tree node. All other codes hold a name's length.
-        let key = if code & 2 == 0 || code > 3 {
-            made |= (code >> 1 & 1).checked_shl(table.len() as u32).unwrap_or(0);
-            let len = usize::try_from(code >> 2).unwrap_or(usize::MAX);
-            let name = std::str::from_utf8(input.raw(len)?);
-            let name = name.map_err(|_| input.error("text is not UTF-8"))?;
-            if name.len() > limits::KEY_BYTES_MAX {
-                return Err(input.exceeds(Limit::KeyBytes));
-            }
-            Key::from(name)
-        } else {
-            Key::Element(context.read_dot(input)?)
-        };
-        let kind = if is_last {
-            last
-        } else {
-            let code = input.byte()?;
-            kind_of(code, input)?
-        };
-        let place = TableEntry {
-            parent: table.len() as u32,
-            generation,
-            segment: PathSegment { key, kind },
-        };
-        // A path that consists of one root container is always valid, so skip `OrderCheck`.
-        if is_last
-            && table.is_empty()
-            && generation == 0
-            && matches!(place.segment.key, Key::Name(_))
-        {
-            return Ok((vec![place], made));
-        }
-        order.add(input, &table, &place, is_last)?;
-        table.push(place);
-        if is_last {
-            return Ok((table, made));
-        }
-    }
-}
-
 /// Reads inserted text and returns it with its character count.
-fn read_typed<'a>(input: &mut Reader<'a>, flags: u8) -> Result<(&'a str, usize), DecodeError> {
+fn read_typed<'a>(
+    input: &mut Reader<'a>,
+    flags: u8,
+    is_list: bool,
+) -> Result<(&'a str, usize), DecodeError> {
     let is_one = flags & SEQUENCE == CHARACTER;
     let text = if is_one {
         let text = std::str::from_utf8(input.rest());
@@ -442,74 +497,19 @@ fn read_typed<'a>(input: &mut Reader<'a>, flags: u8) -> Result<(&'a str, usize),
         input.str()?
     };
     let len = content::extent(text).chars;
-    if is_one != (len == 1) {
+    if is_one != (len == 1 && !is_list) {
         return Err(input.error("text length mismatch"));
     }
     Ok((text, len))
 }
 
-/// Reads the content that follows the header and path.
-fn read_op_content<'a>(
-    input: &mut Reader<'a>,
-    step: &DecodedOp<'_>,
-    (kind, flags): (Kind, u8),
-    stamp: Timestamp,
-) -> Result<DecodedContent<'a>, DecodeError> {
-    let (context, minute) = (&step.context, step.minute);
-    let dot = Dot::new(context.own, context.seen + 1);
-    Ok(match kind {
-        Kind::Text | Kind::List => {
-            let place = flags & PLACE;
-            let parent = read_parent(input, context, dot, place)?;
-            let link = |len: usize| RunLink {
-                dots: DotRun {
-                    start: dot,
-                    len: len as u64,
-                },
-                parent,
-                side: runs::side(place),
-                minute,
-            };
-            let run = if kind == Kind::Text {
-                let (text, len) = read_typed(input, flags)?;
-                DecodedContent::Text(link(len), text)
-            } else {
-                let cells = read_cells(input)?;
-                DecodedContent::List(link(cells.len()), cells.into())
-            };
-            if run.len() == 0 {
-                return Err(input.error("empty run"));
-            }
-            run
-        }
-        Kind::Map => {
-            let (key, value) = (read_key(input)?, value::read(input)?);
-            DecodedContent::Value(key, Sibling { dot, stamp, value })
-        }
-        Kind::Set => {
-            let value = ();
-            DecodedContent::Element(value::read(input)?, Sibling { dot, stamp, value })
-        }
-        Kind::Counter => {
-            let (up, down) = (input.varint()?, input.varint()?);
-            if up.max(down) > limits::COUNTER_MAX {
-                return Err(input.exceeds(Limit::Counter));
-            }
-            DecodedContent::Tally(Tally {
-                dot,
-                minute,
-                up,
-                down,
-                revives: None,
-            })
-        }
-        Kind::Tree => return Err(input.error("invalid compact delta")),
-    })
-}
-
-/// Reads one plain value, or a count followed by that many values.
-fn read_cells(input: &mut Reader<'_>) -> Result<Vec<Cell>, DecodeError> {
+/// Reads one plain value, a count followed by that many values, or a container's kind.
+fn read_cells(input: &mut Reader<'_>, is_list: bool) -> Result<Vec<Cell>, DecodeError> {
     let code = input.byte()?;
+    if code == CHILD && is_list {
+        let code = input.byte()?;
+        return Ok(vec![Cell::Child(kind_of(code, input)?)]);
+    }
     if code != MANY {
         return Ok(vec![Cell::Value(value::read_sized(input, code)?)]);
     }
@@ -521,23 +521,6 @@ fn read_cells(input: &mut Reader<'_>) -> Result<Vec<Cell>, DecodeError> {
         return Err(input.error("non-canonical value encoding"));
     }
     Ok(cells)
-}
-
-fn read_parent(
-    input: &mut Reader<'_>,
-    context: &OpContext,
-    start: Dot,
-    place: u8,
-) -> Result<Option<Dot>, DecodeError> {
-    let before = Dot::new(context.own, start.seq - 1);
-    let parent = match place {
-        TOP => return Ok(None),
-        NEXT => Some(before).filter(|before| before.seq > 0),
-        _ => Some(context.read_dot(input)?).filter(|&parent| place == LEFT || parent != before),
-    };
-    parent
-        .map(Some)
-        .ok_or_else(|| input.error("invalid parent"))
 }
 
 #[cfg(test)]

@@ -19,9 +19,17 @@ impl Document {
             self.queue_import(bytes, true);
             return Ok(());
         }
+        let is_first = !self.doc.borrow().has_uncommitted();
+        let has_journal = self.journal.borrow().is_some();
+        let changes = (!has_journal).then(|| self.doc.borrow_mut().merge_compact(bytes));
+        if let Some(changes) = changes.flatten() {
+            self.emit_changes(&changes);
+            self.queue_import(bytes, is_first);
+            return Ok(());
+        }
         let delta = &Delta::decode(bytes)?;
         // Commit local edits first if they could be confused with the imported ones.
-        if self.journal.borrow().is_some() || delta.to().get(self.replica()) > 0 {
+        if has_journal || delta.to().get(self.replica()) > 0 {
             self.commit();
         }
         let is_first = !self.doc.borrow().has_uncommitted();
@@ -97,7 +105,7 @@ impl Document {
         Ok(())
     }
 
-    /// The fast path for a remote keystroke. Returns `false`, with nothing changed, for any other delta.
+    /// The fast path for a remote keystroke or list of operations. Returns `false`, with nothing changed, for any other delta.
     pub(crate) fn merge_keystroke(&self, bytes: &[u8]) -> bool {
         let change = shared_buffer::with_buffer(0, |_, patch| self.apply_keystroke(bytes, patch));
         if let Some(change) = &change {
