@@ -126,6 +126,22 @@ pub(super) struct ManyChildren {
     ids: ChunkedVec<ContainerId>,
     /// The position of the last lookup or insertion, as a hint for the next lookup.
     last: Position,
+    /// The positions of recently found names. This is a direct-mapped cache, which stays empty for a short list.
+    hints: Vec<Position>,
+}
+
+/// The length of a child list from which a hint is cheaper than a search. Small in debug builds, so that small tests use hints.
+const HINTED_MIN: usize = if cfg!(debug_assertions) { 4 } else { 64 };
+
+/// The most hints for one child list.
+const HINTS_MAX: usize = 1_024;
+
+impl ManyChildren {
+    /// Returns the index in `hints` for a name.
+    fn hint_of(&self, name: &str) -> usize {
+        let add = |sum: u32, byte: u8| (sum ^ u32::from(byte)).wrapping_mul(0x9e37_79b1);
+        (name.bytes().fold(0, add) >> 20) as usize & self.hints.len().wrapping_sub(1)
+    }
 }
 
 impl Default for Children {
@@ -197,6 +213,29 @@ impl Children {
         }
     }
 
+    /// Returns the position at which a name was last found, if that is cached.
+    #[inline]
+    pub(super) fn hinted(&self, name: &str) -> Option<Position> {
+        match self {
+            Self::Many(many) if !many.hints.is_empty() => {
+                many.hints.get(many.hint_of(name)).copied()
+            }
+            _ => None,
+        }
+    }
+
+    /// Like [`Self::remember`], for a child that exists. A later lookup of its name tries that position too.
+    #[inline]
+    pub(super) fn remember_name(&mut self, place: Position, name: &str) {
+        let Self::Many(many) = self else { return };
+        if std::mem::replace(&mut many.last, place) != place && many.ids.len() >= HINTED_MIN {
+            let len = many.ids.len().next_power_of_two().min(HINTS_MAX);
+            many.hints.resize(len, place);
+            let at = many.hint_of(name);
+            many.hints[at] = place;
+        }
+    }
+
     /// Inserts a child at a position from [`Self::seek`].
     pub(super) fn insert(&mut self, place: Position, id: ContainerId) {
         match self {
@@ -209,7 +248,8 @@ impl Children {
             }
             Self::Few { ids, .. } => {
                 let (ids, last) = (ChunkedVec::copied(ids), place);
-                *self = Self::Many(Box::new(ManyChildren { ids, last }));
+                let hints = Vec::new();
+                *self = Self::Many(Box::new(ManyChildren { ids, last, hints }));
                 self.insert(place, id);
             }
             Self::Many(many) => many.last = many.ids.insert(place, id),

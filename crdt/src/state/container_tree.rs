@@ -325,6 +325,12 @@ impl ContainerTree {
         if let found @ Some(_) = at(likely) {
             return (likely, found);
         }
+        if let KeyRef::Name(name) = key {
+            let hinted = children.hinted(name).map(|place| (place, at(place)));
+            if let Some(found @ (_, Some(_))) = hinted {
+                return found;
+            }
+        }
         let place = self.place_in(children, key, slot);
         (place, at(place))
     }
@@ -408,16 +414,6 @@ impl ContainerTree {
         self.ensure_slot(parent, key, Slot { kind, generation })
     }
 
-    /// Like [`Self::listed_child`], and caches the position for the next lookup.
-    pub(crate) fn seek_child(
-        &mut self,
-        parent: ContainerId,
-        entry: &TableEntry,
-    ) -> Option<ContainerId> {
-        self.recall(parent, entry.segment.key.borrowed(), entry.slot())
-            .ok()
-    }
-
     /// Returns a child or its insertion point, and caches the position for the next lookup.
     fn recall(
         &mut self,
@@ -427,7 +423,10 @@ impl ContainerTree {
     ) -> Result<ContainerId, Position> {
         let children = &self.get(parent).children;
         let (place, found) = self.search_children(children, children.likely(), key, slot);
-        self.arena[parent].children.remember(place);
+        match (&mut self.arena[parent].children, key, found) {
+            (children, KeyRef::Name(name), Some(_)) => children.remember_name(place, name),
+            (children, ..) => children.remember(place),
+        }
         found.ok_or(place)
     }
 
