@@ -5,10 +5,10 @@ use super::list::ListEdit;
 use super::text::TextEdit;
 use super::tree::TreeEdit;
 use super::NodeEdit;
-use crate::container::{Body, ChangeKind, MapBody};
+use crate::container::{Body, ChangeKind, MapBody, SavedItem};
 use crate::model::{DotRun, DotSet, EditError, Kind, Value};
 use crate::state::{check_key, RemovedContent};
-use crate::types::Tally;
+use crate::types::{MapItem, Tally};
 
 /// An editor for a map.
 #[derive(Debug)]
@@ -31,6 +31,15 @@ impl MapEdit<'_> {
             .expect("the container is a map");
         let (found, values) = map.values.find(key);
         let is_equal = matches!(values, [only] if only.value == value);
+        // A transaction usually overwrites one value, which it can save without looking it up again.
+        let is_plain = self.0.state.rollback.is_some() && self.0.state.record.is_none();
+        let replaced = match values {
+            [only] if is_plain && map.children.is_empty() => Some(MapItem {
+                key: key.into(),
+                sibling: only.clone(),
+            }),
+            _ => None,
+        };
         let mut doomed = Doomed::default();
         if containers.has_children(self.0.at) && !containers.standing_at(self.0.at, key).is_empty()
         {
@@ -39,7 +48,10 @@ impl MapEdit<'_> {
         } else if is_equal {
             return self.0.check_writable();
         }
-        self.0.record_removal(|body| dots_at(body, key));
+        match (replaced, &mut self.0.state.rollback) {
+            (Some(item), Some(log)) => log.push(self.0.at, SavedItem::Value(item)),
+            _ => self.0.record_removal(|body| dots_at(body, key)),
+        }
         let changes = self.0.changes_at(self.0.at, key);
         let by = self.0.write_made(
             |body, change| {
