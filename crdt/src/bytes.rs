@@ -150,9 +150,14 @@ impl<'a> Reader<'a> {
 
     /// Consumes and returns all unread bytes.
     pub(crate) fn rest(&mut self) -> &'a [u8] {
-        let rest = &self.bytes[self.offset..];
+        let rest = self.unread();
         self.offset = self.bytes.len();
         rest
+    }
+
+    /// Returns the unread bytes without consuming them.
+    pub(crate) fn unread(&self) -> &'a [u8] {
+        &self.bytes[self.offset..]
     }
 
     /// Returns the current byte offset.

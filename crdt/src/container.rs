@@ -4,6 +4,7 @@ pub(crate) mod cell;
 mod event;
 mod lazy;
 mod list;
+mod map_values;
 mod packed_text;
 mod payload;
 mod payload_view;
@@ -25,6 +26,7 @@ pub use event::{ChangeKind, Changes, ListPatch, TextPatch, Touched};
 use lazy::LazyBox;
 pub(crate) use lazy::{Chunk, LazyList, LazyText, MapChunk, CHUNK_MIN};
 pub(crate) use list::{Element, ListBody};
+pub(crate) use map_values::{MapRecord, MapValues};
 pub use payload::DeltaPayload;
 pub(crate) use payload::{BodyPayload, TableEntry};
 pub(crate) use payload_view::{EntriesView, PayloadView, RunsView};
@@ -50,7 +52,7 @@ pub(crate) enum Body {
 /// The content of a map: plain values, and links to child containers.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MapBody {
-    pub(crate) values: LwwMap<KeyString, Value>,
+    pub(crate) values: MapValues,
     /// The entries that link child containers into this map. A child's first write adds its entry, so the child exists
     /// even while it is empty.
     pub(crate) children: LwwMap<(KeyString, Slot), ()>,

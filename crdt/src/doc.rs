@@ -366,6 +366,12 @@ impl Doc {
         self.inner.store().containers.container_count()
     }
 
+    /// Returns the number of maps whose values are packed. For tests.
+    #[doc(hidden)]
+    pub fn packed_count(&self) -> usize {
+        self.inner.store().containers.packed_count()
+    }
+
     /// Returns the number of live dots. For tests.
     #[doc(hidden)]
     pub fn live_len(&self) -> usize {

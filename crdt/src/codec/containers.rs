@@ -4,6 +4,7 @@ use super::delta::FullDelta;
 use super::payload;
 use super::payload::{generation_flag, kind_code, kind_of, read_generation, read_key};
 use super::payload::{write_generation, GENERATION};
+use super::records::RecordReader;
 use super::replica_table::ReplicaTable;
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
 use crate::container::{BodyPayload, DeltaPayload, PayloadView, TableEntry};
@@ -105,10 +106,11 @@ fn write_table(
     }
 }
 
+/// Reads the container table and the payloads. With `packs`, small maps in shared columns become records.
 pub(crate) fn read(
     input: &mut Reader<'_>,
     names: &ReplicaTable,
-    chunked: &[u32],
+    (chunked, packs): (&[u32], bool),
     is_wide: bool,
 ) -> Result<DeltaPayload, DecodeError> {
     let count = input.count(u32::MAX as usize, "too many containers", 1)?;
@@ -130,12 +132,12 @@ pub(crate) fn read(
     // One byte per container, which is nonzero if the container has a payload.
     let mut bits = Vec::with_capacity(1 + listed.min(input.remaining()));
     bits.push(top);
-    let mut chunked = chunked.iter().copied().peekable();
+    let mut unlisted = chunked.iter().copied().peekable();
     let table = input.times(listed, PLACE_BYTES, |input, table: &[TableEntry]| {
         input.switch_to(Column::Kinds);
         let flags = input.byte()?;
         let place = read_place(input, flags, &order, table, names)?;
-        let is_chunked = chunked.next_if_eq(&(table.len() as u32 + 1)).is_some();
+        let is_chunked = unlisted.next_if_eq(&(table.len() as u32 + 1)).is_some();
         let fits = match place.segment.kind {
             Kind::Text | Kind::List => flags & HAS_ITEMS == 0,
             // A map's snapshot chunks hold only plain values, so the map may also have a payload that links its child
@@ -150,7 +152,7 @@ pub(crate) fn read(
         with_items += usize::from(flags & HAS_ITEMS != 0);
         Ok(place)
     })?;
-    if chunked.next().is_some() {
+    if unlisted.next().is_some() {
         return Err(input.error("unknown container"));
     }
     if !order.used {
@@ -161,12 +163,20 @@ pub(crate) fn read(
         ..DeltaPayload::default()
     };
     let mut numbers = (0..).zip(bits).filter(|&(_, bits)| bits != 0);
+    let mut records = RecordReader::default();
     items.bodies = input.times(with_items, BODY_BYTES, |input, _| {
         let (number, _) = numbers.next().expect("the payloads were counted");
         let kind = match number {
             0 => top_kind,
             _ => items.kind(number),
         };
+        let may_pack = packs && is_wide && kind == Kind::Map && number > 0;
+        if may_pack && chunked.binary_search(&number).is_err() {
+            if let Some(record) = records.read(input, names)? {
+                items.records.push((number, record));
+                return Ok((number, payload::with_links(Vec::new(), input, names)?));
+            }
+        }
         let body = payload::read(input, kind, names)?;
         if body.is_empty() {
             return Err(input.error("container without items"));

@@ -158,28 +158,43 @@ pub(crate) fn finish(plain: Writer, out: &mut Vec<u8>, start: usize) {
 #[cfg(debug_assertions)]
 fn check_weight(plain: &[u8], weight: usize) {
     let mut input = Reader::new(plain);
-    if read_all(&mut input, &[]).is_ok() {
+    if read_all(&mut input, &[], false).is_ok() {
         assert_eq!(input.weight(), weight, "encoder and decoder weights differ");
     }
 }
 
-/// Decodes a delta. `chunked` lists the indexes of the containers whose content is in separate snapshot chunks.
-pub(crate) fn read_unchunked(
+/// Decodes a delta that has no chunks.
+pub(crate) fn read_unchunked(bytes: &[u8], limit: &mut SizeLimit) -> Result<Delta, DecodeError> {
+    read_within(bytes, &[], false, limit)
+}
+
+/// Decodes a delta for an empty document, and packs its records. `chunked` lists the indexes of the containers whose content is
+/// in separate snapshot chunks.
+pub(crate) fn read_packed(
     bytes: &[u8],
     chunked: &[u32],
     limit: &mut SizeLimit,
 ) -> Result<Delta, DecodeError> {
+    read_within(bytes, chunked, true, limit)
+}
+
+fn read_within(
+    bytes: &[u8],
+    chunked: &[u32],
+    packs: bool,
+    limit: &mut SizeLimit,
+) -> Result<Delta, DecodeError> {
     let (plain, limits) = limit.open(bytes)?;
     let mut input = Reader::within(&plain, limits);
-    let delta = read_all(&mut input, chunked)?;
+    let delta = read_all(&mut input, chunked, packs)?;
     let kinds = delta.items.table.iter().map(|it| it.segment.kind);
     let indexes = kinds.filter(|it| matches!(it, Kind::List | Kind::Tree));
     limit.close(&input, indexes.count());
     Ok(delta)
 }
 
-fn read_all(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
-    let mut delta = read(input, chunked)?;
+fn read_all(input: &mut Reader<'_>, chunked: &[u32], packs: bool) -> Result<Delta, DecodeError> {
+    let mut delta = read(input, chunked, packs)?;
     input.finish()?;
     if chunked.is_empty() {
         // Older stored deltas include the path even where the Fugue parent implies it. Normalize them.
@@ -313,6 +328,10 @@ pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>
         // Collect the earliest minute and the replicas in one pass, because visiting each container is a cache miss.
         first = first.into_iter().chain(payload::min_minute(payload)).min();
         payload::replicas(payload, &mut note);
+    }
+    for (_, record) in &delta.items.records {
+        let minute = record.first_stamp().map(Minute::from);
+        first = first.into_iter().chain(minute).min();
     }
     for place in full.table {
         if let Key::Element(dot) = &place.segment.key {
@@ -483,7 +502,7 @@ fn read_header(input: &mut Reader<'_>, flags: u8) -> Result<Header, DecodeError>
     })
 }
 
-fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
+fn read(input: &mut Reader<'_>, chunked: &[u32], packs: bool) -> Result<Delta, DecodeError> {
     let flags = input.byte()?;
     if compact::has_ops(flags) && chunked.is_empty() {
         return read_delta(input, flags);
@@ -498,7 +517,7 @@ fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
         heads,
     } = read_header(input, flags)?;
     let is_wide = flags & WIDE == WIDE;
-    let mut items = containers::read(input, &names, chunked, is_wide)?;
+    let mut items = containers::read(input, &names, (chunked, packs), is_wide)?;
     let removals = removals::read(input, &names)?;
     if flags & ERASED != 0 {
         items.erasures = read_erasures(input, &names)?;

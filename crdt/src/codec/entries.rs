@@ -123,54 +123,72 @@ pub(crate) fn read<'a, K: Ord, V: Default>(
     mut key: impl FnMut(&mut Reader<'a>, Option<&K>) -> Result<K, DecodeError>,
     values: impl FnOnce(&mut Reader<'a>, &mut [MapItem<K, V>]) -> Result<(), DecodeError>,
 ) -> Result<Vec<MapItem<K, V>>, DecodeError> {
-    // The replica column is omitted if the delta references only one replica.
-    let only = match names.replicas[..] {
-        [only] => Some(only),
-        _ => None,
-    };
-    let nobody = Dot::new(only.unwrap_or(ReplicaId::new(0)), 0);
-    input.switch_to(Column::Counts);
-    let count = input.unweighed_count(usize::MAX, "too many entries", bytes_each)?;
+    let count = read_count(input, bytes_each)?;
     if count == 0 {
         return Ok(Vec::new());
     }
-    let weight = count * bytes_each;
-    input.weigh_as(weight, size::of_entries(count, weight))?;
     input.switch_to(Column::Keys);
     let mut items = input.each(count, bytes_each, |input, before: &[MapItem<K, V>]| {
-        Ok(MapItem {
-            key: key(input, before.last().map(|item| &item.key))?,
-            sibling: Sibling {
-                dot: nobody,
-                stamp: Timestamp::default(),
-                value: V::default(),
-            },
-        })
+        Ok(blank(
+            key(input, before.last().map(|item| &item.key))?,
+            names,
+        ))
     })?;
-    if only.is_none() {
+    read_writes(input, names, &mut items)?;
+    values(input, &mut items)?;
+    check_order(input, &items)?;
+    Ok(items)
+}
+
+/// Reads the number of entries, and charges them to the reader's budget.
+#[cfg_attr(not(target_arch = "wasm32"), inline)]
+pub(super) fn read_count(input: &mut Reader<'_>, bytes_each: usize) -> Result<usize, DecodeError> {
+    input.switch_to(Column::Counts);
+    let count = input.unweighed_count(usize::MAX, "too many entries", bytes_each)?;
+    let weight = count * bytes_each;
+    input.weigh_as(weight, size::of_entries(count, weight))?;
+    Ok(count)
+}
+
+/// Returns an entry for [`read_writes`] to fill in. It has the first replica, because a delta with only one omits that column.
+pub(super) fn blank<K, V: Default>(key: K, names: &ReplicaTable) -> MapItem<K, V> {
+    let replica = names.replicas.first().copied();
+    let sibling = Sibling {
+        dot: Dot::new(replica.unwrap_or(ReplicaId::new(0)), 0),
+        stamp: Timestamp::default(),
+        value: V::default(),
+    };
+    MapItem { key, sibling }
+}
+
+/// Reads the dots and timestamps of `items`.
+pub(super) fn read_writes<K, V>(
+    input: &mut Reader<'_>,
+    names: &ReplicaTable,
+    items: &mut [MapItem<K, V>],
+) -> Result<(), DecodeError> {
+    if names.replicas.len() != 1 {
         input.switch_to(Column::Replicas);
-        for item in &mut items {
+        for item in &mut *items {
             item.sibling.dot.replica = names.read_replica(input)?;
         }
     }
     let mut seqs = input.switch_to_deltas(Column::Seqs, 0);
-    for item in &mut items {
+    for item in &mut *items {
         item.sibling.dot.seq = seqs.read(input, 1, limits::SEQ_MAX, "seq out of range")?;
     }
     input.end_deltas(seqs);
     let mut times = input.switch_to_deltas(Column::Times, names.base.millis());
-    for item in &mut items {
+    for item in &mut *items {
         let millis = times.read(input, 0, Timestamp::MILLIS_MAX, "timestamp over 64 bits")?;
         item.sibling.stamp = Timestamp::new(millis, 0);
     }
     input.end_deltas(times);
     input.switch_to(Column::Counters);
-    for item in &mut items {
+    for item in items {
         item.sibling.stamp = Timestamp::new(item.sibling.stamp.millis(), read_counter(input)?);
     }
-    values(input, &mut items)?;
-    check_order(input, &items)?;
-    Ok(items)
+    Ok(())
 }
 
 fn check_order<K: Ord, V>(input: &Reader<'_>, items: &[MapItem<K, V>]) -> Result<(), DecodeError> {

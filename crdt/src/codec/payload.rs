@@ -244,10 +244,10 @@ pub(crate) fn read(
     names: &ReplicaTable,
 ) -> Result<BodyPayload, DecodeError> {
     Ok(match kind {
-        Kind::Map => BodyPayload::Map {
-            values: read_values_of(input, names)?,
-            children: entries::read(input, names, ENTRY_BYTES, read_slot, |_, _| Ok(()))?,
-        },
+        Kind::Map => {
+            let values = read_values_of(input, names)?;
+            with_links(values, input, names)?
+        }
         Kind::List => BodyPayload::List(read_cells(input, kind, names)?),
         Kind::Tree => BodyPayload::Tree(read_cells(input, kind, names)?),
         Kind::Text => BodyPayload::Text(read_text(input, names)?),
@@ -263,6 +263,16 @@ pub(crate) fn read(
         }
         Kind::Counter => BodyPayload::Counter(read_tallies(input, names)?),
     })
+}
+
+/// Reads the links of a map, which follow its plain values.
+pub(super) fn with_links(
+    values: Vec<MapItem<KeyString, Value>>,
+    input: &mut Reader<'_>,
+    names: &ReplicaTable,
+) -> Result<BodyPayload, DecodeError> {
+    let children = entries::read(input, names, ENTRY_BYTES, read_slot, |_, _| Ok(()))?;
+    Ok(BodyPayload::Map { values, children })
 }
 
 fn read_text(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<TextPayload, DecodeError> {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::compression::FREE;
-use super::delta::read_unchunked;
+use super::delta::{read_packed, read_unchunked};
 use super::map_chunk::LoadedMap;
 use super::size::SizeLimit;
 use super::{chunk, compression};
@@ -170,12 +170,12 @@ pub(super) fn read_saved(
     removals: Option<&[u8]>,
     limit: &mut SizeLimit,
 ) -> Result<(ChunkedDelta, Option<Delta>), DecodeError> {
-    let removals = removals.map(|bytes| read_unchunked(bytes, &[], limit));
+    let removals = removals.map(|bytes| read_unchunked(bytes, limit));
     let removals = removals.transpose()?;
     let parts = if is_chunked(state) {
         read_parts(&mut Reader::new(state), true, limit)?
     } else {
-        (read_unchunked(state, &[], limit)?, Vec::new())
+        (read_packed(state, &[], limit)?, Vec::new())
     };
     Ok((parts, removals))
 }
@@ -211,7 +211,7 @@ fn read_parts(
     }
     let mut containers: Vec<u32> = listed.iter().map(|&(container, ..)| container).collect();
     containers.dedup();
-    let whole = read_unchunked(input.rest(), &containers, limit)?;
+    let whole = read_packed(input.rest(), &containers, limit)?;
     if !whole.from.is_empty() || !whole.removals.is_empty() {
         return Err(input.error("invalid snapshot chunk"));
     }

@@ -40,6 +40,7 @@ pub(super) fn check(
         for items in delta.items.bodies() {
             items.for_each_live(&mut |run| all_inside &= inside(&run));
         }
+        (delta.items).for_each_record_run(&mut |run| all_inside &= inside(&run));
         if !all_inside {
             return Err("live item outside the delta's range");
         }
@@ -79,6 +80,7 @@ fn for_each_sorted_run(delta: &Delta, mut each: impl FnMut(DotRun)) {
     for items in bodies.filter(|&items| !std::ptr::eq(items, largest)) {
         items.for_each_run(&mut |run| others.push(run));
     }
+    delta.items.for_each_record_run(&mut |run| others.push(run));
     dot::sort_dots(&mut others, |run| run.start);
     let mut others = others.into_iter().peekable();
     largest.for_each_sorted_run(&mut |run| {
@@ -110,8 +112,11 @@ fn removes_what_is_there(delta: &Delta) -> bool {
         found |= removed.get(next).is_some_and(|run| run.start <= end(&live));
     };
     erasing(delta).for_each(&mut look);
-    for items in delta.items.bodies().take_while(|_| !removed.is_empty()) {
-        items.for_each_live(&mut look);
+    if !removed.is_empty() {
+        delta.items.for_each_record_run(&mut look);
+        for items in delta.items.bodies() {
+            items.for_each_live(&mut look);
+        }
     }
     found
 }

@@ -2,7 +2,7 @@
 
 use super::cell::{Cell, Cells};
 use super::text::TextPayload;
-use super::Body;
+use super::{Body, MapRecord};
 use crate::causal::DotStore;
 use crate::model::{
     Dot, DotRun, DotSet, Key, Kind, Marker, PathSegment, ReplicaId, Slot, Timestamp, Value,
@@ -38,6 +38,9 @@ pub struct DeltaPayload {
     pub(crate) table: Vec<TableEntry>,
     /// The non-empty payloads, with their container indexes, in ascending order.
     pub(crate) bodies: Vec<(u32, BodyPayload)>,
+    /// The plain values of the maps that were decoded as records, with their container indexes, in ascending order. Each of these
+    /// maps also has a payload in `bodies`, which holds only its links. Only a delta for an empty document has records.
+    pub(crate) records: Vec<(u32, MapRecord)>,
     /// The dot of each erasure, with the dots that it erased.
     pub(crate) erasures: Vec<(Dot, Vec<DotRun>)>,
     /// The deletion markers, sorted.
@@ -45,9 +48,9 @@ pub struct DeltaPayload {
 }
 
 impl DeltaPayload {
-    /// Whether the payload has neither erasures nor deletion markers.
+    /// Whether `bodies` is the whole payload: there are no records, erasures or deletion markers.
     pub(crate) fn is_only_content(&self) -> bool {
-        self.erasures.is_empty() && self.markers.is_empty()
+        self.erasures.is_empty() && self.markers.is_empty() && self.records.is_empty()
     }
 
     /// If the delta omits the container path, returns the Fugue parent of the inserted run, which identifies the container.
@@ -74,6 +77,13 @@ impl DeltaPayload {
         plain(self.bodies.iter().map(|(_, items)| items))
     }
 
+    /// Visits the dots of all records.
+    pub(crate) fn for_each_record_run(&self, each: &mut dyn FnMut(DotRun)) {
+        for (_, record) in &self.records {
+            record.dot_runs().for_each(&mut *each);
+        }
+    }
+
     /// Returns, by container index, the list elements that the receiver needs for the merge, at least as tombstones. It needs
     /// each element that the delta restores, and each element whose nested container has live content in the delta.
     pub(crate) fn wanted(&self) -> BTreeMap<u32, Vec<Dot>> {
@@ -89,6 +99,9 @@ impl DeltaPayload {
         let mut lives = vec![false; self.table.len() + 1];
         for (number, items) in &self.bodies {
             lives[*number as usize] = items.has_live();
+        }
+        for (number, _) in &self.records {
+            lives[*number as usize] = true;
         }
         for (at, place) in self.table.iter().enumerate().rev() {
             lives[place.parent as usize] |= lives[at + 1];

@@ -10,7 +10,7 @@ use crate::causal::DotStore;
 use crate::model::{DotRun, DotSet, Interval, MarkSpan, Minute, ReplicaId, Slot, Value};
 use crate::sequence::{Chars, Content, PackedRuns, Piece, RunHeader, RunItems, RunLink, RunSink};
 use crate::sequence::{RunStructure, Sequence, TableBuilder};
-use crate::types::{EntryRef, LwwMap, MapItem, Tally};
+use crate::types::{EntryRef, LwwMap, MapItem, Record, Tally};
 use crate::util::{KeyPrefix, KeyString};
 
 /// A borrowed payload of one container.
@@ -199,7 +199,7 @@ impl Body {
     pub(crate) fn payload<'a>(&'a self, all: Interval<'a>) -> PayloadView<'a> {
         match self {
             Self::Map(map) => PayloadView::Map {
-                values: EntriesView::Stored(&map.values),
+                values: map.values.view(),
                 children: EntriesView::Stored(&map.children),
             },
             Self::List(list) => PayloadView::List(RunsView::Stored(&list.cells, all)),
@@ -245,6 +245,8 @@ pub(crate) enum EntriesView<'a, K, V> {
     Items(&'a [MapItem<K, V>]),
     /// A whole map.
     Stored(&'a LwwMap<K, V>),
+    /// A whole map that is packed.
+    Packed(&'a Record<K, V>),
     /// The entries of one key range of a map.
     Listed(&'a [EntryRef<'a, K, V>]),
 }
@@ -254,6 +256,7 @@ impl<'a, K: KeyPrefix + Clone, V> EntriesView<'a, K, V> {
         match self {
             Self::Items(items) => items.len(),
             Self::Stored(map) => map.live_len(),
+            Self::Packed(record) => record.len(),
             Self::Listed(entries) => entries.len(),
         }
     }
@@ -276,6 +279,7 @@ impl<'a, K: KeyPrefix + Clone, V> EntriesView<'a, K, V> {
                 let siblings = register.siblings().iter();
                 siblings.for_each(|sibling| each(EntryRef::new(key, sibling)));
             }),
+            Self::Packed(record) => record.entries().for_each(each),
             Self::Listed(entries) => entries.iter().for_each(|entry| each(*entry)),
         }
     }
@@ -286,6 +290,7 @@ impl<'a, K: KeyPrefix + Clone, V> EntriesView<'a, K, V> {
         match self {
             // WebAssembly omits this optimization to reduce code size.
             Self::Stored(map) if !cfg!(target_arch = "wasm32") => first = map.first_stamp(),
+            Self::Packed(record) if !cfg!(target_arch = "wasm32") => first = record.first_stamp(),
             _ => self.for_each(|entry| {
                 first = Some(first.map_or(entry.stamp, |first| entry.stamp.min(first)));
             }),

@@ -206,7 +206,7 @@ impl Doc {
             return Ok(changes);
         }
         // A large paste is still a single operation, but arrives compressed.
-        let delta = Delta::decode(bytes)?;
+        let delta = self.decode_to_take(bytes)?;
         match self.apply_op(&delta) {
             Some(changes) => Ok(changes),
             None => Ok(self.take(delta, events())?),

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::cursor::Cursor;
-use crate::container::{Body, Element, LazyList, LazyText, MapBody, Segment, TreeBody};
+use crate::container::{Body, Element, LazyList, LazyText, MapBody, MapValues, Segment, TreeBody};
 use crate::limits;
 use crate::model::DotRun;
 use crate::model::{
@@ -12,8 +12,8 @@ use crate::model::{
 use crate::sequence::content::part;
 use crate::sequence::{Blame, Extent, Unit};
 use crate::state::{ChildCursor, ContainerId, DocState, Visible, ROOT};
-use crate::types::{LwwMap, MvRegister, OrSet};
-use crate::util::{plain, KeyString};
+use crate::types::{MvRegister, OrSet};
+use crate::util::plain;
 
 /// The content of a map key or list index.
 #[derive(Clone, PartialEq, Debug)]
@@ -140,8 +140,9 @@ impl<'a> NodeRef<'a> {
             Some(Body::Map(_)) => {
                 let map = MapRef(*self);
                 if let Some(values) = map.plain_values() {
-                    let shown = values.shown();
-                    let shown = shown.map(|(key, value)| (String::from(key), value.clone()));
+                    let shown = values
+                        .winners()
+                        .map(|it| (String::from(it.key), it.value.clone()));
                     return Value::Map(shown.collect());
                 }
                 let items = map.items().into_iter();
@@ -290,12 +291,8 @@ impl<'a> MapRef<'a> {
         let plain = (self.0.at).and_then(|at| self.0.state.containers.plain_values(at));
         if let Some(values) = plain {
             let mut items = Vec::with_capacity(values.len());
-            for (key, register) in values.iter() {
-                items.extend(
-                    register
-                        .winner()
-                        .map(|it| (key.as_str(), ItemRef::Value(&it.value))),
-                );
+            for entry in values.winners() {
+                items.push((entry.key.as_str(), ItemRef::Value(entry.value)));
             }
             return items;
         }
@@ -333,7 +330,7 @@ impl<'a> MapRef<'a> {
 
     /// Returns the map's values if it has no child containers, as a fast path for reads. Always returns `None` in WebAssembly.
     #[inline]
-    pub(super) fn plain_values(&self) -> Option<&'a LwwMap<KeyString, Value>> {
+    pub(super) fn plain_values(&self) -> Option<&'a MapValues> {
         if cfg!(target_arch = "wasm32") {
             return None;
         }
@@ -360,9 +357,10 @@ impl<'a> MapRef<'a> {
     /// Returns the entries in key order.
     pub fn entries(&self) -> Vec<(String, Item)> {
         if let Some(values) = self.plain_values() {
-            let shown =
-                |(key, value): (&KeyString, &Value)| (key.into(), Item::Value(value.clone()));
-            return values.shown().map(shown).collect();
+            let shown = values
+                .winners()
+                .map(|it| (it.key.into(), Item::Value(it.value.clone())));
+            return shown.collect();
         }
         let items = self.items().into_iter();
         items
@@ -376,7 +374,7 @@ impl<'a> MapRef<'a> {
             .0
             .at
             .and_then(|at| self.0.state.containers.plain_values(at));
-        plain.map_or_else(|| self.visible_entries().len(), LwwMap::len)
+        plain.map_or_else(|| self.visible_entries().len(), MapValues::len)
     }
 
     /// Returns `true` if it is empty.

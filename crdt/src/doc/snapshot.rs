@@ -153,6 +153,15 @@ impl Doc {
         Ok(doc.delta_since(&VersionVector::new()))
     }
 
+    /// Decodes a delta that this document is about to consume. An empty document takes small maps as packed records.
+    pub(super) fn decode_to_take(&self, bytes: &[u8]) -> Result<Delta, DecodeError> {
+        if self.version().is_empty() {
+            codec::read_packed(bytes, &[], &mut SizeLimit::none())
+        } else {
+            Delta::decode(bytes)
+        }
+    }
+
     /// Loads a delta whose large texts are stored in separate chunks into an empty document. Those texts stay
     /// packed until needed.
     pub(super) fn merge_chunked(
@@ -208,7 +217,7 @@ impl Delta {
     ) -> Result<Option<(Self, usize)>, DecodeError> {
         let mut limit = SizeLimit::new(size_max);
         if !codec::is_chunked(bytes) {
-            let delta = codec::read_unchunked(bytes, &[], &mut limit);
+            let delta = codec::read_unchunked(bytes, &mut limit);
             return limit.check(delta);
         }
         let parts = codec::read_chunked(bytes, &mut limit);

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::ContainerId;
 use crate::codec;
-use crate::container::{Chunk, MapChunk};
+use crate::container::{Chunk, MapChunk, MapValues};
 use crate::model::{Interval, Value, VersionVector};
 use crate::types::LwwMap;
 use crate::util::KeyString;
@@ -107,7 +107,7 @@ pub(super) struct MapChunks {
 
 impl MapChunks {
     /// Whether a map is large enough to be stored as chunks.
-    pub(super) fn has_some(map: &LwwMap<KeyString, Value>) -> bool {
+    pub(super) fn has_some(map: &MapValues) -> bool {
         map.len() > KEYS_MAX
     }
 

@@ -9,7 +9,7 @@ use super::{Container, ContainerId, DocState};
 use crate::codec;
 use crate::codec::{ChunkBody, FullDelta, LoadedChunk};
 use crate::container::{Body, CellsView, ChangeKind, Chunk, EntriesView, LazyList, LazyText};
-use crate::container::{PayloadView, TableEntry, TextPatch, CHUNK_MIN};
+use crate::container::{MapValues, PayloadView, TableEntry, TextPatch, CHUNK_MIN};
 use crate::model::{DotRun, Interval, Key, MergeError, Value, VersionVector};
 use crate::replica::Delta;
 use crate::sequence::Extent;
@@ -244,7 +244,7 @@ impl DocState {
         }
         let (runs, live) = (values.dot_runs(), values.live_len());
         if let Body::Map(map) = self.body_mut(id) {
-            map.values = values;
+            map.values = MapValues::Table(values);
         }
         (runs, live)
     }

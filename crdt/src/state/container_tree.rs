@@ -8,11 +8,11 @@ use super::arena::{Arena, Children};
 use super::deletions::{Deletions, Sight};
 use super::{check_key, Container, ContainerId, ROOT};
 use crate::causal::Sibling;
-use crate::container::{Body, Element, MapBody, TableEntry};
+use crate::container::{Body, Element, MapBody, MapValues, TableEntry};
 use crate::limits::{self, Limit};
 use crate::model::{Address, DotRun, Slot, Value};
 use crate::model::{Dot, DotSet, EditError, Key, KeyRef, Kind, Path, PathSegment, Timestamp};
-use crate::types::{LwwMap, MvRegister};
+use crate::types::{EntryRef, MvRegister};
 use crate::util::{plain, KeyString, Position};
 
 /// A position hint for looking up children in order.
@@ -250,6 +250,12 @@ impl ContainerTree {
     /// Counts the live dots in all containers.
     pub(crate) fn live_len(&self) -> usize {
         self.arena.iter().map(|c| c.body.live_len()).sum()
+    }
+
+    /// Counts the maps whose values are packed.
+    pub(crate) fn packed_count(&self) -> usize {
+        let maps = self.arena.iter().filter_map(|it| it.body.as_map());
+        maps.filter(|map| map.values.is_packed()).count()
     }
 
     /// Returns the number of allocated containers, including invisible ones.
@@ -607,7 +613,7 @@ impl ContainerTree {
             let (Key::Name(name), Some(map)) = (key, self.map_body(parent)) else {
                 return false;
             };
-            map.values.register(&**name).is_some() && map.mark(name, slot).is_none()
+            map.values.winner(name).is_some() && map.mark(name, slot).is_none()
         })
     }
 
@@ -659,7 +665,7 @@ impl ContainerTree {
 
     /// Returns the values of a map that has no child containers, in which case they are all of its
     /// visible entries.
-    pub(crate) fn plain_values(&self, map: ContainerId) -> Option<&LwwMap<KeyString, Value>> {
+    pub(crate) fn plain_values(&self, map: ContainerId) -> Option<&MapValues> {
         let body = self.map_body(map)?;
         let is_plain = !self.has_children(map) && body.children.is_empty();
         is_plain.then_some(&body.values)
@@ -668,10 +674,10 @@ impl ContainerTree {
     /// Returns the visible item at a map key: the most recently written value or child container.
     pub(crate) fn visible_at(&self, map: ContainerId, key: &str) -> Option<Visible<'_>> {
         if let Some(values) = self.plain_values(map) {
-            return values.get(key).map(Visible::Value);
+            return values.winner(key).map(|it| Visible::Value(it.value));
         }
         let body = self.map_body(map)?;
-        let value = body.values.register(key).and_then(value_in);
+        let value = body.values.winner(key).map(value_in);
         let (mut best, mut containers) = (value, self.children_at(map, KeyRef::Name(key)));
         let mut next = containers.next();
         while let Some(id) = next {
@@ -696,8 +702,7 @@ impl ContainerTree {
         let Some(MapBody { values, children }) = self.map_body(map) else {
             return Vec::new();
         };
-        let values = values.iter();
-        let values = values.filter_map(|(key, register)| Some((key.as_str(), value_in(register)?)));
+        let values = values.winners().map(|it| (it.key.as_str(), value_in(it)));
         let (mut values, mut marks) = (values.peekable(), children.iter().peekable());
         let mut all: Vec<(&str, (Precedence, Visible<'_>))> = Vec::new();
         for id in self.children(map) {
@@ -768,7 +773,7 @@ pub(crate) enum Visible<'a> {
 /// The sort key of the items at one map key; the greatest item is visible. A container without a live map entry ranks lowest.
 type Precedence = (Option<(Timestamp, Dot)>, Option<Kind>);
 
-fn value_in(register: &MvRegister<Value>) -> Option<(Precedence, Visible<'_>)> {
-    let winner = register.winner()?;
-    Some(((Some(winner.rank()), None), Visible::Value(&winner.value)))
+fn value_in(winner: EntryRef<'_, KeyString, Value>) -> (Precedence, Visible<'_>) {
+    let rank = (winner.stamp, winner.dot);
+    ((Some(rank), None), Visible::Value(winner.value))
 }

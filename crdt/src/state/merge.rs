@@ -7,7 +7,7 @@ use super::erasures::Erasures;
 use super::events::EventLog;
 use super::{ContainerId, DocState, ROOT};
 use crate::causal::{DotStore, Removals};
-use crate::container::{Body, BodyPayload, ChangeKind, DeltaPayload, MergePlan};
+use crate::container::{Body, BodyPayload, ChangeKind, DeltaPayload, MapRecord, MergePlan};
 use crate::model::{Dot, DotRun, DotSet, Interval, Kind, MarkSpan, MergeError, ReplicaId};
 use crate::model::{Timestamp, VersionVector};
 use crate::types::MapItem;
@@ -27,6 +27,8 @@ pub(crate) struct MergePlans {
     /// The sequences that were built while validating payloads for empty containers. Each is paired with its
     /// container's index in the delta's container table.
     each: Vec<(u32, MergePlan)>,
+    /// The records of a payload that the merge consumes.
+    records: Vec<(u32, MapRecord)>,
 }
 
 /// Up to this many runs, indexing them one by one beats a bulk insertion. Small in debug builds, so
@@ -95,7 +97,8 @@ impl DocState {
         }
         let ids = self.containers.ensure_all(&items.table);
         let runs = || items.bodies().map(BodyPayload::run_count).sum::<usize>();
-        let is_first = self.dot_index.is_empty() && runs() > BULK_THRESHOLD;
+        let is_first =
+            self.dot_index.is_empty() && runs() > BULK_THRESHOLD || !items.records.is_empty();
         if is_first {
             let twice = self.dot_index.insert_all(|settle| {
                 for (number, body) in &items.bodies {
@@ -113,6 +116,11 @@ impl DocState {
                         body.for_each_run(&mut each);
                     }
                 }
+                for (number, record) in &items.records {
+                    record
+                        .dot_runs()
+                        .for_each(|run| settle(&[run], ids[*number as usize]));
+                }
             });
             debug_assert_eq!(twice, None, "validation rejects duplicate dots");
         }
@@ -125,15 +133,26 @@ impl DocState {
         items: &DeltaPayload,
         (ids, are_indexed): (Vec<ContainerId>, bool),
         bodies: &mut dyn Iterator<Item = (u32, Cow<'_, BodyPayload>)>,
-        MergePlans { mut wanted, each }: MergePlans,
+        MergePlans {
+            mut wanted,
+            each,
+            records,
+        }: MergePlans,
         (seen, events): (&VersionVector, &mut EventLog),
     ) {
         let mut plans = each.into_iter().peekable();
+        let mut records = records.into_iter().peekable();
         for (_, runs) in items.erasures.iter().filter(|(by, _)| !seen.contains(*by)) {
             self.drop_revivals_of(runs, events);
         }
         self.erasures.join(&items.erasures, (), seen, &mut ());
         for (number, mut items) in bodies {
+            if let Some((_, record)) = records.next_if(|(packed, _)| *packed == number) {
+                self.adopt_record(ids[number as usize], record, events);
+                if items.is_empty() {
+                    continue;
+                }
+            }
             let dropped = self.drop_erased_revivals(&mut items, seen);
             if are_indexed {
                 self.unindex(dropped.runs(), Some(ids[number as usize]));
@@ -209,6 +228,19 @@ impl DocState {
             self.apply_markers(&new.copied().collect::<Vec<_>>(), events);
         }
         self.flush_deferred(events);
+    }
+
+    /// Gives a map without values those of a record, whose dots are already indexed.
+    fn adopt_record(&mut self, id: ContainerId, record: MapRecord, events: &mut EventLog) {
+        if !events.is_silent() {
+            let keys = record.entries().map(|entry| entry.key.into()).collect();
+            self.containers.note(id, ChangeKind::Map(keys), events);
+        }
+        let live = record.len();
+        if let Body::Map(map) = self.body_mut(id) {
+            map.values = record.into();
+        }
+        self.count(id, (live, 0), events);
     }
 
     /// Adds to `wanted` the payload's list elements that this replica has garbage-collected, so that the merge restores
@@ -376,7 +408,11 @@ impl DotStore for DocState {
     }
 
     fn max_stamp(items: &DeltaPayload, of: Option<ReplicaId>) -> Option<Timestamp> {
-        items.bodies().filter_map(|body| body.max_stamp(of)).max()
+        let mut max = items.bodies().filter_map(|body| body.max_stamp(of)).max();
+        for (_, record) in &items.records {
+            max = max.max(record.max_stamp(of));
+        }
+        max
     }
 
     fn check(&self, items: &DeltaPayload, seen: &VersionVector) -> Result<Self::Plan, MergeError> {
@@ -416,7 +452,11 @@ impl DotStore for DocState {
             check(number, &BodyPayload::none(Kind::List))?;
         }
         if missing.is_empty() {
-            Ok(MergePlans { wanted, each })
+            Ok(MergePlans {
+                wanted,
+                each,
+                records: Vec::new(),
+            })
         } else {
             Err(MergeError::MissingAnchors { anchors: missing })
         }
@@ -431,6 +471,7 @@ impl DotStore for DocState {
     ) {
         let named = self.with_explicit_path(items).ok().flatten();
         let items = named.as_ref().unwrap_or(items);
+        debug_assert!(items.records.is_empty(), "only `take` merges records");
         let bodies = items.bodies.iter();
         let mut bodies = bodies.map(|(number, body)| (*number, Cow::Borrowed(body)));
         let first = self.prepare_containers(items, seen);
@@ -440,13 +481,14 @@ impl DotStore for DocState {
     fn take(
         &mut self,
         items: DeltaPayload,
-        plans: Self::Plan,
+        mut plans: Self::Plan,
         seen: &VersionVector,
         events: &mut EventLog,
     ) {
         let named = self.with_explicit_path(&items).ok().flatten();
         let mut items = named.unwrap_or(items);
         let first = self.prepare_containers(&items, seen);
+        plans.records = std::mem::take(&mut items.records);
         let bodies = std::mem::take(&mut items.bodies).into_iter();
         let mut bodies = bodies.map(|(number, body)| (number, Cow::Owned(body)));
         self.join_each(&items, first, &mut bodies, plans, (seen, events));

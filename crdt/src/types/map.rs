@@ -1,5 +1,6 @@
 //! An observed-remove map of multi-value registers.
 
+pub(super) mod record;
 mod table;
 
 use std::borrow::Cow;
@@ -151,17 +152,19 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         self.register(key).and_then(MvRegister::get)
     }
 
+    /// Returns the winning entry of a key.
+    pub(crate) fn winner<Q>(&self, key: &Q) -> Option<EntryRef<'_, K, V>>
+    where
+        K: std::borrow::Borrow<Q>,
+        Q: KeyPrefix + ?Sized,
+    {
+        let (key, register) = self.entries.get(self.entries.find(key).ok()?.1);
+        Some(EntryRef::new(key, register.winner()?))
+    }
+
     /// Iterates over the keys and registers in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &MvRegister<V>)> {
         plain(self.in_order().map(|(key, register)| (key, register)))
-    }
-
-    /// Iterates over the keys and their winning values in key order.
-    pub(crate) fn shown(&self) -> impl Iterator<Item = (&K, &V)> {
-        plain(
-            self.in_order()
-                .filter_map(|(key, register)| Some((key, register.get()?))),
-        )
     }
 
     /// Iterates over the entries of the keys whose positions in sorted order are in `keys`. Entries are sorted by key,

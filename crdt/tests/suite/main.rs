@@ -18,6 +18,7 @@ mod journal;
 mod limits;
 mod offline;
 mod order;
+mod packed_records;
 mod packed_text;
 mod primitives;
 mod regressions;
