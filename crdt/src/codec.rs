@@ -32,8 +32,8 @@ pub(crate) use delta::{earliest_minute, read_packed, read_unchunked, FullDelta, 
 pub(crate) use map_chunk::write_map_chunk;
 pub(crate) use size::SizeLimit;
 pub use size::{exceeds_decoded_size, DECODED_PER_BYTE_MAX};
-pub(crate) use snapshot::LoadedChunk;
 pub(crate) use snapshot::{is_chunked, load, read_chunked, save, write_chunks, ChunkBody};
+pub(crate) use snapshot::{LoadedChunk, Source};
 
 /// Decompresses a delta, or returns `None` if it is not compressed.
 #[doc(hidden)]

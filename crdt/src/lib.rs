@@ -40,7 +40,7 @@
 //! | Commit an edit and get the bytes to send | [`Edit::commit_encoded`] |
 //! | Merge received bytes | [`Doc::merge_encoded`] |
 //! | Export the changes that a peer lacks | [`Doc::encode_since`] |
-//! | Store and reopen | [`Doc::save`], [`Doc::load`] |
+//! | Store and reopen | [`Doc::save`], [`Doc::load`], [`Doc::load_own`] |
 //!
 //! Use a decoded [`Delta`] only to inspect a change or record it in a [`Journal`].
 //!

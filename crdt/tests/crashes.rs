@@ -3,6 +3,7 @@
 // These tests read files.
 #![cfg(not(target_arch = "wasm32"))]
 
+use driftwood_crdt::{codec, VersionVector};
 use driftwood_crdt::{Delta, Doc, Edit, EditError, Expand, Journal, ReplicaId, Side, Unit, Value};
 
 #[allow(dead_code)]
@@ -89,6 +90,46 @@ fn write_seeds_to_fuzz_corpus() {
         &[8, 2, 1, b'a', 0, 2, 1, b'b', 7, 2, 3, 4, 6, 1, 255],
     );
     put("value", "float", &[4, 0, 0, 0, 0, 0, 0, 0xf0, 0x3f]);
+}
+
+/// Writes the seeds that have packed records, and a text with a history chunk.
+#[test]
+#[ignore = "writes tests/fuzz/corpus"]
+fn write_packed_seeds_to_fuzz_corpus() -> Result<(), EditError> {
+    let mut doc = Doc::new(ReplicaId::new(5));
+    let mut edit = doc.edit(7);
+    for number in 0..8 {
+        let mut rows = edit.list("rows");
+        let mut row = rows.insert_map(0)?;
+        for key in ["y", "x", "w", "h"] {
+            row.set(key, number / 4)?;
+        }
+    }
+    drop(edit);
+    doc.edit(9).list("rows").map(2)?.set("x", "moved")?;
+    put("merge", "records", &doc.encode_whole());
+    let mut edit = doc.edit(70_000);
+    edit.text("t").insert(0, &"a né ".repeat(250))?;
+    for at in [900, 40, 500] {
+        edit.text("t").replace(at..at + 3, "new")?;
+    }
+    drop(edit);
+    // The fuzzer cannot usefully mutate compressed bytes, so decompress the first chunk.
+    let state = doc.encode_since(&VersionVector::new());
+    let (mut input, mut out) = (codec::Reader::new(&state), codec::Writer::new());
+    out.raw(
+        input
+            .raw(4)
+            .expect("the chunk count and the first chunk's header"),
+    );
+    let visible = input.bytes().ok().and_then(codec::unpacked);
+    out.bytes(&visible.expect("a compressed chunk"));
+    out.raw(&state[input.offset()..]);
+    let state = out.into_vec();
+    assert!(Delta::decode(&state).is_ok());
+    put("merge", "history", &state);
+    put("saved", "history", &state);
+    Ok(())
 }
 
 /// The hex-encoded deltas and saved documents in the test vectors.

@@ -115,12 +115,7 @@ fn read(
     let first = first.ok_or_else(|| input.error("no values"))?;
     let cost = compression::cost(plain.len(), input.weight());
     limit.close(&input, 0);
-    let chunk = Chunk {
-        revivals: Vec::new(),
-        replicas: names.replicas,
-        bytes: bytes.to_vec(),
-        cost,
-    };
+    let chunk = Chunk::new(names.replicas, bytes.to_vec(), cost);
     let chunk = MapChunk {
         first,
         keys: values.chunk_by(|a, b| a.key == b.key).count(),

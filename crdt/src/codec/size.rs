@@ -117,7 +117,7 @@ pub fn exceeds_decoded_size(bytes: &[u8], max: usize) -> bool {
         return false;
     }
     let mut limit = SizeLimit::new(max);
-    let decoded = snapshot::read_saved(state, removals, &mut limit);
+    let decoded = snapshot::read_saved(state, removals, snapshot::Source::Snapshot, &mut limit);
     matches!(limit.check(decoded), Ok(None))
 }
 

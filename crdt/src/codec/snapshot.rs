@@ -53,6 +53,16 @@ impl ChunkBody {
     }
 }
 
+/// The origin of a chunked state, which determines what is allowed and what is validated.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Source {
+    /// A delta, which may have only text chunks.
+    Delta,
+    Snapshot,
+    /// A snapshot that this device wrote. Its history chunks are validated when they are first needed.
+    OwnSnapshot,
+}
+
 /// An undecoded chunk: container index, replica indexes and bytes.
 type RawChunk<'a> = (u32, Vec<u64>, &'a [u8]);
 
@@ -73,14 +83,21 @@ pub(crate) fn save(removals: Option<&Delta>, write: impl FnOnce(&mut Vec<u8>)) -
 
 /// Appends the chunks. The caller then appends the rest of the delta.
 pub(crate) fn write_chunks(out: &mut Vec<u8>, chunks: &[(u32, Arc<Chunk>)], head: &Delta) {
-    let size: usize = chunks.iter().map(|(_, chunk)| chunk.bytes.len()).sum();
+    let mut all: Vec<(u32, &Chunk)> = Vec::with_capacity(2 * chunks.len());
+    for (container, chunk) in chunks {
+        all.push((*container, chunk));
+        if let Some(history) = &chunk.history {
+            all.push((*container, history));
+        }
+    }
+    let size: usize = all.iter().map(|(_, chunk)| chunk.bytes.len()).sum();
     out.reserve(size + size / 8);
     let mut listed = Writer::after(std::mem::take(out));
     listed.byte(CHUNKED);
-    listed.varint(chunks.len() as u64);
+    listed.varint(all.len() as u64);
     let mut free = FREE;
-    for (container, chunk) in chunks {
-        listed.varint(u64::from(*container));
+    for (container, chunk) in all {
+        listed.varint(u64::from(container));
         write_replicas(&mut listed, &chunk.replicas, head);
         let (bytes, left) = chunk.within(free);
         listed.bytes(&bytes);
@@ -89,7 +106,7 @@ pub(crate) fn write_chunks(out: &mut Vec<u8>, chunks: &[(u32, Arc<Chunk>)], head
     *out = listed.into_vec();
 }
 
-/// Writes a chunk's replicas. A count of 0 means all replicas of the delta.
+/// Writes a chunk's replicas. A count of 0 means all replicas of the delta, and a history chunk has that count too.
 fn write_replicas(out: &mut Writer, replicas: &[ReplicaId], whole: &Delta) {
     if replicas.len() == whole.to.len() {
         return out.varint(0);
@@ -126,7 +143,7 @@ pub(crate) fn read_chunked(
     bytes: &[u8],
     limit: &mut SizeLimit,
 ) -> Result<ChunkedDelta, DecodeError> {
-    read_parts(&mut Reader::new(bytes), false, limit)
+    read_parts(&mut Reader::new(bytes), Source::Delta, limit)
 }
 
 /// Returns the bytes after the chunks.
@@ -136,9 +153,12 @@ pub(super) fn skip_chunks<'a>(input: &mut Reader<'a>) -> Result<&'a [u8], Decode
 }
 
 /// Decodes a snapshot into its state and its optional delta of removals.
-pub(crate) fn load(saved: &[u8]) -> Result<(ChunkedDelta, Option<Delta>), LoadError> {
+pub(crate) fn load(
+    saved: &[u8],
+    source: Source,
+) -> Result<(ChunkedDelta, Option<Delta>), LoadError> {
     let (state, removals) = split(saved)?;
-    Ok(read_saved(state, removals, &mut SizeLimit::none())?)
+    Ok(read_saved(state, removals, source, &mut SizeLimit::none())?)
 }
 
 /// Checks a snapshot's header, and returns its encoded state and removals.
@@ -168,12 +188,13 @@ pub(super) fn split(saved: &[u8]) -> Result<(&[u8], Option<&[u8]>), LoadError> {
 pub(super) fn read_saved(
     state: &[u8],
     removals: Option<&[u8]>,
+    source: Source,
     limit: &mut SizeLimit,
 ) -> Result<(ChunkedDelta, Option<Delta>), DecodeError> {
     let removals = removals.map(|bytes| read_unchunked(bytes, limit));
     let removals = removals.transpose()?;
     let parts = if is_chunked(state) {
-        read_parts(&mut Reader::new(state), true, limit)?
+        read_parts(&mut Reader::new(state), source, limit)?
     } else {
         (read_packed(state, &[], limit)?, Vec::new())
     };
@@ -191,7 +212,7 @@ pub(super) fn list_chunks<'a>(input: &mut Reader<'a>) -> Result<Vec<RawChunk<'a>
             let container = input.varint()?;
             let last = before.last().map_or(0, |&(last, ..)| last);
             let container = u32::try_from(container).ok();
-            // Equal indexes are allowed, because a map may have several chunks.
+            // Equal indexes are allowed, because a container may have several chunks.
             let container = container.filter(|&next| next > 0 && next >= last);
             let container = container.ok_or_else(|| input.error("snapshot chunks out of order"))?;
             Ok((container, read_replicas(input)?, input.bytes()?))
@@ -199,10 +220,10 @@ pub(super) fn list_chunks<'a>(input: &mut Reader<'a>) -> Result<Vec<RawChunk<'a>
     )
 }
 
-/// Decodes a chunked delta. `all_kinds` allows list and map chunks.
+/// Decodes a chunked delta.
 fn read_parts(
     input: &mut Reader<'_>,
-    all_kinds: bool,
+    source: Source,
     limit: &mut SizeLimit,
 ) -> Result<ChunkedDelta, DecodeError> {
     let listed = list_chunks(input)?;
@@ -239,7 +260,9 @@ fn read_parts(
     let replicas: Vec<ReplicaId> = whole.to.iter().map(|(replica, _)| replica).collect();
     let mut free = FREE;
     let mut chunks: Vec<LoadedChunk> = Vec::with_capacity(containers.len());
-    for (container, numbers, bytes) in listed {
+    let (all_kinds, checks) = (source != Source::Delta, source != Source::OwnSnapshot);
+    let mut rest = &listed[..];
+    while let Some(&(container, ref numbers, bytes)) = rest.split_off_first() {
         let of = numbers
             .iter()
             .map(|&number| replicas.get(number as usize).copied());
@@ -249,43 +272,51 @@ fn read_parts(
             of.collect()
         };
         let of = of.ok_or_else(|| input.error("unknown replica"))?;
+        let kind = whole.items.kind(container);
+        let mut history = None;
+        if let [(next, numbers, bytes), others @ ..] = rest {
+            if kind != Kind::Map && *next == container && numbers.is_empty() {
+                (history, rest) = (Some(*bytes), others);
+            }
+        }
+        let summed = |chunk: &Chunk, known: &[DotRun]| {
+            let runs = chunk.history.as_ref().zip(history);
+            let excess = runs.map_or(0, |(runs, bytes)| compression::excess(runs.cost, bytes));
+            let excess = excess.saturating_add(compression::excess(chunk.cost, bytes));
+            (excess, are_inside(known, &whole.to))
+        };
         let before = chunks.last_mut().filter(|last| last.container == container);
         let before = before.map(|last| &mut last.chunked);
-        let (excess, all_inside, chunked) = match (whole.items.kind(container), before) {
+        let ((excess, all_inside), chunked) = match (kind, before) {
             (Kind::Map, Some(ChunkBody::Map(values))) if all_kinds => {
-                let (excess, all_inside) = values.read(of, bytes, &whole.to, limit)?;
-                (excess, all_inside, None)
+                (values.read(of, bytes, &whole.to, limit)?, None)
             }
             (Kind::Map, None) if all_kinds => {
                 let mut values = LoadedMap::default();
-                let (excess, all_inside) = values.read(of, bytes, &whole.to, limit)?;
-                (excess, all_inside, Some(ChunkBody::Map(values)))
+                (
+                    values.read(of, bytes, &whole.to, limit)?,
+                    Some(ChunkBody::Map(values)),
+                )
             }
             (_, Some(_)) => return Err(input.error("snapshot chunks out of order")),
             (Kind::List, None) if all_kinds => {
-                let (chunk, cells, known) = chunk::read(of, bytes, limit)?;
-                let all_inside = are_inside(&known, &whole.to);
+                let (chunk, cells, known) = chunk::read(of, (bytes, history), checks, limit)?;
                 (
-                    chunk.excess(),
-                    all_inside,
+                    summed(&chunk, &known),
                     Some(ChunkBody::List(chunk, cells, known)),
                 )
             }
             (Kind::Text, None) => {
-                let (chunk, chars, known) = chunk::read(of, bytes, limit)?;
-                let all_inside = are_inside(&known, &whole.to);
+                let (chunk, chars, known) = chunk::read(of, (bytes, history), checks, limit)?;
                 (
-                    chunk.excess(),
-                    all_inside,
+                    summed(&chunk, &known),
                     Some(ChunkBody::Text(chunk, chars, known)),
                 )
             }
             _ => return Err(input.error("invalid snapshot chunk")),
         };
-        if compression::is_packed(bytes) {
-            let left = free.checked_sub(excess);
-            free = left.ok_or_else(|| input.over_expanded())?;
-        }
+        let left = free.checked_sub(excess);
+        free = left.ok_or_else(|| input.over_expanded())?;
         if !all_inside {
             return Err(input.error("operation ID outside the delta's range"));
         }

@@ -26,6 +26,10 @@ pub(crate) struct Chunk {
     pub(crate) cost: usize,
     /// The revivals of a text, without their content.
     pub(crate) revivals: Vec<Revival>,
+    /// The runs of a text or list, if `bytes` holds only its visible content.
+    pub(crate) history: Option<Box<Chunk>>,
+    /// Whether the runs are known to be valid.
+    pub(crate) is_checked: bool,
 }
 
 /// A snapshot chunk that holds one range of a map's keys.
@@ -88,7 +92,7 @@ pub(crate) struct Frozen<B: SequenceBody> {
 /// The data needed, besides the visible content, to build a sequence.
 #[derive(Clone, Debug)]
 pub(crate) enum FrozenSource<C> {
-    /// A validated chunk and the function that decodes it.
+    /// A loaded chunk and the function that decodes it.
     Chunk(Arc<Chunk>, fn(&Chunk, &C) -> Sequence<C>),
     /// A single run whose parent is the Fugue root: its first dot and insertion time.
     Run(Dot, Minute),
@@ -143,7 +147,7 @@ impl<B: SequenceBody> DerefMut for Lazy<B> {
 }
 
 impl<B: SequenceBody> Lazy<B> {
-    /// Wraps a validated chunk. `make` builds its sequence on demand.
+    /// Wraps a loaded chunk. `make` builds its sequence on demand.
     pub(crate) fn loaded(
         chunk: Chunk,
         shown: B::Content,

@@ -3,7 +3,7 @@
 use super::Doc;
 use crate::bytes::{DecodeError, Reader};
 use crate::codec;
-use crate::codec::{LoadedChunk, SizeLimit};
+use crate::codec::{LoadedChunk, SizeLimit, Source};
 use crate::container::{BodyPayload, Changes};
 use crate::model::{Dot, DotSet, ImportError, LoadError, MergeError, ReplicaId, VersionVector};
 use crate::replica::Delta;
@@ -99,17 +99,47 @@ impl Doc {
     /// # Errors
     /// If the bytes are damaged, are not a snapshot, or use a newer format.
     pub fn load(replica: ReplicaId, saved: &[u8]) -> Result<Self, LoadError> {
-        Self::load_with(replica, saved, false)
+        Self::load_with(replica, saved, false, false)
     }
 
-    /// As [`Self::load`], with [`Self::keep_tombstones`] set before anything is loaded.
+    /// Like [`Self::load`], for a snapshot that this device saved to its own storage. It does not decode the history of a large
+    /// text or list until an edit, merge or cursor needs it, so opening a long text to read it is several times faster.
+    ///
+    /// The checksum still detects damage anywhere in the snapshot. Use [`Self::load`] for bytes that another party could have
+    /// crafted. If such bytes pass here with an invalid history, that history is discarded, and the replica diverges from its peers.
+    ///
+    /// ```
+    /// # use driftwood_crdt::{Doc, ReplicaId};
+    /// let mut doc = Doc::new(ReplicaId::new(1));
+    /// doc.edit(0).text("body").insert(0, &"A long story. ".repeat(100))?;
+    /// let mut saved = doc.save();
+    /// assert_eq!(Doc::load_own(ReplicaId::new(1), &saved)?.text("body").len(), 1_400);
+    ///
+    /// saved[40] ^= 1;
+    /// assert!(Doc::load_own(ReplicaId::new(1), &saved).is_err());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn load_own(replica: ReplicaId, saved: &[u8]) -> Result<Self, LoadError> {
+        Self::load_with(replica, saved, true, false)
+    }
+
+    /// As [`Self::load`] or, with `is_own`, [`Self::load_own`]. Sets [`Self::keep_tombstones`] before anything is loaded.
     #[doc(hidden)]
     pub fn load_with(
         replica: ReplicaId,
         saved: &[u8],
+        is_own: bool,
         keeps_tombstones: bool,
     ) -> Result<Self, LoadError> {
-        let (parts, removals) = codec::load(saved)?;
+        let source = if is_own {
+            Source::OwnSnapshot
+        } else {
+            Source::Snapshot
+        };
+        let (parts, removals) = codec::load(saved, source)?;
         let (mut doc, _) = Self::of_parts(replica, parts, EventLog::silent(), keeps_tombstones)?;
         if let Some(head) = removals {
             if !doc.inner.recall(&head) {

@@ -343,9 +343,19 @@ pub(crate) fn saved(bytes: &[u8]) {
 }
 
 fn load(bytes: &[u8]) {
+    // The canonical form builds every text and list, also from a history that the load did not check.
+    let load_own = || Doc::load_own(ReplicaId::new(9), bytes);
+    let own = bounded(bytes.len(), MERGE_FACTOR_PACKED, load_own)
+        .ok()
+        .map(|doc| {
+            check_invariants(&doc);
+            let _ = doc.save();
+            doc.canonical()
+        });
     let load = || Doc::load(ReplicaId::new(9), bytes);
     if let Ok(doc) = bounded(bytes.len(), MERGE_FACTOR_PACKED, load) {
         check_invariants(&doc);
+        assert!(own == Some(doc.canonical()), "loaded otherwise");
         let again = Doc::load(ReplicaId::new(9), &doc.save()).expect("a fresh snapshot loads");
         assert!(again.canonical() == doc.canonical(), "saving changed it");
     }

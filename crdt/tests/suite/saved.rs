@@ -71,11 +71,13 @@ proptest! {
         before in strokes(),
         after in strokes(),
         looks: bool,
+        is_own: bool,
     ) {
         let [mut kept, mut other] = written(&before);
         let saved = kept.save();
         prop_assert_eq!(kept.save(), saved.clone(), "a second time");
-        let mut loaded = Doc::load(ReplicaId::new(1), &saved).expect("just saved");
+        let load = if is_own { Doc::load_own } else { Doc::load };
+        let mut loaded = load(ReplicaId::new(1), &saved).expect("just saved");
         prop_assert_eq!(loaded.save(), saved, "untouched");
         prop_assert_eq!(loaded.text("t").to_string(), kept.text("t").to_string());
         prop_assert_eq!(loaded.text("t").extent(), kept.text("t").extent());
@@ -295,25 +297,32 @@ fn timestamps_keep_increasing_after_loading_large_map() {
     assert!(written.stamp.millis() >= 9_000, "{:?}", written.stamp);
 }
 
-/// Splits a snapshot with one chunk into the header, the uncompressed chunk and the rest.
-fn taken_apart(saved: &[u8]) -> (Vec<u8>, Vec<u8>, Vec<u8>) {
+/// Splits a snapshot with one large text into the header, the two uncompressed chunks and the rest.
+fn taken_apart(saved: &[u8]) -> (Vec<u8>, [Vec<u8>; 2], Vec<u8>) {
     let mut input = driftwood_crdt::codec::Reader::new(&saved[START..]);
-    let head = [0x20, 1, 2, 0];
-    assert_eq!(
-        input.raw(4),
-        Ok(&head[..]),
-        "one page, of container 2, of all replicas"
-    );
-    let page = input.bytes().expect("a chunk");
+    assert_eq!(input.raw(2), Ok(&[PAGED, 2][..]), "two chunks");
+    let chunks = [(); 2].map(|()| {
+        assert_eq!(
+            input.raw(2),
+            Ok(&[2, 0][..]),
+            "of container 2 and all replicas"
+        );
+        let chunk = input.bytes().expect("a chunk");
+        driftwood_crdt::codec::unpacked(chunk).unwrap_or(chunk.to_vec())
+    });
     let rest = input.raw(input.remaining()).expect("all that is left");
-    let plain = driftwood_crdt::codec::unpacked(page).expect("compressed");
-    (head.to_vec(), plain, rest.to_vec())
+    (vec![PAGED, 2, 2, 0], chunks, rest.to_vec())
 }
 
-fn sealed((head, page, rest): (&[u8], &[u8], &[u8])) -> Vec<u8> {
+/// Builds a snapshot from the header of its first chunk, the chunks of that container and the rest.
+fn sealed((head, chunks, rest): (&[u8], &[Vec<u8>], &[u8])) -> Vec<u8> {
     let mut out = driftwood_crdt::codec::Writer::new();
     out.raw(head);
-    out.bytes(page);
+    out.bytes(&chunks[0]);
+    for chunk in &chunks[1..] {
+        out.raw(&[head[2], 0]);
+        out.bytes(chunk);
+    }
     out.raw(rest);
     with_checksum(&out.into_vec())
 }
@@ -328,6 +337,25 @@ fn in_format(format: u8, content: &[u8]) -> Vec<u8> {
     [&b"DWD\x1a"[..], &[format], &checksum, content].concat()
 }
 
+/// Loads arbitrary bytes without checking the history, and then uses the history. Returns the state if they loaded.
+fn try_own(saved: &[u8]) -> Option<Vec<u8>> {
+    let mut doc = Doc::load_own(ReplicaId::new(9), saved).ok()?;
+    let (value, resaved) = (doc.to_value(), doc.save());
+    let again = Doc::load_own(ReplicaId::new(9), &resaved).expect("a fresh snapshot loads");
+    let state = doc.canonical();
+    assert_eq!(again.canonical(), state);
+    #[cfg(debug_assertions)]
+    doc.assert_invariants();
+    let mut other = Doc::new(ReplicaId::new(8));
+    other
+        .merge_without_events(&doc.encode_whole())
+        .expect("a valid state");
+    assert_eq!(other.to_value(), value);
+    strike(&mut doc, 9_000_000, &(500, 3, "new".to_owned()));
+    Doc::load(ReplicaId::new(9), &doc.save()).expect("an edited text has a valid history");
+    Some(state)
+}
+
 /// Loads arbitrary bytes and exercises the text. Returns whether they loaded.
 fn try_it(saved: &[u8]) -> bool {
     let loaded = Doc::load(ReplicaId::new(9), saved);
@@ -336,10 +364,12 @@ fn try_it(saved: &[u8]) -> bool {
     let mut merged = Doc::new(ReplicaId::new(9));
     assert_eq!(merged.merge_without_events(sent).is_ok(), loaded.is_ok());
     assert_eq!(Delta::decode(sent).is_ok(), loaded.is_ok());
+    let own = try_own(saved);
     let Ok(mut loaded) = loaded else {
         assert!(merged.version().is_empty());
         return false;
     };
+    assert_eq!(own, Some(loaded.canonical()));
     assert_eq!(merged.canonical(), loaded.canonical());
     #[cfg(debug_assertions)]
     loaded.assert_invariants();
@@ -368,13 +398,14 @@ fn corrupted_chunk_is_rejected_or_loads_a_valid_document() {
     let saved = doc.save();
     let (head, page, rest) = taken_apart(&saved);
     assert!(try_it(&sealed((&head, &page, &rest))), "compressed or not");
-    // Corrupt each byte of the chunk's run metadata, but only the first few bytes of the characters that follow it.
-    let columns = page.len() - doc.text("t").to_string().len();
+    // Corrupt each byte of the outline and the history, but only the first few characters.
+    let outline = page[0].len() - doc.text("t").to_string().len();
     let (mut sound, mut refused) = (0, 0);
-    for at in 0..(columns + 9) {
+    let places = (0..outline + 9).map(|at| (0, at));
+    for (chunk, at) in places.chain((0..page[1].len()).map(|at| (1, at))) {
         for change in [1u8, 2, 3, 0x7f, 0x80, 0xff] {
             let mut page = page.clone();
-            page[at] = page[at].wrapping_add(change);
+            page[chunk][at] = page[chunk][at].wrapping_add(change);
             if try_it(&sealed((&head, &page, &rest))) {
                 sound += 1;
             } else {
@@ -388,20 +419,95 @@ fn corrupted_chunk_is_rejected_or_loads_a_valid_document() {
     );
 }
 
+/// Such runs have no parent column, which makes them the shortest that a history can hold.
+#[test]
+fn text_that_grows_by_one_run_each_minute_round_trips() {
+    let mut doc = doc(1);
+    for minute in 0..1_100 {
+        strike(&mut doc, minute * 60_000, &(1_000, 0, "a".to_owned()));
+    }
+    assert!(try_it(&doc.save()));
+}
+
+/// The example in `docs/reference/encoding.md`, and the same text in the whole chunk that earlier releases wrote.
+#[test]
+fn text_chunks_match_the_test_vector() {
+    let mut doc = doc(1);
+    let mut edit = doc.edit(0);
+    edit.text("t")
+        .insert(0, &"a".repeat(1_030))
+        .expect("the start");
+    edit.text("t").delete(2..4).expect("inside");
+    edit.text("t").insert(0, "b").expect("the start");
+    edit.map("m").set("k", 1).expect("a short key");
+    drop(edit);
+    let vector: serde_json::Value =
+        serde_json::from_str(include_str!("../../../tests/vectors/text-chunks.json"))
+            .expect("JSON");
+    let [visible, history, whole] =
+        ["visible", "history", "whole"].map(|name| crate::vectors::bytes(&vector[name]));
+    let text = doc.text("t").to_string().into_bytes();
+    let (_, chunks, rest) = taken_apart(&doc.save());
+    assert_eq!(chunks, [[visible, text.clone()].concat(), history]);
+
+    let released = |whole: &[u8]| sealed((&[PAGED, 1, 2, 0], &[[whole, &text].concat()], &rest));
+    assert_eq!(try_own(&released(&whole)), Some(doc.canonical()));
+    let changed = (0..whole.len()).flat_map(|at| [1, 2, 0x80, 0xff].map(|change| (at, change)));
+    let refused = changed.filter(|&(at, change)| {
+        let mut whole = whole.clone();
+        whole[at] = whole[at].wrapping_add(change);
+        !try_it(&released(&whole))
+    });
+    assert!(refused.count() > whole.len());
+}
+
+/// Damage to a compressed history is caught by the checksum. Behind a forged checksum, it leaves the text readable and editable.
+#[test]
+fn own_snapshot_loads_without_its_history() {
+    let strokes: Vec<Stroke> = (0..600)
+        .map(|i| (i * 83 % 1_000, i % 3, "né".to_owned()))
+        .collect();
+    let [doc, _] = written(&strokes);
+    let saved = doc.save();
+    let (_, chunks, rest) = pages_of(&saved);
+    let history = saved.len() - rest.len() - chunks[1].len() + 4..saved.len() - rest.len();
+    assert_eq!(saved[history.start], 0x11, "the history is compressed");
+    let (mut seed, mut deferred) = (1_usize, 0);
+    for _ in 0..150 {
+        seed = seed * 48_271 % 2_147_483_647;
+        let mut damaged = saved.clone();
+        damaged[history.start + seed / 8 % history.len()] ^= 1 << (seed % 8);
+        assert!(matches!(
+            Doc::load_own(ReplicaId::new(9), &damaged),
+            Err(LoadError::Damaged)
+        ));
+        let forged = with_checksum(&damaged[START..]);
+        if let (false, Ok(own)) = (try_it(&forged), Doc::load_own(ReplicaId::new(9), &forged)) {
+            assert_eq!(own.to_value(), doc.to_value());
+            deferred += 1;
+        }
+    }
+    assert!(deferred > 75, "{deferred} invalid histories were not read");
+}
+
 #[test]
 fn snapshot_chunk_with_wrong_container_or_replica_or_length_is_rejected() {
     let [doc, _] = written(&[]);
     let (head, page, rest) = taken_apart(&doc.save());
-    let load = |head: &[u8], page: &[u8]| {
+    let load = |head: &[u8], page: &[Vec<u8>]| {
         let loaded = Doc::load(ReplicaId::new(9), &sealed((head, page, &rest)));
         matches!(loaded, Err(LoadError::Decode(_) | LoadError::Merge(_)))
     };
     assert!(!load(&head, &page));
-    assert!(load(&[0x20, 1, 1, 0], &page), "the container is a map");
-    assert!(load(&[0x20, 1, 9, 0], &page), "there is no such container");
-    assert!(load(&[0x20, 1, 2, 1, 1], &page), "there is no such replica");
+    assert!(load(&[0x20, 2, 1, 0], &page), "the container is a map");
+    assert!(load(&[0x20, 2, 9, 0], &page), "there is no such container");
+    assert!(load(&[0x20, 2, 2, 1, 1], &page), "there is no such replica");
+    assert!(load(&[0x20, 1, 2, 0], &page[..1]), "the history is missing");
+    assert!(load(&[0x20, 1, 2, 0], &page[1..]), "the content is missing");
+    let mut page = page;
+    page[0].pop();
     assert!(
-        load(&head, &page[..page.len() - 1]),
+        load(&head, &page),
         "a character less than there are elements"
     );
 }
@@ -428,7 +534,9 @@ fn snapshot_with_same_dot_in_two_map_chunks_is_rejected() {
         let rest = input.raw(input.remaining()).expect("all that is left");
         (head, page, rest)
     });
-    let load = |page| Doc::load(ReplicaId::new(9), &sealed((head, page, rest))).map(drop);
+    let load = |page: &[u8]| {
+        Doc::load(ReplicaId::new(9), &sealed((head, &[page.to_vec()], rest))).map(drop)
+    };
     assert_eq!(load(own), Ok(()));
     let refused = load(other);
     assert!(

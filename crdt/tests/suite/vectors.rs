@@ -462,7 +462,7 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-fn bytes(hex: &Json) -> Vec<u8> {
+pub(crate) fn bytes(hex: &Json) -> Vec<u8> {
     let hex = hex.as_str().unwrap();
     let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
     (0..hex.len()).step_by(2).map(byte).collect()

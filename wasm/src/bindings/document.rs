@@ -288,7 +288,7 @@ impl RawDocument {
             return Err(Failure::new("LIMIT_DELTA", message));
         }
         memory::reserve_for(bytes.len());
-        match Doc::load_with(self.0.replica(), bytes, self.0.is_encrypted()) {
+        match Doc::load_with(self.0.replica(), bytes, false, self.0.is_encrypted()) {
             Err(LoadError::NotADocument) => self.0.import(bytes)?,
             // Stores and peers take deltas, not the output of `Doc::save`.
             Ok(snapshot) => self.0.import(&snapshot.encode_whole())?,

@@ -122,17 +122,19 @@ fn load_records(
                 }
                 Delta::decode(payload).ok()
             }
-            Ok((Kind::Snapshot, payload)) => match Doc::load_with(replica, payload, is_encrypted) {
-                Ok(snapshot) if begins => {
-                    doc = snapshot;
-                    doc.keep_tombstones(true);
-                    merged.insert(key.clone(), bytes.len());
-                    continue;
+            Ok((Kind::Snapshot, payload)) => {
+                match Doc::load_with(replica, payload, true, is_encrypted) {
+                    Ok(snapshot) if begins => {
+                        doc = snapshot;
+                        doc.keep_tombstones(true);
+                        merged.insert(key.clone(), bytes.len());
+                        continue;
+                    }
+                    Ok(snapshot) => Some(snapshot.delta_since(&VersionVector::new())),
+                    Err(LoadError::FormatTooNew { .. }) => return Err(too_new()),
+                    Err(_) => None,
                 }
-                Ok(snapshot) => Some(snapshot.delta_since(&VersionVector::new())),
-                Err(LoadError::FormatTooNew { .. }) => return Err(too_new()),
-                Err(_) => None,
-            },
+            }
             Err(Unreadable::TooNew) => return Err(too_new()),
             Ok(_) | Err(Unreadable::Damaged) => None,
         };

@@ -5,13 +5,13 @@
 
 use std::ops::Range;
 
-use super::{CHUNK, PIECE_BYTES, REVIVED, RUN_BYTES};
+use super::{top_run, HISTORY, PIECE_BYTES, RUN_BYTES, WHOLE};
 use crate::bytes::{DecodeError, RawReader, Reader};
 use crate::codec::runs::{side, LEFT, NEXT, RIGHT, TOP};
 use crate::codec::size::RUN_SIZE;
 use crate::limits;
 use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
-use crate::sequence::{KnownElements, ParentGraph, Piece, RunHeader, RunLink};
+use crate::sequence::{KnownElements, ParentGraph, Piece, RunHeader};
 
 /// The columns of a chunk.
 pub(super) struct ChunkColumns<'a> {
@@ -23,6 +23,8 @@ pub(super) struct ChunkColumns<'a> {
     pieces: usize,
     shapes: RawReader<'a>,
     lens: RawReader<'a>,
+    /// The dots of a history chunk. A whole chunk has `gaps` instead.
+    ranges: Option<&'a [DotRun]>,
     gaps: RawReader<'a>,
     places: &'a [u8],
     minutes: RawReader<'a>,
@@ -40,16 +42,18 @@ pub(super) struct ChunkSummary {
 }
 
 impl<'a> ChunkColumns<'a> {
-    /// Reads the columns that precede the content.
-    pub(super) fn read(
-        input: &mut Reader<'a>,
+    /// Reads a history chunk whose dots are `ranges`, or else the columns that precede the content of a whole chunk.
+    pub(super) fn read<'b: 'a>(
+        input: &mut Reader<'b>,
         replicas: &[ReplicaId],
+        ranges: Option<&'a [DotRun]>,
     ) -> Result<Self, DecodeError> {
-        if !matches!(input.byte()?, CHUNK | REVIVED) {
+        if input.byte()? != ranges.map_or(WHOLE, |_| HISTORY) {
             return Err(input.error("unknown format"));
         }
         let (base, max) = (input.varint()?, u32::MAX as usize);
-        let runs = input.unweighed_count(max, "too many runs", RUN_BYTES)?;
+        // Each run has at least a shape, a length, a placement and a minute.
+        let runs = input.unweighed_count(max, "too many runs", 4)?;
         input.weigh_as(runs * RUN_BYTES, runs * RUN_SIZE)?;
         let pieces = input.count(max, "too many runs", 1)?;
         input.weigh(pieces.saturating_mul(PIECE_BYTES - 1))?;
@@ -70,7 +74,8 @@ impl<'a> ChunkColumns<'a> {
             pieces,
             shapes: RawReader(input.bytes()?),
             lens: RawReader(input.bytes()?),
-            gaps: RawReader(input.bytes()?),
+            ranges,
+            gaps: RawReader(ranges.map_or_else(|| input.bytes(), |_| Ok(&[]))?),
             places: input.bytes()?,
             minutes: RawReader(input.bytes()?),
             parents: RawReader(input.bytes()?),
@@ -78,13 +83,24 @@ impl<'a> ChunkColumns<'a> {
         if left > 0 || all.places.len() != runs {
             return Err(input.error("run count mismatch"));
         }
+        if ranges.is_some() {
+            input.finish()?;
+        }
         Ok(all)
     }
 
     /// Checks that the runs and their parent links are valid. O(runs).
     pub(super) fn check(&self) -> Result<ChunkSummary, &'static str> {
         let mut known = KnownElements::of(self.runs);
-        let runs = self.each_run(|_| (), |run, _| known.add(run));
+        let add = |run, _| {
+            if self.ranges.is_none() {
+                known.add(run);
+            }
+        };
+        let runs = self.each_run(|_| (), add);
+        for &range in self.ranges.unwrap_or_default() {
+            known.add(range);
+        }
         let (starts, living) = runs.ok_or("invalid run")?;
         self.each_minute(|_, _| ()).ok_or("invalid timestamp")?;
         let mut parent_graph = ParentGraph::of(known);
@@ -103,15 +119,7 @@ impl<'a> ChunkColumns<'a> {
     pub(super) fn all(&self) -> Option<(Vec<RunHeader>, Vec<Piece>)> {
         let mut heads = Vec::with_capacity(self.runs);
         let mut pieces = Vec::with_capacity(self.pieces);
-        let run = |dots, first| {
-            let link = RunLink {
-                dots,
-                parent: None,
-                side: side(TOP),
-                minute: Minute::default(),
-            };
-            heads.push(RunHeader::new(&link, first, 0));
-        };
+        let run = |dots, first| heads.push(top_run(dots, first));
         let (starts, _) = self.each_run(|piece| pieces.push(piece), run)?;
         self.each_minute(|numbers, minute| {
             for head in &mut heads[numbers] {
@@ -134,17 +142,28 @@ impl<'a> ChunkColumns<'a> {
         mut run: impl FnMut(DotRun, usize),
     ) -> Option<(Vec<u64>, u64)> {
         let (mut shapes, mut lens, mut gaps) = (self.shapes, self.lens, self.gaps);
+        let mut ranges = self.ranges.unwrap_or_default().iter();
         let mut starts = vec![0; self.runs];
         let (mut pieces, mut living) = (0, 0u64);
         for (replica, numbers) in &self.owners {
-            let mut free = 1;
+            // The dot after the previous run, and the end of the range that holds that run.
+            let (mut free, mut end) = (1, 1);
             for start in &mut starts[numbers.clone()] {
+                if self.ranges.is_none() {
+                    (free, end) = (free + gaps.short_varint()?, limits::SEQ_MAX + 1);
+                } else if free == end {
+                    let range = ranges.next().filter(|it| it.start.replica == *replica)?;
+                    (free, end) = (range.start.seq, range.end());
+                }
                 let (mut shape, first, mut len) = (shapes.short_varint()?, pieces, 0);
                 // `shape` is twice the number of remaining pieces, plus 1 if the next piece is live. Live and deleted
                 // pieces alternate.
                 loop {
                     shape = shape.checked_sub(2)?;
-                    let more = lens.short_varint()?;
+                    let mut more = lens.short_varint()?;
+                    if more == 0 && self.ranges.is_some() {
+                        more = end.saturating_sub(free + len);
+                    }
                     len += more;
                     if more == 0 || len > u32::MAX.into() {
                         return None;
@@ -157,17 +176,19 @@ impl<'a> ChunkColumns<'a> {
                     }
                     shape ^= 1;
                 }
-                *start = free + gaps.short_varint()?;
-                free = *start + len;
-                if free > limits::SEQ_MAX + 1 {
+                (*start, free) = (free, free + len);
+                if free > end {
                     return None;
                 }
                 let start = Dot::new(*replica, *start);
                 run(DotRun { start, len }, first);
             }
+            if self.ranges.is_some() && free != end {
+                return None;
+            }
         }
         let is_all = shapes.0.is_empty() && lens.0.is_empty() && gaps.0.is_empty();
-        (is_all && pieces == self.pieces).then_some((starts, living))
+        (is_all && ranges.len() == 0 && pieces == self.pieces).then_some((starts, living))
     }
 
     /// Calls `each` with each range of consecutive runs that were inserted in the same minute, and with that minute.

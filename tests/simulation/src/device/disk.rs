@@ -95,7 +95,7 @@ impl StoredCopy {
 
     pub(crate) fn load(&self, replica: ReplicaId) -> Doc {
         let mut doc = match &self.snapshot {
-            Some(snapshot) => Doc::load_with(replica, snapshot, self.is_encrypted)
+            Some(snapshot) => Doc::load_with(replica, snapshot, true, self.is_encrypted)
                 .expect("a stored snapshot loads"),
             None => Doc::new(replica),
         };

@@ -113,7 +113,7 @@ impl<O: Write> Open<O> for Driftwood<O> {
     }
 
     fn load(id: u64, saved: &[u8]) -> Self {
-        let doc = Doc::load(ReplicaId::new(wide(id)), saved);
+        let doc = Doc::load_own(ReplicaId::new(wide(id)), saved);
         Self::of(doc.expect("Driftwood can load its own saved document"))
     }
 }

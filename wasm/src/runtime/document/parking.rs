@@ -28,7 +28,7 @@ impl Document {
 
     /// Undoes [`Self::park`].
     pub(crate) fn unpark(&self, saved: &[u8]) -> Result<(), Failure> {
-        let doc = Doc::load_with(self.replica(), saved, self.is_encrypted());
+        let doc = Doc::load_with(self.replica(), saved, true, self.is_encrypted());
         let doc = doc.map_err(|error| Failure::new("INTERNAL", error.to_string()))?;
         self.doc.replace(doc);
         Ok(())
