@@ -5,12 +5,13 @@
 
 use super::{Doc, Edit};
 use crate::container::Changes;
+use crate::model::Timestamp;
 use crate::replica::{Delta, ReplicaPosition, Replicated};
 use crate::state::{DocState, EventLog, LogPosition};
 
 /// The state of a document at the start of a transaction.
 #[derive(Clone, Debug)]
-pub(super) struct Savepoint(ReplicaPosition, LogPosition);
+pub(super) struct Savepoint(ReplicaPosition, LogPosition, Timestamp);
 
 impl Doc {
     /// Runs `write` as one edit, and returns its result with the delta to send. If `write` returns an error or panics, the document
@@ -54,8 +55,24 @@ impl Doc {
     /// [`Self::merge`]. O(replicas).
     #[doc(hidden)]
     pub fn open_savepoint(&mut self) {
-        let savepoint = Savepoint(self.inner.position(), self.inner.open_log());
+        let savepoint = Savepoint(
+            self.inner.position(),
+            self.inner.open_log(),
+            self.inner.stamp(),
+        );
         self.savepoints.push(savepoint);
+    }
+
+    /// Gives the next edit the timestamp of the previous one, if both are inside the open savepoints and have the same `now_ms`. A
+    /// binding calls this before each write, so that its transaction has one timestamp, like an [`Edit`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn share_timestamp(&mut self) {
+        let stamp = self.inner.stamp();
+        if self.savepoints.first().is_some_and(|it| it.2 != stamp) {
+            // The next edit advances the clock by one tick.
+            (self.inner).set_stamp(Timestamp::from_bits(stamp.get().saturating_sub(1)));
+        }
     }
 
     /// Returns the number of open savepoints.
@@ -79,7 +96,7 @@ impl Doc {
     /// those changes, or `None` if no savepoint is open.
     #[doc(hidden)]
     pub fn roll_back(&mut self) -> Option<Changes> {
-        let Savepoint(position, start) = self.savepoints.pop()?;
+        let Savepoint(position, start, _) = self.savepoints.pop()?;
         let (new, mut events) = (self.inner.rewind(position), EventLog::default());
         self.inner.store_mut().roll_back(&start, &new, &mut events);
         self.inner.close_log();

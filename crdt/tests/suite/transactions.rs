@@ -518,3 +518,30 @@ fn a_failed_transaction_evicts_no_earlier_deletion() {
     assert_eq!(doc.delta_since(first.to()), delta);
     assert_eq!(doc.changes_since(first.to()), differences);
 }
+
+#[test]
+fn edits_inside_savepoints_can_share_one_timestamp() {
+    let mut doc = Doc::new(ReplicaId::new(1));
+    let mut values = 0..;
+    let mut write = |doc: &mut Doc, now_ms| {
+        doc.share_timestamp();
+        doc.edit(now_ms)
+            .map("m")
+            .set("k", values.next().unwrap())
+            .unwrap();
+        let stamp = doc.map("m").conflicts("k")[0].stamp;
+        (stamp.millis(), stamp.counter())
+    };
+    // The first transaction starts a new millisecond, and the second finds the clock behind.
+    for (now_ms, counter) in [(50, 0), (40, 3)] {
+        doc.open_savepoint();
+        assert_eq!(write(&mut doc, now_ms), (50, counter));
+        doc.open_savepoint();
+        assert_eq!(write(&mut doc, now_ms), (50, counter));
+        doc.roll_back().unwrap();
+        assert_eq!(write(&mut doc, now_ms), (50, counter));
+        doc.release_savepoint();
+        assert_eq!(write(&mut doc, now_ms), (50, counter + 1));
+        assert_eq!(write(&mut doc, now_ms), (50, counter + 2));
+    }
+}

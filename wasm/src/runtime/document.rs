@@ -347,6 +347,10 @@ impl Document {
             } else {
                 undo.manager_for(path, now_ms)
             };
+            // A seed's replica ID is a hash that covers its timestamps, so each of its writes keeps a timestamp of its own.
+            if !seeding {
+                doc.share_timestamp();
+            }
             let mut edits = match manager {
                 Some(manager) => doc.edit_recorded(now_ms, manager),
                 None => doc.edit(now_ms),
