@@ -104,7 +104,8 @@ test("a subscriber gets all keys of a remote transaction, whatever their length"
 test("snapshots of records with equal keys share V8's hidden class, also after an update", () => {
   const script = `
     import { open } from ${JSON.stringify(new URL("../dist/index.node.js", import.meta.url).href)};
-    const shapes = (await open("a")).map("shapes");
+    const doc = await open("a");
+    const shapes = doc.map("shapes");
     for (const size of [3, 15, 16, 24, 200]) {
       const fields = Object.fromEntries(Array.from({ length: size }, (_, index) => [size + "field" + index, index]));
       const [first, second] = ["a", "b"].map((id) => shapes.map(id + size));
@@ -112,7 +113,41 @@ test("snapshots of records with equal keys share V8's hidden class, also after a
       const before = [first.toJSON(), second.toJSON()];
       second.set(size + "field0", 7);
       console.log(%HaveSameMap(before[0], before[1]) && %HaveSameMap(before[0], second.toJSON()));
-    }`;
+    }
+    const fields = shapes.map("a24").toJSON();
+    for (let index = 0; index < 20; index++) shapes.map("many").map("s" + index).assign(fields);
+    const copy = await open("b");
+    copy.import(doc.export());
+    console.log(Object.values(copy.map("shapes").map("many").toJSON()).every((shape) => %HaveSameMap(shape, fields)));`;
   const output = execFileSync(process.execPath, ["--allow-natives-syntax", "--input-type=module", "--eval", script]);
-  expect(String(output)).toBe("true\n".repeat(5));
+  expect(String(output)).toBe("true\n".repeat(6));
+});
+
+describe("a board of records", () => {
+  const shape = (index: number, size = 24) =>
+    Object.fromEntries(Array.from({ length: size }, (_, field) => [`field${(field * 7) % size}`, field === 0 ? index : field]));
+
+  test("is smaller if one assign or transaction wrote it, because those have one timestamp", async () => {
+    const shapes = Object.fromEntries(Array.from({ length: 300 }, (_, index) => [`s${index}`, shape(index)]));
+    const [assigned, transacted, separate] = [await newDoc(), await newDoc(), await newDoc()];
+    const write = (doc: typeof assigned) => {
+      for (const [id, fields] of Object.entries(shapes))
+        for (const [key, value] of Object.entries(fields)) doc.map("shapes").map(id).set(key, value);
+    };
+    assigned.map("shapes").assign(shapes, { depth: 1 });
+    transacted.transact(() => write(transacted));
+    write(separate);
+    for (const doc of [assigned, transacted]) expect(doc.export().length).toBeLessThan(separate.export().length / 2);
+  });
+
+  test("reads back with many layouts, special keys and nested records", async () => {
+    const record = (index: number) => ({ [`only${index % 80}`]: index, ["__proto__"]: 1, 7: "", "": null, inner: shape(index, 3) });
+    const shapes = Object.fromEntries(Array.from({ length: 200 }, (_, index) => [`s${index}`, index % 9 ? record(index) : {}]));
+    const [doc, other] = [await newDoc(), await newDoc()];
+    doc.map("shapes").assign(shapes, { depth: 2 });
+    other.import(doc.export());
+    const read = other.map("shapes").toJSON();
+    expect(read).toEqual(shapes);
+    expect(Object.values(read).every(Object.isFrozen)).toBe(true);
+  });
 });

@@ -5,7 +5,7 @@ import type { AnyNode } from "./node.js";
 import type { MapSnapshot, TreeNode, TreeSnapshot, Value } from "./types.js";
 
 /** What a word stands for, in its low bits; `src/snapshot.rs` has the same numbers and says what they are. */
-const enum Tag { Nothing, Null, False, True, Int, Float, BigInt, String, Bytes, List, Map, Tree, Known, First }
+const enum Tag { Nothing, Null, False, True, Int, Float, BigInt, String, Bytes, List, Map, Tree, Known, First, Record }
 
 /** Bits of the tag, and the count from which on it has a word of its own. */
 const SHIFT = 4;
@@ -72,6 +72,8 @@ class Reader {
   #rest: number;
   #piece = "";
   #unit = 0;
+  /** The keys of each layout, and an object that keeps their hidden class alive; see `needsEntries`. */
+  readonly #layouts: [keys: readonly string[], template: object][] = [];
 
   constructor(
     private readonly bytes: Uint8Array,
@@ -125,6 +127,7 @@ class Reader {
       case Tag.Bytes: return this.#bytes(this.#count(word));
       case Tag.List: return this.#list(this.#count(word));
       case Tag.Map: return this.#map(this.#count(word));
+      case Tag.Record: return this.#record(this.#count(word));
       case Tag.Tree: return this.#tree(this.#count(word)) as unknown as Value;
       case Tag.Known: return this.node(this.#count(word)).toJSON() as Value;
       case Tag.First: {
@@ -158,6 +161,18 @@ class Reader {
       put(map, key, this.value() as Value);
     }
     return Object.freeze(map);
+  }
+
+  /** Assigning the keys in the template's order gives each record the template's hidden class. */
+  #record(layout: number): MapSnapshot {
+    let keys = this.#layouts[layout]?.[0];
+    if (keys === undefined) {
+      keys = [...(this.value() as readonly string[])];
+      this.#layouts.push([keys, Object.fromEntries(keys.map((key) => [key, null]))]);
+    }
+    const record: Record<string, Value> = {};
+    for (const key of keys) put(record, key, this.value() as Value);
+    return Object.freeze(record);
   }
 
   #tree(count: number): TreeSnapshot {

@@ -36,6 +36,8 @@ pub(crate) enum Tag {
     Known,
     /// The handle of a container whose snapshot the TypeScript wrapper takes for the first time. Its content follows.
     First,
+    /// A map whose keys are the numbered layout. Only its values follow, after a list of the keys if the layout is new.
+    Record,
 }
 
 /// The number of bits in a word that hold the tag.
@@ -46,6 +48,12 @@ const MANY: usize = (1 << (32 - SHIFT)) - 1;
 
 /// The chunk size in bytes, unless one string is longer. A JavaScript substring keeps its whole chunk alive.
 const PIECE: usize = 2_048;
+
+/// The number of maps that a snapshot writes with their keys before it uses layouts, which pay only if they repeat.
+const PLAIN_MAPS: usize = 8;
+/// The limits on the layouts of one snapshot, and on the keys of one layout.
+const LAYOUTS_MAX: usize = 64;
+const LAYOUT_KEYS_MAX: usize = 127;
 
 type Words = Vec<[u8; 4]>;
 
@@ -61,6 +69,9 @@ pub(crate) struct Snapshot<'h> {
     cuts: Words,
     /// The offset at which the last finished chunk of strings ends.
     cut: usize,
+    /// The number of maps written so far, and the sets of keys that JavaScript has received.
+    maps: usize,
+    layouts: Vec<Vec<String>>,
     pub(crate) handles: &'h mut Handles,
 }
 
@@ -203,9 +214,11 @@ impl Snapshot<'_> {
         match kind {
             Kind::Map => {
                 let items = node.as_map().items();
-                self.word(Tag::Map, items.len());
+                let is_record = self.begin_map(&items);
                 for (key, item) in items {
-                    self.string(key);
+                    if !is_record {
+                        self.string(key);
+                    }
                     self.item(item, &|| Some((known?, key.into())));
                 }
             }
@@ -241,6 +254,36 @@ impl Snapshot<'_> {
         }
     }
 
+    /// Writes the start of a map. Returns whether it is a [`Tag::Record`].
+    fn begin_map(&mut self, items: &[(&str, ItemRef<'_>)]) -> bool {
+        self.maps += 1;
+        let fits = self.maps > PLAIN_MAPS && items.len() <= LAYOUT_KEYS_MAX;
+        let is_same = |keys: &Vec<String>| {
+            keys.len() == items.len() && keys.iter().zip(items).all(|(key, item)| key == item.0)
+        };
+        let number = fits.then(|| {
+            self.layouts
+                .iter()
+                .position(is_same)
+                .unwrap_or(self.layouts.len())
+        });
+        let Some(number) = number.filter(|&it| it < LAYOUTS_MAX) else {
+            self.word(Tag::Map, items.len());
+            return false;
+        };
+        self.word(Tag::Record, number);
+        if number == self.layouts.len() {
+            self.word(Tag::List, items.len());
+            let mut keys = Vec::new();
+            for &(key, _) in items {
+                self.string(key);
+                keys.push(key.to_owned());
+            }
+            self.layouts.push(keys);
+        }
+        true
+    }
+
     /// Writes the word count, the chunk count, the words, the chunk lengths and the text.
     fn finish(&mut self, out: &mut Vec<u8>) {
         self.end_piece();
@@ -261,6 +304,8 @@ pub(crate) fn write(handles: &mut Handles, put: impl FnOnce(&mut Snapshot<'_>)) 
         text,
         cuts,
         cut: 0,
+        maps: 0,
+        layouts: Vec::new(),
         handles,
     };
     put(&mut snapshot);
