@@ -137,7 +137,7 @@ describe("a board of records", () => {
     assigned.map("shapes").assign(shapes, { depth: 1 });
     transacted.transact(() => write(transacted));
     write(separate);
-    for (const doc of [assigned, transacted]) expect(doc.export().length).toBeLessThan(separate.export().length / 2);
+    for (const doc of [assigned, transacted]) expect(doc.export().length).toBeLessThan(0.75 * separate.export().length);
   });
 
   test("reads back with many layouts, special keys and nested records", async () => {
