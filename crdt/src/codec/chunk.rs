@@ -333,7 +333,7 @@ fn write_history<C: Content>(
     for &(_, count) in owners {
         counts.varint(count as u64);
     }
-    let (mut pieces, mut ranges) = (0, Vec::<DotRun>::with_capacity(runs / 2));
+    let (mut pieces, mut ranges) = (0, Vec::<DotRun>::with_capacity(runs));
     // The length of the latest piece. The last piece of a range is written as 0, because the range implies its length.
     let mut latest = 0;
     let mut minute = DeltaCoder::from(base);

@@ -24,6 +24,11 @@ impl KnownElements {
         }
     }
 
+    /// Adds all runs at once. They must be sorted, and none may touch another.
+    pub(crate) fn add_all(&mut self, runs: &[DotRun]) {
+        self.closed.extend_from_slice(runs);
+    }
+
     /// Adds the next run.
     #[inline(always)]
     pub(crate) fn add(&mut self, run: DotRun) {

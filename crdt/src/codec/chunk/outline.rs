@@ -1,6 +1,6 @@
 //! The start of a visible chunk, which says enough about the history chunk to load without it.
 
-use crate::bytes::{DecodeError, Reader, Writer};
+use crate::bytes::{DecodeError, RawReader, Reader, Writer};
 use crate::limits::SEQ_MAX;
 use crate::model::{Dot, DotRun, ReplicaId};
 
@@ -42,17 +42,10 @@ impl Outline {
         for &replica in replicas {
             let count = input.unweighed_count(usize::MAX, "too many runs", 2)?;
             input.weigh_as(count, 0)?;
-            ranges.reserve(count);
-            let mut free = 1;
-            for _ in 0..count {
-                let (seq, len) = (input.varint()?.saturating_add(free), input.varint()?);
-                if len == 0 || len > u32::MAX.into() || seq > SEQ_MAX + 1 - len {
-                    return Err(input.error("invalid run"));
-                }
-                let start = Dot::new(replica, seq);
-                ranges.push(DotRun { start, len });
-                (free, left) = (seq + len + 1, left.saturating_sub(len));
-            }
+            let mut raw = RawReader(input.unread());
+            let dots = read_ranges(&mut raw, replica, count, &mut ranges);
+            left = left.saturating_sub(dots.ok_or_else(|| input.error("invalid run"))?);
+            input.raw(input.remaining() - raw.0.len())?;
         }
         if left > 0 {
             return Err(input.error("text length mismatch"));
@@ -63,4 +56,26 @@ impl Outline {
             ranges,
         })
     }
+}
+
+/// Appends `count` ranges of one replica, and returns the number of their dots.
+fn read_ranges(
+    input: &mut RawReader<'_>,
+    replica: ReplicaId,
+    count: usize,
+    ranges: &mut Vec<DotRun>,
+) -> Option<u64> {
+    ranges.reserve(count);
+    let (mut raw, mut free, mut dots) = (*input, 1, 0);
+    for _ in 0..count {
+        let (seq, len) = (free + raw.short_varint()?, raw.short_varint()?);
+        (free, dots) = (seq + len + 1, dots + len);
+        if len == 0 || len > u32::MAX.into() || free > SEQ_MAX + 2 {
+            return None;
+        }
+        let start = Dot::new(replica, seq);
+        ranges.push(DotRun { start, len });
+    }
+    *input = raw;
+    Some(dots)
 }

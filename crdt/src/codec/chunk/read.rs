@@ -98,9 +98,7 @@ impl<'a> ChunkColumns<'a> {
             }
         };
         let runs = self.each_run(|_| (), add);
-        for &range in self.ranges.unwrap_or_default() {
-            known.add(range);
-        }
+        known.add_all(self.ranges.unwrap_or_default());
         let (starts, living) = runs.ok_or("invalid run")?;
         self.each_minute(|_, _| ()).ok_or("invalid timestamp")?;
         let mut parent_graph = ParentGraph::of(known);
