@@ -241,6 +241,11 @@ impl Transaction {
         let is_full_load = doc.version().is_empty();
         let mut changes = Changes::default();
         for bytes in records {
+            if doc.version().is_empty() {
+                // Only an encoded delta leaves its records and large texts packed.
+                changes.extend(doc.merge_encoded(bytes).map_err(|error| damaged(&error))?);
+                continue;
+            }
             let delta = Delta::decode(bytes).map_err(|error| damaged(&error))?;
             let merged = match doc.merge(&delta) {
                 // Another process restored collected tombstones, and only the full state has them.
