@@ -22,11 +22,15 @@ const CORRECTIONS: u64 = SEQ_MAX - u32::MAX as u64;
 
 /// Returns the sequence number for a correction that is void while its owner has the totals of this tally.
 fn void_at(tally: Option<Tally>) -> u64 {
-    let mix = |it: Tally| {
-        let start = it.up.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ it.down;
+    void_at_totals(tally.map(|it| (it.up, it.down)))
+}
+
+fn void_at_totals(totals: Option<(u64, u64)>) -> u64 {
+    let mix = |(up, down): (u64, u64)| {
+        let start = up.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ down;
         start.wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 33
     };
-    CORRECTIONS + tally.map_or(1, |it| 2 + mix(it))
+    CORRECTIONS + totals.map_or(1, |it| 2 + mix(it))
 }
 
 /// Returns the amount at which both totals of a new tally start, in a document with this version. O(replicas).
@@ -131,12 +135,26 @@ impl PnCounter {
         let old = self.tally_of(change.replica());
         let start = change.tally_start;
         let (up, down) = old.map_or((start, start), |tally| (tally.up, tally.down));
-        let up = up.saturating_add(by.max(0).cast_unsigned());
-        let down = down.saturating_add(by.min(0).unsigned_abs());
+        let mut up = up.saturating_add(by.max(0).cast_unsigned());
+        let mut down = down.saturating_add(by.min(0).unsigned_abs());
+        // After an undo, an addition can reach the totals at which a correction is void. Equal steps in both totals avoid them.
+        while self.revivals.is_some()
+            && up.max(down) <= COUNTER_MAX
+            && self.voids(change.replica(), (up, down))
+        {
+            (up, down) = (up + 1, down + 1);
+        }
         if up.max(down) > COUNTER_MAX {
             return Err(Limit::Counter.edit_error());
         }
         Ok(self.put(up, down, change))
+    }
+
+    /// Whether a correction of the owner's share would be void at these totals.
+    #[cold]
+    fn voids(&self, owner: ReplicaId, totals: (u64, u64)) -> bool {
+        let void = void_at_totals(Some(totals));
+        (self.corrections(owner).iter()).any(|it| it.original().seq == void)
     }
 
     fn place(&self, replica: ReplicaId) -> Result<usize, usize> {

@@ -143,28 +143,44 @@ fn two_reverts_of_a_revert_bring_the_addition_back_once() {
     assert_eq!(meet(&mut ann, &mut ben), 15);
 }
 
+/// Each step is a user, an action and its number.
+fn check_exact_effects(steps: impl IntoIterator<Item = (bool, u8, i64)>) {
+    let (mut ann, mut ben, old) = after_adding(5, false);
+    let mut states = vec![old];
+    for (is_ann, kind, number) in steps {
+        let (user, other) = if is_ann {
+            (&mut ann, &mut ben)
+        } else {
+            (&mut ben, &mut ann)
+        };
+        let before = user.value();
+        match kind {
+            0 | 1 => {
+                user.add(number);
+                assert_eq!(user.value(), before + i128::from(number));
+            }
+            2 => user.revert(&states[number.unsigned_abs() as usize % states.len()]),
+            3 => user.undo(),
+            4 => user.redo(),
+            _ => _ = meet(user, other),
+        }
+        states.push(user.doc.clone());
+    }
+    meet(&mut ann, &mut ben);
+}
+
+#[test]
+fn addition_after_undone_reverts_does_not_void_a_correction() {
+    let kinds = [0, 0, 0, 2, 2, 0, 0, 3, 4, 0, 3, 3, 0, 0];
+    let numbers = [7, 0, 1, 0, -6, -6, -6, 0, 0, -1, 0, 0, 5, 0];
+    check_exact_effects(kinds.into_iter().zip(numbers).map(|it| (false, it.0, it.1)));
+}
+
 proptest! {
     #[test]
     fn every_revert_and_addition_has_its_exact_effect(
         steps in prop::collection::vec((any::<bool>(), 0..6u8, -9..9i64), 1..40),
     ) {
-        let (mut ann, mut ben, old) = after_adding(5, false);
-        let mut states = vec![old];
-        for (is_ann, kind, number) in steps {
-            let (user, other) = if is_ann { (&mut ann, &mut ben) } else { (&mut ben, &mut ann) };
-            let before = user.value();
-            match kind {
-                0 | 1 => {
-                    user.add(number);
-                    prop_assert_eq!(user.value(), before + i128::from(number));
-                }
-                2 => user.revert(&states[number.unsigned_abs() as usize % states.len()]),
-                3 => user.undo(),
-                4 => user.redo(),
-                _ => _ = meet(user, other),
-            }
-            states.push(user.doc.clone());
-        }
-        meet(&mut ann, &mut ben);
+        check_exact_effects(steps);
     }
 }
