@@ -70,7 +70,14 @@ impl<'a> OpList<'a> {
             is_list: first == OPERATIONS,
             ..Earlier::default()
         };
-        loop {
+        let mut count = 1;
+        if earlier.is_list {
+            count = input.unweighed_count(OPS_MAX, "too many operations", 1)?;
+            if count < 2 {
+                return Err(input.error(INVALID));
+            }
+        }
+        for _ in 0..count {
             if earlier.is_list {
                 first = input.byte()?;
                 if !is_compact(first) {
@@ -82,13 +89,8 @@ impl<'a> OpList<'a> {
             if self.ops.is_empty() {
                 self.read_head(input, flags)?;
                 flags &= !(OTHERS | FIRST);
-            } else if self.ops.len() == OPS_MAX {
-                return Err(input.over("too many operations", OPS_MAX));
             }
             self.read_op(input, (flags, is_several), &mut earlier)?;
-            if !earlier.is_list || self.ops.len() > 1 && input.remaining() == 0 {
-                break;
-            }
         }
         if !self.uses_others() {
             return Err(input.error("unused entry in the replica table"));

@@ -35,6 +35,7 @@ impl OpList<'_> {
         let is_list = self.ops.len() > 1;
         if is_list {
             out.byte(OPERATIONS);
+            out.varint(self.ops.len() as u64);
         }
         let mut keys: SmallVec<[&str; 4]> = SmallVec::new();
         let (mut seen, mut container, mut time) = (self.seen.seq, 0, None);

@@ -185,6 +185,9 @@ fn ordinary_transactions_are_lists_and_merge_as_such() {
         transaction(&mut edit).unwrap();
         let bytes = edit.commit_encoded();
         assert!(is_list(&bytes), "{number}");
+        for len in 0..bytes.len().min(200) {
+            assert!(Delta::decode(&bytes[..len]).is_err(), "{number} at {len}");
+        }
         check_merges(&ben, &bytes);
         assert!(ben.merge_compact(&bytes).is_some(), "{number}");
         assert_eq!(ben.merge_compact(&bytes), None, "it is a duplicate");
@@ -233,9 +236,14 @@ fn list_beyond_its_limits_is_refused() {
     edit.map("m").set("b", true).unwrap();
     let bytes = edit.commit_encoded();
     // The second operation has its flags, an unchanged path, the key and the value.
-    let (first, second) = bytes.split_at(bytes.len() - 6);
-    let of = |ops: usize| Delta::decode(&[first, &second.repeat(ops - 1)].concat());
+    let (first, second) = bytes[2..].split_at(bytes.len() - 8);
+    let of = |ops: usize| {
+        let mut head = crate::codec::Writer::new();
+        head.byte(bytes[0]);
+        head.varint(ops as u64);
+        Delta::decode(&[&head.into_vec(), first, &second.repeat(ops - 1)].concat())
+    };
     assert_eq!(of(1_024).unwrap().to.get(doc.replica()), 1_025);
     assert_eq!(of(1_025).unwrap_err().reason(), "too many operations");
-    assert_eq!(of(1).unwrap_err().reason(), "input ends early");
+    assert_eq!(of(1).unwrap_err().reason(), "invalid compact delta");
 }
