@@ -41,12 +41,12 @@ impl Content<Client> for Document {
     fn merge_remote(&self, delta: &Arc<[u8]>) -> Result<(), MergeRefusal> {
         if !self.merge_keystroke(delta) {
             self.merge_bytes(delta)?;
-            if self.persistent.get() && self.written.borrow().is_some() {
-                let mut merged = Written::default();
-                merged.note(delta);
-                self.has_merged_hashes
-                    .set(self.has_merged_hashes.get() || !merged.is_empty());
-            }
+        }
+        if self.persistent.get() && self.written.borrow().is_some() {
+            let mut merged = Written::default();
+            merged.note(delta);
+            self.has_merged_hashes
+                .set(self.has_merged_hashes.get() || !merged.is_empty());
         }
         Ok(())
     }
