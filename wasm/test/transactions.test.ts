@@ -173,3 +173,20 @@ test.each([
   await expect(update).rejects.toMatchObject({ failed: [{ error: FAILURE }] });
   expect(docs.map((doc) => doc.toJSON())).toEqual([{}, { meta: { title: "Trip" } }]);
 });
+
+test("a record that gets the ID of a rolled-back one shows its own fields", async () => {
+  const doc = await open("reused element", { storage: "memory" });
+  onTestFinished(() => doc.close());
+  const list = doc.list("cards");
+  list.push(0);
+  list.toJSON();
+  expect(() =>
+    doc.transact(() => {
+      list.insertMap(0).assign({ old: 1 });
+      throw FAILURE;
+    }),
+  ).toThrow(FAILURE);
+  expect(list.toJSON()).toEqual([0]);
+  list.insertMaps(0, [{ title: "Milk" }, { title: "Eggs" }]);
+  expect(list.toJSON()).toEqual([{ title: "Milk" }, { title: "Eggs" }, 0]);
+});

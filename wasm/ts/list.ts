@@ -113,8 +113,19 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
       throw new DriftwoodError("INVALID_ARGUMENT", "the option texts must be an array of keys");
     }
     const patches = records.length === 0 ? [] : [{ at, deleted: 0, inserted: records.length }];
+    for (const child of this.#rolledBack ?? []) {
+      if (child.index < 0) child.dropSnapshots();
+      else this.#rolledBack?.delete(child);
+    }
     const insert = (raw: RawDocument): Mark => raw.listInsertMaps(this.handle, at, records, depth, texts);
     return this.session.checked(() => this.session.write(this, insert, { patches }));
+  }
+
+  /** The elements that a rollback has removed. A new element can get the ID of one, and with it the node and its empty snapshot. */
+  #rolledBack: Set<AnyNode> | undefined;
+
+  override noteRollback(child: AnyNode): void {
+    if (child.index < 0) (this.#rolledBack ??= new Set()).add(child);
   }
 
   #insert<C extends Container>(index: number, kind: Kind, extra: unknown[]): C {

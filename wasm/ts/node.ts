@@ -169,6 +169,15 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
     if (this.isShown) this.toJSON();
   }
 
+  /** Drops the snapshots of this container and of those inside it. */
+  dropSnapshots(): void {
+    this.#snapshot = undefined;
+    for (const child of [this.#first ?? [], ...(this.#inside?.values() ?? [])].flat()) child.dropSnapshots();
+  }
+
+  /** Notes that a rollback has changed a child, or a container inside it. */
+  noteRollback(_child: AnyNode): void {}
+
   #put(snapshot: Snapshot): void {
     this.#snapshot = snapshot;
     this.#stale = false;

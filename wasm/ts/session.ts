@@ -381,6 +381,7 @@ export class Session {
       const node = this.node(known[i] as Handle);
       this.nodes.keep(node);
       node.invalidate(node.detail(known[i + 1]));
+      for (let child = node; child.outer !== undefined; child = child.outer) child.outer.noteRollback(child);
     }
     this.touched("remote");
     return true;
