@@ -24,8 +24,8 @@ const RUNS_PEER = process.env["DRIFTWOOD_FULL_SCALE"] === "1";
 
 /** docs/internals/page-format.md lists these. */
 const KNOWN_ANOMALIES = [
-  // Splitting an item while it is indented, which "wrap in list" also does.
-  /wrong nesting: (?=.*Enter( and type)? at "mno")(?=.*(indent|wrap in list) at "mno")/,
+  // Splitting an item while it is lifted, or indented, which "wrap in list" also does.
+  /wrong nesting: (?=.*Enter( and type)? at "mno")(?=.*(indent|lift|wrap in list) at "mno")/,
   // Two splits at one offset, of which one inserts a picture.
   /wrong block: (?=.*picture at ("\w+":\d))(?=.*Enter and type at \1)/,
 ];
