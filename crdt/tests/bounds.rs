@@ -35,6 +35,7 @@ fn sizes(default: &[usize]) -> impl Iterator<Item = usize> + '_ {
 fn inhabited() -> Doc {
     let mut doc = Doc::new(ReplicaId::new(5));
     let mut edit = doc.edit(0);
+    edit.mix_kinds();
     edit.text("").insert(0, "ab").expect("a valid offset");
     edit.list("").push(1).expect("within the limits");
     edit.tree("").create(None, 0).expect("a valid offset");
