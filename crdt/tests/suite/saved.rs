@@ -27,8 +27,9 @@ fn strike(doc: &mut Doc, now_ms: u64, (at, deleted, inserted): &Stroke) {
     let _ = edit.commit();
 }
 
+/// Generates edits that leave the text of [`written`] long enough for a chunk.
 fn strokes() -> impl Strategy<Value = Vec<Stroke>> {
-    prop::collection::vec((0..=1_000usize, 0..40usize, "[a-zé🌊]{0,9}"), 0..24)
+    prop::collection::vec((0..=1_000usize, 0..20usize, "[a-zé🌊]{0,9}"), 0..24)
 }
 
 /// Two replicas that edit a large text concurrently and sync every five edits.
