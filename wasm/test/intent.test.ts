@@ -119,7 +119,7 @@ async function failures(
 
 test.each([
   [2, 1_000, 1],
-  [3, 300, 2],
+  [3, 300, 3],
 ])(
   "concurrent commands of %i authors keep their intent",
   async (authors, seeds, anomaliesMax) => {

@@ -125,7 +125,9 @@ test("snapshots of records with equal keys share V8's hidden class, also after a
 
 describe("a board of records", () => {
   const shape = (index: number, size = 24) =>
-    Object.fromEntries(Array.from({ length: size }, (_, field) => [`field${(field * 7) % size}`, field === 0 ? index : field]));
+    Object.fromEntries(
+      Array.from({ length: size }, (_, field) => [`field${(field * 7) % size}`, field === 0 ? index : field]),
+    );
 
   test("is smaller if one assign or transaction wrote it, because those have one timestamp", async () => {
     const shapes = Object.fromEntries(Array.from({ length: 300 }, (_, index) => [`s${index}`, shape(index)]));
@@ -141,8 +143,16 @@ describe("a board of records", () => {
   });
 
   test("reads back with many layouts, special keys and nested records", async () => {
-    const record = (index: number) => ({ [`only${index % 80}`]: index, ["__proto__"]: 1, 7: "", "": null, inner: shape(index, 3) });
-    const shapes = Object.fromEntries(Array.from({ length: 200 }, (_, index) => [`s${index}`, index % 9 ? record(index) : {}]));
+    const record = (index: number) => ({
+      [`only${index % 80}`]: index,
+      ["__proto__"]: 1,
+      7: "",
+      "": null,
+      inner: shape(index, 3),
+    });
+    const shapes = Object.fromEntries(
+      Array.from({ length: 200 }, (_, index) => [`s${index}`, index % 9 ? record(index) : {}]),
+    );
     const [doc, other] = [await newDoc(), await newDoc()];
     doc.map("shapes").assign(shapes, { depth: 2 });
     other.import(doc.export());
