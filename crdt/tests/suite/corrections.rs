@@ -177,6 +177,8 @@ fn addition_after_undone_reverts_does_not_void_a_correction() {
 }
 
 proptest! {
+    #![proptest_config(crate::testing::cases(256))]
+
     #[test]
     fn every_revert_and_addition_has_its_exact_effect(
         steps in prop::collection::vec((any::<bool>(), 0..6u8, -9..9i64), 1..40),
