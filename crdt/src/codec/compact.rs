@@ -327,7 +327,7 @@ impl<'a> OpList<'a> {
         fits.then_some(())
     }
 
-    /// Lists the replica of `dot` among the others. Returns `None` if it is the author's, and after sequence number `seen`.
+    /// Adds the replica of `dot` to the dependency list. Returns `None` if the author made `dot` after sequence number `seen`.
     #[inline]
     fn refer_to(&mut self, dot: Dot, seen: u64) -> Option<()> {
         if dot.replica == self.seen.replica {

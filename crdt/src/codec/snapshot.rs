@@ -53,7 +53,7 @@ impl ChunkBody {
     }
 }
 
-/// The origin of a chunked state, which determines what is allowed and what is validated.
+/// The origin of a chunked state, which determines the allowed chunk kinds and the validation.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Source {
     /// A delta, which may have only text chunks.

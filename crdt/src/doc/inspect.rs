@@ -35,7 +35,7 @@ impl Delta {
         self.swap_dependencies(version);
     }
 
-    /// Whether the delta says which of its entries imply the others.
+    /// Whether the delta lists its causal frontier.
     pub fn has_heads(&self) -> bool {
         !self.heads.is_empty()
     }

@@ -17,7 +17,7 @@ pub(crate) type Heads = SmallVec<[ReplicaId; 1]>;
 pub struct Delta<I = DeltaPayload> {
     pub(crate) from: VersionVector,
     pub(crate) to: VersionVector,
-    /// The entries of `from` and `to` that imply all the others, or nothing if the sender does not say.
+    /// The causal frontier of `from` and `to`. It is empty if the sender omits it.
     pub(crate) heads: Heads,
     pub(crate) items: I,
     pub(crate) removals: Removals,

@@ -24,7 +24,7 @@ use crate::types::Tally;
 
 const INVALID: &str = "invalid compact delta";
 
-/// What an operation takes over from the earlier ones of its list.
+/// The decoder's state between the operations of a list.
 #[derive(Default)]
 struct Earlier<'a> {
     is_list: bool,
