@@ -14,7 +14,7 @@ concurrency:
 
 env:
   # Warnings are errors in CI, and each Rust release adds lints. full.yml and release.yml name the same version.
-  RUSTUP_TOOLCHAIN: "1.95.0"
+  RUSTUP_TOOLCHAIN: "1.100.1"
 
 jobs:
   test:
@@ -38,5 +38,5 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: HOME=~root cargo xtask test ${{ matrix.options }}

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{ensure, Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use driftwood_client::storage::{Lease, Storage, Transaction};
-use driftwood_client::{now, DocumentName};
+use driftwood_client::{DocumentName, now};
 use driftwood_crdt::{Delta, Doc, Edit, EditError, ReplicaId, VersionVector};
 use driftwood_sync::deletion;
 

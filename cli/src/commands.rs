@@ -24,9 +24,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{bail, Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use driftwood_client::storage::{Lease, Storage, Transaction};
-use driftwood_client::{text, DocumentName};
+use driftwood_client::{DocumentName, text};
 use driftwood_crdt::Doc;
 use etcetera::BaseStrategy as _;
 
@@ -100,12 +100,13 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
         Command::Edit { .. } | Command::Sync { .. } | Command::Tui { .. } | Command::Mirror { .. }
     );
     let outcome = dispatch(args.command, &storage, choice, &args.access, args.json)?;
-    if collects && outcome == Outcome::Done {
-        if let Err(error) = storage.collect_garbage() {
-            complain(format_args!(
-                "warning: garbage collection skipped: {error:#}"
-            ));
-        }
+    if collects
+        && outcome == Outcome::Done
+        && let Err(error) = storage.collect_garbage()
+    {
+        complain(format_args!(
+            "warning: garbage collection skipped: {error:#}"
+        ));
     }
     Ok(outcome)
 }
@@ -321,7 +322,7 @@ async fn checked_relay(
 async fn interrupted() {
     #[cfg(unix)]
     {
-        use tokio::signal::unix::{signal, SignalKind};
+        use tokio::signal::unix::{SignalKind, signal};
         if let Ok(mut terminate) = signal(SignalKind::terminate()) {
             tokio::select! {
                 _ = tokio::signal::ctrl_c() => {}

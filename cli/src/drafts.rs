@@ -4,8 +4,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use driftwood_client::storage::{make_folder, Storage};
 use driftwood_client::DocumentName;
+use driftwood_client::storage::{Storage, make_folder};
 
 /// Writes a new draft file in the data folder or, failing that, in the system's temporary folder.
 pub(crate) fn save(storage: &Storage, name: &DocumentName, text: &str) -> Result<PathBuf> {

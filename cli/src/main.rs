@@ -30,8 +30,8 @@ use std::process::ExitCode;
 
 use clap::Parser as _;
 use driftwood_client::Error;
-use driftwood_crdt::limits::Limit;
 use driftwood_crdt::EditError;
+use driftwood_crdt::limits::Limit;
 
 use crate::args::Args;
 
@@ -43,10 +43,7 @@ fn main() -> ExitCode {
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             let is_usage = matches!(error.downcast_ref(), Some(Error::Address(_)));
-            let remedy = error
-                .downcast_ref()
-                .map(problem::remedy)
-                .unwrap_or_default();
+            let remedy = error.downcast_ref().map_or_default(problem::remedy);
             output::complain(format_args!("{error:#}{remedy}"));
             if error.downcast_ref().and_then(EditError::exceeded) == Some(Limit::Replicas) {
                 output::complain(format_args!(

@@ -13,7 +13,7 @@ use unicode_segmentation::UnicodeSegmentation as _;
 
 use self::outline::{depth, is_fence, is_heading, leaves_section_of, opening_depth};
 use crate::diff::{
-    has_words, have_line_in_two_versions, hunks, is_subsequence, versions_of, Alignment, Fate,
+    Alignment, Fate, has_words, have_line_in_two_versions, hunks, is_subsequence, versions_of,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]

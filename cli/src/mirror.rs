@@ -33,18 +33,18 @@ mod vanished;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{anyhow, ensure, Result};
+use anyhow::{Result, anyhow, ensure};
 use driftwood_client::{AttachmentRef, DocumentName};
 
-pub(crate) use self::files::{hash, Files};
+pub(crate) use self::files::{Files, hash};
 pub(crate) use self::log::{Log, Message};
 use self::outbound::Outbound;
-use self::scanner::{Scanner, SETTLE_MS};
+use self::scanner::{SETTLE_MS, Scanner};
 use self::state::State;
-pub(crate) use self::state::{has_notes, incoming_path, lock, predates_sources, LOCK};
+pub(crate) use self::state::{LOCK, has_notes, incoming_path, lock, predates_sources};
 pub(crate) use self::vanished::MassDeletion;
 use crate::batch::Batch;
-use crate::folder::paths::{are_nested, is_conflict_copy, LayoutCache};
+use crate::folder::paths::{LayoutCache, are_nested, is_conflict_copy};
 use crate::note;
 
 /// The state of the relay at the start of a pass.
@@ -119,9 +119,9 @@ pub(crate) struct Pass<'a> {
 impl Pass<'_> {
     fn check_not_purged(&self, document: &DocumentName) -> Result<()> {
         ensure!(
-!self.purged.contains(document),
-"its document was purged on the relay; copy the file to a new name, and delete it once the copy has synced (PURGED)"
-);
+            !self.purged.contains(document),
+            "its document was purged on the relay; copy the file to a new name, and delete it once the copy has synced (PURGED)"
+        );
         Ok(())
     }
 

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Deref;
 
-use anyhow::{bail, Result};
-use driftwood_client::storage::{Storage, Transaction};
+use anyhow::{Result, bail};
 use driftwood_client::DocumentName;
+use driftwood_client::storage::{Storage, Transaction};
 use driftwood_crdt::Doc;
 use driftwood_sync::deletion;
 use unicode_normalization::UnicodeNormalization as _;

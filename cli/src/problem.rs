@@ -8,7 +8,10 @@ use crate::output::{complain, tell};
 /// Describes a protocol error, with its code.
 pub(crate) fn explain(error: ProtocolError) -> String {
     let words = match error.code {
-        ErrorCode::Unauthenticated => &format!("authentication failed: {} (--token-file)", error.explanation()),
+        ErrorCode::Unauthenticated => &format!(
+            "authentication failed: {} (--token-file)",
+            error.explanation()
+        ),
         ErrorCode::Forbidden => "permission denied",
         ErrorCode::Purged => {
             "the document was purged on the relay; the local copy remains, and you can copy its content to a new note"
@@ -49,12 +52,14 @@ pub(crate) fn describe(error: &Error) -> String {
 /// Returns advice to append to an error's message, or an empty string.
 pub(crate) fn remedy(error: &Error) -> String {
     match error {
-Error::Damaged { document, .. } => format!(
+        Error::Damaged { document, .. } => format!(
             "; the other documents are unaffected; to download this one again, run `driftwood forget {document} --unsynced` and then `driftwood sync {document}`"
         ),
-Error::Store { cause, .. } if matches!(**cause, StoreError::Full) => "; free disk space and try again".into(),
-_ => String::new(),
-}
+        Error::Store { cause, .. } if matches!(**cause, StoreError::Full) => {
+            "; free disk space and try again".into()
+        }
+        _ => String::new(),
+    }
 }
 
 /// Returns the warning to show for an event, if any.
@@ -79,10 +84,9 @@ pub(crate) fn warning(event: &Event) -> Option<String> {
         Event::ReplicaChanged {
             forked: Some(document),
             ..
-        } => Some(
-            format!(
-"`{document}`: a copy of this folder has used the same replica ID; switching to a new ID"),
-        ),
+        } => Some(format!(
+            "`{document}`: a copy of this folder has used the same replica ID; switching to a new ID"
+        )),
         _ => None,
     }
 }

@@ -11,16 +11,16 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use anyhow::{bail, ensure, Context as _, Result};
-use driftwood_client::storage::{make_folder, Storage, Transaction};
+use anyhow::{Context as _, Result, bail, ensure};
+use driftwood_client::storage::{Storage, Transaction, make_folder};
 use serde::{Deserialize, Serialize};
 
-use crate::folder::ignore::{IgnoreRules, IGNORE_FILE};
+use crate::folder::ignore::{IGNORE_FILE, IgnoreRules};
 use crate::folder::paths::Layout;
 use crate::folder::{Folder, Scope};
-use crate::markdown::{has_same_text, Markdown};
+use crate::markdown::{Markdown, has_same_text};
 use crate::mirror;
-use crate::names::{first_free, Names};
+use crate::names::{Names, first_free};
 use crate::note::notebook;
 
 const SOURCE: &str = ".driftwood/source.json";

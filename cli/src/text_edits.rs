@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use driftwood_crdt::{EditError, TextEdit};
-use similar::{capture_diff_slices_deadline, Algorithm, DiffOp, TextDiff};
+use similar::{Algorithm, DiffOp, TextDiff, capture_diff_slices_deadline};
 
 use crate::diff::{Alignment, Fate};
 
@@ -200,7 +200,7 @@ mod tests {
         let old = "Trip to Skye\nby the first ferry\nBoots\n";
         let new = "Walk to Skye\nby the first ferry\nBoats\n";
         let now = Instant::now();
-        let future = now + Duration::from_secs(86_400);
+        let future = now + Duration::from_hours(24);
         assert_eq!(replacements_until(old, new, future).len(), 2);
         let edits = replacements_until(old, new, now.checked_sub(TIME_MAX).unwrap());
         assert_eq!(edits.len(), 1, "{edits:?}");

@@ -14,9 +14,9 @@ mod todos;
 mod update;
 mod view;
 
-pub(crate) use self::keys::{action, after_escape, letter, Action};
+pub(crate) use self::keys::{Action, action, after_escape, letter};
 pub(crate) use self::model::{Listed, Model, SaveState};
 pub(crate) use self::open_note::OpenNote;
-pub(crate) use self::people::{tidy, Identity};
+pub(crate) use self::people::{Identity, tidy};
 pub(crate) use self::update::Effect;
 pub(crate) use self::view::draw;

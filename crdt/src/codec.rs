@@ -27,12 +27,12 @@ pub use crate::bytes::{DecodeError, Reader, Writer};
 pub(crate) use chunk::{build_chunk, write_chunk};
 pub use compact::header::OpHeader;
 pub(crate) use compact::keystroke::{Keystroke, RemovalBuffer};
-pub(crate) use compact::{Op, OpContent, OpList, Place, Written, OPS_MAX};
-pub(crate) use delta::{earliest_minute, read_packed, read_unchunked, FullDelta, KEYSTROKE_BYTES};
+pub(crate) use compact::{OPS_MAX, Op, OpContent, OpList, Place, Written};
+pub(crate) use delta::{FullDelta, KEYSTROKE_BYTES, earliest_minute, read_packed, read_unchunked};
 pub(crate) use map_chunk::write_map_chunk;
 pub(crate) use size::SizeLimit;
-pub use size::{exceeds_decoded_size, DECODED_PER_BYTE_MAX};
-pub(crate) use snapshot::{is_chunked, load, read_chunked, save, write_chunks, ChunkBody};
+pub use size::{DECODED_PER_BYTE_MAX, exceeds_decoded_size};
+pub(crate) use snapshot::{ChunkBody, is_chunked, load, read_chunked, save, write_chunks};
 pub(crate) use snapshot::{LoadedChunk, Source};
 
 /// Decompresses a delta, or returns `None` if it is not compressed.

@@ -19,12 +19,12 @@ use crate::model::{Dot, DotRun, DotSet, Interval, Kind, MergeError, Slot, Value,
 use crate::sequence::{Chars, Prebuilt, Sequence};
 use crate::types::{LwwMap, MvRegister, OrSet, PnCounter};
 use crate::util::ordered::BTreeSet;
-use crate::util::{plain, KeyPrefix, KeyString};
+use crate::util::{KeyPrefix, KeyString, plain};
 pub(crate) use cell::{Cell, CellRef, Cells, CellsView, MoveOp, RestoreOp};
 pub(crate) use event::EventNode;
 pub use event::{ChangeKind, Changes, ListPatch, TextPatch, Touched};
 use lazy::LazyBox;
-pub(crate) use lazy::{Chunk, LazyList, LazyText, MapChunk, CHUNK_MIN};
+pub(crate) use lazy::{CHUNK_MIN, Chunk, LazyList, LazyText, MapChunk};
 pub(crate) use list::{Element, ListBody};
 pub(crate) use map_values::{MapRecord, MapValues};
 pub use payload::DeltaPayload;
@@ -32,11 +32,11 @@ pub(crate) use payload::{BodyPayload, TableEntry};
 pub(crate) use payload_view::{EntriesView, PayloadView, RunsView};
 pub(crate) use rollback::SavedItem;
 pub(crate) use text::mark_positions::MarkPositions;
-pub(crate) use text::{is_of_page, Revival, CHUNK_REVIVALS_MAX};
-pub(crate) use text::{names_dots, TextBody, TextPayload, EMBED, EMBED_CHAR};
+pub(crate) use text::{CHUNK_REVIVALS_MAX, Revival, is_of_page};
+pub(crate) use text::{EMBED, EMBED_CHAR, TextBody, TextPayload, names_dots};
 pub use text::{Expand, Segment};
-pub(crate) use tree::hierarchy::Hierarchy;
 pub(crate) use tree::TreeBody;
+pub(crate) use tree::hierarchy::Hierarchy;
 
 /// The content of a container.
 #[derive(Clone, Debug)]

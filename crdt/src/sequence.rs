@@ -42,7 +42,7 @@ mod validate;
 use std::cmp::Ordering;
 
 use crate::model::{Dot, DotRun, EditError, LocalId, Minute, ReplicaId};
-use crate::util::{plain, ChunkedVec};
+use crate::util::{ChunkedVec, plain};
 pub(crate) use ancestry::{Ancestry, Descent};
 use btree::{SpanPos, SpanRef, SpanTree};
 pub(crate) use bulk_load::Prebuilt;
@@ -68,16 +68,7 @@ use {
 };
 
 /// A sorted vector whose chunks are tiny in debug builds, so that small tests split them.
-type Chunks<T> = ChunkedVec<
-    T,
-    {
-        if cfg!(debug_assertions) {
-            192
-        } else {
-            4_096
-        }
-    },
->;
+type Chunks<T> = ChunkedVec<T, { if cfg!(debug_assertions) { 192 } else { 4_096 } }>;
 
 /// The maximum length of a span that has content. Small in debug builds, so that small tests split
 /// spans.
@@ -256,10 +247,10 @@ impl<C: Content> Sequence<C> {
     pub(crate) fn dead_ancestors(&self, dot: Dot) -> Option<RunLink> {
         let run = self.runs.run(self.id(dot).filter(|_| self.knows(dot))?);
         let (mut start, len) = (Dot::new(dot.replica, run.seq), dot.seq - run.seq);
-        if len > 0 {
-            if let Some(alive) = self.alive_in(DotRun { start, len }).last() {
-                start.seq = alive.end();
-            }
+        if len > 0
+            && let Some(alive) = self.alive_in(DotRun { start, len }).last()
+        {
+            start.seq = alive.end();
         }
         let len = dot.seq - start.seq + 1;
         self.runs.part_of(DotRun { start, len })

@@ -8,8 +8,8 @@ mod set;
 
 pub(crate) use counter::tally_start;
 pub use counter::{PnCounter, Tally};
-pub(crate) use map::record::{Layout, Record, Unpacked, RECORD_KEYS_MAX};
 pub(crate) use map::EntryRef;
+pub(crate) use map::record::{Layout, RECORD_KEYS_MAX, Record, Unpacked};
 pub use map::{LwwMap, MapItem};
 pub use register::MvRegister;
 pub use sequences::{List, Text};

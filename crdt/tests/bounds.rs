@@ -3,7 +3,7 @@
 // These tests replace the global allocator and start a process.
 #![cfg(not(target_arch = "wasm32"))]
 
-use driftwood_crdt::codec::{exceeds_decoded_size, DECODED_PER_BYTE_MAX};
+use driftwood_crdt::codec::{DECODED_PER_BYTE_MAX, exceeds_decoded_size};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 
 #[allow(dead_code)]
@@ -23,7 +23,7 @@ mod timeline;
 #[path = "bounds/work.rs"]
 mod work;
 
-use shapes::{fitting, varint, SHAPES};
+use shapes::{SHAPES, fitting, varint};
 
 /// The input sizes to try. `DRIFTWOOD_FULL_SCALE=1` adds 400 KiB.
 fn sizes(default: &[usize]) -> impl Iterator<Item = usize> + '_ {

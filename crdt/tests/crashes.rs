@@ -3,14 +3,14 @@
 // These tests read files.
 #![cfg(not(target_arch = "wasm32"))]
 
-use driftwood_crdt::{codec, VersionVector};
 use driftwood_crdt::{Delta, Doc, Edit, EditError, Expand, Journal, ReplicaId, Side, Unit, Value};
+use driftwood_crdt::{VersionVector, codec};
 
 #[allow(dead_code)]
 mod checks;
 mod replay;
 
-use replay::{put, Target};
+use replay::{Target, put};
 
 const TARGETS: [Target; 7] = [
     ("delta", |bytes| _ = checks::delta(bytes)),

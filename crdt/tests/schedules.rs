@@ -18,7 +18,7 @@ mod support;
 
 use std::time::Duration;
 
-use schedule::{hold_panics, hunt, quietly, shrink, Care, Failure, Schedule, Step, Task};
+use schedule::{Care, Failure, Schedule, Step, Task, hold_panics, hunt, quietly, shrink};
 
 fn number_of(name: &str) -> Option<u64> {
     let value = std::env::var(name).ok()?;

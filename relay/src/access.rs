@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use driftwood_net::clock;
-use driftwood_store::postgres::Database;
 use driftwood_store::StoreError;
+use driftwood_store::postgres::Database;
 use driftwood_sync::{RevocationEntry, Rights};
 use tokio::sync::{mpsc, oneshot};
 

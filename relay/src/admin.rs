@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use self::revocations::RevocationStore;
 use crate::attachments::AttachmentStore;
 use crate::builds::set_aside::Place;
-use crate::builds::{sealed_log, Builds};
+use crate::builds::{Builds, sealed_log};
 use crate::expiry::controls::Controls;
 use crate::history::health;
 use crate::history::shelf::Shelf;
@@ -128,7 +128,7 @@ fn reserved_names(store: &dyn Store, out: &mut dyn Write) -> anyhow::Result<bool
 }
 
 #[cfg(unix)]
-pub(crate) use self::socket::{ask, AdminSocket};
+pub(crate) use self::socket::{AdminSocket, ask};
 
 /// A stub for platforms without Unix sockets, where a relay has no admin socket.
 #[cfg(not(unix))]

@@ -29,23 +29,23 @@ use driftwood_net::clock;
 use driftwood_sync::{DocumentName, Node, PurgeId};
 use futures_util::stream;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{watch, OwnedMutexGuard, Semaphore};
+use tokio::sync::{OwnedMutexGuard, Semaphore, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use self::catalog::Catalog;
 pub(crate) use self::error::{AttachmentError, Result};
-pub(crate) use self::id::{Attachment, Sha256, Upload, PART_BYTES};
+pub(crate) use self::id::{Attachment, PART_BYTES, Sha256, Upload};
 use self::steps::Steps;
-pub(crate) use self::store::{block_on, AttachmentStore, Inventory};
+pub(crate) use self::store::{AttachmentStore, Inventory, block_on};
 pub(crate) use self::unused::Disuse;
 use crate::pipeline::handle::Handle;
 use crate::telemetry::metrics::Metrics;
 use crate::util::keyed_lock::KeyedLock;
 
 /// An upload is deleted after this long without a new part.
-const UPLOAD_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
-const SWEEP_INTERVAL: Duration = Duration::from_secs(10 * 60);
+const UPLOAD_LIFETIME: Duration = Duration::from_hours(24);
+const SWEEP_INTERVAL: Duration = Duration::from_mins(10);
 
 /// The length of a long poll. It stays below common proxy timeouts.
 pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -154,12 +154,11 @@ impl Attachments {
         };
         Ok(size
             .zip(replicated)
-            .map(|(offset, replicated)| Status {
+            .map_or_default(|(offset, replicated)| Status {
                 stored: true,
                 replicated,
                 offset,
-            })
-            .unwrap_or_default())
+            }))
     }
 
     /// Returns the attachment's status as soon as `done` returns `true` for it, or after [`POLL_TIMEOUT`].
@@ -478,10 +477,10 @@ impl Attachments {
             for upload in uploads {
                 let _lock = self.locks.lock(PurgeId::of(&upload.file.document)).await;
                 let last_write = self.catalog().last_write(&upload);
-                if last_write.is_some_and(|time| clock::system() - time > UPLOAD_LIFETIME) {
-                    if let Err(error) = self.discard(&upload).await {
-                        tracing::warn!(%error, "cannot delete an abandoned upload");
-                    }
+                if last_write.is_some_and(|time| clock::system() - time > UPLOAD_LIFETIME)
+                    && let Err(error) = self.discard(&upload).await
+                {
+                    tracing::warn!(%error, "cannot delete an abandoned upload");
                 }
             }
             sleep(SWEEP_INTERVAL).await;

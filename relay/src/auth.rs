@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
-use base64::prelude::{Engine as _, BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use driftwood_net::secret;
 use driftwood_sync::{Rights, Time};
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
@@ -22,11 +22,11 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub(crate) use self::claims::{is_global_admin, Claims, DocClaim, Seconds};
+pub(crate) use self::claims::{Claims, DocClaim, Seconds, is_global_admin};
 use self::jwt::Jwt;
 use self::key::Key;
 pub use self::key::KeyError;
-pub(crate) use self::key::{make as make_key, public_key, KeyKind};
+pub(crate) use self::key::{KeyKind, make as make_key, public_key};
 pub(crate) use self::set::KeySet;
 
 /// Why a token is not accepted.
@@ -46,13 +46,17 @@ pub(crate) enum TokenError {
     Early,
     #[error("token audience (aud) is missing or does not match --auth-audience")]
     Audience,
-    #[error("token has no audience (aud); add the claim, or start the relay with --auth-audience-optional")]
+    #[error(
+        "token has no audience (aud); add the claim, or start the relay with --auth-audience-optional"
+    )]
     NoAudience,
     #[error("token issuer (iss) is missing or does not match --auth-issuer")]
     Issuer,
     #[error("token was revoked by an administrator")]
     Revoked,
-    #[error("the user was revoked, and this token has no `iat` claim to show that it is newer; issue tokens with `iat`")]
+    #[error(
+        "the user was revoked, and this token has no `iat` claim to show that it is newer; issue tokens with `iat`"
+    )]
     RevokedWithoutIssueTime,
     #[error("token's signing key was removed from this relay or a linked relay")]
     KeyRemoved,
@@ -156,7 +160,7 @@ impl Keys {
     /// The fingerprints of the keys in the provider's set.
     pub(crate) fn published_fingerprints(&self) -> BTreeSet<Fingerprint> {
         let of = |set: &KeySet| set.keys().iter().map(Key::fingerprint).collect();
-        self.published().map(of).unwrap_or_default()
+        self.published().map_or_default(of)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -316,7 +320,8 @@ pub(crate) fn from_secret(secret: &[u8]) -> (Keys, Signer) {
         audience: None,
         is_audience_optional: false,
     };
-    let (key, signs) = (Key::shared(None, secret), EncodingKey::from_secret(secret));
+    let key = Key::shared(None, secret);
+    let signs = EncodingKey::from_secret(secret).expect("the secret is not empty");
     (keys, Signer { key, signs })
 }
 

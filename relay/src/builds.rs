@@ -14,17 +14,17 @@ pub(crate) mod stopped_histories;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use driftwood_crdt::codec::{sealed, DECODED_PER_BYTE_MAX};
+use driftwood_crdt::codec::{DECODED_PER_BYTE_MAX, sealed};
 use driftwood_crdt::{Delta, Doc};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::DocumentName;
+use driftwood_sync::encryption::is_reserved;
 
 use self::first_download::FirstDownloads;
 use self::kept::{Kept, Occupied};
 use self::lanes::Lanes;
 pub(crate) use self::lanes::Reservation;
-use self::measure::{measure, DecodedSize};
+use self::measure::{DecodedSize, measure};
 use self::set_aside::SetAside;
 use self::stopped_histories::StoppedHistories;
 

@@ -471,11 +471,7 @@ impl Settings {
         let listed = |mut flags: Vec<String>, file| {
             // A stray comma produces an empty value.
             flags.retain(|value| !value.is_empty());
-            if flags.is_empty() {
-                file
-            } else {
-                flags
-            }
+            if flags.is_empty() { file } else { flags }
         };
         let flags = self.options;
         let options = Options {

@@ -19,7 +19,7 @@ use std::time::Duration;
 use anyhow::Result;
 use driftwood_net::clock::monotonic;
 use driftwood_store::Store;
-use driftwood_sync::{deletion, DocumentName, PurgeId};
+use driftwood_sync::{DocumentName, PurgeId, deletion};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -36,10 +36,10 @@ use crate::settings::expiry::{Periods, Retention};
 use crate::telemetry::metrics::Metrics;
 
 /// The longest time between two passes. There are at least four within the shortest retention period.
-const PASS_INTERVAL_MAX: Duration = Duration::from_secs(86_400);
+const PASS_INTERVAL_MAX: Duration = Duration::from_hours(24);
 
 /// The longest wait for the first pass, before which no period ends. A relay that was down catches up with its peers and clients meanwhile.
-const START_DELAY: Duration = Duration::from_secs(10 * 60);
+const START_DELAY: Duration = Duration::from_mins(10);
 
 /// The longest sleep. On a shared database, the notes of other relays are read at this interval.
 const WAKE_INTERVAL: Duration = Duration::from_secs(30);
@@ -431,7 +431,10 @@ impl Sweeper {
             }
             Err(error) => {
                 let error = format!("{error:#}");
-                tracing::warn!(error, "keeping the attachments of discarded documents, because another document may refer to them");
+                tracing::warn!(
+                    error,
+                    "keeping the attachments of discarded documents, because another document may refer to them"
+                );
             }
         }
     }

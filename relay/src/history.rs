@@ -258,10 +258,10 @@ impl History {
                 .ok_or(HistoryError::NoVersions);
             let index = id.map_or(newest, |id| loaded.find(id))?;
             // The caller cannot know whether the present is a version with a name. Renaming therefore takes an ID.
-            if let (None, Some(new), Some(old)) = (id, label, &versions[index].label) {
-                if new != old {
-                    return Err(HistoryError::Named(old.clone()));
-                }
+            if let (None, Some(new), Some(old)) = (id, label, &versions[index].label)
+                && new != old
+            {
+                return Err(HistoryError::Named(old.clone()));
             }
             let is_new = label.is_some() && versions[index].label.is_none();
             if is_new && versions.iter().filter(|it| it.label.is_some()).count() >= NAMES_MAX {

@@ -8,22 +8,22 @@ pub(crate) mod proxy;
 
 use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use axum::Router;
 use axum::body::Body;
 use axum::extract::{Extension, State};
-use axum::http::{header, HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
-use axum::middleware::{from_fn, from_fn_with_state, Next};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::routing::{any, get};
-use axum::Router;
-use driftwood_net::connection::{Links, GOING_AWAY};
+use driftwood_net::connection::{GOING_AWAY, Links};
 use driftwood_net::tls::Acceptor;
 use driftwood_net::websocket::prepare;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper::service::{service_fn, Service as _};
+use hyper::service::{Service as _, service_fn};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -33,8 +33,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
-use self::api::attachments::AttachmentApi;
 use self::api::Api;
+use self::api::attachments::AttachmentApi;
 use self::connection_limit::{ConnectionPermits, LimitedStream};
 use self::interrupt::Interrupter;
 use self::origin::Origins;
@@ -333,10 +333,10 @@ async fn metrics(
     Extension(remote): Extension<Remote>,
     request: Request<Body>,
 ) -> Response<Body> {
-    if let Some(access) = state.access.as_deref().filter(|_| !remote.is_local()) {
-        if let Some(refusal) = refuse_unless_admin(access, remote, request.headers()) {
-            return refusal;
-        }
+    if let Some(access) = state.access.as_deref().filter(|_| !remote.is_local())
+        && let Some(refusal) = refuse_unless_admin(access, remote, request.headers())
+    {
+        return refusal;
     }
     let Some(report) = state.handle.report().await else {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "not ready\n");

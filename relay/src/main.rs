@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use driftwood_relay::config::{Args, Config, Options};
 use driftwood_relay::logging;
-use driftwood_relay::server::{blocking_threads, Server};
+use driftwood_relay::server::{Server, blocking_threads};
 
 fn main() -> ExitCode {
     match start() {
@@ -77,7 +77,7 @@ async fn run(config: Config, options: Options) -> anyhow::Result<()> {
 /// Resolves at the first SIGINT or SIGTERM after this call, or at SIGHUP (terminal closed) unless that is ignored.
 #[cfg(unix)]
 fn shutdown_signal() -> anyhow::Result<impl Future<Output = ()>> {
-    use tokio::signal::unix::{signal, SignalKind};
+    use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot wait for SIGINT")?;
     let hangup = (!outlives_terminal() && !launcher_outlives_terminal())
@@ -119,7 +119,7 @@ fn launcher_outlives_terminal() -> bool {
 /// Ignores SIGHUP by installing a Tokio handler. Tokio never removes a signal handler, so it outlives the temporary runtime.
 #[cfg(unix)]
 fn ignore_hangup() -> std::io::Result<()> {
-    use tokio::signal::unix::{signal, SignalKind};
+    use tokio::signal::unix::{SignalKind, signal};
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .build()?;

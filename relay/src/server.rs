@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use driftwood_net::connection::{Event, Links, GOING_AWAY};
+use driftwood_net::connection::{Event, GOING_AWAY, Links};
 use driftwood_net::tls::Identity;
 use driftwood_net::websocket::{BATCH_SUFFIX, MULTIPLEX_SUFFIX};
 use driftwood_net::{quic, random};
@@ -27,7 +27,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 pub use self::error::ServeError;
-use self::listeners::{local, Listeners};
+use self::listeners::{Listeners, local};
 use self::monitor::Monitor;
 use self::peers::Peers;
 use self::storage::{Place, Writer};
@@ -35,12 +35,12 @@ use crate::access::{Access, Sessions};
 use crate::attachments::replication::Replicator;
 pub use crate::auth::KeyError;
 use crate::expiry::Sweeper;
-use crate::http::api::attachments::AttachmentApi;
+use crate::http::HttpState;
 use crate::http::api::Api;
+use crate::http::api::attachments::AttachmentApi;
 use crate::http::connection_limit::Permits;
 pub use crate::http::origin::OriginError;
 use crate::http::origin::Origins;
-use crate::http::HttpState;
 use crate::pipeline::committer::Done;
 use crate::pipeline::event_loop::{Budgets, EventLoop};
 use crate::pipeline::handle::{Handle, Request};
@@ -476,11 +476,11 @@ async fn accept(listener: TcpListener, permits: Permits, state: HttpState) {
     let routes = state.routes();
     let mut said: Option<Instant> = None;
     loop {
-        if let Some(remedy) = permits.remedy() {
-            if said.is_none_or(|at| at.elapsed() > FULL_AGAIN) {
-                tracing::warn!("connection limit reached; {remedy}");
-                said = Some(Instant::now());
-            }
+        if let Some(remedy) = permits.remedy()
+            && said.is_none_or(|at| at.elapsed() > FULL_AGAIN)
+        {
+            tracing::warn!("connection limit reached; {remedy}");
+            said = Some(Instant::now());
         }
         let next = async {
             let permits = permits.acquire().await;

@@ -10,8 +10,8 @@ mod restore;
 
 use std::collections::BTreeMap;
 use std::future::Future as _;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 
 use driftwood_net::connection::{Event, SendQueue};
@@ -22,17 +22,17 @@ use driftwood_sync::{
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 
-pub use self::attachments::{sha256, AttachmentFolder, FileRequest, FileResponse};
+pub use self::attachments::{AttachmentFolder, FileRequest, FileResponse, sha256};
 pub use self::backup::LiveBackup;
 use crate::access::Access;
-use crate::attachments::{block_on, Attachments};
+use crate::attachments::{Attachments, block_on};
 use crate::auth;
-use crate::builds::set_aside::{Place, SetAside};
 use crate::builds::Builds;
+use crate::builds::set_aside::{Place, SetAside};
 use crate::expiry::{Parts, Sweeper};
 use crate::history::History;
-use crate::pipeline::committer::inline::{Inline, Thread};
 use crate::pipeline::committer::Done;
+use crate::pipeline::committer::inline::{Inline, Thread};
 use crate::pipeline::event_loop::stepping::Step;
 use crate::pipeline::event_loop::{Budgets, EventLoop, Storage};
 use crate::pipeline::handle::{Handle, Request};
@@ -40,7 +40,7 @@ use crate::pipeline::purge_status::PeerStates;
 use crate::pipeline::{rollback, startup};
 use crate::server::setup;
 use crate::settings::memory::Memory;
-use crate::settings::{capacity, Options};
+use crate::settings::{Options, capacity};
 use crate::telemetry::metrics::Metrics;
 
 const SECRET: &[u8] = b"the key of all simulated relays.";

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use driftwood_net::{clock, random};
 use driftwood_sync::{Backoff, DocumentName};
-use reqwest::{header, Method, RequestBuilder, StatusCode};
-use serde_json::{json, Value};
+use reqwest::{Method, RequestBuilder, StatusCode, header};
+use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -208,7 +208,11 @@ impl Webhook {
                 );
             } else {
                 if !std::mem::replace(&mut has_warned, true) {
-                    tracing::warn!(bytes, document = name.as_str(), "webhook delivery failed with 413 for a single name; raise the endpoint's body limit");
+                    tracing::warn!(
+                        bytes,
+                        document = name.as_str(),
+                        "webhook delivery failed with 413 for a single name; raise the endpoint's body limit"
+                    );
                 }
                 // Retry this document after all others, so that it cannot block their notifications.
                 last = Some(name);
@@ -239,8 +243,7 @@ impl Webhook {
                 .map_err(FetchError::from);
             let wait = answer
                 .as_ref()
-                .map(driftwood_net::http::retry_after)
-                .unwrap_or_default();
+                .map_or_default(driftwood_net::http::retry_after);
             let status = answer.as_ref().map_or(0, |it| it.status().as_u16());
             let timing = Timing::since(begun).failed(!(200..300).contains(&status));
             let traces = metrics.traces();

@@ -18,16 +18,16 @@ mod util;
 #[cfg(test)]
 mod tests;
 
-use talc::wasm::{new_wasm_dynamic_allocator, WasmDynamicTalc};
+use talc::wasm::{WasmDynamicTalc, new_wasm_dynamic_allocator};
 
-pub use bindings::attachments::{poll_pause, retry_delay, retry_rule_of, RawQueue};
+pub use bindings::attachments::{RawQueue, poll_pause, retry_delay, retry_rule_of};
 pub use bindings::client::{
-    check_links, on_restart, on_upload, set_adapter_opener, set_shared_socket_opener, RawClient,
+    RawClient, check_links, on_restart, on_upload, set_adapter_opener, set_shared_socket_opener,
 };
 pub use bindings::device::{destroy_stored, list_stored, list_unsent, upload_unsent, wipe_stored};
-pub use bindings::document::{on_panic, open_with, RawDocument};
+pub use bindings::document::{RawDocument, on_panic, open_with};
 pub use bindings::verification::{check_stored_login, verify_login};
-pub use bindings::workspace::{open_workspace, RawCall, RawWorkspace};
+pub use bindings::workspace::{RawCall, RawWorkspace, open_workspace};
 pub use platform::error::Failure;
 pub use platform::shared_buffer::{shared_buffer_address, take_overflow};
 

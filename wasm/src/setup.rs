@@ -8,7 +8,7 @@ use driftwood_sync::Time;
 use wasm_bindgen::prelude::*;
 
 use crate::platform::error::Failure;
-use crate::platform::fields::{field, option, FromJs};
+use crate::platform::fields::{FromJs, field, option};
 use crate::platform::host;
 
 /// The database of the default namespace.

@@ -7,17 +7,17 @@ use std::io::{self};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{bail, Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use driftwood_client::storage::Storage;
 use driftwood_client::text;
 use driftwood_crdt::Doc;
 use serde_json::json;
 
-use super::{check_is_note, count, load_existing, now_ms, read_input, Outcome, STDIN};
+use super::{Outcome, STDIN, check_is_note, count, load_existing, now_ms, read_input};
 use crate::names::NoteName;
 use crate::note::BODY;
 use crate::output::confirm;
-use crate::text_edits::{replacements, write, Replacement};
+use crate::text_edits::{Replacement, replacements, write};
 
 pub(super) fn run(
     storage: &Storage,
@@ -40,7 +40,9 @@ pub(super) fn run(
         let new = read_input(path, |bytes| Ok(text::decode(bytes)?.into_owned()))?;
         if new.is_empty() && !old.is_empty() && path == Path::new(STDIN) {
             // Empty input probably means that an earlier command in the shell pipeline failed.
-            bail!("standard input was empty, so `{name}` is unchanged; to clear it, pass an empty file");
+            bail!(
+                "standard input was empty, so `{name}` is unchanged; to clear it, pass an empty file"
+            );
         }
         let edits = replacements(&old, &new);
         save(storage, name, &mut doc, &edits)?;
@@ -83,7 +85,7 @@ fn report(name: &NoteName, edits: &[Replacement], as_json: bool) -> Outcome {
 /// from interrupting the save of the edited text.
 #[cfg(unix)]
 fn hold_interrupts() -> io::Result<impl Sized> {
-    use tokio::signal::unix::{signal, SignalKind};
+    use tokio::signal::unix::{SignalKind, signal};
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .build()?;

@@ -1,10 +1,10 @@
 //! `driftwood forget`: deletes the local copy of a note.
 
-use anyhow::{bail, Result};
+use anyhow::{Result, bail};
 use driftwood_client::storage::Storage;
 use serde_json::json;
 
-use super::{count, Outcome};
+use super::{Outcome, count};
 use crate::names::NoteName;
 use crate::note;
 use crate::output::{complain, confirm};
@@ -32,13 +32,11 @@ pub(super) fn run(
             count(lost, "change")
         );
     }
-    if !unsynced {
-        if let Some(files) = storage.unsent_attachments()?.get(&document.name) {
-            bail!(
-                "{} of `{name}` would be lost (not acknowledged by a relay); upload with `driftwood sync {name}`, or discard with `driftwood forget {name} --unsynced`",
-                count(files.len() as u64, "attachment")
-            );
-        }
+    if !unsynced && let Some(files) = storage.unsent_attachments()?.get(&document.name) {
+        bail!(
+            "{} of `{name}` would be lost (not acknowledged by a relay); upload with `driftwood sync {name}`, or discard with `driftwood forget {name} --unsynced`",
+            count(files.len() as u64, "attachment")
+        );
     }
     // A read error is tolerated, because the notebook (the list of notes) may itself be damaged.
     let notebook = store.read(&note::notebook());

@@ -4,13 +4,13 @@ mod changes;
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{bail, Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use driftwood_client::storage::Storage;
 use driftwood_client::{Document, Error, History, Level, Repo, Version};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::{checked_relay, show, Outcome};
+use super::{Outcome, checked_relay, show};
 use crate::access::Access;
 use crate::args::Command;
 use crate::names::NoteName;
@@ -214,8 +214,7 @@ fn log(versions: &[Version], as_json: bool) -> Result<()> {
         let label = version
             .label
             .as_ref()
-            .map(|it| format!("  \"{it}\""))
-            .unwrap_or_default();
+            .map_or_default(|it| format!("  \"{it}\""));
         let authors = authors(&version.users, version.verified);
         out.line(format_args!(
             "{}  {}  {authors}{label}",

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use driftwood_client::storage::{Storage, Transaction};
 use driftwood_client::DocumentName;
+use driftwood_client::storage::{Storage, Transaction};
 use driftwood_crdt::VersionVector;
 use serde_json::json;
 use unicode_width::UnicodeWidthStr as _;
 
-use super::{now_ms, Outcome};
+use super::{Outcome, now_ms};
 use crate::names::Names;
 use crate::note::{self, BODY};
 use crate::output::{one_line, stdout};
@@ -113,8 +113,7 @@ fn print(rows: &[Row]) -> Result<()> {
                 here.title.clone(),
                 here.characters.to_string(),
                 here.changed_ms
-                    .map(|ms| ago(now.saturating_sub(ms)))
-                    .unwrap_or_default(),
+                    .map_or_default(|ms| ago(now.saturating_sub(ms))),
                 match here.unsynced {
                     0 => "-".to_owned(),
                     changes => changes.to_string(),

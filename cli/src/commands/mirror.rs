@@ -7,7 +7,7 @@ mod watcher;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{bail, ensure, Result};
+use anyhow::{Result, bail, ensure};
 use driftwood_client::storage::Storage;
 use indicatif::ProgressBar;
 use serde_json::json;
@@ -17,7 +17,7 @@ use self::link::Link;
 use self::transfers::Transfers;
 use self::watcher::Watcher;
 use super::transfer::report_excluded;
-use super::{interrupted, now_ms, preflight, sync, Outcome, Unreachable};
+use super::{Outcome, Unreachable, interrupted, now_ms, preflight, sync};
 use crate::access::{Access, TOKEN_POLL_PERIOD};
 use crate::batch::Batch;
 use crate::folder::Folder;
@@ -229,7 +229,9 @@ impl Session<'_> {
             return Ok(false);
         };
         if mirror.has_changes() && !self.link.accepts_changes() {
-            complain("the changes in the folder stay in their files, and will be merged when the relay is reachable");
+            complain(
+                "the changes in the folder stay in their files, and will be merged when the relay is reachable",
+            );
         }
         mirror.tidy(false, now_ms())?;
         Ok(self.link.accepts_changes() && !self.link.is_catching_up())
@@ -455,10 +457,7 @@ impl Session<'_> {
             match message {
                 Message::Warning(warning) => complain(warning),
                 Message::Action { action, path, to } => {
-                    let target = to
-                        .as_ref()
-                        .map(|to| format!(" -> {to}"))
-                        .unwrap_or_default();
+                    let target = to.as_ref().map_or_default(|to| format!(" -> {to}"));
                     let facts = json!({ "action": action, "path": path, "to": to });
                     let print = || {
                         confirm(

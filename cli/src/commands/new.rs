@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use anyhow::{bail, Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use driftwood_client::storage::Storage;
 use serde_json::json;
 
-use super::{check_is_note, read_input, Outcome};
+use super::{Outcome, check_is_note, read_input};
 use crate::batch::Batch;
 use crate::markdown::Markdown;
-use crate::names::{check_new, NoteName};
+use crate::names::{NoteName, check_new};
 use crate::note;
 use crate::output::{complain, confirm};
 

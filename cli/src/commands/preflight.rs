@@ -7,7 +7,7 @@ use std::fmt;
 use std::fs::{File, TryLockError};
 use std::time::Duration;
 
-use anyhow::{bail, ensure, Context as _, Result};
+use anyhow::{Context as _, Result, bail, ensure};
 use driftwood_client::storage::{Storage, Stored, Transaction};
 use driftwood_client::{Connection, Document, DocumentName, Error, ErrorCode, Event, Repo};
 use driftwood_crdt::Doc;
@@ -15,7 +15,7 @@ use driftwood_crdt::Doc;
 use crate::access::Access;
 use crate::batch::Batch;
 use crate::folder::paths::{self, to_name};
-use crate::markdown::{has_same_text, Markdown};
+use crate::markdown::{Markdown, has_same_text};
 use crate::output::complain;
 use crate::problem::describe;
 use crate::source::{self, Choice};
@@ -166,7 +166,9 @@ async fn move_data(
 }
 
 fn unrelated(url: &str, previous: &str) -> String {
-    format!("these notes belong to {previous}, and {url} is not known to have them; nothing was sent. Check --relay and DRIFTWOOD_RELAY, or pass --new-relay to send all of them there")
+    format!(
+        "these notes belong to {previous}, and {url} is not known to have them; nothing was sent. Check --relay and DRIFTWOOD_RELAY, or pass --new-relay to send all of them there"
+    )
 }
 
 fn unreachable(url: &str, reason: &str, previous: &str) -> Unreachable {

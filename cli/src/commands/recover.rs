@@ -1,6 +1,6 @@
 //! `driftwood recover`: brings back the content of a note that a relay has expired.
 
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 use driftwood_client::storage::Storage;
 use driftwood_client::{Keep, Options, Repo};
 use serde_json::json;

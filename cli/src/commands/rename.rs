@@ -1,12 +1,12 @@
 //! `driftwood rename`: changes a note's name on all devices.
 
-use anyhow::{bail, Result};
+use anyhow::{Result, bail};
 use driftwood_client::storage::Storage;
 use serde_json::json;
 
-use super::{check_is_note, Outcome};
+use super::{Outcome, check_is_note};
 use crate::batch::Batch;
-use crate::names::{check_new, NoteName};
+use crate::names::{NoteName, check_new};
 use crate::output::confirm;
 
 pub(super) fn run(

@@ -17,7 +17,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use self::verdict::Verdict;
-use super::{check_is_note, count, interrupted, now_ms, Outcome};
+use super::{Outcome, check_is_note, count, interrupted, now_ms};
 use crate::access::Access;
 use crate::args::Rate;
 use crate::note::{self, BODY};

@@ -7,7 +7,7 @@ use regex::RegexBuilder;
 use serde_json::json;
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::{count, Outcome};
+use super::{Outcome, count};
 use crate::batch::BATCH_NOTES;
 use crate::names::Names;
 use crate::note;

@@ -1,12 +1,12 @@
 //! `driftwood set`: changes a note's fields, tags or to-dos, or whether it appears in the note list.
 
-use anyhow::{bail, Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use driftwood_client::storage::Storage;
 use driftwood_crdt::Doc;
 use driftwood_sync::deletion;
 use serde_json::json;
 
-use super::{check_is_note, load_existing, now_ms, Outcome};
+use super::{Outcome, check_is_note, load_existing, now_ms};
 use crate::args::SetKey;
 use crate::json;
 use crate::names::NoteName;
@@ -103,10 +103,8 @@ fn set_listed(storage: &Storage, name: &NoteName, value: &str, as_json: bool) ->
     let notebook = note::notebook();
     let mut list = store.load(&notebook, &lease)?;
     let was_listed = note::listed(&list).contains_key(&name.document);
-    if listed {
-        if let Some(restoration) = deletion::restore(&store.version(name)?) {
-            store.append(name, &restoration)?;
-        }
+    if listed && let Some(restoration) = deletion::restore(&store.version(name)?) {
+        store.append(name, &restoration)?;
     }
     if listed != was_listed {
         let now = now_ms();

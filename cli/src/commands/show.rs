@@ -4,10 +4,10 @@ use anyhow::Result;
 use driftwood_client::storage::Storage;
 use driftwood_crdt::{Doc, Item, Kind, MapRef, TextRef, Value};
 
-use super::{load_existing, Outcome};
+use super::{Outcome, load_existing};
 use crate::json;
 use crate::names::NoteName;
-use crate::note::{self, notebook, BODY};
+use crate::note::{self, BODY, notebook};
 use crate::output::{one_line, stdout};
 
 pub(super) fn run(

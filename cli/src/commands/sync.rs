@@ -12,7 +12,7 @@ use driftwood_client::storage::Storage;
 use driftwood_client::{Connection, Error, ErrorCode, Event, Level, Repo, Subscription};
 use serde_json::json;
 
-use self::progress::{work_done, Progress};
+use self::progress::{Progress, work_done};
 use self::summary::{State, Summary};
 use super::Outcome;
 use crate::access::Access;

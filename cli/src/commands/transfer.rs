@@ -5,18 +5,18 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{ensure, Context as _, Result};
-use driftwood_client::storage::Storage;
+use anyhow::{Context as _, Result, ensure};
 use driftwood_client::DocumentName;
+use driftwood_client::storage::Storage;
 use driftwood_crdt::Doc;
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 
-use super::{count, Outcome};
-use crate::batch::{Batch, BATCH_NOTES};
+use super::{Outcome, count};
+use crate::batch::{BATCH_NOTES, Batch};
 use crate::folder::ignore::IGNORE_FILE;
-use crate::folder::paths::{to_name, Layout};
+use crate::folder::paths::{Layout, to_name};
 use crate::folder::{Folder, Scope};
-use crate::markdown::{has_same_text, Markdown};
+use crate::markdown::{Markdown, has_same_text};
 use crate::names::Names;
 use crate::note;
 use crate::output::{complain, confirm, progress_bar, tell};

@@ -8,28 +8,28 @@ use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 use std::{iter, thread};
 
-use anyhow::{bail, Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use driftwood_client::storage::Storage;
 use driftwood_client::{Repo, Subscription};
+use ratatui::DefaultTerminal;
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::clipboard::CopyToClipboard;
 use ratatui::crossterm::event::{self, DisableBracketedPaste, EnableBracketedPaste, Event};
 use ratatui::crossterm::execute;
 use ratatui::crossterm::style::Colored;
 use ratatui::style::Color;
-use ratatui::DefaultTerminal;
 use tokio::sync::mpsc;
-use tokio::time::{interval, sleep, MissedTickBehavior};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use self::app::App;
 pub(super) use self::presence::identity;
 use super::show::page;
-use super::{check_is_note, checked_relay, count, interrupted, load_existing, Outcome};
-use crate::access::{Access, TokenFile, TOKEN_POLL_PERIOD};
+use super::{Outcome, check_is_note, checked_relay, count, interrupted, load_existing};
+use crate::access::{Access, TOKEN_POLL_PERIOD, TokenFile};
 use crate::names::{self, NoteName};
 use crate::note::notebook;
 use crate::output::{complain, tell};
-use crate::tui::{draw, Action, Effect, Identity};
+use crate::tui::{Action, Effect, Identity, draw};
 
 /// Keystrokes within this period are committed together.
 const COMMIT_PERIOD: Duration = Duration::from_millis(200);
@@ -148,10 +148,10 @@ impl Terminal {
 impl Drop for Terminal {
     fn drop(&mut self) {
         // On a closed terminal, ratatui's destructor would panic while printing its error.
-        if let Some(mut terminal) = self.0.take() {
-            if terminal.show_cursor().is_err() {
-                std::mem::forget(terminal);
-            }
+        if let Some(mut terminal) = self.0.take()
+            && terminal.show_cursor().is_err()
+        {
+            std::mem::forget(terminal);
         }
         let _ = execute!(out(), DisableBracketedPaste);
         let _ = ratatui::try_restore();
@@ -166,11 +166,13 @@ fn out() -> io::Stdout {
 /// Reads terminal events on a separate thread, which ends with the process.
 fn events() -> mpsc::UnboundedReceiver<io::Result<Event>> {
     let (sender, events) = mpsc::unbounded_channel();
-    thread::spawn(move || loop {
-        let event = event::read();
-        let is_last = event.is_err();
-        if sender.send(event).is_err() || is_last {
-            break;
+    thread::spawn(move || {
+        loop {
+            let event = event::read();
+            let is_last = event.is_err();
+            if sender.send(event).is_err() || is_last {
+                break;
+            }
         }
     });
     events
@@ -188,7 +190,7 @@ fn without_colours(buffer: &mut Buffer) {
 async fn ended() {
     #[cfg(unix)]
     {
-        use tokio::signal::unix::{signal, SignalKind};
+        use tokio::signal::unix::{SignalKind, signal};
         if let Ok(mut hangup) = signal(SignalKind::hangup()) {
             tokio::select! {
                 () = interrupted() => {}

@@ -5,7 +5,7 @@ use driftwood_client::storage::Storage;
 use driftwood_client::{Change, Document, DocumentName, Repo};
 use tokio::time::interval;
 
-use super::{checked_relay, interrupted, Outcome};
+use super::{Outcome, checked_relay, interrupted};
 use crate::access::{Access, TOKEN_POLL_PERIOD};
 use crate::describe;
 use crate::output::{stdout, tell};

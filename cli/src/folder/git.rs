@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use anyhow::Result;
-use gix::index::entry::{stat, Stat};
+use gix::index::entry::{Stat, stat};
 use gix::state::InProgress;
 use serde::{Deserialize, Serialize};
 
@@ -70,11 +70,6 @@ pub(crate) fn open(root: &Path) -> Result<Option<Box<dyn Repository>>> {
         return Ok(None);
     };
     let repo = gix::open_opts(top, gix::open::Options::isolated())?;
-    let modified_ms = |path: PathBuf| {
-        let time = path.metadata().and_then(|it| it.modified()).ok();
-        let time = time.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-        time.map_or(0, |it| it.as_millis() as u64)
-    };
     // Git releases its lock before it moves `HEAD`, so the lock is read first.
     let operation = match repo.state() {
         Some(InProgress::Merge) => Some("a merge"),
@@ -86,6 +81,27 @@ pub(crate) fn open(root: &Path) -> Result<Option<Box<dyn Repository>>> {
         None => (repo.git_dir().join("index.lock").exists())
             .then_some("the command that holds its index.lock"),
     };
+    let head = head_of(&repo)?;
+    Ok(Some(Box::new(Git {
+        status: Status {
+            head,
+            operation,
+            index_ms: modified_ms(&repo.index_path()),
+        },
+        root: root.to_owned(),
+        prefix: root.strip_prefix(top)?.to_owned(),
+        index: OnceCell::new(),
+        repo,
+    })))
+}
+
+fn modified_ms(path: &Path) -> u64 {
+    let time = path.metadata().and_then(|it| it.modified()).ok();
+    let time = time.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    time.map_or(0, |it| it.as_millis() as u64)
+}
+
+fn head_of(repo: &gix::Repository) -> Result<Head> {
     let head = repo.head()?;
     let mut log = head.log_iter();
     let entry = log.rev()?.and_then(|mut it| it.next()?.ok());
@@ -95,24 +111,13 @@ pub(crate) fn open(root: &Path) -> Result<Option<Box<dyn Repository>>> {
         repo.git_dir().join("logs/HEAD"),
         repo.common_dir().join("refs/stash"),
     ];
-    let head = Head {
-        branch: (head.referent_name().map(ToString::to_string)).unwrap_or_default(),
-        commit: head.id().map(|it| it.to_string()).unwrap_or_default(),
+    Ok(Head {
+        branch: (head.referent_name().map_or_default(ToString::to_string)),
+        commit: head.id().map_or_default(|it| it.to_string()),
         stash: (stash.and_then(|it| Some(it.try_id()?.to_string()))).unwrap_or_default(),
-        action: entry.as_ref().map(action).unwrap_or_default(),
-        moved_ms: moves.map(modified_ms).into_iter().max().unwrap_or(0),
-    };
-    Ok(Some(Box::new(Git {
-        status: Status {
-            head,
-            operation,
-            index_ms: modified_ms(repo.index_path()),
-        },
-        root: root.to_owned(),
-        prefix: root.strip_prefix(top)?.to_owned(),
-        index: OnceCell::new(),
-        repo,
-    })))
+        action: entry.as_ref().map_or_default(action),
+        moved_ms: moves.iter().map(|it| modified_ms(it)).max().unwrap_or(0),
+    })
 }
 
 fn action(entry: &gix::refs::log::Line) -> String {

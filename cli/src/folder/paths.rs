@@ -8,9 +8,9 @@ use std::fmt::Write as _;
 use std::rc::Rc;
 
 use driftwood_client::DocumentName;
-use unicode_normalization::{is_nfc, UnicodeNormalization as _};
+use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
-use crate::names::{first_free, shorten, Names};
+use crate::names::{Names, first_free, shorten};
 use crate::note;
 
 const FILE_NAME_BYTES_MAX: usize = 255;

@@ -28,7 +28,7 @@ pub(crate) fn exchange(staged: &Path, target: &Path) -> io::Result<()> {
 /// Returns `None` if the file system does not support the operation.
 #[cfg(any(target_os = "linux", target_os = "macos"))]
 fn atomically(from: &Path, to: &Path, exchange: bool) -> Option<io::Result<()>> {
-    use rustix::fs::{renameat_with, RenameFlags, CWD};
+    use rustix::fs::{CWD, RenameFlags, renameat_with};
     use rustix::io::Errno;
     let flags = if exchange {
         RenameFlags::EXCHANGE

@@ -5,12 +5,12 @@ mod merge;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{anyhow, bail, ensure, Context as _, Result};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde_json::Value as Json;
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::{ScanError, Yaml, YamlLoader};
 
-use self::block::{field, split_comment, Block, Item, List};
+use self::block::{Block, Item, List, field, split_comment};
 pub(super) use self::merge::merge;
 
 const TITLE: &str = "title";
@@ -250,7 +250,7 @@ fn update(original: &str, concurrent: &[String], old: &Metadata, new: &Metadata)
     let tags = new.tags.iter().cloned().collect::<Json>();
     let mut changes = new.changed_fields(old);
     if new.tags != old.tags {
-        changes.insert(TAGS, Some(&tags).filter(|_| !new.tags.is_empty()));
+        changes.insert(TAGS, (!new.tags.is_empty()).then_some(&tags));
     }
     let concurrent: Vec<_> = concurrent.iter().map(|it| Block::of(it)).collect();
     let (mut block, mut appended) = (Block::of(original), String::new());

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::outline::{strip_list_marker, Fence};
+use super::outline::{Fence, strip_list_marker};
 
 type Lines<'a> = &'a [&'a str];
 

@@ -3,7 +3,7 @@ use std::process::Command;
 
 use fastrand::Rng;
 
-use super::{text, words, Kind};
+use super::{Kind, text, words};
 
 /// Merges texts in which `|` stands for a line break.
 fn merged(base: &str, ours: &str, theirs: &str) -> Option<String> {

@@ -22,8 +22,8 @@ use anyhow::Result;
 use driftwood_client::DocumentName;
 use driftwood_crdt::{Doc, VersionVector};
 
-use self::history::{common, Group, History};
-use self::record::{digest, Head};
+use self::history::{Group, History, common};
+use self::record::{Head, digest};
 use super::state::State;
 use crate::batch::Batch;
 use crate::markdown::{self, Markdown};

@@ -5,7 +5,7 @@
 use anyhow::Result;
 use driftwood_client::DocumentName;
 
-use super::files::{hash, Files};
+use super::files::{Files, hash};
 use super::log::Log;
 use super::state::{Entry, State};
 use crate::folder::paths;

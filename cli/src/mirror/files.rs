@@ -6,10 +6,10 @@ use std::fs::{self, File};
 use std::io::Read as _;
 
 use anyhow::Result;
-use ring::digest::{digest, Context, Digest, SHA256};
+use ring::digest::{Context, Digest, SHA256, digest};
 
 use crate::folder::git::{self, Repository};
-use crate::folder::{rename, Folder, Listing, Metadata, Scope};
+use crate::folder::{Folder, Listing, Metadata, Scope, rename};
 
 /// A folder. Paths are relative and use `/`. Operations that create a file also create its parent folders.
 pub(crate) trait Files {

@@ -22,9 +22,9 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use unicode_segmentation::UnicodeSegmentation as _;
 
 use super::files::hash;
-use crate::diff::{has_words, loses_text, Alignment, Fate};
-use crate::folder::paths::{file_name, is_conflict_copy, is_markdown, to_name};
+use crate::diff::{Alignment, Fate, has_words, loses_text};
 use crate::folder::FileId;
+use crate::folder::paths::{file_name, is_conflict_copy, is_markdown, to_name};
 
 /// The least number of shared [`shingles`] that shows a rename.
 const SHARED_MIN: usize = 3;
@@ -514,8 +514,10 @@ mod tests {
                 .map(|(path, text)| (&**path, 0, &**text))
                 .collect::<Vec<_>>()
         });
-        assert!(found(&old, &current, &[])
-            .into_iter()
-            .eq((0..1_000).map(Some)));
+        assert!(
+            found(&old, &current, &[])
+                .into_iter()
+                .eq((0..1_000).map(Some))
+        );
     }
 }

@@ -8,7 +8,7 @@ mod renames;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 use driftwood_client::{AttachmentRef, DocumentName};
 use driftwood_crdt::Doc;
 
@@ -17,10 +17,10 @@ use super::files::hash;
 use super::log::Log;
 use super::scanner::{Changes, Saved};
 use super::state::{Entries, Entry, Receipt, State, Unconfirmed};
-use super::{origin, trash, Pass, Relay, Transfer, TransferKind};
-use crate::batch::{Batch, Claims, BATCH_NOTES};
-use crate::folder::paths::{self, is_markdown, to_name, Layout, LayoutCache};
-use crate::markdown::{self, plain_text, Markdown};
+use super::{Pass, Relay, Transfer, TransferKind, origin, trash};
+use crate::batch::{BATCH_NOTES, Batch, Claims};
+use crate::folder::paths::{self, Layout, LayoutCache, is_markdown, to_name};
+use crate::markdown::{self, Markdown, plain_text};
 use crate::names::shorten;
 use crate::note;
 
@@ -85,11 +85,10 @@ pub(super) fn run(
         let path = path.or(inbound.layout.paths.get(document)).cloned();
         if let Some(path) =
             path.filter(|_| inbound.is_editable(document) && !inbound.batch.is_deleted(document))
+            && inbound.is_resolved(document, &path)
         {
-            if inbound.is_resolved(document, &path) {
-                let result = inbound.erase_front_matter(document);
-                inbound.log.check(&path, result);
-            }
+            let result = inbound.erase_front_matter(document);
+            inbound.log.check(&path, result);
         }
     }
     for document in &changes.deleted {
@@ -413,9 +412,9 @@ impl Inbound<'_, '_> {
         self.pass.check_not_purged(document)?;
         if self.batch.is_discarded(document) {
             ensure!(
-!entry.predates_erasure(&self.batch.load(document)?),
-"its note was discarded, and the file may hold erased text; copy what you need to a new file, and delete this one"
-);
+                !entry.predates_erasure(&self.batch.load(document)?),
+                "its note was discarded, and the file may hold erased text; copy what you need to a new file, and delete this one"
+            );
             // No content is left to merge with, so the next scan finds a new file.
             self.updates.insert(document.clone(), None);
             return Ok(None);

@@ -9,7 +9,7 @@ use std::ops::Range;
 use unicode_segmentation::UnicodeSegmentation as _;
 
 use super::files::hash;
-use crate::diff::{has_words, hunks, loses_text, skips_update, Alignment, Fate};
+use crate::diff::{Alignment, Fate, has_words, hunks, loses_text, skips_update};
 
 /// A shorter erased passage is recognised only if no other new text touches it.
 const EMBEDDED_BYTES_MIN: usize = 4;

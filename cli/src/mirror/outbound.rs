@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-use anyhow::{bail, ensure, Result};
+use anyhow::{Result, bail, ensure};
 use driftwood_client::DocumentName;
 use driftwood_crdt::VersionVector;
 use unicode_normalization::UnicodeNormalization as _;
@@ -13,11 +13,11 @@ use super::crossing::Resolution;
 use super::files::hash;
 use super::log::Log;
 use super::scanner::Scanner;
-use super::state::{incoming_path, staged_path, Entry, State};
-use super::{displaced, trash, Pass, Transfer, TransferKind};
-use crate::batch::{Batch, BATCH_NOTES};
-use crate::folder::paths::{self, is_markdown, FileSystem, Layout};
-use crate::folder::{Listing, FILE_BYTES_MAX};
+use super::state::{Entry, State, incoming_path, staged_path};
+use super::{Pass, Transfer, TransferKind, displaced, trash};
+use crate::batch::{BATCH_NOTES, Batch};
+use crate::folder::paths::{self, FileSystem, Layout, is_markdown};
+use crate::folder::{FILE_BYTES_MAX, Listing};
 use crate::markdown::Markdown;
 use crate::note;
 

@@ -8,16 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result};
 use driftwood_client::DocumentName;
 
-use super::checkout::{is_recent, Checkout, Verdict, UNTIL_RETURN};
+use super::checkout::{Checkout, UNTIL_RETURN, Verdict, is_recent};
 use super::files::hash;
-use super::identity::{identify, File, Identity, Texts};
+use super::identity::{File, Identity, Texts, identify};
 use super::log::Log;
 use super::origin::lacks_end;
 use super::state::{Entry, State};
 use crate::folder::git::{Head, Repository, Status};
 use crate::folder::paths::{are_nested, is_conflict_copy, is_markdown};
 use crate::folder::{Listing, Metadata};
-use crate::markdown::{plain_text, Markdown};
+use crate::markdown::{Markdown, plain_text};
 
 /// A file is read once it has been unchanged for this long.
 pub(super) const SETTLE_MS: u64 = 50;

@@ -21,12 +21,12 @@ mod values;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use anyhow::{bail, ensure, Result};
+use anyhow::{Result, bail, ensure};
 use driftwood_client::DocumentName;
 use fastrand::Rng;
 
 use self::computer::{Blobs, Computer};
-use self::lines::{facts, Lines};
+use self::lines::{Lines, facts};
 use self::memory::MemoryStore;
 use crate::batch::Batch;
 use crate::folder::paths::{is_conflict_copy, is_markdown, to_name};

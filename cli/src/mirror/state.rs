@@ -15,23 +15,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::mem::take;
 
-use anyhow::{bail, ensure, Context as _, Result};
-use driftwood_client::storage::make_folder;
+use anyhow::{Context as _, Result, bail, ensure};
 use driftwood_client::DocumentName;
+use driftwood_client::storage::make_folder;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use super::crossing::{self, Memory, OwnEdit};
-use super::files::{hash, Files};
+use super::files::{Files, hash};
 use super::log::Log;
 use super::vanished::Guard;
 use super::{displaced, origin, trash};
 use crate::batch::Batch;
 use crate::diff::loses_text;
 use crate::folder::git::Head;
-use crate::folder::paths::{self, is_markdown, FileSystem};
+use crate::folder::paths::{self, FileSystem, is_markdown};
 use crate::folder::{FileId, Folder, Metadata};
-use crate::markdown::{plain_text, Markdown};
+use crate::markdown::{Markdown, plain_text};
 
 pub(crate) const LOCK: &str = ".driftwood/lock";
 const STATE: &str = ".driftwood/state.json";

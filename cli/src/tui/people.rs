@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use base64::prelude::{Engine as _, BASE64_STANDARD};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use driftwood_client::{DocumentName, PeerId};
 use driftwood_crdt::Cursor;
 use serde::{Deserialize, Serialize};
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 
 /// The local user, as peers see them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -4,8 +4,8 @@
 
 use driftwood_crdt::{Dot, Edit, EditError};
 
-use super::draft::merge_strings;
 use super::OpenNote;
+use super::draft::merge_strings;
 use crate::note::{self, Todo};
 
 /// The selected to-do.

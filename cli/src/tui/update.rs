@@ -8,7 +8,7 @@ use super::draft::Draft;
 use super::keys::Action;
 use super::model::{Focus, Listed, Model, Prompt};
 use super::view::HELP_LINES;
-use super::{graphemes, OpenNote};
+use super::{OpenNote, graphemes};
 use crate::note;
 
 const CUT: Input = Input {

@@ -4,11 +4,11 @@ mod help;
 mod note;
 mod people;
 
+use ratatui::Frame;
 use ratatui::layout::{Alignment, Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style, Stylize as _};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, List, ListItem, ListState, Paragraph};
-use ratatui::Frame;
 
 pub(super) use self::help::HELP_LINES;
 use self::help::{draw_help, keys};

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::support::{program, until, Device};
+use crate::support::{Device, program, until};
 
 /// Runs `driftwood edit trip` with this script as the editor; `$1` is the draft.
 fn edit(device: &Device, script: &str) -> std::process::Output {

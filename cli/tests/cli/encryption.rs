@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::Result;
-use driftwood_client::{generate_key, Options, Repo, Vault};
+use driftwood_client::{Options, Repo, Vault, generate_key};
 
 use crate::folders::Files;
 use crate::support::{Device, Relay};

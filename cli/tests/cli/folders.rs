@@ -134,9 +134,11 @@ fn imported_folder_exports_unchanged_on_another_device() {
     }
     there.run(&["export", copy.root()]);
     assert!(copy.all("") == source.all(""), "{:?}", copy.all("").keys());
-    assert!(there
-        .run(&["import", source.root()])
-        .starts_with("0 notes created"));
+    assert!(
+        there
+            .run(&["import", source.root()])
+            .starts_with("0 notes created")
+    );
     for number in (0..35).step_by(5) {
         let note = there.json(&format!("0/{number}"));
         assert_eq!(
@@ -144,9 +146,11 @@ fn imported_folder_exports_unchanged_on_another_device() {
             json!({ "title": "Zoë", "place": { "lat": 57.3 } })
         );
         assert_eq!(note["tags"].as_array().map(Vec::len), Some(2));
-        assert!(note["body"]
-            .as_str()
-            .is_some_and(|body| body.starts_with(&format!("# Note {number}\n"))));
+        assert!(
+            note["body"]
+                .as_str()
+                .is_some_and(|body| body.starts_with(&format!("# Note {number}\n")))
+        );
     }
 }
 
@@ -194,9 +198,11 @@ fn import_and_export_replace_different_content_only_with_the_overwrite_flag() {
     device.run(&["new", "trip", "--text", "note"]);
     files.write("trip.md", "file");
     for command in ["import", "export"] {
-        assert!(device
-            .fails(1, &[command, files.root()])
-            .contains("--overwrite"));
+        assert!(
+            device
+                .fails(1, &[command, files.root()])
+                .contains("--overwrite")
+        );
     }
     assert_eq!(
         [device.body("trip"), files.read("trip.md")],
@@ -213,9 +219,11 @@ fn import_skips_and_reports_unreadable_file() {
     let (device, files) = (Device::new(), Files::new());
     files.write("latin.md", b"ok\nCaf\xe9");
     files.write("trip.md", "Boots");
-    assert!(device
-        .fails(1, &["import", files.root()])
-        .contains("latin.md: skipped: line 2 is not UTF-8"));
+    assert!(
+        device
+            .fails(1, &["import", files.root()])
+            .contains("latin.md: skipped: line 2 is not UTF-8")
+    );
     assert_eq!(device.body("trip"), "Boots");
 }
 

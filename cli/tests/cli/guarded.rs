@@ -8,7 +8,7 @@ use driftwood_relay::config::{Args, Config};
 use crate::folders::Files;
 use crate::mirror::assert_files;
 use crate::proxy::Proxy;
-use crate::support::{session, Device, Relay};
+use crate::support::{Device, Relay, session};
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("utf-8")
@@ -103,12 +103,14 @@ fn syncing_one_note_succeeds_without_access_to_the_note_list() {
     there.run(&[&sync[..], &[&writer, "notes/trip"]].concat());
     assert_eq!(there.body("notes/trip"), "Boots");
     let all = [&sync[..], &[&ada]].concat();
-    assert!(!here
-        .command(&all)
-        .output()
-        .expect("it runs")
-        .status
-        .success());
+    assert!(
+        !here
+            .command(&all)
+            .output()
+            .expect("it runs")
+            .status
+            .success()
+    );
 }
 
 #[test]

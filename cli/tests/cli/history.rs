@@ -1,6 +1,6 @@
 //! `log`, `show --at`, `diff` and `restore`.
 
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 
 use crate::support::{Device, Relay};
 
@@ -46,9 +46,11 @@ fn a_new_device_lists_shows_compares_and_restores_versions() {
     phone.run(&["restore", "trip", "Draft", "--relay", &url]);
     laptop.run(&["sync"]);
     assert_eq!(laptop.body("trip"), "Pack the tent");
-    assert!(laptop
-        .fails(1, &["restore", "trip", "Final"])
-        .contains("UNKNOWN_VERSION"));
+    assert!(
+        laptop
+            .fails(1, &["restore", "trip", "Final"])
+            .contains("UNKNOWN_VERSION")
+    );
 }
 
 #[test]
@@ -56,11 +58,15 @@ fn history_commands_name_a_relay_that_has_no_history_or_is_down() {
     let (mut relay, device) = (Relay::start(), Device::new());
     device.run(&["new", "trip"]);
     assert!(device.fails(1, &["log", "trip"]).contains("--relay"));
-    assert!(device
-        .fails(1, &["log", "trip", "--relay", &relay.url()])
-        .contains("HISTORY_UNSUPPORTED"));
+    assert!(
+        device
+            .fails(1, &["log", "trip", "--relay", &relay.url()])
+            .contains("HISTORY_UNSUPPORTED")
+    );
     relay.stop();
-    assert!(device
-        .fails(3, &["log", "trip", "--relay", &relay.url()])
-        .contains("OFFLINE"));
+    assert!(
+        device
+            .fails(3, &["log", "trip", "--relay", &relay.url()])
+            .contains("OFFLINE")
+    );
 }

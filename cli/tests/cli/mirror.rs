@@ -7,8 +7,8 @@ use std::time::Duration;
 use driftwood_crdt::{ReplicaId, VersionVector};
 use serde_json::json;
 
-use crate::folders::{scaled, Files};
-use crate::support::{until, Device, Relay};
+use crate::folders::{Files, scaled};
+use crate::support::{Device, Relay, until};
 
 fn mirror_once(device: &Device, files: &Files) -> String {
     device.run(&["mirror", files.root(), "--once"])
@@ -61,10 +61,11 @@ fn file_changes_sync_to_a_mirrored_folder_on_another_device() {
     a.remove("skye.md");
     far.prints("trashed skye.md");
     assert_files(&b, &[]);
-    assert!(b
-        .all(".driftwood/trash/")
-        .into_values()
-        .eq([b"Boots, socks\r\nMap\r\n"]));
+    assert!(
+        b.all(".driftwood/trash/")
+            .into_values()
+            .eq([b"Boots, socks\r\nMap\r\n"])
+    );
     there.run(&["set", "skye", "listed", "yes"]);
     arrives(&a, "skye.md", "Boots, socks\r\nMap\r\n");
 }
@@ -153,10 +154,12 @@ fn text_that_a_save_removes_right_after_it_arrived_is_kept() {
     let output = overwrite_update("Boots\nMap\nTent\n", "Boots\nTent\n");
     assert!(output.starts_with("kept trip.md -> .driftwood/trash/"));
     assert_eq!(device.body("trip"), "Boots\nTent\n");
-    assert!(files
-        .all(".driftwood/trash/")
-        .into_values()
-        .eq([b"Boots\nMap\nTent\n"]));
+    assert!(
+        files
+            .all(".driftwood/trash/")
+            .into_values()
+            .eq([b"Boots\nMap\nTent\n"])
+    );
 
     // This save has none of it, as one from an editor that has not reloaded the file would.
     overwrite_update("Boots\nTent\nMap\n", "Red Boots\nTent\n");
@@ -169,17 +172,21 @@ fn files_survive_loss_of_the_note_store_or_mirror_state() {
     let device = Device::new();
     assert_eq!(mirror_once(&device, &files), "imported trip.md\n");
     files.write(".driftwood/state.json", "{");
-    assert!(device
-        .fails(1, &["mirror", files.root()])
-        .contains("state.json"));
+    assert!(
+        device
+            .fails(1, &["mirror", files.root()])
+            .contains("state.json")
+    );
     files.remove(".driftwood/state.json");
     assert_eq!(mirror_once(&device, &files), "");
 
     files.write("trip.md", b"Caf\xe9");
     device.write("trip", "Boots, map");
-    assert!(device
-        .fails(1, &["mirror", files.root(), "--once"])
-        .contains("not UTF-8"));
+    assert!(
+        device
+            .fails(1, &["mirror", files.root(), "--once"])
+            .contains("not UTF-8")
+    );
     assert_eq!(files.all("")["trip.md"], b"Caf\xe9");
 
     let mirror = device.start(&["mirror", files.root()]);
@@ -418,9 +425,11 @@ fn deleting_a_file_that_exceeds_a_quota_makes_the_mirror_succeed_again() {
     let relay = relay.restarted();
     let [(device, files), _] = two_mirrors(&relay, &[("inbox/first.md", "fits")]);
     files.write("inbox/second.md", "one too many");
-    assert!(device
-        .fails(1, &["mirror", files.root(), "--once"])
-        .contains("QUOTA"));
+    assert!(
+        device
+            .fails(1, &["mirror", files.root(), "--once"])
+            .contains("QUOTA")
+    );
     files.remove("inbox/second.md");
     assert_eq!(mirror_once(&device, &files), "unlisted inbox/second.md\n");
 }
@@ -532,9 +541,11 @@ fn file_that_cannot_be_written_fails_the_run() {
     a.write("Inbox", "loose ends");
     mirror_once(&here, &a);
     b.write("Inbox/.hidden", "");
-    assert!(there
-        .fails(1, &["mirror", b.root(), "--once"])
-        .contains("Inbox: skipped"));
+    assert!(
+        there
+            .fails(1, &["mirror", b.root(), "--once"])
+            .contains("Inbox: skipped")
+    );
 }
 
 #[test]

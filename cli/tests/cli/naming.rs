@@ -14,9 +14,10 @@ fn renaming_a_note_keeps_concurrent_edits_and_frees_the_old_name() {
     }
     here.run(&["rename", "draft", "trip"]);
     here.run(&["new", "draft", "--text", "Another"]);
-    assert!(here
-        .fails(1, &["rename", "draft", "trip"])
-        .contains("already exists"));
+    assert!(
+        here.fails(1, &["rename", "draft", "trip"])
+            .contains("already exists")
+    );
     assert!(here.fails(1, &["rename", "tirp", "x"]).contains("no note"));
     there.write("draft", "Boots, map");
     there.run(&["new", "trip", "--text", "Rival"]);
@@ -51,12 +52,16 @@ fn search_finds_imported_text_and_fields() {
         device.run(&["search", "--regex", "^bo+ts$"]),
         "trip:1: Boots\n"
     );
-    assert!(device
-        .run(&["search", "(", "--json"])
-        .contains("\"line\": 2"));
-    assert!(device
-        .fails(1, &["search", "--regex", "("])
-        .contains("invalid regular expression"));
+    assert!(
+        device
+            .run(&["search", "(", "--json"])
+            .contains("\"line\": 2")
+    );
+    assert!(
+        device
+            .fails(1, &["search", "--regex", "("])
+            .contains("invalid regular expression")
+    );
     assert_eq!(device.fails(1, &["search", "tent"]), "");
 }
 

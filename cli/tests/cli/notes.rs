@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::json;
 
-use crate::support::{developer_variables, program, Device};
+use crate::support::{Device, developer_variables, program};
 
 #[test]
 fn created_and_edited_note_appears_in_show_and_list() {
@@ -79,24 +79,36 @@ fn invalid_commands_fail_and_change_nothing() {
     device.run(&["new", "trip", "--text", "Boots"]);
     let before = device.json("trip");
     assert!(device.fails(1, &["new", "trip"]).contains("already"));
-    assert!(device
-        .fails(1, &["new", "notebook"])
-        .contains("list of notes"));
-    assert!(device
-        .fails(1, &["show", "tirp"])
-        .contains("no note `tirp`"));
-    assert!(device
-        .fails(1, &["edit", "tirp", "--from", "-"])
-        .contains("no note"));
-    assert!(device
-        .fails(1, &["set", "trip", "todo:done", "1"])
-        .contains("no to-do"));
-    assert!(device
-        .fails(1, &["set", "trip", "tag:remove", "x"])
-        .contains("no tag"));
-    assert!(device
-        .fails(1, &["set", "trip", "likes", "many"])
-        .contains("whole numbers"));
+    assert!(
+        device
+            .fails(1, &["new", "notebook"])
+            .contains("list of notes")
+    );
+    assert!(
+        device
+            .fails(1, &["show", "tirp"])
+            .contains("no note `tirp`")
+    );
+    assert!(
+        device
+            .fails(1, &["edit", "tirp", "--from", "-"])
+            .contains("no note")
+    );
+    assert!(
+        device
+            .fails(1, &["set", "trip", "todo:done", "1"])
+            .contains("no to-do")
+    );
+    assert!(
+        device
+            .fails(1, &["set", "trip", "tag:remove", "x"])
+            .contains("no tag")
+    );
+    assert!(
+        device
+            .fails(1, &["set", "trip", "likes", "many"])
+            .contains("whole numbers")
+    );
     for key in ["tag:add", "todo:add"] {
         let said = device.fails(1, &["set", "trip", key, " "]);
         assert!(said.contains("without text"), "{said}");
@@ -107,24 +119,32 @@ fn invalid_commands_fail_and_change_nothing() {
     ] {
         assert!(device.fails(1, command).contains("list of notes"));
     }
-    assert!(device
-        .fails(2, &["set", "trip", "colour", "red"])
-        .contains("set --help"));
-    assert!(device
-        .fails(1, &["edit", "trip", "--from", "/nowhere"])
-        .contains("/nowhere"));
+    assert!(
+        device
+            .fails(2, &["set", "trip", "colour", "red"])
+            .contains("set --help")
+    );
+    assert!(
+        device
+            .fails(1, &["edit", "trip", "--from", "/nowhere"])
+            .contains("/nowhere")
+    );
     let latin = device.folder().join("latin");
     std::fs::write(&latin, b"caf\xe9").expect("written");
     let latin = latin.to_str().expect("utf-8");
-    assert!(device
-        .fails(1, &["edit", "trip", "--from", latin])
-        .contains("save the text as UTF-8"));
+    assert!(
+        device
+            .fails(1, &["edit", "trip", "--from", latin])
+            .contains("save the text as UTF-8")
+    );
     // Empty input suggests that the previous command in the pipeline failed.
-    assert!(device
-        .fails(1, &["edit", "trip", "--from", "-"])
-        .contains("standard input was empty"));
+    assert!(
+        device
+            .fails(1, &["edit", "trip", "--from", "-"])
+            .contains("standard input was empty")
+    );
     assert_eq!(device.json("trip"), before);
-    assert!(device.run(&["list"]).lines().count() == 2);
+    assert_eq!(device.run(&["list"]).lines().count(), 2);
 }
 
 #[test]

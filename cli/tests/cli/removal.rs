@@ -7,7 +7,7 @@ use anyhow::Result;
 use driftwood_client::{Repo, Workspace};
 
 use crate::folders::Files;
-use crate::support::{until, Device, Relay};
+use crate::support::{Device, Relay, until};
 
 const SECRET: &str = "Xq7Zk9Wv";
 
@@ -166,7 +166,7 @@ fn erased_text_leaves_the_data_folder_and_the_state_of_a_mirror() -> Result<()> 
         Ok(note.edit(|edit| edit.text("body").erase(0..SECRET.len()))?)
     })?;
     here.mirror();
-    assert_eq!(here.secrets(), [] as [PathBuf; 0]);
+    assert!(here.secrets().is_empty());
     assert_eq!(here.files.read("n/a.md"), "\nkept\n");
     until("the text is gone", || there.secrets().is_empty());
 
@@ -193,7 +193,7 @@ fn an_outdated_buffer_does_not_bring_erased_text_back() -> Result<()> {
     for added in ["", "Ferns\r\n", "Ferns\r\nCat\r\n"] {
         here.files.write("n/a.md", format!("{buffer}{added}"));
         here.mirror();
-        assert_eq!(here.secrets(), [] as [PathBuf; 0]);
+        assert!(here.secrets().is_empty());
         assert_eq!(
             here.files.read("n/a.md"),
             format!("Post\r\nBins\r\nDoor code\r\nShed\r\n{added}")
@@ -218,7 +218,7 @@ fn an_erased_field_leaves_the_original_front_matter() -> Result<()> {
     for computer in [here, reader] {
         computer.mirror();
         assert!(!computer.device.json("n/a").to_string().contains(SECRET));
-        assert_eq!(computer.secrets(), [] as [PathBuf; 0]);
+        assert!(computer.secrets().is_empty());
         assert_eq!(
             computer.files.read("n/a.md"),
             "---\ntitle:  T # draft\n---\ntext\n"
@@ -240,7 +240,7 @@ fn a_conflict_copy_with_erased_text_stays_on_its_computer() -> Result<()> {
     assert_eq!(here.secrets(), [here.files.path("n/a (conflict).md~")]);
     let other = Computer::new(&relay, &[]);
     assert_eq!(other.paths(), ["n/a.md"]);
-    assert_eq!(other.secrets(), [] as [PathBuf; 0]);
+    assert!(other.secrets().is_empty());
     Ok(())
 }
 
@@ -267,7 +267,7 @@ fn erased_text_of_a_removed_note_is_neither_trashed_nor_uploaded() -> Result<()>
     assert!(Computer::new(&relay, &[]).paths().is_empty());
     here.files.remove("n/c.md");
     here.mirror();
-    assert_eq!(here.secrets(), [] as [PathBuf; 0]);
+    assert!(here.secrets().is_empty());
     Ok(())
 }
 

@@ -4,12 +4,12 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::path::Path;
 
+use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use flate2::Compression;
 use serde_json::Value;
 
-use crate::support::{session, traces, Device, Relay};
+use crate::support::{Device, Relay, session, traces};
 
 fn recording(path: &Path) -> Value {
     let mut text = String::new();

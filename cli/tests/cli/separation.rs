@@ -43,8 +43,10 @@ fn each_folder_keeps_its_own_notes_and_relay() {
         assert!(refusal(&device, &work, &["--relay", url]).contains("would mix these notes"));
     }
     mirror(&device, &work, &["--relay", &team]);
-    assert!(refusal(&device, &work, &["--relay", &home, "--new-relay"])
-        .contains("would mix these notes"));
+    assert!(
+        refusal(&device, &work, &["--relay", &home, "--new-relay"])
+            .contains("would mix these notes")
+    );
 
     device.run(&["--folder", work.root(), "new", "Todo", "--text", "Rent"]);
     for files in [&private, &work] {
@@ -164,9 +166,11 @@ fn other_commands_cannot_mix_two_folders() {
     let (url, private, work) = (relay.url(), folder_with(DIARY), folder_with(AGENDA));
     mirror(&device, &private, &[]);
     mirror(&device, &work, &["--relay", &url]);
-    assert!(device
-        .fails(1, &["sync", "--relay", &url])
-        .contains("would mix these notes"));
+    assert!(
+        device
+            .fails(1, &["sync", "--relay", &url])
+            .contains("would mix these notes")
+    );
     let elsewhere = Device::new().fails(1, &["--folder", private.root(), "list"]);
     assert!(elsewhere.contains("mirror it once"), "{elsewhere}");
 }

@@ -5,10 +5,10 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 
+use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use flate2::Compression;
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 
 use crate::support::session;
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::guarded::relay_command;
-use crate::support::{until, Device, Relay};
+use crate::support::{Device, Relay, until};
 
 #[test]
 fn devices_converge_after_offline_edits() {

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use driftwood_relay::config::Config;
-use portable_pty::{native_pty_system, Child, CommandBuilder, PtySize};
+use portable_pty::{Child, CommandBuilder, PtySize, native_pty_system};
 
 use crate::guarded::relay_command;
-use crate::support::{developer_variables, until, Device, Relay};
+use crate::support::{Device, Relay, developer_variables, until};
 
 /// A running command and its emulated screen.
 struct Screen {
@@ -56,7 +56,11 @@ impl Screen {
         let child = pty.slave.spawn_command(command).expect("it starts");
         let mut output = pty.master.try_clone_reader().expect("it can be read");
         let keys = pty.master.take_writer().expect("it can be written");
-        let shown = Arc::new(Mutex::new(vt100::Parser::new(rows, cols, 0)));
+        let shown = Arc::new(Mutex::new(vt100::Parser::new(
+            rows.try_into().unwrap(),
+            cols.try_into().unwrap(),
+            0,
+        )));
         let screen = Arc::clone(&shown);
         let is_closed = Arc::new(AtomicBool::new(false));
         let closed = Arc::clone(&is_closed);
@@ -365,9 +369,11 @@ fn reconnects_after_relay_restart() {
     screen.shows("1 note waiting for the relay");
     screen.ends();
     let relay = relay.restarted();
-    assert!(device
-        .run(&["sync", "--relay", &relay.url()])
-        .contains("trip"));
+    assert!(
+        device
+            .run(&["sync", "--relay", &relay.url()])
+            .contains("trip")
+    );
     assert_eq!(device.body("trip"), "Tent Map Boots");
 }
 

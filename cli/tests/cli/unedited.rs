@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::folders::Files;
 use crate::mirror::assert_files;
-use crate::support::{until, Device, Relay};
+use crate::support::{Device, Relay, until};
 
 const PLAN: &str = "Book the hall\nOrder the chairs\nHire a band\n";
 
@@ -124,9 +124,11 @@ fn commits_and_edits_on_an_old_branch_sync_from_a_subfolder_of_a_worktree() {
 
     git(&files, "tree", &["checkout old"]);
     files.write("tree/notes/Plan.md", format!("{PLAN}Buy flowers\n"));
-    assert!(device
-        .fails(1, &mirror)
-        .contains("git has changed Budget.md"));
+    assert!(
+        device
+            .fails(1, &mirror)
+            .contains("git has changed Budget.md")
+    );
     git(&files, "tree", &["checkout --force work"]);
     device.run(&mirror);
     for text in [device.body("Plan"), files.read("tree/notes/Plan.md")] {

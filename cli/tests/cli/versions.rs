@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::thread;
 
-use driftwood_sync::{Hello, Message, NodeId, Role, PROTOCOL_VERSION_MAX};
+use driftwood_sync::{Hello, Message, NodeId, PROTOCOL_VERSION_MAX, Role};
 use tokio_tungstenite::tungstenite;
 
 use crate::support::Device;

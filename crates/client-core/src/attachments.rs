@@ -20,8 +20,8 @@ use driftwood_sync::DocumentName;
 
 pub use self::queue::Queue;
 pub use self::references::{
-    hides_removed_files, key_secret, keyed_references, reference_key, references,
-    sealed_references, References, Written,
+    References, Written, hides_removed_files, key_secret, keyed_references, reference_key,
+    references, sealed_references,
 };
 pub use self::retry::Retry;
 

@@ -9,8 +9,8 @@
 use std::mem::{replace, take};
 use std::time::Duration;
 
-use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::VersionVector;
+use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::{DocumentName, DocumentState, Keep, LinkId, Time};
 
 use crate::command::{Command, Notice};

@@ -80,7 +80,7 @@ use self::provenance::Provenance;
 pub use self::removal::{Removal, RemovalKind};
 pub use self::restart::Restart;
 pub use self::retained::Process;
-pub use self::setup::{fingerprint, Login, Owner, Setup};
+pub use self::setup::{Login, Owner, Setup, fingerprint};
 use self::tasks::Activity;
 pub use self::tasks::Tasks;
 use self::timers::Timers;
@@ -207,10 +207,10 @@ impl<S: Shell> Driver<S> {
 
     /// Passes an input to the protocol.
     pub fn input(&self, input: Input) {
-        if let Input::Received { link, .. } = input {
-            if self.relay_of(link).is_some() || !self.probes.is_empty() {
-                self.answers.hear();
-            }
+        if let Input::Received { link, .. } = input
+            && (self.relay_of(link).is_some() || !self.probes.is_empty())
+        {
+            self.answers.hear();
         }
         match self.probes.intercept(input) {
             Some(input) => self.update(|core| core.handle(input)),

@@ -351,7 +351,7 @@ impl Identity {
     pub fn close(&self, version: &VersionVector, has_relay: bool) -> PreviousIds {
         // Without a relay, the leased ID is trusted but not confirmed.
         let verified =
-            Some(self.current).filter(|_| has_relay && !self.is_private && self.is_lease_trusted);
+            (has_relay && !self.is_private && self.is_lease_trusted).then_some(self.current);
         // If the earlier ID can still be resumed, nothing was written this time.
         if let Some(last) = self.resumable {
             let wrote = [(last.replica, last.seq)].into_iter().collect();
@@ -367,9 +367,7 @@ impl Identity {
             wrote: ids.map(|id| (id, version.get(id))).collect(),
             missing: self.missing.clone(),
             verified,
-            private: Some(self.current)
-                .filter(|_| self.is_private)
-                .or(self.spare),
+            private: self.is_private.then_some(self.current).or(self.spare),
         }
     }
 }

@@ -61,7 +61,7 @@ pub use client::Core;
 pub use command::{Command, Notice};
 pub use comparison_state::ComparisonState;
 pub use outbox::OutboxEntry;
-pub use problem::{is_over_capacity, Impact, MergeRefusal};
+pub use problem::{Impact, MergeRefusal, is_over_capacity};
 pub use progress::{Access, Acks, Fault, LocalCopy, Progress};
 pub use settings::Settings;
 pub use status::{Goal, Status};

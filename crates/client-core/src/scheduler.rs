@@ -16,7 +16,7 @@ use driftwood_sync::{DocumentName, Level, Node, Time};
 use crate::command::Command;
 use crate::outbox::{Outbox, OutboxEntry, Refusal};
 use crate::progress::{Fault, LocalCopy, Progress};
-use crate::session::{earliest, Session};
+use crate::session::{Session, earliest};
 use crate::status::{Goal, Status};
 
 /// Documents that the app closes during their upload can overfill a wide window up to this size.

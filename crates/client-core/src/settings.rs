@@ -37,6 +37,6 @@ impl Settings {
         wide_window: 32,
         deletes_after_sync: false,
         renewal_pause: Duration::from_secs(1),
-        collection_pause: Duration::from_secs(7 * 24 * 60 * 60),
+        collection_pause: Duration::from_hours(7 * 24),
     };
 }

@@ -276,5 +276,10 @@ fn refusal<E: TransferError>(code: &str, message: impl Into<String>) -> E {
 }
 
 fn damaged<E: TransferError>(FileId { sha256, .. }: &FileId) -> E {
-    refusal("STORE_CORRUPT", format!("the local copy of attachment {sha256} is damaged; attach the file again, or discard it"))
+    refusal(
+        "STORE_CORRUPT",
+        format!(
+            "the local copy of attachment {sha256} is damaged; attach the file again, or discard it"
+        ),
+    )
 }

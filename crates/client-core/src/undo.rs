@@ -168,10 +168,7 @@ impl UndoManagers {
             .flatten()
             .filter(|_| !self.is_paused);
         for mut recorder in recorders.map(Some).chain([None]) {
-            let scopes = recorder
-                .as_ref()
-                .map(|it| it.scopes.clone())
-                .unwrap_or_default();
+            let scopes = recorder.as_ref().map_or_default(|it| it.scopes.clone());
             let mut edit = match &mut recorder {
                 Some(recorder) => {
                     recorder.manager.stop_grouping();

@@ -12,17 +12,17 @@ use std::fmt;
 use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use base64::Engine as _;
-use chacha20poly1305::aead::{Aead as _, AeadInPlace as _, Payload};
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use chacha20poly1305::aead::{Aead as _, AeadInOut as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305};
-use driftwood_sync::encryption::{is_reserved, Cipher, KeyId, OpenError, Purpose};
 use driftwood_sync::DocumentName;
+use driftwood_sync::encryption::{Cipher, KeyId, OpenError, Purpose, is_reserved};
 use hkdf::Hkdf;
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-pub use self::file::{sealed_size, FileKey, FileReader, FILE_FORMAT};
+pub use self::file::{FILE_FORMAT, FileKey, FileReader, sealed_size};
 
 const VAULT_KEY_PREFIX: &str = "k1";
 const SHARED_KEY_PREFIX: &str = "d1";
@@ -43,7 +43,9 @@ pub type Random = Arc<dyn Fn(&mut [u8]) -> bool + Send + Sync + RefUnwindSafe>;
 #[non_exhaustive]
 pub enum VaultError {
     /// The scope lacks the marker, or is too long.
-    #[error("the scope of a vault must contain `.e2ee/` and have at most 256 bytes, as in `teams/7.e2ee/`")]
+    #[error(
+        "the scope of a vault must contain `.e2ee/` and have at most 256 bytes, as in `teams/7.e2ee/`"
+    )]
     InvalidScope,
     /// The list of keys is empty.
     #[error("a vault needs at least one key; create one with `generate_key`")]
@@ -52,7 +54,9 @@ pub enum VaultError {
     #[error("the key at index {0} is malformed; use a key from `generate_key` or `Vault::share`")]
     MalformedKey(usize),
     /// No key covers this name.
-    #[error("`{0}` is outside the vault; a name must start with the scope, or equal it if the keys are shared ones")]
+    #[error(
+        "`{0}` is outside the vault; a name must start with the scope, or equal it if the keys are shared ones"
+    )]
     OutsideVault(DocumentName),
     /// The passphrase for a new blob is empty.
     #[error("the passphrase must not be empty")]
@@ -63,10 +67,14 @@ pub enum VaultError {
     )]
     WrongPassphrase,
     /// The source of randomness has failed.
-    #[error("the operating system supplied no random bytes; check that this process may use its generator")]
+    #[error(
+        "the operating system supplied no random bytes; check that this process may use its generator"
+    )]
     NoRandomness,
     /// A sealed file does not open.
-    #[error("the attachment cannot be decrypted: it is damaged, or its reference has the wrong key; attach the file again")]
+    #[error(
+        "the attachment cannot be decrypted: it is damaged, or its reference has the wrong key; attach the file again"
+    )]
     DamagedFile,
 }
 
@@ -123,6 +131,10 @@ struct Derived {
     presence: XChaCha20Poly1305,
 }
 
+fn cipher_with(key: &[u8]) -> XChaCha20Poly1305 {
+    XChaCha20Poly1305::new_from_slice(key).expect("a derived key has 32 bytes")
+}
+
 impl Derived {
     fn new(document_key: &Secret, name: &str) -> Self {
         let bytes = derive::<{ 2 * KEY_BYTES + size_of::<KeyId>() }>(document_key, "keys", name);
@@ -130,8 +142,8 @@ impl Derived {
         let (delta, presence) = keys.split_at(KEY_BYTES);
         Self {
             id: *id,
-            delta: XChaCha20Poly1305::new(delta.into()),
-            presence: XChaCha20Poly1305::new(presence.into()),
+            delta: cipher_with(delta),
+            presence: cipher_with(presence),
         }
     }
 
@@ -293,8 +305,11 @@ impl Cipher for Keys {
         let mut body = Vec::with_capacity(NONCE_BYTES + plain.len() + TAG_BYTES);
         body.extend_from_slice(&nonce);
         body.extend_from_slice(plain);
-        let tag =
-            cipher.encrypt_in_place_detached(&nonce.into(), associated, &mut body[NONCE_BYTES..]);
+        let tag = cipher.encrypt_inout_detached(
+            &nonce.into(),
+            associated,
+            (&mut body[NONCE_BYTES..]).into(),
+        );
         body.extend_from_slice(&tag.ok()?);
         Some(body)
     }
@@ -311,7 +326,7 @@ impl Cipher for Keys {
         let found = derived.iter().find(|it| it.id == key);
         let cipher = found.ok_or(OpenError::UnknownKey)?.cipher(purpose);
         let (nonce, msg) = body
-            .split_at_checked(NONCE_BYTES)
+            .split_first_chunk::<NONCE_BYTES>()
             .ok_or(OpenError::Invalid)?;
         let payload = Payload {
             msg,

@@ -19,7 +19,7 @@ mod uplink;
 pub(crate) mod worker;
 mod workspaces;
 
-use std::future::{poll_fn, Future};
+use std::future::{Future, poll_fn};
 use std::mem::take;
 use std::pin::pin;
 use std::rc::Rc;
@@ -27,8 +27,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
-use driftwood_client_core::driver::io::{Content as _, Storage as _};
 use driftwood_client_core::LocalCopy;
+use driftwood_client_core::driver::io::{Content as _, Storage as _};
 use driftwood_crdt::ReplicaId;
 use driftwood_net::connection::TokenSource;
 use driftwood_net::tls::Trust;

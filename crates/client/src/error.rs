@@ -76,7 +76,9 @@ pub enum Error {
     #[error(transparent)]
     Merge(#[from] MergeError),
     /// The scopes of a new undo manager overlap those of an existing one.
-    #[error("the scopes overlap those of another undo manager of `{0}`; drop that manager first, or share it")]
+    #[error(
+        "the scopes overlap those of another undo manager of `{0}`; drop that manager first, or share it"
+    )]
     UndoScope(DocumentName),
     /// An undo manager was given a depth of 0.
     #[error("an undo manager with a depth of 0 cannot undo anything; use a depth of at least 1")]
@@ -122,7 +124,9 @@ pub enum Error {
         format: u8,
     },
     /// A stored journal has changes that its document lacks, for example after a partial restore of the data folder.
-    #[error("the journal of `{0}` has changes that the document lacks; sync the document, or delete the journal with `Transaction::remove_journal`")]
+    #[error(
+        "the journal of `{0}` has changes that the document lacks; sync the document, or delete the journal with `Transaction::remove_journal`"
+    )]
     JournalAhead(DocumentName),
     /// The relay refused a login, document or change, or a protocol limit was exceeded.
     #[error("{} ({})", .0.explanation(), .0.code)]
@@ -148,7 +152,9 @@ pub enum Error {
     #[error("{}", .0.describe_failures())]
     Update(Arc<UpdateResult>),
     /// [`Transaction::remove`](crate::storage::Transaction::remove) would delete the only copy of some changes or attachments.
-    #[error("`{0}` has changes or attachments that no relay has acknowledged; sync it first, or delete them with `Transaction::force_remove`")]
+    #[error(
+        "`{0}` has changes or attachments that no relay has acknowledged; sync it first, or delete them with `Transaction::force_remove`"
+    )]
     Unsent(DocumentName),
     /// A name lacks the workspace's prefix.
     #[error("`{document}` is outside the workspace; names must start with `{prefix}`")]

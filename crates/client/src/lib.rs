@@ -28,4 +28,4 @@ pub use driftwood_sync::{
 pub use error::{AttachmentError, EncryptionError, Error, HistoryError, Result, UpdateResult};
 pub use event::{Change, Event, Origin, Subscription, WorkspaceChange};
 pub use status::{Connection, DocumentStatus, Status, WorkspaceStatus};
-pub use vault::{generate_key, Vault};
+pub use vault::{Vault, generate_key};

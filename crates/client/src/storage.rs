@@ -40,7 +40,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-pub use driftwood_store::{make_folder, StoreError, Stored};
+pub use driftwood_store::{StoreError, Stored, make_folder};
 
 pub use self::replica_pool::Lease;
 pub(crate) use self::sync_state::SyncState;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use driftwood_client_core::vault::{encode_key, Keys, Random};
+use driftwood_client_core::vault::{Keys, Random, encode_key};
 use driftwood_sync::DocumentName;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::Notify;

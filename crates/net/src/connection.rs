@@ -12,18 +12,18 @@ mod simulation;
 mod token;
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use driftwood_sync::{ErrorCode, Input, Limits, LinkId, LinkKind};
-use tokio::sync::{mpsc, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 pub use self::buffers::{BufferBudget, BufferLimit, Charge};
 use self::redial::RedialState;
-pub use self::send_queue::{Close, SendQueue, Transport, GOING_AWAY};
+pub use self::send_queue::{Close, GOING_AWAY, SendQueue, Transport};
 pub use self::send_queues::SendQueues;
-pub use self::token::{expiry as token_expiry, TokenSource};
+pub use self::token::{TokenSource, expiry as token_expiry};
 
 /// The memory limit for messages that were received but not yet processed, shared by all connections.
 pub(crate) const INCOMING_BYTES_MAX: usize = 16 << 20;

@@ -13,10 +13,10 @@ use driftwood_client_core::address::{self, RelayAddress};
 use driftwood_sync::{Backoff, ErrorCode, LinkKind, ProtocolError};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
-use tokio::time::{sleep_until, timeout, Instant};
-use tokio_tungstenite::{client_async_with_config, WebSocketStream};
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
-use crate::connection::send_queue::{Close, Transport, GOING_AWAY};
+use crate::connection::send_queue::{Close, GOING_AWAY, Transport};
 use crate::connection::{Closed, Links};
 use crate::quic::{self, OutgoingConnection};
 use crate::tls::Trust;
@@ -191,10 +191,10 @@ impl Route {
 
     /// Tries QUIC if it is due, then WebSocket.
     async fn dial(&mut self, links: &Links) -> Result<Connection, Failure> {
-        if self.quic_at.is_some_and(|at| Instant::now() >= at) {
-            if let Ok(dialled) = self.dial_quic().await {
-                return Ok(Connection::Quic(dialled));
-            }
+        if self.quic_at.is_some_and(|at| Instant::now() >= at)
+            && let Ok(dialled) = self.dial_quic().await
+        {
+            return Ok(Connection::Quic(dialled));
         }
         // Fall back to WebSocket, but keep the next QUIC attempt due immediately: the peer may just have been starting
         // up. If QUIC fails again while the WebSocket is open, `retry_quic` delays further attempts.

@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use reqwest::redirect::Policy;
-use reqwest::{header, Client, Response};
+use reqwest::{Client, Response, header};
 
 use crate::dialer::Address;
 use crate::tls::Trust;

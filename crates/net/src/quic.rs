@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_sync::LinkKind;
-use futures_util::stream::FuturesUnordered;
 use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 pub use quinn::Endpoint;
 use quinn::{
     ClientConfig, Connection, ConnectionError, EndpointConfig, Incoming, ServerConfig,
@@ -23,10 +23,10 @@ use quinn::{
 };
 use quinn_proto::HashedConnectionIdGenerator;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout, Instant};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::connection::send_queue::{Close, Transport, GOING_AWAY};
-use crate::connection::{Closed, Links, CLOSE_GRACE};
+use crate::connection::send_queue::{Close, GOING_AWAY, Transport};
+use crate::connection::{CLOSE_GRACE, Closed, Links};
 use crate::tls::{Identity, ResetKeys, TlsError, Trust};
 
 /// The maximum number of document streams per direction, in addition to the control stream.

@@ -7,28 +7,28 @@ mod when_woken;
 
 use std::future::Future;
 use std::net::IpAddr;
-use std::pin::{pin, Pin};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use driftwood_sync::{Input, LinkId, LinkKind};
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::{timeout, Instant};
+use tokio::time::{Instant, timeout};
+use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
-use tokio_tungstenite::WebSocketStream;
 
 use self::batch::Batch;
 use self::metered::Metered;
 use self::multiplex::Sublinks;
 use self::when_woken::when_woken;
 use crate::connection::send_queue::{Close, Next, SendQueue, Transport};
-use crate::connection::{Closed, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
+use crate::connection::{CLOSE_GRACE, Closed, Event, INCOMING_BYTES_MAX, Links};
 
 /// A relay appends this to the `agent` field of its `Hello` message to announce that clients may multiplex several
 /// logical connections over one WebSocket.
@@ -219,7 +219,7 @@ impl Links {
                 }
                 Some(Ok(Message::Text(_))) => Input::ReceivedText { link },
                 Some(Err(Error::Protocol(ProtocolError::ResetWithoutClosingHandshake))) => {
-                    return None
+                    return None;
                 }
                 // Report an invalid frame as `ReceivedText`, because the sync `Node` treats text messages as protocol violations.
                 Some(Err(Error::Utf8(_) | Error::Protocol(_))) => {

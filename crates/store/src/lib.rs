@@ -8,10 +8,10 @@ mod store;
 #[cfg(any(test, feature = "simulation"))]
 mod testing;
 
+pub use backend::log::LogStore;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub use backend::log::simulated::SimulatedDisk;
-pub use backend::log::LogStore;
 pub use backend::memory::MemoryStore;
 #[cfg(feature = "postgres")]
 pub use backend::postgres;
@@ -20,10 +20,10 @@ pub use backend::redb::RedbStore;
 pub use base::error::StoreError;
 pub use base::files;
 pub use base::folder::{
-    copy_relay_id, make_folder, populate, relay_id, sync_folder, Kind, FORMAT_FILE,
+    FORMAT_FILE, Kind, copy_relay_id, make_folder, populate, relay_id, sync_folder,
 };
 pub use base::rollback::{detect_rollback, mark_restored};
 pub use base::space::{keep_ballast, make_room_for_purge};
-pub use checkpoint::{empty_document, CHECKPOINT_RECORDS, TAIL_RECORDS};
+pub use checkpoint::{CHECKPOINT_RECORDS, TAIL_RECORDS, empty_document};
 pub use open::{kind_of, open, open_to_read};
 pub use store::{Owner, Store, StoreOptions, Stored};

@@ -95,7 +95,7 @@ mod workspace;
 pub use algo::rate_limit::RateLimiter;
 pub use algo::riblt::Symbol;
 pub use base::backoff::Backoff;
-pub use base::capacity::{is_near_limit, Capacity, Quota};
+pub use base::capacity::{Capacity, Quota, is_near_limit};
 pub use base::config::{Config, Role};
 pub use base::credit::{AuthoredRange, Authors, Authorship, Credit};
 pub use base::deletion;
@@ -103,10 +103,10 @@ pub use base::encryption;
 pub use base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 pub use base::expiry;
 pub use base::family;
-pub use base::ids::{Channel, DocumentName, LinkId, NameError, NodeId, PeerId, NAME_BYTES_MAX};
+pub use base::ids::{Channel, DocumentName, LinkId, NAME_BYTES_MAX, NameError, NodeId, PeerId};
 pub use base::limits::{Limits, Rate, RateLimit};
-pub use base::memory::{client_decoded_limit, counted_bytes, Growth, MemoryLimits};
-pub use base::protocol_version::{VersionMismatch, PROTOCOL_VERSIONS, PROTOCOL_VERSION_MAX};
+pub use base::memory::{Growth, MemoryLimits, client_decoded_limit, counted_bytes};
+pub use base::protocol_version::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSIONS, VersionMismatch};
 pub use base::purge_record::{PurgeId, PurgeRecord, RelayId};
 pub use base::restore;
 pub use base::revocation::RevocationEntry;
@@ -123,7 +123,7 @@ pub use protocol::output::{Frame, Level, Output};
 pub use protocol::shared;
 pub use protocol::wire::WireError;
 pub use protocol::workspace::{
-    DocumentLog, DocumentUpload, ListingStatus, Summary, WorkspaceMessage, FETCH_DELTAS_MAX,
+    DocumentLog, DocumentUpload, FETCH_DELTAS_MAX, ListingStatus, Summary, WorkspaceMessage,
 };
 pub use relay::recovery::RECOVERY_PERIOD;
 pub use state::key_history::KeyUse;

@@ -25,7 +25,7 @@ use crate::algo::rate_limit::RateLimiter;
 use crate::algo::reassembly::Reassembly;
 use crate::algo::timer::Alarm;
 use crate::base::capacity::Capacity;
-use crate::base::config::{Config, Role, RELAY};
+use crate::base::config::{Config, RELAY, Role};
 use crate::base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId, NodeId};
 use crate::base::memory::Growth;
@@ -49,15 +49,15 @@ use crate::relay::mismatches::Mismatches;
 use crate::relay::notice::Notices;
 use crate::relay::purge::Purges;
 use crate::relay::revocations::Revocations;
-use crate::relay::state_budget::{StateBudget, ENTRY_BYTES};
+use crate::relay::state_budget::{ENTRY_BYTES, StateBudget};
 use crate::relay::{access, anti_entropy, ownership, recovery};
 use crate::replication::{ack_requests, acks, catch_up, incoming, opens, presence, uplink};
 use crate::state::context::Context;
 use crate::state::liveness::Liveness;
+use crate::workspace::Workspaces;
 use crate::workspace::entry::{Keep, WorkspaceChange, WorkspaceEntry};
 use crate::workspace::index::WorkspaceStatus;
 use crate::workspace::uploads::{self as outgoing, Uploads};
-use crate::workspace::Workspaces;
 
 /// A client or relay, with any number of documents and links.
 ///

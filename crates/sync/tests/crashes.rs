@@ -9,7 +9,7 @@ mod instructions;
 #[path = "../../../crdt/tests/replay/mod.rs"]
 mod replay;
 
-use replay::{put, Target};
+use replay::{Target, put};
 
 const TARGETS: [Target; 2] = [("message", checks::message), ("parts", checks::parts)];
 

@@ -214,7 +214,7 @@ impl RemovalLog {
 
     /// Logs the removals of the changes that are not in `seen`.
     pub(crate) fn extend(&mut self, removals: &Removals, seen: &VersionVector) {
-        for (&by, removal) in removals.iter().filter(|(&by, _)| !seen.contains(by)) {
+        for (&by, removal) in removals.iter().filter(|&(&by, _)| !seen.contains(by)) {
             self.push_of(by, removal.minute, &removal.runs);
         }
     }

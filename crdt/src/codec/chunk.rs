@@ -9,11 +9,11 @@ mod read;
 use std::borrow::Cow;
 
 use super::replica_table::ReplicaTable;
-use super::runs::{place, LEFT};
+use super::runs::{LEFT, place};
 use super::size::SizeLimit;
 use super::{compression, revivals};
 use crate::bytes::{DecodeError, DeltaCoder, Reader, Writer};
-use crate::container::{Chunk, Revival, CHUNK_MIN, CHUNK_REVIVALS_MAX};
+use crate::container::{CHUNK_MIN, CHUNK_REVIVALS_MAX, Chunk, Revival};
 use crate::model::{DotRun, Minute, ReplicaId, Side};
 use crate::sequence::{Chars, Content, Piece, RunHeader, RunLink, Sequence};
 use crate::util::ordered;

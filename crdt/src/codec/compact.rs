@@ -200,13 +200,13 @@ type Dependency = (ReplicaId, u64);
 pub(crate) struct OpList<'a> {
     /// The author's previous dot.
     pub(crate) seen: Dot,
-    others: SmallVec<[Dependency; 1]>,
+    others: SmallVec<Dependency, 1>,
     /// Whether the last dot implies all of `others`.
     covers_others: bool,
     pub(crate) minute: Minute,
-    pub(crate) places: SmallVec<[Place<'a>; 2]>,
-    removed: SmallVec<[DotRun; 1]>,
-    pub(crate) ops: SmallVec<[Op<'a>; 1]>,
+    pub(crate) places: SmallVec<Place<'a>, 2>,
+    removed: SmallVec<DotRun, 1>,
+    pub(crate) ops: SmallVec<Op<'a>, 1>,
 }
 
 impl<'a> OpList<'a> {
@@ -379,7 +379,7 @@ impl<'a> OpContent<'a> {
             }
             BodyPayload::List(runs) => {
                 let (link, cells) = lone(runs.lone())?;
-                Some(Self::List(link, cells.all())).filter(|_| cells.are_values())?
+                cells.are_values().then(|| Self::List(link, cells.all()))?
             }
             BodyPayload::Map { values, children } => match (&values[..], &children[..]) {
                 ([item], []) => Self::Value(&item.key, &item.sibling),

@@ -2,8 +2,8 @@
 
 use super::delta::FullDelta;
 use super::payload;
+use super::payload::{GENERATION, write_generation};
 use super::payload::{generation_flag, kind_code, kind_of, read_generation, read_key};
-use super::payload::{write_generation, GENERATION};
 use super::records::RecordReader;
 use super::replica_table::ReplicaTable;
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
@@ -171,20 +171,21 @@ pub(crate) fn read(
             _ => items.kind(number),
         };
         let may_pack = packs && is_wide && kind == Kind::Map && number > 0;
-        if may_pack && chunked.binary_search(&number).is_err() {
-            if let Some(record) = records.read(input, names)? {
-                items.records.push((number, record));
-                return Ok((number, payload::with_links(Vec::new(), input, names)?));
-            }
+        if may_pack
+            && chunked.binary_search(&number).is_err()
+            && let Some(record) = records.read(input, names)?
+        {
+            items.records.push((number, record));
+            return Ok((number, payload::with_links(Vec::new(), input, names)?));
         }
         let body = payload::read(input, kind, names)?;
         if body.is_empty() {
             return Err(input.error("container without items"));
         }
-        if let (0, BodyPayload::Map { children, .. }) = (number, &body) {
-            if children.iter().any(|link| link.key.1.generation > 0) {
-                return Err(input.error("invalid generation"));
-            }
+        if let (0, BodyPayload::Map { children, .. }) = (number, &body)
+            && children.iter().any(|link| link.key.1.generation > 0)
+        {
+            return Err(input.error("invalid generation"));
         }
         Ok((number, body))
     })?;

@@ -1,12 +1,12 @@
 //! Encodes and decodes document deltas.
 
-use super::compact::read::read_delta;
 use super::compact::OpList;
+use super::compact::read::read_delta;
 use super::containers::WIDE_MIN;
 use super::removals::DOT_RUN_BYTES;
 use super::replica_table::ReplicaTable;
 use super::sealed;
-use super::size::{SizeLimit, REFERENCE_SIZE};
+use super::size::{REFERENCE_SIZE, SizeLimit};
 use super::snapshot::is_chunked;
 use super::{compact, compression, containers, markers, payload, removals, snapshot, validate};
 use crate::bytes::{ColumnWriter, DecodeError, Reader, Writer};
@@ -84,10 +84,11 @@ impl Delta {
         }
         let mut unpacked = compression::unpack_prefix(bytes, HEADER_BYTES_MAX)?;
         // The end version of a compact delta depends on its content, so decompress the whole delta.
-        if let Some((plain, _)) = &unpacked {
-            if plain.len() == HEADER_BYTES_MAX && compact::has_ops(plain[0]) {
-                unpacked = compression::unpack(bytes)?;
-            }
+        if let Some((plain, _)) = &unpacked
+            && plain.len() == HEADER_BYTES_MAX
+            && compact::has_ops(plain[0])
+        {
+            unpacked = compression::unpack(bytes)?;
         }
         match unpacked {
             None => read_span(&mut Reader::new(bytes)),

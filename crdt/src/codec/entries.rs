@@ -1,6 +1,6 @@
 //! Encodes keyed entries as columns of keys, replicas, sequence numbers, times and values.
 
-use super::replica_table::{read_counter, ReplicaTable};
+use super::replica_table::{ReplicaTable, read_counter};
 use super::size;
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
 use crate::causal::Sibling;
@@ -8,7 +8,7 @@ use crate::container::EntriesView;
 use crate::limits::{self, Limit};
 use crate::model::{Dot, ReplicaId, Timestamp};
 use crate::types::MapItem;
-use crate::util::{key, KeyPrefix, KeyString};
+use crate::util::{KeyPrefix, KeyString, key};
 
 /// The minimum encoded size of an entry: two bytes for the key, and one each for sequence number, time and counter.
 pub(super) const ENTRY_BYTES: usize = 5;

@@ -12,7 +12,7 @@ use crate::container::{Chunk, EntriesView, MapChunk};
 use crate::model::{Minute, ReplicaId, Timestamp, Value, VersionVector};
 use crate::types::{EntryRef, LwwMap, MapItem};
 use crate::util::ordered::BTreeMap;
-use crate::util::{ordered, KeyString};
+use crate::util::{KeyString, ordered};
 
 /// The first byte of an uncompressed chunk.
 const CHUNK: u8 = 0;
@@ -27,7 +27,7 @@ pub(crate) fn write_map_chunk(keys: usize, entries: &[EntryRef<'_, KeyString, Va
     replicas.dedup();
     replicas.shrink_to_fit();
     let base = entries.iter().map(|entry| entry.stamp).min();
-    let base = base.map(Minute::from).unwrap_or_default();
+    let base = base.map_or_default(Minute::from);
     let names = ReplicaTable { replicas, base };
     let mut out = Writer::new();
     out.byte(CHUNK);

@@ -7,7 +7,7 @@ use super::runs::ContentCodec;
 use super::size;
 use super::{entries, revivals, runs, value};
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
-use crate::container::{cell, BodyPayload, Cell, Cells, CellsView, EntriesView, MoveOp};
+use crate::container::{BodyPayload, Cell, Cells, CellsView, EntriesView, MoveOp, cell};
 use crate::container::{PayloadView, RestoreOp, RunsView, TextPayload};
 use crate::limits::{self, Limit};
 use crate::model::{Anchor, Dot, Kind, MarkSpan, Minute, ReplicaId, Side, Slot, Value};
@@ -23,11 +23,7 @@ pub(super) const GENERATION: u8 = 0x20;
 
 /// Returns [`GENERATION`] unless the generation is 0, which is implied.
 pub(super) fn generation_flag(generation: u32) -> u8 {
-    if generation == 0 {
-        0
-    } else {
-        GENERATION
-    }
+    if generation == 0 { 0 } else { GENERATION }
 }
 
 pub(super) fn write_generation(out: &mut Writer, generation: u32) {

@@ -12,7 +12,7 @@ use super::value;
 use crate::bytes::{Column, DecodeError, Reader};
 use crate::container::MapRecord;
 use crate::model::Value;
-use crate::types::{Layout, Record, Unpacked, RECORD_KEYS_MAX};
+use crate::types::{Layout, RECORD_KEYS_MAX, Record, Unpacked};
 use crate::util::KeyString;
 
 /// A map with fewer keys is smaller unpacked. Lower in debug builds, so that small tests have records.
@@ -127,14 +127,13 @@ impl<'a> KeySet<'a> {
         for (at, (&code, item)) in codes.iter().zip(items).enumerate() {
             let rest = input.unread();
             // A value's content ends itself, so a matching prefix is the whole value.
-            if let Some(&Some((default, content))) = self.defaults.get(at) {
-                if default == code
-                    && content.len() <= rest.len()
-                    && content.iter().zip(rest).all(|(a, b)| a == b)
-                {
-                    input.raw(content.len())?;
-                    continue;
-                }
+            if let Some(&Some((default, content))) = self.defaults.get(at)
+                && default == code
+                && content.len() <= rest.len()
+                && content.iter().zip(rest).all(|(a, b)| a == b)
+            {
+                input.raw(content.len())?;
+                continue;
             }
             let value = value::read_sized(input, code)?;
             if at == self.defaults.len() {

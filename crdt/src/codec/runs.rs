@@ -7,7 +7,7 @@ use crate::container::RunsView;
 use crate::limits;
 use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 use crate::sequence::RunTable;
-use crate::sequence::{content, Chars, Content, Piece, RunHeader, RunItems, RunLink, RunSink};
+use crate::sequence::{Chars, Content, Piece, RunHeader, RunItems, RunLink, RunSink, content};
 
 /// The minimum encoded size of a run: one byte each for its piece count, one piece length, the gap to the previous
 /// run's dots, its parent code and its time.

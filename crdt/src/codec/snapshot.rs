@@ -9,7 +9,7 @@ use super::map_chunk::LoadedMap;
 use super::size::SizeLimit;
 use super::{chunk, compression};
 use crate::bytes::{DecodeError, Reader, Writer};
-use crate::container::{BodyPayload, Cells, Chunk, TableEntry, CHUNK_MIN};
+use crate::container::{BodyPayload, CHUNK_MIN, Cells, Chunk, TableEntry};
 use crate::limits::{self, Limit};
 use crate::model::{DotRun, Key, Kind, LoadError, ReplicaId, Timestamp, VersionVector};
 use crate::replica::Delta;
@@ -274,10 +274,12 @@ fn read_parts(
         let of = of.ok_or_else(|| input.error("unknown replica"))?;
         let kind = whole.items.kind(container);
         let mut history = None;
-        if let [(next, numbers, bytes), others @ ..] = rest {
-            if kind != Kind::Map && *next == container && numbers.is_empty() {
-                (history, rest) = (Some(*bytes), others);
-            }
+        if let [(next, numbers, bytes), others @ ..] = rest
+            && kind != Kind::Map
+            && *next == container
+            && numbers.is_empty()
+        {
+            (history, rest) = (Some(*bytes), others);
         }
         let summed = |chunk: &Chunk, known: &[DotRun]| {
             let runs = chunk.history.as_ref().zip(history);

@@ -1,7 +1,7 @@
 //! Checks that a decoded delta is internally consistent.
 
-use super::delta::{mentioned, FullDelta};
-use crate::model::{dot, Dot, DotRun, Minute, ReplicaId};
+use super::delta::{FullDelta, mentioned};
+use crate::model::{Dot, DotRun, Minute, ReplicaId, dot};
 use crate::replica::Delta;
 use crate::util::{ordered, plain};
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use crate::model::{Dot, DotRun, DotSet, Kind, Minute, ReplicaId, Timestamp, Value};
 use crate::sequence::content::even;
 use crate::sequence::{Content, Extent, RunItems, Sequence, Unit};
-use crate::util::{plain, ChunkedVec};
+use crate::util::{ChunkedVec, plain};
 
 /// An item in the sequence that backs a list or a tree: an element, a node, a move or a restore.
 #[derive(Clone, PartialEq, Debug)]
@@ -474,8 +474,8 @@ impl Content for Cells {
 mod tests {
 
     use super::*;
-    use crate::testing::test;
     use crate::Kind;
+    use crate::testing::test;
     use proptest::prelude::*;
 
     /// Returns an integer cell for codes up to 9, and another kind of cell above that.

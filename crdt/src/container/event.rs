@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::cell::Cells;
 use crate::model::{Dot, Kind, Path, PathSegment};
 use crate::sequence::{Chars, Extent, Patch};
-use crate::util::{ordered, ChunkedVec};
+use crate::util::{ChunkedVec, ordered};
 
 /// A splice of a text. Apply patches in order.
 ///
@@ -99,7 +99,7 @@ impl ChangeKind {
 
 impl From<Patch<Chars>> for TextPatch {
     fn from(patch: Patch<Chars>) -> Self {
-        let inserted = patch.inserted.map(Chars::into_string).unwrap_or_default();
+        let inserted = patch.inserted.map_or_default(Chars::into_string);
         Self {
             at: patch.at,
             deleted: patch.deleted,
@@ -125,7 +125,7 @@ impl From<Patch<Cells>> for ListPatch {
 pub struct Changes {
     /// The changed containers and their ancestors, sorted by parent and path segment. One entry is stored inline, because
     /// most edits change a single root container.
-    entries: SmallVec<[EventNode; 1]>,
+    entries: SmallVec<EventNode, 1>,
 }
 
 /// A container and its event, if any.
@@ -162,7 +162,7 @@ impl Changes {
     /// Creates the change events for an edit that changed only one root container.
     #[inline]
     pub(crate) fn of_root(node: EventNode) -> Self {
-        let entries = SmallVec::from_buf([node]);
+        let entries = SmallVec::from([node]);
         Self { entries }
     }
 
@@ -170,17 +170,19 @@ impl Changes {
     pub fn iter(&self) -> impl Iterator<Item = (Path, &ChangeKind)> {
         let mut open = vec![self.inside(TOP)];
         let mut steps = Vec::new();
-        std::iter::from_fn(move || loop {
-            let Some(at) = open.last_mut()?.next() else {
-                open.pop();
-                steps.pop();
-                continue;
-            };
-            let entry = &self.entries[at];
-            steps.push(entry.segment.clone());
-            open.push(self.inside(entry.number));
-            if let Some(change) = entry.change.as_ref() {
-                return Some((Path::from_segments(steps.clone()), change));
+        std::iter::from_fn(move || {
+            loop {
+                let Some(at) = open.last_mut()?.next() else {
+                    open.pop();
+                    steps.pop();
+                    continue;
+                };
+                let entry = &self.entries[at];
+                steps.push(entry.segment.clone());
+                open.push(self.inside(entry.number));
+                if let Some(change) = entry.change.as_ref() {
+                    return Some((Path::from_segments(steps.clone()), change));
+                }
             }
         })
     }
@@ -386,8 +388,8 @@ impl<T: PartialEq> PartialEq for Touched<T> {
 #[cfg(test)]
 mod tests {
 
-    use crate::testing::test;
     use crate::Touched;
+    use crate::testing::test;
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 

@@ -9,12 +9,12 @@ use super::cell::{CellRef, Cells, CellsView};
 use super::list::{Element, ListBody};
 use super::text::{Revival, Segment, TextBody};
 use super::tree::TreeBody;
-use super::{packed_text, MapBody};
+use super::{MapBody, packed_text};
 use crate::model::{Dot, Minute, ReplicaId, Value};
 use crate::sequence::{Chars, Content, Extent, PackedRuns, Sequence};
 use crate::types::{OrSet, PnCounter};
 use crate::util::ordered::BTreeMap;
-use crate::util::{plain, KeyString};
+use crate::util::{KeyString, plain};
 
 /// A separately encoded section of a snapshot: an unformatted text, a list of plain values, or a key range of a map.
 #[derive(Debug)]
@@ -278,27 +278,29 @@ impl LazyList {
         let built = list.filter(|_| frozen.is_none()).map(|list| &**list);
         let mut parts = built.map(|list| list.cells.shown());
         // The unread items of the current slice, and the dot of the next item.
-        let (mut ints, mut cells) = frozen.map(CellsView::both).unwrap_or_default();
+        let (mut ints, mut cells) = frozen.map_or_default(CellsView::both);
         let mut next: Option<Dot> = None;
         plain(std::iter::from_fn(move || {
             if let Some(&number) = ints.split_off_first() {
                 return Some(int(number));
             }
-            outlined(|| loop {
-                let Some(cell) = cells.split_off_first().map(CellRef::Any) else {
-                    let (start, part) = parts.as_mut()?.next()?;
-                    (next, (ints, cells)) = (Some(start), part.both());
-                    match ints.split_off_first() {
-                        Some(&number) => return Some(int(number)),
-                        None => continue,
+            outlined(|| {
+                loop {
+                    let Some(cell) = cells.split_off_first().map(CellRef::Any) else {
+                        let (start, part) = parts.as_mut()?.next()?;
+                        (next, (ints, cells)) = (Some(start), part.both());
+                        match ints.split_off_first() {
+                            Some(&number) => return Some(int(number)),
+                            None => continue,
+                        }
+                    };
+                    let Some((list, dot)) = built.zip(next) else {
+                        return Some(other(None, Element::of(cell)?));
+                    };
+                    next = Some(dot.plus(1));
+                    if let Some((dot, element)) = list.element(dot, cell) {
+                        return Some(other(Some(dot), element));
                     }
-                };
-                let Some((list, dot)) = built.zip(next) else {
-                    return Some(other(None, Element::of(cell)?));
-                };
-                next = Some(dot.plus(1));
-                if let Some((dot, element)) = list.element(dot, cell) {
-                    return Some(other(Some(dot), element));
                 }
             })
         }))

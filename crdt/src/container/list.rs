@@ -8,16 +8,16 @@
 //! A deleted element without a deletion marker stays visible (it is *kept*) while its container has surviving content. Undo
 //! restores an element under its original ID with a [`Cell::Restore`].
 
+use super::DeletedItem;
 use super::cell::{Cell, CellRef, Cells, CellsView, MoveIndex, MoveOp};
 use super::event::ListPatch;
-use super::DeletedItem;
 use crate::causal::{Change, DotStore};
 use crate::model::{Dot, DotRun, DotSet, Kind, Side, Timestamp, Value, VersionVector};
-use crate::sequence::content::even;
 use crate::sequence::Visibility;
+use crate::sequence::content::even;
 use crate::sequence::{LastRestored, NewRun, Prebuilt, RestorePoint, RunItems, RunLink, Sequence};
 use crate::util::ordered::BTreeSet;
-use crate::util::{ordered, plain, ChunkedVec};
+use crate::util::{ChunkedVec, ordered, plain};
 
 /// A visible list element.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -207,7 +207,7 @@ impl ListBody {
 
     /// Iterates over the `dots` that are live but hidden, such as losing moves and the original positions of moved elements.
     pub(super) fn hidden_of<'a>(&'a self, dots: &'a DotSet) -> impl Iterator<Item = Dot> + 'a {
-        let all = Some(dots).filter(|_| !self.is_plain()).into_iter();
+        let all = (!self.is_plain()).then_some(dots).into_iter();
         let is_hidden = |dot: &Dot| self.cells.visibility_of(*dot) == Some(Visibility::Hidden);
         all.flat_map(DotSet::dots).filter(is_hidden)
     }
@@ -346,10 +346,10 @@ impl ListBody {
     fn learn_each(&mut self, items: &RunItems<Cells>, moved: &mut Vec<Dot>, seen: &VersionVector) {
         for (dot, cell) in items.living().filter(|&(dot, _)| !seen.contains(dot)) {
             self.live += 1;
-            if let Some(of) = cell.other().and_then(|cell| self.learn_cell(dot, cell)) {
-                if moved.last() != Some(&of) {
-                    moved.push(of);
-                }
+            if let Some(of) = cell.other().and_then(|cell| self.learn_cell(dot, cell))
+                && moved.last() != Some(&of)
+            {
+                moved.push(of);
             }
             let is_elsewhere = self.place_of(dot).is_some() || self.kept_kind(dot).is_some();
             if !self.is_plain() && is_elsewhere {

@@ -9,7 +9,7 @@ use crate::causal::{DotStore, Sibling};
 use crate::limits::SIBLINGS_MAX;
 use crate::model::{DotRun, DotSet, Interval, MergeError, Value, VersionVector};
 use crate::types::{EntryRef, LwwMap, MapItem, Record};
-use crate::util::{plain, KeyString};
+use crate::util::{KeyString, plain};
 
 /// The packed values of one map.
 pub(crate) type MapRecord = Record<KeyString, Value>;

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::event::TextPatch;
-use super::lazy::{FrozenSource, LazyText, CHUNK_MIN};
+use super::lazy::{CHUNK_MIN, FrozenSource, LazyText};
 use super::payload_view::RunsView;
 use super::text::{Revival, TextBody, TextPayload};
 use crate::causal::{Change, DotStore};
@@ -124,10 +124,10 @@ impl LazyText {
             to: &to,
         };
         let items = TextPayload::from(text.chars.collect(all));
-        if items.are_short(&from) {
-            if let Some(frozen) = items.frozen(Some(&text.chars)) {
-                *self = frozen;
-            }
+        if items.are_short(&from)
+            && let Some(frozen) = items.frozen(Some(&text.chars))
+        {
+            *self = frozen;
         }
     }
 
@@ -266,19 +266,20 @@ impl LazyText {
         built: Option<Prebuilt<Chars>>,
         (seen, emits_events): (&VersionVector, bool),
     ) -> Vec<TextPatch> {
-        if matches!(self, Self::Empty) && items.are_short(seen) {
-            if let Some(frozen) = items.frozen(built.as_deref()) {
-                *self = frozen;
-                let shown = emits_events.then(|| self.to_string());
-                let event = shown
-                    .filter(|shown| !shown.is_empty())
-                    .map(|inserted| TextPatch {
-                        at: Extent::default(),
-                        deleted: Extent::default(),
-                        inserted,
-                    });
-                return event.into_iter().collect();
-            }
+        if matches!(self, Self::Empty)
+            && items.are_short(seen)
+            && let Some(frozen) = items.frozen(built.as_deref())
+        {
+            *self = frozen;
+            let shown = emits_events.then(|| self.to_string());
+            let event = shown
+                .filter(|shown| !shown.is_empty())
+                .map(|inserted| TextPatch {
+                    at: Extent::default(),
+                    deleted: Extent::default(),
+                    inserted,
+                });
+            return event.into_iter().collect();
         }
         if !matches!(self, Self::Built(_)) && items.are_seen(seen) {
             return Vec::new();

@@ -11,7 +11,7 @@ use crate::model::{DotSorter, VersionVector};
 use crate::sequence::{Content, RunItem, RunItems, Sequence};
 use crate::types::{LwwMap, MapItem, OrSet, Tally};
 use crate::util::ordered::BTreeMap;
-use crate::util::{ordered, plain, KeyString};
+use crate::util::{KeyString, ordered, plain};
 
 /// An entry of the container table. Indexes start at 1, and 0 is the document root.
 #[derive(Clone, PartialEq, Debug)]
@@ -64,11 +64,12 @@ impl DeltaPayload {
     /// Omits the container path if the payload is a single run whose Fugue parent identifies the container.
     pub(crate) fn omit_path(&mut self) {
         let is_only_content = self.is_only_content();
-        if let [(number, items)] = &mut self.bodies[..] {
-            if is_only_content && items.origin().is_some() {
-                *number = 0;
-                self.table = Vec::new();
-            }
+        if let [(number, items)] = &mut self.bodies[..]
+            && is_only_content
+            && items.origin().is_some()
+        {
+            *number = 0;
+            self.table = Vec::new();
         }
     }
 
@@ -112,10 +113,10 @@ impl DeltaPayload {
             .zip(&lives[1..])
             .filter(|(_, lives)| **lives)
         {
-            if let Key::Element(dot) = place.segment.key {
-                if self.kind(place.parent) == Kind::List {
-                    wanted.entry(place.parent).or_default().push(dot);
-                }
+            if let Key::Element(dot) = place.segment.key
+                && self.kind(place.parent) == Kind::List
+            {
+                wanted.entry(place.parent).or_default().push(dot);
             }
         }
         wanted

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
+use super::Body;
 use super::cell::Cells;
 use super::payload::BodyPayload;
 use super::text::{Revival, TextBody, TextPayload};
-use super::Body;
 use crate::causal::DotStore;
 use crate::model::{DotRun, DotSet, Interval, MarkSpan, Minute, ReplicaId, Slot, Value};
 use crate::sequence::{Chars, Content, PackedRuns, Piece, RunHeader, RunItems, RunLink, RunSink};

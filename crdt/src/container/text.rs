@@ -32,7 +32,7 @@ pub(crate) use link::is_of_page;
 use marks::AnchorIndex;
 pub(crate) use relink::names_dots;
 use revivals::Revivals;
-pub(crate) use revivals::{Revival, CHUNK_REVIVALS_MAX};
+pub(crate) use revivals::{CHUNK_REVIVALS_MAX, Revival};
 
 /// The name of the marks that turn a character into an embedded object, such as an image. No other mark may have this name.
 pub(crate) const EMBED: &str = "";
@@ -184,11 +184,12 @@ impl TextBody {
         if let Some(chars) = self.unmarked(&range) {
             return chars.replace(unit, range, text, change);
         }
-        if range.start == range.end && self.typed == change.last() {
-            if let Some(at) = self.chars.type_text(unit, range.start, text, change) {
-                self.typed = change.last();
-                return Ok((at, Extent::default()));
-            }
+        if range.start == range.end
+            && self.typed == change.last()
+            && let Some(at) = self.chars.type_text(unit, range.start, text, change)
+        {
+            self.typed = change.last();
+            return Ok((at, Extent::default()));
         }
         let (start, end) = self.chars.resolve_range(unit, range)?;
         let chars = Chars::from(text);
@@ -275,7 +276,7 @@ impl TextBody {
     /// Returns the marks around a tombstone that cover no character.
     pub(crate) fn empty_marks_at(&self, tombstone: Dot) -> DotSet {
         let at = self.chars.span_of(tombstone).map(|it| it.0.chars);
-        let spans = at.map(|at| self.empty_marks(at)).unwrap_or_default();
+        let spans = at.map_or_default(|at| self.empty_marks(at));
         spans.iter().flat_map(|it| self.marks.dots_at(it)).collect()
     }
 

@@ -15,9 +15,9 @@ pub(super) mod hierarchy;
 
 use std::sync::OnceLock;
 
+use super::DeletedItem;
 use super::cell::{Cell, Cells, MoveIndex, MoveOp, RestoreOp};
 use super::event::Touched;
-use super::DeletedItem;
 use crate::causal::{Change, DotStore};
 use crate::model::{Dot, DotRun, DotSet, EditError, Timestamp, VersionVector};
 use crate::sequence::{LastRestored, Prebuilt, RestorePoint, RunItems, Sequence, Visibility};

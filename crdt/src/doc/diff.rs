@@ -1,7 +1,7 @@
 //! Attributed differences between an earlier version and the current state.
 
-use super::read::{Item, NodeRef};
 use super::Doc;
+use super::read::{Item, NodeRef};
 use crate::causal::{DotStore, Removal};
 use crate::container::{Body, DeletedItem, Element, LazyText, MapBody, MoveOp, RunsView};
 use crate::model::VersionVector;

@@ -25,7 +25,7 @@ use crate::model::{Dot, DotRun, DotSet, EditError, Interval, Key, KeyRef, Kind, 
 use crate::replica::{Delta, Replicated};
 use crate::state::{Ancestors, ContainerId, ContainerWrite, DocState, EventLog, RecordedWrite};
 use crate::state::{RemovedContent, UndoRecord};
-use crate::types::{tally_start, MapItem};
+use crate::types::{MapItem, tally_start};
 use list::ListEdit;
 use text::TextEdit;
 use tree::TreeEdit;

@@ -5,7 +5,7 @@
 //! references it can supply it again. The grace period makes such requests rare.
 
 use super::cursor::Cursor;
-use super::{snapshot, Doc};
+use super::{Doc, snapshot};
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::limits::SEQ_MAX;
 use crate::model::{Dot, DotRun, DotSet, MergeError, ReplicaId};
@@ -175,8 +175,8 @@ impl Doc {
 mod tests {
 
     use super::*;
-    use crate::testing::test;
     use crate::ReplicaId;
+    use crate::testing::test;
 
     #[test]
     fn repeated_gc_does_not_grow_the_tombstone_queue() {

@@ -1,7 +1,7 @@
 //! The edits that a concurrent deletion has hidden.
 
-use super::read::{ItemRef, NodeRef};
 use super::Doc;
+use super::read::{ItemRef, NodeRef};
 use crate::model::{Minute, Path, ReplicaId, Timestamp, Value};
 use crate::state::{ContainerId, DocState};
 

@@ -5,9 +5,9 @@
 
 use std::ops::Range;
 
-use super::edit::text::{check_mark, TextEdit};
-use super::read::TextRef;
 use super::Doc;
+use super::edit::text::{TextEdit, check_mark};
+use super::read::TextRef;
 use crate::container::{Body, BodyPayload, Changes};
 use crate::model::{
     Anchor, Dot, DotRun, DotSet, EditError, MergeError, Side, Value, VersionVector,

@@ -11,7 +11,7 @@ use crate::model::{
 };
 use crate::sequence::content::part;
 use crate::sequence::{Blame, Extent, Unit};
-use crate::state::{ChildCursor, ContainerId, DocState, Visible, ROOT};
+use crate::state::{ChildCursor, ContainerId, DocState, ROOT, Visible};
 use crate::types::{MvRegister, OrSet};
 use crate::util::plain;
 
@@ -181,8 +181,7 @@ impl<'a> SetRef<'a> {
     /// Returns the values in sorted order.
     pub fn values(&self) -> Vec<Value> {
         self.set()
-            .map(|set| set.iter().cloned().collect())
-            .unwrap_or_default()
+            .map_or_default(|set| set.iter().cloned().collect())
     }
 
     /// Returns the number of elements.
@@ -196,7 +195,7 @@ impl<'a> SetRef<'a> {
     }
 
     /// Like [`Self::values`], but borrows the values.
-    pub fn iter(&self) -> impl Iterator<Item = &'a Value> {
+    pub fn iter(&self) -> impl Iterator<Item = &'a Value> + use<'a> {
         plain(self.set().into_iter().flat_map(OrSet::iter))
     }
 }
@@ -482,7 +481,7 @@ impl<'a> MapRef<'a> {
 
 impl<'a> ListRef<'a> {
     /// Like [`Self::iter`], but borrows the values.
-    pub fn items(&self) -> impl Iterator<Item = ItemRef<'a>> {
+    pub fn items(&self) -> impl Iterator<Item = ItemRef<'a>> + use<'a> {
         let (list, mut next) = (*self, ChildCursor::default());
         let item = move |dot, element| list.item_of(dot, element, &mut next);
         LazyList::shown(self.list(), ItemRef::Int, item)
@@ -568,8 +567,7 @@ impl<'a> ListRef<'a> {
     /// Returns the element IDs in list order.
     pub fn ids(&self) -> Vec<Dot> {
         self.list()
-            .map(|list| list.elements().map(|(dot, _)| dot).collect())
-            .unwrap_or_default()
+            .map_or_default(|list| list.elements().map(|(dot, _)| dot).collect())
     }
 
     /// Returns the current index of the element with this ID.
@@ -624,7 +622,7 @@ impl<'a> ListRef<'a> {
     }
 
     /// Iterates over the elements in order.
-    pub fn iter(&self) -> impl Iterator<Item = Item> + 'a {
+    pub fn iter(&self) -> impl Iterator<Item = Item> + use<'a> {
         let int = |int| Item::Value(Value::Int(int));
         LazyList::shown(self.list(), int, |_, element| element.into())
     }
@@ -657,7 +655,7 @@ impl<'a> TextRef<'a> {
 
     /// Returns the length of the text in Unicode scalar values and in UTF-16 code units.
     pub fn extent(&self) -> Extent {
-        self.text().map(LazyText::extent).unwrap_or_default()
+        self.text().map_or_default(LazyText::extent)
     }
 
     /// Returns the length in Unicode scalar values.
@@ -762,7 +760,7 @@ impl<'a> TextRef<'a> {
 
     /// Splits the text into segments with uniform marks. O(text + marks · log marks).
     pub fn segments(&self) -> Vec<Segment> {
-        self.text().map(LazyText::segments).unwrap_or_default()
+        self.text().map_or_default(LazyText::segments)
     }
 
     /// Calls `visit` with the text, the embed and the marks of each of [`Self::segments`], without copying the marks.
@@ -862,7 +860,7 @@ impl<'a> TreeRef<'a> {
     pub fn nodes(&self) -> Vec<Dot> {
         let tops = self.children(None).iter();
         let shape = self.tree().map(TreeBody::shape);
-        tops.flat_map(|&node| shape.map(|shape| shape.subtree(node)).unwrap_or_default())
+        tops.flat_map(|&node| shape.map_or_default(|shape| shape.subtree(node)))
             .collect()
     }
 

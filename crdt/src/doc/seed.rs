@@ -4,8 +4,8 @@
 //! repeats that container's part in the current generation. Each supplement has its own replica ID, so that no content doubles if
 //! two replicas know different deletions.
 
-use super::edit::Edit;
 use super::Doc;
+use super::edit::Edit;
 use crate::container::{BodyPayload, Changes};
 use crate::model::{
     Deleted, Dot, EditError, Key, Marker, MergeError, Path, PathSegment, ReplicaId,
@@ -161,10 +161,12 @@ fn keep_only(delta: &mut Delta, path: &[PathSegment]) {
         (Some([]), _) => true,
         (
             Some(
-                [PathSegment {
-                    key: Key::Name(name),
-                    kind,
-                }],
+                [
+                    PathSegment {
+                        key: Key::Name(name),
+                        kind,
+                    },
+                ],
             ),
             BodyPayload::Map { values, children },
         ) => {

@@ -185,7 +185,9 @@ macro_rules! field {
 
 field!(
     /// A string stored as a collaborative text.
-    TextField, String, TEXT
+    TextField,
+    String,
+    TEXT
 );
 
 field!(
@@ -195,7 +197,9 @@ field!(
 
 field!(
     /// An integer stored as a counter. Assigning adds the difference.
-    CounterField, i64, COUNTER
+    CounterField,
+    i64,
+    COUNTER
 );
 
 field!(

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use super::edit::text::TextEdit;
-use crate::container::{Expand, TextBody, EMBED, EMBED_CHAR};
+use crate::container::{EMBED, EMBED_CHAR, Expand, TextBody};
 use crate::model::{EditError, Marks, Value};
-use crate::sequence::content::extent;
 use crate::sequence::Unit;
+use crate::sequence::content::extent;
 use crate::state::check_key;
 use crate::util::ordered::BTreeMap;
 

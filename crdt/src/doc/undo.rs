@@ -13,9 +13,9 @@
 
 mod savepoint;
 
+use super::Doc;
 use super::cursor::Cursor;
 use super::edit::effect;
-use super::Doc;
 use crate::container::Changes;
 use crate::model::{Address, Dot, DotRun, DotSet, Key, Kind, Path, PathSegment, VersionVector};
 use crate::replica::Delta;
@@ -551,12 +551,12 @@ impl Aliases {
     fn link(&mut self, old: Dot, now: Dot) {
         self.revision += 1;
         let before = self.runs.range(..=old).next_back();
-        if let Some((&start, &run)) = before {
-            if [start, run.now].map(|dot| dot.plus(run.len)) == [old, now] {
-                let len = run.len + 1;
-                self.runs.insert(start, AliasRun { len, ..run });
-                return;
-            }
+        if let Some((&start, &run)) = before
+            && [start, run.now].map(|dot| dot.plus(run.len)) == [old, now]
+        {
+            let len = run.len + 1;
+            self.runs.insert(start, AliasRun { len, ..run });
+            return;
         }
         let len = 1;
         self.runs.insert(old, AliasRun { len, now });

@@ -12,7 +12,7 @@ use crate::doc::{Doc, ItemRef, NodeRef, TreeRef};
 use crate::limits::DEPTH_MAX;
 use crate::model::{Dot, DotSet, Kind, PathSegment, Slot, Value};
 use crate::sequence::Unit;
-use crate::state::{ContainerId, DocState, Visible, ROOT};
+use crate::state::{ContainerId, DocState, ROOT, Visible};
 use crate::types::{PnCounter, Tally};
 use crate::util::ordered::BTreeMap;
 

@@ -3,9 +3,9 @@
 //! The delta becomes the difference from the newest recorded version that it includes. Every replica that has merged the delta has
 //! that version too, so no version is lost. The difference from the journal's newest version would lose the concurrent ones.
 
-use super::redact::{paths, paths_with, Redaction};
+use super::redact::{Redaction, paths, paths_with};
 use super::tombstones::TombstonePool;
-use super::{dots_in, joined, reach, Journal, JournalError};
+use super::{Journal, JournalError, dots_in, joined, reach};
 use crate::causal::{DotStore as _, Removal};
 use crate::container::BodyPayload;
 use crate::doc::Doc;

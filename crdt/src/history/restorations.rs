@@ -3,9 +3,9 @@
 //! Undo and restore write the content again under new dots. The first removal of the old dots would then name a user whose deletion
 //! has been reversed. A copy is recognised by its place: a map key, a set value, the ID of an element, or a position in a text.
 
+use super::JournalError;
 use super::redact::paths;
 use super::removers::{Author, Removed, Removers};
-use super::JournalError;
 use crate::container::{Body, BodyPayload, TextBody, TextPayload};
 use crate::doc::Doc;
 use crate::model::{Dot, DotRun, DotSet, Path, Value};

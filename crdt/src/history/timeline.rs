@@ -5,7 +5,7 @@ mod erasure;
 
 use super::compare::Comparison;
 use super::removers::{Removed, Removers};
-use super::{restorations, JournalError};
+use super::{JournalError, restorations};
 use crate::causal::{DotStore as _, Removal};
 use crate::container::Body;
 use crate::doc::Doc;
@@ -127,7 +127,7 @@ impl TimelineVersion {
                         content,
                         decoded_bytes,
                         removed,
-                    })
+                    });
                 }
                 Err(MergeError::MissingAnchors { anchors: more })
                     if more.iter().any(|it| anchors.binary_search(it).is_err()) =>

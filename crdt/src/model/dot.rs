@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::version_vector::VersionVector;
-use crate::util::ordered::{sort_bits, sort_by_key, BTreeMap, RADIX_MIN};
+use crate::util::ordered::{BTreeMap, RADIX_MIN, sort_bits, sort_by_key};
 use crate::util::{chunked_vec, plain};
 
 /// The ID of a change: its replica and a sequence number.

@@ -7,7 +7,7 @@ use super::dot;
 use super::dot::{Dot, DotRun};
 use super::local_id::{Agent, Agents};
 use crate::limits;
-use crate::util::{ordered, plain, ChunkedVec, Position};
+use crate::util::{ChunkedVec, Position, ordered, plain};
 
 /// Maps dots to numbers. Consecutive dots with equal numbers share an entry.
 #[derive(Clone, Default, Debug)]
@@ -457,8 +457,8 @@ impl DotMap {
 mod tests {
 
     use super::*;
-    use crate::testing::test;
     use crate::ReplicaId;
+    use crate::testing::test;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 

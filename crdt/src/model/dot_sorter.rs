@@ -1,6 +1,6 @@
 //! Sorts the dots of a map or set, which arrive in the order of their keys.
 
-use super::dot::{sort_dots, Dot, DotRun, ReplicaId};
+use super::dot::{Dot, DotRun, ReplicaId, sort_dots};
 
 /// The number of runs from which bitmaps are faster than a sort. Small in debug builds, so that small tests use bitmaps.
 const RUNS_MIN: usize = if cfg!(debug_assertions) { 3 } else { 128 };

@@ -20,7 +20,9 @@ pub enum MergeError {
     },
     /// The delta references unknown or garbage-collected elements. Ask the sender for
     /// [`Doc::delta_with_anchors`](crate::Doc::delta_with_anchors).
-    #[error("the delta references garbage-collected elements {anchors:?}; merge the whole state of the sender")]
+    #[error(
+        "the delta references garbage-collected elements {anchors:?}; merge the whole state of the sender"
+    )]
     MissingAnchors {
         /// The unknown elements.
         anchors: Vec<Dot>,
@@ -77,7 +79,9 @@ pub enum EditError {
     },
     /// The container would replace a plain value; see
     /// [`Edit::keep_values`](crate::Edit::keep_values).
-    #[error("the key holds a plain value, not a container; delete it first, or store it as a map (`assign` with `depth`)")]
+    #[error(
+        "the key holds a plain value, not a container; delete it first, or store it as a map (`assign` with `depth`)"
+    )]
     ValueThere,
     /// The container would be created at a key that holds one of another kind.
     #[error(

@@ -3,7 +3,7 @@
 use super::dot::Dot;
 use super::value::Value;
 use crate::util::ordered::BTreeMap;
-use crate::util::{plain, KeyPrefix};
+use crate::util::{KeyPrefix, plain};
 
 /// The side of an element to which a cursor, mark or Fugue child is attached.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]

@@ -5,8 +5,8 @@ use std::collections;
 
 use super::error::EditError;
 use crate::limits::{self, Limit};
-use crate::util::ordered::BTreeMap;
 use crate::util::KeyPrefix;
+use crate::util::ordered::BTreeMap;
 
 /// A JSON-like value that is written and replaced atomically.
 ///

@@ -296,7 +296,7 @@ mod tests {
 
     use super::*;
     use crate::testing::test;
-    use crate::{limits, VersionVector};
+    use crate::{VersionVector, limits};
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 

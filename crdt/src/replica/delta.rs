@@ -7,7 +7,7 @@ use crate::container::{BodyPayload, DeltaPayload};
 use crate::model::{DotRun, DotSet, Interval, ReplicaId, VersionVector};
 
 /// The replicas of a causal frontier, in ascending order.
-pub(crate) type Heads = SmallVec<[ReplicaId; 1]>;
+pub(crate) type Heads = SmallVec<ReplicaId, 1>;
 
 /// The surviving content and the removals of the changes between two versions.
 ///

@@ -53,7 +53,7 @@ impl<C: Content> Sequence<C> {
                     return Some(Anchor {
                         at,
                         side: Side::Left,
-                    })
+                    });
                 }
             }
         }

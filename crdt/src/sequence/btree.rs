@@ -13,7 +13,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::bulk_merge::LocatedSpan;
-use super::content::{even, Content, Extent, Unit};
+use super::content::{Content, Extent, Unit, even};
 use super::span::Span;
 use crate::util::plain;
 use cursor::{Finger, InsertCursors, LeafPrefix};
@@ -189,23 +189,25 @@ impl<C: Content> SpanTree<C> {
     pub(super) fn pieces_from(&self, place: SpanPos) -> impl Iterator<Item = SpanRef<'_, C>> {
         let mut next = place;
         let mut at = self.leaves[place.leaf as usize].content_before(place.slot);
-        std::iter::from_fn(move || loop {
-            let leaf = self.leaves.get(next.leaf as usize)?;
-            let Some(&span) = leaf.spans.get(next.slot) else {
-                (next, at) = (
-                    SpanPos {
-                        leaf: leaf.next,
-                        slot: 0,
-                    },
-                    0,
-                );
-                continue;
-            };
-            let content = &leaf.content;
-            let piece = SpanRef { span, content, at };
-            next.slot += 1;
-            at += span.content_len();
-            return Some(piece);
+        std::iter::from_fn(move || {
+            loop {
+                let leaf = self.leaves.get(next.leaf as usize)?;
+                let Some(&span) = leaf.spans.get(next.slot) else {
+                    (next, at) = (
+                        SpanPos {
+                            leaf: leaf.next,
+                            slot: 0,
+                        },
+                        0,
+                    );
+                    continue;
+                };
+                let content = &leaf.content;
+                let piece = SpanRef { span, content, at };
+                next.slot += 1;
+                at += span.content_len();
+                return Some(piece);
+            }
         })
     }
 
@@ -216,25 +218,27 @@ impl<C: Content> SpanTree<C> {
         to: SpanPos,
     ) -> impl Iterator<Item = Span> + '_ {
         let (mut next, mut seen) = (from, NONE);
-        plain(std::iter::from_fn(move || loop {
-            let leaf = self.leaves.get(next.leaf as usize)?;
-            let is_last = next.leaf == to.leaf;
-            let end = if is_last { to.slot } else { leaf.spans.len() };
-            let is_new = std::mem::replace(&mut seen, next.leaf) != next.leaf;
-            let is_dead = leaf.content.extent().chars == 0;
-            let is_skipped = is_new && is_dead;
-            if next.slot < end && !is_skipped {
-                let span = leaf.spans[next.slot];
-                next = next.next();
-                return Some(span);
+        plain(std::iter::from_fn(move || {
+            loop {
+                let leaf = self.leaves.get(next.leaf as usize)?;
+                let is_last = next.leaf == to.leaf;
+                let end = if is_last { to.slot } else { leaf.spans.len() };
+                let is_new = std::mem::replace(&mut seen, next.leaf) != next.leaf;
+                let is_dead = leaf.content.extent().chars == 0;
+                let is_skipped = is_new && is_dead;
+                if next.slot < end && !is_skipped {
+                    let span = leaf.spans[next.slot];
+                    next = next.next();
+                    return Some(span);
+                }
+                if is_last {
+                    return None;
+                }
+                next = SpanPos {
+                    leaf: leaf.next,
+                    slot: 0,
+                };
             }
-            if is_last {
-                return None;
-            }
-            next = SpanPos {
-                leaf: leaf.next,
-                slot: 0,
-            };
         }))
     }
 

@@ -11,7 +11,7 @@ use super::payload::{Piece, RunHeader, RunItems, RunTableView};
 use super::run::{ChildFlags, ChildSlot, Run};
 use super::run_store::RunStore;
 use super::span::{Span, Visibility};
-use super::{Sequence, SPAN_MAX};
+use super::{SPAN_MAX, Sequence};
 use crate::model::{Agent, Agents, LocalId, Side};
 use crate::util::ordered;
 

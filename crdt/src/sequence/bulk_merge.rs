@@ -1,6 +1,6 @@
 //! Merges many runs by rebuilding the sequence, using a scan of its spans in dot order.
 
-use super::bulk_load::{build, Prebuilt};
+use super::bulk_load::{Prebuilt, build};
 use super::content::{Content, Extent};
 use super::integrate::PatchBuilder;
 use super::payload::{Piece, RunCollector, RunTable, TableBuilder};

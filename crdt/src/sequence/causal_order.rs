@@ -1,10 +1,10 @@
 //! Orders the runs of a delta so that parents precede their children.
 
+use super::Sequence;
 use super::content::Content;
 use super::payload::RunItems;
 use super::run::{PieceItem, RunItem, RunLink};
 use super::run_store::RunStore;
-use super::Sequence;
 use crate::model::{Dot, DotRun, DotSet, MergeError, Side, VersionVector};
 use crate::util::ordered;
 use crate::util::ordered::BTreeMap;

@@ -4,7 +4,7 @@ use super::btree::SpanPos;
 use super::content::{Content, Extent, Unit};
 use super::run_store::RunStore;
 use super::span::{Span, Visibility};
-use super::{Patch, Sequence, SPAN_MAX};
+use super::{Patch, SPAN_MAX, Sequence};
 use crate::causal::Change;
 use crate::model::{Agents, Dot, DotRun, LocalId};
 

@@ -5,7 +5,7 @@ use super::content::{Content, Extent};
 use super::insert::NewContent;
 use super::run::RunLink;
 use super::span::Visibility;
-use super::{Sequence, SPAN_MAX};
+use super::{SPAN_MAX, Sequence};
 use crate::model::{Dot, DotRun, Side};
 
 /// A new run whose elements are all visible.
@@ -95,10 +95,10 @@ impl<C: Content> Sequence<C> {
         removed: &[DotRun],
         new: Option<&NewRun<'_, C>>,
     ) -> Option<Splice> {
-        if let ([], Some(typed)) = (removed, new) {
-            if let came @ Some(_) = self.put_at_cursor(typed) {
-                return Some(Splice { gone: None, came });
-            }
+        if let ([], Some(typed)) = (removed, new)
+            && let came @ Some(_) = self.put_at_cursor(typed)
+        {
+            return Some(Splice { gone: None, came });
         }
         self.splice_anywhere(removed, new)
     }

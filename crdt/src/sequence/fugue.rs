@@ -1,7 +1,7 @@
 //! Fugue ordering: chooses the parent of a local insertion and finds the neighbour of a new
 //! element.
 
-use super::run::{parent_key, ChildEntry, ChildSlot};
+use super::run::{ChildEntry, ChildSlot, parent_key};
 use super::run_store::RunStore;
 use super::span::Span;
 use crate::model::{LocalId, Side};

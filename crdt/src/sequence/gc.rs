@@ -1,10 +1,10 @@
 //! Classifies dots as live, deleted or unknown, and drops unneeded tombstones.
 
+use super::Sequence;
 use super::btree::SpanTree;
 use super::content::Content;
 use super::id_index::LazyIdIndex;
 use super::span::{Span, Visibility};
-use super::Sequence;
 use crate::model::{Dot, DotRun, DotSet};
 use crate::util::plain;
 

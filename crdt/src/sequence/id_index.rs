@@ -1,11 +1,11 @@
 //! An index from element IDs to span tree leaves, built on demand.
 
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU8, Ordering};
 
+use super::Chunks;
 use super::btree::SpanTree;
 use super::content::Content;
-use super::Chunks;
 use crate::model::{Agent, LocalId};
 use crate::util::ordered;
 

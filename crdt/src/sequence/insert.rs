@@ -1,11 +1,11 @@
 //! Local insertions.
 
-use super::btree::{SpanPos, FANOUT};
+use super::btree::{FANOUT, SpanPos};
 use super::content::{Content, Extent, Unit};
 use super::id_index::LazyIdIndex;
 use super::run::{ChildSlot, PieceItem, Run, RunItem, RunLink};
 use super::span::{Span, Visibility};
-use super::{Sequence, SPAN_MAX};
+use super::{SPAN_MAX, Sequence};
 use crate::causal::Change;
 use crate::model::{Dot, DotRun, LocalId, Minute, Side};
 

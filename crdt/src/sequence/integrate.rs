@@ -1,11 +1,11 @@
 //! Places runs in the span tree, changes their visibility and builds the resulting patches.
 
 use super::btree::{Insertion, SpanPos};
-use super::content::{even, Content, Extent};
+use super::content::{Content, Extent, even};
 use super::fugue::Neighbour;
 use super::run::{PieceItem, Run, RunItem, RunLink};
 use super::span::{Span, Visibility};
-use super::{event, Patch, Sequence, SPAN_MAX};
+use super::{Patch, SPAN_MAX, Sequence, event};
 use crate::model::{Dot, LocalId};
 
 impl<C: Content> Sequence<C> {

@@ -1,6 +1,6 @@
 //! The [`DotStore`] implementation of a sequence: export, validation and merge.
 
-use super::bulk_load::{build, Prebuilt};
+use super::bulk_load::{Prebuilt, build};
 use super::causal_order::Incoming;
 use super::content::{Content, Extent};
 use super::integrate::PatchBuilder;

@@ -1,9 +1,9 @@
 //! Finds a new run's position by scanning the spans next to its parent, which usually avoids the parent-to-children index.
 
+use super::Sequence;
 use super::btree::SpanPos;
 use super::content::{Content, Unit};
 use super::span::Span;
-use super::Sequence;
 use crate::causal::Change;
 use crate::model::{LocalId, Side};
 

@@ -1,10 +1,10 @@
 //! A packed in-memory form of a text's runs, at a few bytes per run. It is used while the text has no full `Sequence`.
 
+use super::Sequence;
 use super::bulk_load::build;
 use super::content::Content;
 use super::payload::{Piece, RunSink, RunStructure, TableBuilder};
 use super::run::RunLink;
-use super::Sequence;
 use crate::bytes::{RawReader, Writer};
 use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 
@@ -174,7 +174,7 @@ fn read_dot(input: &mut RawReader<'_>) -> Option<Dot> {
 
 /// The pieces of one run. WebAssembly uses a vector to reduce code size.
 #[cfg(not(target_arch = "wasm32"))]
-type PieceBuffer = smallvec::SmallVec<[Piece; 8]>;
+type PieceBuffer = smallvec::SmallVec<Piece, 8>;
 #[cfg(target_arch = "wasm32")]
 type PieceBuffer = Vec<Piece>;
 

@@ -3,7 +3,7 @@
 use super::content::{Content, Unit};
 use super::integrate::PatchBuilder;
 use super::span::{Span, Visibility};
-use super::{Patch, Sequence, SPAN_MAX};
+use super::{Patch, SPAN_MAX, Sequence};
 use crate::causal::Change;
 use crate::model::{Dot, DotRun};
 

@@ -10,9 +10,9 @@
 //! - This replica's last deletion made it. [`Change`] remembers that deletion, in memory only.
 //! - Its element was inserted recently, so it cannot have been deleted long ago. This also holds after a reload.
 
+use super::Sequence;
 use super::btree::SpanPos;
 use super::content::Content;
-use super::Sequence;
 use crate::causal::Change;
 use crate::model::{Dot, LocalId, Minute};
 

@@ -1,9 +1,9 @@
 //! Takes back insertions and deletions that no other replica has seen.
 
+use super::Sequence;
 use super::btree::SpanPos;
 use super::content::Content;
 use super::span::{Span, Visibility};
-use super::Sequence;
 use crate::model::{Dot, DotRun};
 
 impl<C: Content> Sequence<C> {
@@ -50,11 +50,11 @@ impl<C: Content> Sequence<C> {
         let Some(slot) = place.slot.checked_sub(1) else {
             return;
         };
-        if let [before, span, ..] = self.index.leaf(place.leaf)[slot..] {
-            if self.runs.continues(before, span) {
-                let whole = before.longer(span.len());
-                self.index.replace(SpanPos { slot, ..place }, 2, &[whole]);
-            }
+        if let [before, span, ..] = self.index.leaf(place.leaf)[slot..]
+            && self.runs.continues(before, span)
+        {
+            let whole = before.longer(span.len());
+            self.index.replace(SpanPos { slot, ..place }, 2, &[whole]);
         }
     }
 }

@@ -32,7 +32,7 @@ pub struct PieceItem<C> {
 }
 
 /// The pieces of a run, in order.
-pub type Pieces<C> = SmallVec<[PieceItem<C>; 1]>;
+pub type Pieces<C> = SmallVec<PieceItem<C>, 1>;
 
 impl<C: Content> RunItem<C> {
     /// Returns the number of elements.
@@ -192,7 +192,7 @@ fn push_piece<C: Content>(pieces: &mut Pieces<C>, piece: PieceItem<C>) {
 
 impl<C> From<PieceItem<C>> for Pieces<C> {
     fn from(piece: PieceItem<C>) -> Self {
-        Self::from_buf([piece])
+        Self::from([piece])
     }
 }
 

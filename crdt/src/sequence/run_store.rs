@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 use std::sync::OnceLock;
 
-use super::run::{parent_key, ChildEntry, ChildSlot, Run, RunLink};
 use super::Chunks;
+use super::run::{ChildEntry, ChildSlot, Run, RunLink, parent_key};
 use crate::model::{Agent, Agents, Dot, DotRun, LocalId, Minute, ReplicaId, Side};
-use crate::util::{ordered, plain, Position};
+use crate::util::{Position, ordered, plain};
 
 /// All runs, by replica and by parent.
 #[derive(Clone, Default, Debug)]
@@ -290,11 +290,7 @@ impl RunStore {
         let runs = runs.into_iter().flat_map(move |runs| {
             let before = runs.last_before(|run| run.seq <= first);
             let at = before.map_or_else(Position::default, |(at, run)| {
-                if run.end() > first {
-                    at
-                } else {
-                    at.after()
-                }
+                if run.end() > first { at } else { at.after() }
             });
             runs.iter_from(at).take_while(move |run| run.seq <= last)
         });

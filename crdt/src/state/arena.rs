@@ -4,7 +4,7 @@ use std::ops::{Index, IndexMut};
 
 use super::{Container, ContainerId};
 use crate::util::ordered::BTreeSet;
-use crate::util::{plain, ChunkedVec, Position};
+use crate::util::{ChunkedVec, Position, plain};
 
 /// The number of containers per chunk. Growing the arena moves at most this many.
 const CHUNK: usize = 256;

@@ -192,8 +192,8 @@ impl MapChunks {
 mod tests {
 
     use super::*;
-    use crate::primitives::Replicated;
     use crate::ReplicaId;
+    use crate::primitives::Replicated;
 
     type Values = Replicated<LwwMap<KeyString, Value>>;
 

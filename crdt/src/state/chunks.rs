@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::chunk_cache::{MapChunks, KEYS_MAX};
+use super::chunk_cache::{KEYS_MAX, MapChunks};
 use super::events::EventLog;
 use super::export::Tabulated;
 use super::{Container, ContainerId, DocState};
 use crate::codec;
 use crate::codec::{ChunkBody, FullDelta, LoadedChunk};
 use crate::container::{Body, CellsView, ChangeKind, Chunk, EntriesView, LazyList, LazyText};
-use crate::container::{MapValues, PayloadView, TableEntry, TextPatch, CHUNK_MIN};
+use crate::container::{CHUNK_MIN, MapValues, PayloadView, TableEntry, TextPatch};
 use crate::model::{DotRun, Interval, Key, MergeError, Value, VersionVector};
 use crate::replica::Delta;
 use crate::sequence::Extent;

@@ -6,14 +6,14 @@
 
 use super::arena::{Arena, Children};
 use super::deletions::{Deletions, Sight};
-use super::{check_key, Container, ContainerId, ROOT};
+use super::{Container, ContainerId, ROOT, check_key};
 use crate::causal::Sibling;
 use crate::container::{Body, Element, MapBody, MapValues, TableEntry};
 use crate::limits::{self, Limit};
 use crate::model::{Address, DotRun, Slot, Value};
 use crate::model::{Dot, DotSet, EditError, Key, KeyRef, Kind, Path, PathSegment, Timestamp};
 use crate::types::{EntryRef, MvRegister};
-use crate::util::{plain, KeyString, Position};
+use crate::util::{KeyString, Position, plain};
 
 /// A position hint for looking up children in order.
 #[derive(Clone, Copy, Default)]
@@ -598,10 +598,10 @@ impl ContainerTree {
     pub(crate) fn unmarked(&self, chain: Ancestors) -> Vec<(ContainerId, Key, Slot)> {
         let mut unmarked = Vec::new();
         for (parent, key, slot) in self.segments(chain) {
-            if let (Key::Name(name), Some(map)) = (key, self.map_body(parent)) {
-                if map.mark(name, slot).is_none() {
-                    unmarked.push((parent, key.clone(), slot));
-                }
+            if let (Key::Name(name), Some(map)) = (key, self.map_body(parent))
+                && map.mark(name, slot).is_none()
+            {
+                unmarked.push((parent, key.clone(), slot));
             }
         }
         unmarked
@@ -623,14 +623,14 @@ impl ContainerTree {
             let ((key, Slot { kind: expected, .. }), parent) =
                 (self.name_of(id), self.get(id).parent);
             let mut others = self.children_at(parent, key).filter(|&it| it != id);
-            if let Some(other) = others.find(|&it| self.is_standing(it)) {
-                if let (KeyRef::Name(name), false) = (key, self.is_linked(id)) {
-                    return Err(EditError::OtherKind {
-                        key: name.to_owned(),
-                        expected,
-                        found: self.get(other).body.kind(),
-                    });
-                }
+            if let Some(other) = others.find(|&it| self.is_standing(it))
+                && let (KeyRef::Name(name), false) = (key, self.is_linked(id))
+            {
+                return Err(EditError::OtherKind {
+                    key: name.to_owned(),
+                    expected,
+                    found: self.get(other).body.kind(),
+                });
             }
             id = parent;
         }
@@ -720,7 +720,7 @@ impl ContainerTree {
             {
                 mark = Some(register);
             }
-            let is_last_link = mark.is_some() && marks.peek().is_none_or(|it| it.0 .0 != **name);
+            let is_last_link = mark.is_some() && marks.peek().is_none_or(|it| it.0.0 != **name);
             let container = self
                 .container_at(id, mark)
                 .filter(|_| is_last_link || self.is_current(id));
@@ -729,7 +729,7 @@ impl ContainerTree {
         all.extend(values);
         all.dedup_by(|next, last| {
             let is_same = next.0 == last.0;
-            if is_same && next.1 .0 > last.1 .0 {
+            if is_same && next.1.0 > last.1.0 {
                 last.1 = next.1;
             }
             is_same

@@ -21,7 +21,7 @@ struct Originals(BTreeSet<(u32, Dot, u64, Dot)>);
 
 impl Originals {
     fn entry(DotRun { start, len }: DotRun, copy: Dot) -> (u32, Dot, u64, Dot) {
-        (u64::BITS - len.leading_zeros(), start, len, copy)
+        (len.bit_width(), start, len, copy)
     }
 
     fn insert(&mut self, original: DotRun, copy: Dot) {

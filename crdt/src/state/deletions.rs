@@ -107,7 +107,7 @@ impl ContainerTree {
 
     /// Hashes the generations along a path.
     pub(crate) fn generations_hash(&self, path: &[PathSegment]) -> u32 {
-        let (mut at, mut hash) = (Some(ROOT).filter(|_| self.deletions.exist), 0u32);
+        let (mut at, mut hash) = (self.deletions.exist.then_some(ROOT), 0u32);
         for segment in path {
             let generation = at.map_or(0, |it| {
                 self.generation(it, segment.key.borrowed(), segment.kind)
@@ -308,10 +308,10 @@ impl DocState {
             for (element, id) in self.containers.children_in(parent, run) {
                 self.containers.gc_candidates.push(id);
                 let kind = self.get(id).body.kind();
-                if self.containers.has_live_dots(id) {
-                    if let Some(change) = self.body_mut(parent).keep(element, kind, false) {
-                        self.containers.note(parent, change, events);
-                    }
+                if self.containers.has_live_dots(id)
+                    && let Some(change) = self.body_mut(parent).keep(element, kind, false)
+                {
+                    self.containers.note(parent, change, events);
                 }
             }
         }

@@ -1,12 +1,12 @@
 //! Collects change events during an edit or merge.
 
 use super::container_tree::ContainerTree;
-use super::{ContainerId, Sight, ROOT};
+use super::{ContainerId, ROOT, Sight};
 use crate::container::{Body, ChangeKind, Changes, EventNode, ListPatch, TextPatch, Touched};
 use crate::model::Key;
 use crate::sequence::Extent;
-use crate::util::ordered::BTreeSet;
 use crate::util::ChunkedVec;
+use crate::util::ordered::BTreeSet;
 
 /// The events of the current edit or merge.
 #[derive(Debug)]
@@ -258,7 +258,7 @@ impl ContainerTree {
                     deleted,
                     inserted,
                 };
-                ChangeKind::List(Some(patch).filter(|_| list.len() > 0).into_iter().collect())
+                ChangeKind::List((list.len() > 0).then_some(patch).into_iter().collect())
             }
             Body::Text(text) => {
                 let at = Extent::default();

@@ -43,10 +43,12 @@ impl HotTexts {
         }
         let place = &mut self.texts[left as usize % HYDRATED_MAX];
         let before = std::mem::replace(place, left);
-        if before != left && before != id && (before as usize) < arena.len() {
-            if let Body::Text(text) = &mut arena[before].body {
-                text.freeze();
-            }
+        if before != left
+            && before != id
+            && (before as usize) < arena.len()
+            && let Body::Text(text) = &mut arena[before].body
+        {
+            text.freeze();
         }
     }
 }

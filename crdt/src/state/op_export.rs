@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use super::{ContainerId, DocState, ROOT};
 use crate::causal::RemovalLog;
-use crate::codec::{OpContent, OpList, Place, Written, OPS_MAX};
+use crate::codec::{OPS_MAX, OpContent, OpList, Place, Written};
 use crate::container::{Body, Cell, CellRef};
 use crate::model::{DotRun, Minute, Timestamp};
 
@@ -14,7 +14,7 @@ use crate::model::{DotRun, Minute, Timestamp};
 type Removed = (u64, Minute, DotRun);
 
 /// The containers on the path of the previous operation, outermost first, each with the number of its place.
-type Way = SmallVec<[(ContainerId, u32); 4]>;
+type Way = SmallVec<(ContainerId, u32), 4>;
 
 impl DocState {
     /// Fills an empty list with the changes `dots`. Returns `None` if they need the general encoding.
@@ -29,7 +29,7 @@ impl DocState {
         if dots.len > 2 * OPS_MAX as u64 || has_marker || has_erasure {
             return None;
         }
-        let mut all: SmallVec<[Removed; 2]> = SmallVec::new();
+        let mut all: SmallVec<Removed, 2> = SmallVec::new();
         match log.only_of(dots.start).filter(|_| dots.len == 1) {
             Some((minute, run)) => all.push((dots.start.seq, minute, run)),
             None => log.each_of(dots, &mut |by, minute, run| {

@@ -9,11 +9,11 @@ use super::events::EventLog;
 use super::fast_path::text_patches;
 use super::{ContainerId, DocState, ROOT};
 use crate::causal::{DotStore, Sibling};
-use crate::codec::{Op, OpContent, OpList, OPS_MAX};
+use crate::codec::{OPS_MAX, Op, OpContent, OpList};
 use crate::container::{Body, ChangeKind, Changes, Touched};
 use crate::limits::SIBLINGS_MAX;
 use crate::model::{Dot, DotRun, KeyRef, Kind, VersionVector};
-use crate::sequence::{content, NewRun};
+use crate::sequence::{NewRun, content};
 use crate::types::{LwwMap, MvRegister};
 use crate::util::ordered::BTreeSet;
 use crate::util::{KeyPrefix, KeyString};
@@ -30,7 +30,7 @@ impl DocState {
         if self.rollback.is_some() {
             return None;
         }
-        let mut ids: SmallVec<[ContainerId; 4]> = SmallVec::new();
+        let mut ids: SmallVec<ContainerId, 4> = SmallVec::new();
         ids.push(ROOT);
         for place in &list.places {
             let parent = ids[place.parent as usize];

@@ -6,7 +6,7 @@ use crate::model::{
 };
 use crate::sequence::{Chars, Content, RestorePoint, Sequence, Visibility};
 use crate::types::{MapItem, Tally};
-use crate::util::{ordered, plain, KeyString};
+use crate::util::{KeyString, ordered, plain};
 
 /// The undo record of one write: its effect on the written container, followed by its effect on each container that it deleted.
 #[derive(Clone, Debug)]
@@ -63,11 +63,13 @@ impl RecordedWrite {
             return None;
         };
         match entries[..] {
-            [RemovedEntry {
-                dot,
-                what: EntryContent::Value(_),
-                ..
-            }] => Some(dot),
+            [
+                RemovedEntry {
+                    dot,
+                    what: EntryContent::Value(_),
+                    ..
+                },
+            ] => Some(dot),
             _ => None,
         }
     }

@@ -1,7 +1,7 @@
 //! A counter that supports increments and decrements.
 
 use crate::causal::{Change, DotStore};
-use crate::limits::{Limit, COUNTER_MAX, SEQ_MAX};
+use crate::limits::{COUNTER_MAX, Limit, SEQ_MAX};
 use crate::model::{Dot, DotRun, DotSet, EditError, Interval, MergeError, Minute, ReplicaId};
 use crate::model::{Timestamp, VersionVector};
 use crate::util::ordered::{self, BTreeMap, BTreeSet};

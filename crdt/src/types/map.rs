@@ -13,7 +13,7 @@ use crate::limits::{Limit, SIBLINGS_MAX};
 use crate::model::VersionVector;
 use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, ReplicaId, Timestamp};
 use crate::util::ordered::BTreeSet;
-use crate::util::{ordered, plain, KeyPrefix, Position};
+use crate::util::{KeyPrefix, Position, ordered, plain};
 use table::KeyTable;
 
 /// The slot of a key, or its insertion point. It is valid until the map changes.
@@ -215,7 +215,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
     pub(crate) fn iter_from<'a>(
         &'a self,
         first: &K,
-    ) -> impl Iterator<Item = (&'a K, &'a MvRegister<V>)> {
+    ) -> impl Iterator<Item = (&'a K, &'a MvRegister<V>)> + use<'a, K, V> {
         let entries = self.entries.iter_from(self.entries.place(first));
         plain(entries.map(|(key, register)| (key, register)))
     }

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use crate::causal::Change;
 use crate::model::{Dot, EditError};
-use crate::sequence::{content, Chars, Extent, NewContent, Sequence, Unit};
+use crate::sequence::{Chars, Extent, NewContent, Sequence, Unit, content};
 use crate::util::plain;
 
 /// A [`Sequence`] of characters.
@@ -66,10 +66,10 @@ impl Sequence<Chars> {
         text: &str,
         change: &mut Change,
     ) -> Result<(Extent, Extent), EditError> {
-        if range.start == range.end {
-            if let Some(at) = self.type_text(unit, range.start, text, change) {
-                return Ok((at, Extent::default()));
-            }
+        if range.start == range.end
+            && let Some(at) = self.type_text(unit, range.start, text, change)
+        {
+            return Ok((at, Extent::default()));
         }
         self.replace_found(unit, range, text, change)
     }

@@ -7,7 +7,7 @@ use super::map::{LwwMap, MapItem};
 use crate::causal::{Change, DotStore, Sibling};
 use crate::model::{Dot, DotSet, Interval, MergeError, ReplicaId, Timestamp, VersionVector};
 use crate::util::ordered::BTreeSet;
-use crate::util::{plain, KeyPrefix};
+use crate::util::{KeyPrefix, plain};
 
 /// An add-wins, observed-remove set without tombstones.
 ///

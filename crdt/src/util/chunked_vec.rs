@@ -410,15 +410,19 @@ mod tests {
         assert_eq!(sorted.len(), model.len());
         assert_eq!(sorted.is_empty(), model.is_empty());
         assert!(sorted.iter().map(|wide| &wide.0).eq(model));
-        assert!(sorted
-            .iter()
-            .rev()
-            .map(|wide| &wide.0)
-            .eq(model.iter().rev()));
-        assert!(sorted
-            .chunks
-            .iter()
-            .all(|chunk| !chunk.is_empty() && chunk.len() <= ChunkedVec::<Wide>::CHUNK_MAX));
+        assert!(
+            sorted
+                .iter()
+                .rev()
+                .map(|wide| &wide.0)
+                .eq(model.iter().rev())
+        );
+        assert!(
+            sorted
+                .chunks
+                .iter()
+                .all(|chunk| !chunk.is_empty() && chunk.len() <= ChunkedVec::<Wide>::CHUNK_MAX)
+        );
     }
 
     fn put(sorted: &mut ChunkedVec<Wide>, entry: u32) -> bool {

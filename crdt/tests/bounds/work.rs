@@ -4,7 +4,7 @@
 use driftwood_crdt::{Cursor, Delta, Doc, Journal, ReplicaId, VersionVector};
 
 use crate::instructions::Counter;
-use crate::shapes::{chain, fitting, left_of, prose, removing, SHAPES};
+use crate::shapes::{SHAPES, chain, fitting, left_of, prose, removing};
 use crate::{checks, inhabited, packed, replay, sizes};
 
 const SIZE: usize = 64 << 10;

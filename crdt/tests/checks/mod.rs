@@ -5,7 +5,7 @@
 
 use std::sync::OnceLock;
 
-use driftwood_crdt::codec::{unpacked, Writer};
+use driftwood_crdt::codec::{Writer, unpacked};
 use driftwood_crdt::{
     Cursor, Delta, Doc, EditError, Expand, ImportError, Journal, Kind, MergeError, ReplicaId,
     SeedError, Unit, VersionVector,
@@ -278,8 +278,8 @@ fn merge_bytes(doc: &Doc, delta: &Delta, bytes: &[u8]) {
     let mut copies = [doc.clone(), doc.clone(), doc.clone()];
     let [one, told, quiet] = &mut copies;
     let changes = one.merge(delta).map_err(ImportError::Merge);
-    assert!(told.merge_encoded(bytes) == changes);
-    assert!(quiet.merge_without_events(bytes) == changes.map(drop));
+    assert_eq!(told.merge_encoded(bytes), changes);
+    assert_eq!(quiet.merge_without_events(bytes), changes.map(drop));
     check_invariants(&copies[1]);
     let whole = copies.each_ref().map(Doc::canonical);
     assert!(

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use driftwood_crdt::{limits, Kind, Value};
+use driftwood_crdt::{Kind, Value, limits};
 
 use super::{
-    Dot, Hidden, History, Holds, Key, Name, Op, OpId, Place, Replica, Timestamp, View, What, TOP,
+    Dot, Hidden, History, Holds, Key, Name, Op, OpId, Place, Replica, TOP, Timestamp, View, What,
 };
 
 /// The error for an invalid edit, which changed nothing.

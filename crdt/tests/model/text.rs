@@ -3,9 +3,9 @@
 use driftwood_crdt::ordered::BTreeMap;
 use std::ops::Range;
 
-use driftwood_crdt::{limits, Expand, Value};
+use driftwood_crdt::{Expand, Value, limits};
 
-use super::edit::{depth, Done, Edit, Refused};
+use super::edit::{Done, Edit, Refused, depth};
 use super::read::View;
 use super::{Anchor, Dot, Holds, Mark, OpId, Place, Timestamp, What};
 

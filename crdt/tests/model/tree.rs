@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use driftwood_crdt::{Kind, Value};
 
 use super::edit::{Done, Edit, Refused};
-use super::read::{empty, View};
+use super::read::{View, empty};
 use super::{Holds, Key, OpId, Place, What};
 
 /// The hierarchy of a tree.

@@ -4,12 +4,12 @@
 use std::ops::Range;
 
 use driftwood_crdt::{
-    limits, CounterEdit, Dot, EditError, Expand, Kind, ListEdit, MapEdit, NodeEdit, Path,
-    ReplicaId, SetEdit, TextEdit, TreeEdit, Unit, Value,
+    CounterEdit, Dot, EditError, Expand, Kind, ListEdit, MapEdit, NodeEdit, Path, ReplicaId,
+    SetEdit, TextEdit, TreeEdit, Unit, Value, limits,
 };
 
 use super::steps::Draw;
-use crate::model::{self, History, Holds, Key, OpId, Place, Refused, View, TOP};
+use crate::model::{self, History, Holds, Key, OpId, Place, Refused, TOP, View};
 
 const NAMES: [&str; 3] = ["a", "b", "ü"];
 const WORDS: [&str; 6] = ["x", "né", "🌊!", "drift", "\n", "𝄞"];

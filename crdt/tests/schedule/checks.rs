@@ -5,8 +5,8 @@ use driftwood_crdt::{Doc, Kind, ReplicaId, Value};
 use super::calls::{dot_of, path_of};
 use super::rng::Rng;
 use super::shapes;
-use super::world::{decode, stamp_of, Care, Peer, World};
-use crate::model::{self, Key, Place, Replica, View, What, TOP};
+use super::world::{Care, Peer, World, decode, stamp_of};
+use crate::model::{self, Key, Place, Replica, TOP, View, What};
 
 impl World {
     /// Checks a replica's invariants. Also compares it with the model and with other replicas: after every step with

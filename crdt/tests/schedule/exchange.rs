@@ -7,7 +7,7 @@ use driftwood_crdt::{Changes, Delta, Doc, ImportError, MergeError, ReplicaId, Ve
 
 use super::calls::{dot_of, path_of};
 use super::changes;
-use super::world::{decode, span, Care, Sent, World};
+use super::world::{Care, Sent, World, decode, span};
 use crate::model::{self, OpId, OpSet};
 
 /// The maximum number of attempts per sync. Each retry adds the tombstones that the receiver asked for.

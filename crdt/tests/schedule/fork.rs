@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_crdt::{
-    limits, Doc, Dot, Item, Kind, Path, ReplicaId, UndoManager, UndoOptions, Unit, Value,
+    Doc, Dot, Item, Kind, Path, ReplicaId, UndoManager, UndoOptions, Unit, Value, limits,
 };
 
 use super::calls::path_of;
 use super::world::World;
-use crate::model::{History, Key, Name, Replica, View, What, TOP};
+use crate::model::{History, Key, Name, Replica, TOP, View, What};
 use crate::support;
 
 /// The maximum number of replicas that are cloned for an undo test. More replicas would need more steps to produce conflicts.

@@ -1,9 +1,9 @@
 //! Runs many schedules on all cores until one fails.
 
 use std::cell::RefCell;
-use std::panic::{catch_unwind, AssertUnwindSafe};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 // Only the harness reads the clock. The engine never does.
 use std::time::Duration;
 #[allow(clippy::disallowed_types)]

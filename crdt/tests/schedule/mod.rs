@@ -14,8 +14,8 @@ mod shrink;
 mod steps;
 mod world;
 
-pub(crate) use hunt::{hold_panics, hunt, quietly, Failure, Task};
+pub(crate) use hunt::{Failure, Task, hold_panics, hunt, quietly};
 pub(crate) use shrink::shrink;
 pub(crate) use steps::{Schedule, Step};
 #[allow(unused_imports, reason = "wasm runs them one by one")]
-pub(crate) use world::{run, Care};
+pub(crate) use world::{Care, run};

@@ -2,7 +2,7 @@
 
 use driftwood_crdt::{Doc, EditError, Expand, Kind, Path, ReplicaId, SeedError};
 
-use super::calls::{on_doc, on_model, path_of, Do};
+use super::calls::{Do, on_doc, on_model, path_of};
 use super::world::World;
 use crate::model::{Edit, Key, Place, Replica, TOP};
 

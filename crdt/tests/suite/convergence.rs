@@ -1,6 +1,6 @@
 //! Runs the first random schedules in WebAssembly, where the threaded harness is not available.
 
-use crate::schedule::{run, Care, Schedule};
+use crate::schedule::{Care, Schedule, run};
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
 #[test]

@@ -172,11 +172,12 @@ fn undo_keeps_a_deleted_record_as_a_conflict_if_its_key_has_a_new_one() {
     exchange(&mut ada, &mut ben);
     assert!(undo.undo(&mut ada, 4).is_some());
     assert_eq!(ada.to_value(), ben.to_value());
-    assert!(ada
-        .map("all")
-        .conflicts("trip")
-        .iter()
-        .any(|it| it.value == old));
+    assert!(
+        ada.map("all")
+            .conflicts("trip")
+            .iter()
+            .any(|it| it.value == old)
+    );
 }
 
 #[test]

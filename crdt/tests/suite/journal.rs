@@ -5,8 +5,8 @@ mod overlaps;
 use crate::support::{Step, World};
 use crate::testing::test;
 use driftwood_crdt::{
-    checksum, Delta, Doc, Dot, DotRun, Edit, Expand, Journal, JournalError, Kind, ListEdit,
-    MergeError, Path, ReplicaId, Segment, Unit, Value, VersionVector,
+    Delta, Doc, Dot, DotRun, Edit, Expand, Journal, JournalError, Kind, ListEdit, MergeError, Path,
+    ReplicaId, Segment, Unit, Value, VersionVector, checksum,
 };
 use proptest::prelude::*;
 
@@ -41,11 +41,7 @@ fn empty_as_null(value: Value) -> Value {
         Value::Int(number) => *number == 0,
         _ => false,
     };
-    if empty {
-        Value::Null
-    } else {
-        value
-    }
+    if empty { Value::Null } else { value }
 }
 
 fn has(bytes: &[u8], needle: &str) -> bool {
@@ -100,7 +96,7 @@ impl Kept {
 
     fn check_bytes(&self) {
         let bytes = self.journal.to_bytes();
-        assert!(Journal::from_bytes(&bytes).unwrap() == self.journal);
+        assert_eq!(Journal::from_bytes(&bytes).unwrap(), self.journal);
         let len = self.journal.len_bytes();
         assert!(
             len.abs_diff(bytes.len()) <= 64 + 32 * self.journal.names().len(),

@@ -2,8 +2,8 @@
 
 use crate::testing::test;
 use driftwood_crdt::{
-    codec, Changes, Delta, Doc, Edit, EditError, ImportError, ItemRef, Kind, MapEdit, MapRef,
-    ReplicaId, UndoManager, UndoOptions, Undone, Value, VersionVector,
+    Changes, Delta, Doc, Edit, EditError, ImportError, ItemRef, Kind, MapEdit, MapRef, ReplicaId,
+    UndoManager, UndoOptions, Undone, Value, VersionVector, codec,
 };
 use proptest::prelude::*;
 
@@ -167,7 +167,7 @@ fn write(
     doc: &Doc,
     what: u8,
     (a, b, c): (usize, usize, usize),
-) -> impl Fn(&mut Edit<'_>) -> Result<(), EditError> {
+) -> impl Fn(&mut Edit<'_>) -> Result<(), EditError> + use<> {
     let (name, row) = (format!("s{}", a / 3 % 6), a / 3 % 4);
     let node = doc.tree("nodes").nodes().get(row).copied();
     move |edit| match (a % 3, node, what) {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::docs::{doc, exchange};
 use driftwood_crdt::serde::{
-    from_value, to_value, AssignError, CounterField, Partial, PlainField, SetField, TextField,
+    AssignError, CounterField, Partial, PlainField, SetField, TextField, from_value, to_value,
 };
 use driftwood_crdt::{
-    limits, Delta, Doc, Dot, EditError, Expand, Item, Kind, Path, ReplicaId, Timestamp, Unit,
-    Value, VersionVector,
+    Delta, Doc, Dot, EditError, Expand, Item, Kind, Path, ReplicaId, Timestamp, Unit, Value,
+    VersionVector, limits,
 };
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;

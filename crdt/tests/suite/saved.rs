@@ -169,7 +169,7 @@ fn fragmented_and_highly_compressible_texts_round_trip() {
         let saved = doc.save();
         let mut loaded = Doc::load(ReplicaId::new(2), &saved).expect("just saved");
         assert!(loaded.save() == saved);
-        assert!(loaded.to_value() == doc.to_value());
+        assert_eq!(loaded.to_value(), doc.to_value());
         loaded
             .edit(0)
             .text("other")
@@ -256,7 +256,7 @@ fn check_saved(doc: &Doc) {
     loaded.assert_invariants();
     assert!(loaded.canonical() == doc.canonical());
     assert!(loaded.save() == saved, "untouched");
-    assert!(loaded.to_value() == doc.to_value());
+    assert_eq!(loaded.to_value(), doc.to_value());
 }
 
 proptest! {

@@ -314,10 +314,11 @@ fn reseeding_with_different_initial_content_fails() {
     ));
     assert!(count.get_mut() > &mut 0);
     assert_eq!(doc.canonical(), before);
-    assert!(doc
-        .seed("defaults 2", |e| e.text("body").insert(0, "Hi"))
-        .unwrap()
-        .is_some());
+    assert!(
+        doc.seed("defaults 2", |e| e.text("body").insert(0, "Hi"))
+            .unwrap()
+            .is_some()
+    );
     assert_eq!(doc.seed("empty", |_| Ok::<_, EditError>(())), Ok(None));
 }
 

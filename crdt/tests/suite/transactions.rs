@@ -1,6 +1,6 @@
 //! A failed transaction leaves no trace: the replica then behaves like a twin that never ran it.
 
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use driftwood_crdt::{
     ChangeKind, Changes, Delta, Doc, Dot, Edit, EditError, Expand, Item, Kind, Path,

@@ -11,7 +11,7 @@ use driftwood_crdt::{
     Delta, Doc, Edit, EditError, Expand, Item, Kind, Marks, MergeError, ReplicaId, Unit, Value,
     VersionVector,
 };
-use serde_json::{json, Value as Json};
+use serde_json::{Value as Json, json};
 
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/vectors/data-v2.json");
 

@@ -9,12 +9,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use driftwood_sync::{DocumentName, Right, Shares};
-use reqwest::{header, StatusCode};
+use reqwest::{StatusCode, header};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::Instant;
 
-use super::{lock, Login, Revocation};
+use super::{Login, Revocation, lock};
 use crate::auth::Fingerprint;
 use crate::util::http_client::{self, Endpoint, FetchError};
 
@@ -367,10 +367,12 @@ mod tests {
         };
         let mut answers = Answers::default();
         for number in 0..3 * ANSWERS_PER_USER_MAX {
-            assert!(answers
-                .cell(token(number), &target)
-                .set(answer.clone())
-                .is_ok());
+            assert!(
+                answers
+                    .cell(token(number), &target)
+                    .set(answer.clone())
+                    .is_ok()
+            );
             assert!(answers.by_prefix(token(number), "notes/trip").is_none());
             answers
                 .prefixes

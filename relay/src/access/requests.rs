@@ -7,7 +7,7 @@ use driftwood_sync::{DocumentName, Right};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::{lock, Access, Login, Revocation, Target};
+use super::{Access, Login, Revocation, Target, lock};
 use crate::auth::TokenError;
 
 /// The reason why a running HTTP request must be aborted.

@@ -48,7 +48,9 @@ impl FromStr for Rule {
                 .filter(|((_, claim), _)| !claim.is_empty() && !claim.contains('{'))
                 .ok_or_else(|| invalid("expected a claim name in braces, such as {sub}"))?;
             if !after.is_empty() && !after.starts_with('/') {
-                return Err(invalid("a placeholder must end its path segment, or `ada` could match the documents of `adam`"));
+                return Err(invalid(
+                    "a placeholder must end its path segment, or `ada` could match the documents of `adam`",
+                ));
             }
             parts.push((literal.to_owned(), claim.to_owned()));
             rest = after;

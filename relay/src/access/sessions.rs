@@ -221,7 +221,9 @@ impl Sessions {
                 time_ms,
             }) => {
                 if removed && self.local_keys.contains(&key) {
-                    tracing::warn!("a linked relay removed a key that this relay has too; its tokens are refused until a restart, so delete it here as well");
+                    tracing::warn!(
+                        "a linked relay removed a key that this relay has too; its tokens are refused until a restart, so delete it here as well"
+                    );
                 }
                 self.access.denylist().note_key(key, removed, time_ms);
                 return self.end_invalid_logins();
@@ -490,7 +492,7 @@ mod tests {
 
     use super::*;
     use crate::access::Denylist;
-    use crate::auth::{make_key, sign, KeyKind, Keys};
+    use crate::auth::{KeyKind, Keys, make_key, sign};
 
     #[test]
     fn revocation_from_another_relay_survives_a_restart() -> anyhow::Result<()> {

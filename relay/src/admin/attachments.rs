@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use driftwood_store::Store;
 use driftwood_sync::PurgeId;
-use futures_util::{stream, TryStreamExt as _};
+use futures_util::{TryStreamExt as _, stream};
 use ring::digest::{Context, SHA256};
 
 use crate::attachments::{
-    block_on, Attachment, AttachmentError, AttachmentStore, Inventory, PART_BYTES,
+    Attachment, AttachmentError, AttachmentStore, Inventory, PART_BYTES, block_on,
 };
 
 /// The result of hashing every stored attachment.

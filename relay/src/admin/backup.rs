@@ -26,16 +26,16 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{bail, ensure, Context as _};
-use driftwood_crdt::codec::{sealed, Reader as Fields, Writer as Body};
+use anyhow::{Context as _, bail, ensure};
+use driftwood_crdt::codec::{Reader as Fields, Writer as Body, sealed};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
-use driftwood_store::{empty_document, Owner, Store, StoreError};
+use driftwood_store::{Owner, Store, StoreError, empty_document};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RevocationEntry, Time};
 
 use super::revocations::RevocationStore;
 use super::{attachments, histories};
 use crate::attachments::{Attachment, AttachmentStore, Sha256};
-use crate::builds::{sealed_log, Builds};
+use crate::builds::{Builds, sealed_log};
 use crate::history::shelf::{Head, Shelf};
 use crate::util::merge;
 
@@ -465,7 +465,7 @@ pub(crate) fn restore(
                 return Ok(store.mark(&mark)?);
             }
             Part::Owner(owner) => {
-                return Ok(store.bind(&owner.document, owner.replica, &owner.principal)?)
+                return Ok(store.bind(&owner.document, owner.replica, &owner.principal)?);
             }
             Part::History(bytes) => return histories::import(store, shelf, bytes),
             Part::Revocation(entry) => {

@@ -2,22 +2,22 @@
 //! relay cannot open.
 
 #[cfg(target_os = "linux")]
-pub(crate) use self::thread::{create_with_owner_of, AsOwner};
+pub(crate) use self::thread::{AsOwner, create_with_owner_of};
 
 #[cfg(target_os = "linux")]
 mod thread {
     use std::fs;
     use std::io;
     use std::marker::PhantomData;
-    use std::os::unix::fs::{chown, MetadataExt as _};
+    use std::os::unix::fs::{MetadataExt as _, chown};
     use std::path::Path;
 
-    use rustix::process::{getegid, geteuid, Gid, Uid};
+    use rustix::process::{Gid, Uid, getegid, geteuid};
     use rustix::thread::{
-        capabilities, set_capabilities, set_thread_res_gid, set_thread_res_uid, CapabilitySet,
+        CapabilitySet, capabilities, set_capabilities, set_thread_res_gid, set_thread_res_uid,
     };
 
-    use driftwood_store::{make_folder, FORMAT_FILE};
+    use driftwood_store::{FORMAT_FILE, make_folder};
 
     /// While this guard lives, the current thread and the threads that it starts run as the store's owner.
     pub(crate) struct AsOwner {
@@ -106,7 +106,7 @@ mod thread {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) use self::process::{create_with_owner_of, AsOwner};
+pub(crate) use self::process::{AsOwner, create_with_owner_of};
 
 /// The fallback for systems other than Linux, which have no per-thread user ID. Test builds on Linux include this
 /// module, so that CI compiles it.

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use driftwood_store::{Store, Stored};
 use driftwood_sync::{DocumentName, PurgeId};
 
-use crate::attachments::{block_on, AttachmentStore};
+use crate::attachments::{AttachmentStore, block_on};
 use crate::builds::sealed_log;
 use crate::builds::set_aside::Place;
 use crate::expiry::clock::Clock;

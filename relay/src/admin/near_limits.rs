@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use driftwood_store::{Store, Stored};
-use driftwood_sync::{is_near_limit, Node};
+use driftwood_sync::{Node, is_near_limit};
 
 use crate::builds::Builds;
 use crate::util::limit_warnings;

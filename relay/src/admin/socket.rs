@@ -2,11 +2,11 @@
 
 use std::fs;
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _, Write};
-use std::os::unix::fs::{symlink, PermissionsExt as _};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::os::unix::net::{SocketAddr, UnixStream};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -16,13 +16,13 @@ use driftwood_sync::DocumentName;
 use tokio::net::UnixListener;
 
 use super::revocations::RevocationStore;
-use super::{execute, Request};
+use super::{Request, execute};
 use crate::attachments::AttachmentStore;
-use crate::builds::set_aside::Place;
 use crate::builds::Builds;
+use crate::builds::set_aside::Place;
 use crate::history::shelf::Shelf;
 use crate::pipeline::handle::Handle;
-use crate::pipeline::purge_status::{warn_if_unknown, Lift};
+use crate::pipeline::purge_status::{Lift, warn_if_unknown};
 
 /// Separates a response's output from its status.
 const MARK: u8 = 0;

@@ -1,16 +1,16 @@
 //! Checks everything in a store.
 
 use std::io::Write;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 use driftwood_crdt::VersionVector;
-use driftwood_store::{empty_document, Store, StoreError, Stored};
+use driftwood_store::{Store, StoreError, Stored, empty_document};
 
 use super::{attachments, histories};
 use crate::attachments::AttachmentStore;
-use crate::builds::{sealed_log, BuildError, Builds, Needs};
+use crate::builds::{BuildError, Builds, Needs, sealed_log};
 use crate::history::shelf::Shelf;
 use crate::util::merge;
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use driftwood_sync::DocumentName;
-use ring::digest::{digest, Context, Digest, SHA256};
+use ring::digest::{Context, Digest, SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::AttachmentError;

@@ -6,11 +6,11 @@
 use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 
-use anyhow::{ensure, Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use driftwood_store::postgres::Database;
 use object_store::ObjectStoreExt as _;
 
-use super::{block_on, s3, AttachmentStore};
+use super::{AttachmentStore, block_on, s3};
 use crate::settings::Options;
 
 const URL_FILE: &str = "attachments-url";
@@ -34,8 +34,11 @@ pub(crate) fn check(data: &Path, options: &Options) -> Result<()> {
             data.display()
         );
     } else if wanted.is_some() {
-        ensure!(block_on(AttachmentStore::in_folder(data)?.document_ids())?.is_empty(),
-            "{0} has attachments; copy them to the bucket with `driftwood-relay migrate --from {0} --to NEW-FOLDER --attachments URL`", data.display());
+        ensure!(
+            block_on(AttachmentStore::in_folder(data)?.document_ids())?.is_empty(),
+            "{0} has attachments; copy them to the bucket with `driftwood-relay migrate --from {0} --to NEW-FOLDER --attachments URL`",
+            data.display()
+        );
     }
     Ok(())
 }

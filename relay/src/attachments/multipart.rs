@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use bytes::Bytes;
-use futures_util::future::{join, OptionFuture};
+use futures_util::future::{OptionFuture, join};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use object_store::{MultipartUpload, PutPayloadMut};
 use ring::digest::{Context, SHA256};

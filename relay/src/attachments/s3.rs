@@ -7,7 +7,7 @@ mod variables;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{ensure, Context as _};
+use anyhow::{Context as _, ensure};
 use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;

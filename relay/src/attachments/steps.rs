@@ -8,13 +8,13 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{oneshot, OwnedMutexGuard};
+use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use super::{AttachmentError, Result, Status, Upload};
 use crate::util::keyed_lock::KeyedLock;
 
 const FAILURES_MAX: usize = 256;
-const FAILURE_LIFETIME: Duration = Duration::from_secs(5 * 60);
+const FAILURE_LIFETIME: Duration = Duration::from_mins(5);
 
 #[derive(Default)]
 pub(super) struct Steps {

@@ -26,8 +26,8 @@ use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use ring::digest::{Context, SHA256};
 
 use super::folder::Folder;
-use super::multipart::{Multipart, MULTIPART_BYTES};
-use super::{Attachment, AttachmentError, Result, Sha256, Upload, PART_BYTES};
+use super::multipart::{MULTIPART_BYTES, Multipart};
+use super::{Attachment, AttachmentError, PART_BYTES, Result, Sha256, Upload};
 
 const NAME: &str = "name";
 const READ_BYTES: u64 = 256 << 10;

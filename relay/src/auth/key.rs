@@ -3,8 +3,8 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use driftwood_store::files::create_private;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
@@ -66,10 +66,12 @@ impl Key {
         Fingerprint::of(bytes)
     }
 
+    /// The caller has checked the secret's length.
     pub(super) fn shared(id: Option<String>, secret: &[u8]) -> Self {
+        let checks = DecodingKey::from_secret(secret).expect("the secret is not empty");
         Self {
-            signs: Some(EncodingKey::from_secret(secret)),
-            ..Self::public(id, Algorithm::HS256, DecodingKey::from_secret(secret))
+            signs: EncodingKey::from_secret(secret).ok(),
+            ..Self::public(id, Algorithm::HS256, checks)
         }
     }
 

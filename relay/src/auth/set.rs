@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde::Deserialize;
-use tokio::sync::{watch, Notify};
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use super::key::{self, Key, KeyError};
 use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
 
-const REFRESH_PERIOD: Duration = Duration::from_secs(5 * 60);
+const REFRESH_PERIOD: Duration = Duration::from_mins(5);
 
 /// The minimum interval between fetches triggered by tokens with unknown keys, which anyone can send.
 const COOLDOWN: Duration = Duration::from_secs(10);

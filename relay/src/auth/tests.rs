@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use driftwood_sync::{DocumentName, Right};
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::*;
@@ -213,7 +213,7 @@ fn public_key_is_not_accepted_as_hmac_secret() {
     };
     let mut header = Header::new(jsonwebtoken::Algorithm::HS256);
     header.kid.clone_from(&key.id);
-    let secret = jsonwebtoken::EncodingKey::from_secret(public);
+    let secret = jsonwebtoken::EncodingKey::from_secret(public).unwrap();
     let token = jsonwebtoken::encode(&header, &good(), &secret).expect("signed");
     assert_eq!(
         keys(&[path]).verify(token.as_bytes(), NOW),

@@ -10,12 +10,12 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, DotSet, VersionVector};
 use driftwood_net::clock;
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{deletion, DocumentName, Time, FETCH_DELTAS_MAX};
+use driftwood_sync::{DocumentName, FETCH_DELTAS_MAX, Time, deletion};
 
 use super::{BuildError, Builds, Needs, Reservation};
 
 /// A tombstone stays if it was inserted within this time, or deleted within it by a delta that no checkpoint has merged yet.
-const GRACE: Duration = Duration::from_secs(7 * 86_400);
+const GRACE: Duration = Duration::from_hours(7 * 24);
 
 /// A longer log is merged only to leave out deleted content, because merging delays the download.
 const LOG_BYTES_MAX: u64 = 8 << 20;
@@ -35,7 +35,7 @@ const CACHE_BYTES_MIN: u64 = 8 << 20;
 const ENTRY_BYTES: usize = 512;
 
 /// A cached result is computed again after this time, because further tombstones may have become old.
-const CACHE_TIME: Duration = Duration::from_secs(60 * 60);
+const CACHE_TIME: Duration = Duration::from_hours(1);
 
 type Log = Vec<Arc<[u8]>>;
 
@@ -265,10 +265,10 @@ impl Builds {
         is_quick: bool,
     ) -> Result<Download, StoreError> {
         let this = &self.first_downloads;
-        if since.is_empty() {
-            if let Some(found) = this.cached(store, name, wanted, |it| self.try_reserve(it))? {
-                return Ok(found);
-            }
+        if since.is_empty()
+            && let Some(found) = this.cached(store, name, wanted, |it| self.try_reserve(it))?
+        {
+            return Ok(found);
         }
         if self.set_aside.contains(name, self.budget) {
             return Ok(Download::Stored);

@@ -14,9 +14,9 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, Doc};
 use driftwood_net::clock::monotonic;
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{deletion, DocumentName, PurgeId};
+use driftwood_sync::{DocumentName, PurgeId, deletion};
 
-use super::{merge, BuildError, Builds, Needs, Reservation, BUILD_FACTOR};
+use super::{BUILD_FACTOR, BuildError, Builds, Needs, Reservation, merge};
 
 const DOCUMENTS_MAX: usize = 256;
 const IDLE_MAX: Duration = Duration::from_secs(120);

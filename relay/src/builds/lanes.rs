@@ -3,8 +3,8 @@
 //! Small builds share a sixteenth of `--memory`, so they never wait for a large one. Large builds share a quarter, and one that needs
 //! more has that lane to itself. Each lane admits builds in order of arrival, so none starves.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_executor::block_on;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

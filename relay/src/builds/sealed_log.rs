@@ -9,7 +9,7 @@ use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_store::{Store, StoreError};
 use driftwood_sync::encryption::is_reserved;
-use driftwood_sync::{counted_bytes, DocumentName};
+use driftwood_sync::{DocumentName, counted_bytes};
 
 /// Whether a log has a sealed record, so that it cannot be merged. Older records may be plain.
 pub(crate) fn is_sealed(log: &[Arc<[u8]>]) -> bool {

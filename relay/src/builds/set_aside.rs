@@ -23,10 +23,10 @@ const FILE: &str = "set-aside.json";
 const FORMAT: u32 = 1;
 
 /// The delay before an interrupted merge is retried once. The interruption may have had another cause, such as a deploy.
-const RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
+const RETRY_AFTER: Duration = Duration::from_hours(1);
 
 /// A merge that has not finished after this long is reported as interrupted.
-const MERGE_TIME_MAX: Duration = Duration::from_secs(5 * 60);
+const MERGE_TIME_MAX: Duration = Duration::from_mins(5);
 
 /// How long the list of documents excluded from merges is cached before it is read from the shared database again.
 const COPY_LIFETIME: Duration = Duration::from_secs(60);
@@ -91,7 +91,9 @@ impl Record {
         } else {
             "is set aside:"
         };
-        format!("{state} {cause}. Its log is still served, but is not compacted and keeps erased content")
+        format!(
+            "{state} {cause}. Its log is still served, but is not compacted and keeps erased content"
+        )
     }
 }
 

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use anyhow::{ensure, Context as _};
+use anyhow::{Context as _, ensure};
 use driftwood_net::{clock, random};
 use driftwood_store::postgres::{Bus, Database, PostgresStore};
 use driftwood_sync::{DocumentName, NodeId, PurgeId};
@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 
 use super::print_line;
 use crate::admin::revocations::RevocationStore;
-use crate::attachments::{location, AttachmentStore};
+use crate::attachments::{AttachmentStore, location};
 use crate::builds::set_aside::Place;
 use crate::history::shelf::Shelf;
 use crate::pipeline::database::purged;
@@ -139,7 +139,10 @@ impl OpenDatabase {
             )?;
         }
         if !lift {
-            print_line(out, "the rows are deleted; PostgreSQL's files, WAL, standbys and backups keep the bytes until those are overwritten or expire; clients keep their local copies but cannot upload them")?;
+            print_line(
+                out,
+                "the rows are deleted; PostgreSQL's files, WAL, standbys and backups keep the bytes until those are overwritten or expire; clients keep their local copies but cannot upload them",
+            )?;
         }
         Ok(())
     }

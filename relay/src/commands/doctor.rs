@@ -24,7 +24,7 @@ use crate::builds::set_aside::Place;
 use crate::history::shelf::Shelf;
 use crate::http::origin::Origins;
 use crate::server::setup;
-use crate::settings::{capacity, Config, Options, QUIC_OFF};
+use crate::settings::{Config, Options, QUIC_OFF, capacity};
 use crate::telemetry::logging;
 use crate::util::http_client::Outbound;
 

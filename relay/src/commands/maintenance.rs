@@ -5,17 +5,17 @@ use std::io::{BufReader, BufWriter, Write};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
-use anyhow::{ensure, Context as _};
+use anyhow::{Context as _, ensure};
 use driftwood_store::files::create_private;
 
 use super::database::OpenDatabase;
 use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
 use crate::admin::revocations::RevocationStore;
-use crate::admin::{self, backup, last_backup, Request};
+use crate::admin::{self, Request, backup, last_backup};
 use crate::attachments::location;
-use crate::builds::set_aside::{Place, SetAside};
 use crate::builds::Builds;
+use crate::builds::set_aside::{Place, SetAside};
 use crate::history::shelf::Shelf;
 use crate::server::setup;
 use crate::settings::{Config, Options};
@@ -122,7 +122,7 @@ fn claim(file: &File, path: &Path) -> anyhow::Result<()> {
     use std::os::unix::fs::MetadataExt as _;
 
     // A file system without locks must still get its backup.
-    let is_free = fs4::fs_std::FileExt::try_lock_exclusive(file).unwrap_or(true);
+    let is_free = !matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock));
     let inode = file.metadata()?.ino();
     ensure!(
         is_free && fs::metadata(path).is_ok_and(|it| it.ino() == inode),

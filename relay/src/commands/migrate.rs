@@ -5,7 +5,7 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 
-use anyhow::{ensure, Context as _};
+use anyhow::{Context as _, ensure};
 use driftwood_store::Store;
 use driftwood_sync::RevocationEntry;
 
@@ -15,7 +15,7 @@ use super::print_line;
 use crate::admin::drop_privileges::{self, AsOwner};
 use crate::admin::revocations::RevocationStore;
 use crate::admin::{self, backup, histories};
-use crate::attachments::{block_on, location, AttachmentStore};
+use crate::attachments::{AttachmentStore, block_on, location};
 use crate::builds::set_aside::Place;
 use crate::expiry::controls::{Controls, PAUSE_KEPT};
 use crate::history::shelf::Shelf;

@@ -6,7 +6,7 @@ use std::io::{BufReader, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{ensure, Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use driftwood_net::clock;
 use driftwood_store::Store;
 use driftwood_sync::{DocumentName, PurgeId};
@@ -17,7 +17,7 @@ use super::print_line;
 use crate::admin::backup::{self, Part, Summary};
 use crate::admin::drop_privileges::AsOwner;
 use crate::admin::revocations::RevocationStore;
-use crate::attachments::{block_on, location, AttachmentStore, Sha256};
+use crate::attachments::{AttachmentStore, Sha256, block_on, location};
 use crate::builds::set_aside::Place;
 use crate::expiry::controls::{Controls, PAUSE_KEPT};
 use crate::history::shelf::Shelf;
@@ -145,7 +145,9 @@ fn unknown(summary: &Summary) -> String {
         }
         None => "the backup records neither its time nor whether expiry was paused".into(),
     };
-    format!("warning: {age}, and a restore cannot know what else the old relay has done since:\n  {UNKNOWN}")
+    format!(
+        "warning: {age}, and a restore cannot know what else the old relay has done since:\n  {UNKNOWN}"
+    )
 }
 
 pub(super) fn run(

@@ -4,14 +4,14 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{ensure, Context as _};
+use anyhow::{Context as _, ensure};
 
 use super::print_line;
 use crate::auth::{self, Claims, DocClaim, KeyKind, Seconds};
 use crate::settings::Config;
 
 /// The maximum lifetime of a token. A longer one is probably a mistake.
-const EXPIRES_MAX: Duration = Duration::from_secs(3650 * 24 * 3600);
+const EXPIRES_MAX: Duration = Duration::from_hours(10 * 365 * 24);
 
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("what").required(true).args(["key", "new_key", "public"]))]
@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn durations_require_a_unit_and_are_bounded() {
         assert_eq!(duration("45s"), Ok(Duration::from_secs(45)));
-        assert_eq!(duration("30d"), Ok(Duration::from_secs(2_592_000)));
+        assert_eq!(duration("30d"), Ok(Duration::from_hours(30 * 24)));
         for bad in [
             "",
             "s",

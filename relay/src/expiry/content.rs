@@ -83,8 +83,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashes_count_in_keys_edited_texts_and_losing_values_but_not_after_deletion(
-    ) -> anyhow::Result<()> {
+    fn hashes_count_in_keys_edited_texts_and_losing_values_but_not_after_deletion()
+    -> anyhow::Result<()> {
         let files: Vec<Sha256> = (1..=5).map(|it| Sha256([0xa0 + it; 32])).collect();
         let hashes: Vec<String> = files.iter().map(ToString::to_string).collect();
         let [mut doc, mut other] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use anyhow::{bail, ensure, Context as _, Result};
+use anyhow::{Context as _, Result, bail, ensure};
 use driftwood_store::Stored;
-use driftwood_sync::{deletion, DocumentName, PurgeId};
+use driftwood_sync::{DocumentName, PurgeId, deletion};
 use tokio::task::spawn_blocking;
 
-use super::{content, Parts, Sweeper, PAGE_DOCUMENTS};
+use super::{PAGE_DOCUMENTS, Parts, Sweeper, content};
 use crate::attachments::Sha256;
 use crate::builds::sealed_log;
 

@@ -9,9 +9,9 @@ use driftwood_net::clock::{monotonic, system};
 use driftwood_sync::{DocumentName, PeerLink, RelayId, Time};
 use tokio::task::spawn_blocking;
 
+use super::Parts;
 use super::clock::Clock;
 use super::controls::Controls;
-use super::Parts;
 use crate::pipeline::handle::Handle;
 use crate::pipeline::purge_status::PeerStates;
 use crate::telemetry::health::Readings;

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{bail, ensure, Context as _, Result};
+use anyhow::{Context as _, Result, bail, ensure};
 use driftwood_store::postgres::PostgresStore;
 use driftwood_sync::PurgeId;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ const FILE: &str = "expiry.json";
 const FORMAT: u32 = 2;
 
 /// A freed file is not copied from other relays for this long, or for its retention period if that is longer.
-pub(super) const FREED_TIME: Duration = Duration::from_secs(30 * 86_400);
+pub(super) const FREED_TIME: Duration = Duration::from_hours(30 * 24);
 
 pub(crate) type Notes = BTreeMap<PurgeId, Note>;
 
@@ -298,7 +298,10 @@ impl Notebook {
         let error = task().err();
         if let Some(error) = error.as_ref().filter(|_| !*has_failed) {
             let error = format!("{error:#}");
-            tracing::warn!(error, "cannot read or store since when data is unused; its retention periods may start again");
+            tracing::warn!(
+                error,
+                "cannot read or store since when data is unused; its retention periods may start again"
+            );
         }
         *has_failed = error.is_some();
     }

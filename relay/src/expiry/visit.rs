@@ -5,22 +5,22 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{anyhow, Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use driftwood_crdt::{Delta, Dot, VersionVector};
 use driftwood_net::clock::monotonic;
 use driftwood_sync::deletion::{self, Content};
 use driftwood_sync::encryption::DISCARDED_BYTES_MAX;
-use driftwood_sync::{expiry, DocumentName, ErrorCode, PurgeId};
+use driftwood_sync::{DocumentName, ErrorCode, PurgeId, expiry};
 
-use super::notes::{Deleted, Note, Unused, FREED_TIME};
-use super::{content, Parts, Sweeper};
+use super::notes::{Deleted, FREED_TIME, Note, Unused};
+use super::{Parts, Sweeper, content};
 use crate::attachments::{Attachment, Sha256};
 use crate::builds::sealed_log;
 use crate::pipeline::handle::Commit;
 use crate::settings::expiry::Periods;
 
 /// The files of a discarded document stay this long, because a concurrent edit may still refer to them.
-const RELEASED_TIME: Duration = Duration::from_secs(86_400);
+const RELEASED_TIME: Duration = Duration::from_hours(24);
 
 /// The result of a search of all documents: whether one of them refers to each file.
 pub(super) type Search = BTreeMap<Sha256, bool>;
@@ -179,7 +179,7 @@ impl Sweeper {
         if stored.as_ref().is_some_and(|it| it.damaged || it.healing) {
             return Ok(());
         }
-        let version = stored.map(|it| it.version).unwrap_or_default();
+        let version = stored.map_or_default(|it| it.version);
         let (periods, is_discarded) = (self.periods(name), deletion::is_discarded(&version));
         let before = self.parts.notebook.read(|all| all.get(&id).cloned());
         let mut before = before.unwrap_or_default();

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, Timeline};
-use driftwood_sync::{deletion, expiry, DocumentName, PurgeId};
+use driftwood_sync::{DocumentName, PurgeId, deletion, expiry};
 
 use super::error::Result;
 use super::limits::{self, Source};
 use super::shelf::Head;
-use super::{discard, Cut, History, Loaded};
+use super::{Cut, History, Loaded, discard};
 use crate::builds::kept::{Merged, State};
 
 impl History {

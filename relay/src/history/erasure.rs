@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use driftwood_crdt::Delta;
 use driftwood_store::Store;
-use driftwood_sync::{deletion, DocumentName, PurgeId};
+use driftwood_sync::{DocumentName, PurgeId, deletion};
 
 use super::error::{HistoryError, Result};
 use super::shelf::Head;
-use super::{discard, limits, History, ATTEMPTS};
-use crate::builds::{sealed_log, Builds, Needs};
+use super::{ATTEMPTS, History, discard, limits};
+use crate::builds::{Builds, Needs, sealed_log};
 
 /// Returns a stored history without the content that its document has erased since, or `None` if it holds no such content.
 pub(crate) fn redacted(

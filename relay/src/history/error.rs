@@ -10,21 +10,29 @@ pub(crate) type Result<T, E = HistoryError> = std::result::Result<T, E>;
 /// The limit at which a history has stopped.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Limit {
-    #[error("the history needs {used} decoded bytes, and the relay's --memory allows {max}; raise --memory, or forget old versions")]
+    #[error(
+        "the history needs {used} decoded bytes, and the relay's --memory allows {max}; raise --memory, or forget old versions"
+    )]
     Memory { used: u64, max: u64 },
-    #[error("the named versions and those of the last day exceed {max} bytes; raise the relay's --max-document-bytes, or forget old versions")]
+    #[error(
+        "the named versions and those of the last day exceed {max} bytes; raise the relay's --max-document-bytes, or forget old versions"
+    )]
     Stored { max: u64 },
 }
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HistoryError {
-    #[error("the history has no version `{0}`; it may have been thinned or forgotten, so list the versions again")]
+    #[error(
+        "the history has no version `{0}`; it may have been thinned or forgotten, so list the versions again"
+    )]
     UnknownVersion(String),
     #[error("the document has never been edited, so it has no version to name")]
     NoVersions,
     #[error("the history has no room for another name; remove names, or forget old versions")]
     Full,
-    #[error("the document has not changed since the version named `{0}`; to rename that version, pass its ID")]
+    #[error(
+        "the document has not changed since the version named `{0}`; to rename that version, pass its ID"
+    )]
     Named(String),
     #[error("{0}")]
     TooLarge(BuildError),

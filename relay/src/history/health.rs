@@ -1,14 +1,14 @@
 //! Finds the histories that have stopped or are near a limit, for `doctor`. It changes nothing, and needs no running relay.
 
 use driftwood_store::{Store, Stored};
-use driftwood_sync::{deletion, is_near_limit, PurgeId};
+use driftwood_sync::{PurgeId, deletion, is_near_limit};
 use serde::{Deserialize, Serialize};
 
 use super::error::Result;
 use super::limits::{self, Source};
 use super::shelf::{Head, Shelf};
-use super::{now_ms, Loaded};
-use crate::builds::{sealed_log, Builds};
+use super::{Loaded, now_ms};
+use crate::builds::{Builds, sealed_log};
 
 /// A document without a history is not decoded if it would stay far below the limits at this ratio of decoded to stored size.
 const EXPANSION_MAX: u64 = 512;
@@ -49,7 +49,9 @@ pub(crate) fn examine(
         if let Some(cause) = deleted.remove(&stored.name) {
             add(
                 false,
-                format!("lost its history, because erased content could not be removed from it: {cause}"),
+                format!(
+                    "lost its history, because erased content could not be removed from it: {cause}"
+                ),
             );
         }
         let tried = match stopped.get(&stored.name) {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::prelude::{Engine as _, BASE64_STANDARD};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_net::dialer::Address;
 use driftwood_net::tls::Trust;
@@ -16,14 +16,14 @@ use driftwood_sync::{Credit, DocumentName, PurgeId, RelayId};
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout, Instant};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::error::{HistoryError, Result};
 use super::History;
-use crate::attachments::replication::PEER_HEADER;
+use super::error::{HistoryError, Result};
 use crate::attachments::Sha256;
+use crate::attachments::replication::PEER_HEADER;
 use crate::pipeline::edits::Credits;
-use crate::util::http_client::{body, FetchError};
+use crate::util::http_client::{FetchError, body};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
@@ -32,7 +32,7 @@ const REPORT_DELAY: Duration = Duration::from_millis(50);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// All credits are reported again at this interval, in case the keeper was restored from a backup.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
+const REPEAT_INTERVAL: Duration = Duration::from_hours(6);
 
 /// These limits keep a request and its reply under 1 MiB.
 const CREDIT_BYTES_MAX: usize = 128 << 10;

@@ -9,8 +9,8 @@ use driftwood_crdt::{Delta, Doc};
 use driftwood_store::Store;
 use driftwood_sync::DocumentName;
 
-use super::error::{HistoryError, Limit, Result};
 use super::Loaded;
+use super::error::{HistoryError, Limit, Result};
 pub(super) use crate::builds::merge;
 use crate::builds::{BuildError, Builds, Needs, Reservation};
 

@@ -1,8 +1,8 @@
 //! The history's part in a [restore](driftwood_sync::restore): it provides the past state, and keeps the state that is replaced.
 
 use driftwood_crdt::Delta;
-use driftwood_sync::restore::{self, Admission};
 use driftwood_sync::DocumentName;
+use driftwood_sync::restore::{self, Admission};
 
 use super::error::Result;
 use super::{Cut, History};

@@ -14,8 +14,8 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::Timeline;
+use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_store::files::create_private;
 use driftwood_store::postgres::{HistoryTicket, PostgresStore};
 use driftwood_store::{make_folder, sync_folder};
@@ -290,7 +290,7 @@ impl Shelf {
         let is_covered = |name: &str| prefixes.iter().any(|it| name.starts_with(it));
         match self {
             Self::Database(store) if store.history_table()?.1 => {
-                return Ok(store.history_names(prefixes)?)
+                return Ok(store.history_names(prefixes)?);
             }
             Self::Folder(folder) => {
                 let earlier = fs::read(folder.join(PREFIXES_FILE)).ok();

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_store::Stored;
-use driftwood_sync::{deletion, PurgeId};
+use driftwood_sync::{PurgeId, deletion};
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, Instant};
+use tokio::time::{Instant, sleep};
 
 use super::error::Result;
-use super::{limits, Cut, History};
+use super::{Cut, History, limits};
 use crate::pipeline::handle::Handle;
 
-const SWEEP_INTERVAL: Duration = Duration::from_secs(86_400);
+const SWEEP_INTERVAL: Duration = Duration::from_hours(24);
 
 /// The pause after a step that has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);

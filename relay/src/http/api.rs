@@ -24,14 +24,14 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Extension, Path, Query};
-use axum::http::{header, HeaderMap, HeaderValue, Request, Response, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use axum::middleware::map_response;
-use axum::routing::{get, MethodRouter};
+use axum::routing::{MethodRouter, get};
 use driftwood_crdt::{Doc, VersionVector};
 use driftwood_net::clock;
 use driftwood_net::connection::{BufferBudget, Charge};
-use driftwood_store::{empty_document, Store, StoreError, Stored};
-use driftwood_sync::{deletion, DocumentName, Limits, RateLimiter, Right};
+use driftwood_store::{Store, StoreError, Stored, empty_document};
+use driftwood_sync::{DocumentName, Limits, RateLimiter, Right, deletion};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
@@ -43,10 +43,10 @@ use self::document_body::Format;
 use self::etag::EntityTags;
 use self::last_writes::LastWrites;
 use self::problem::Problem;
-use super::proxy::Remote;
 use super::HttpState;
+use super::proxy::Remote;
 use crate::builds::kept::Merged;
-use crate::builds::{sealed_log, Builds, Needs, Reservation};
+use crate::builds::{Builds, Needs, Reservation, sealed_log};
 use crate::history::History;
 use crate::pipeline::event_loop::Budgets;
 use crate::pipeline::purge_status::Lift;
@@ -165,7 +165,7 @@ impl ListQuery {
     ) -> Result<Vec<Stored>, StoreError> {
         // Appending a zero byte to a name gives the smallest name that sorts after it.
         let behind = |name: &str| format!("{name}\0");
-        let mut from = self.after.as_deref().map(behind).unwrap_or_default();
+        let mut from = self.after.as_deref().map_or_default(behind);
         from = from.max(self.prefix.clone());
         let mut found = Vec::new();
         while found.len() < max {

@@ -125,7 +125,7 @@ impl Permits {
 
 #[cfg(unix)]
 fn raise_limit() -> usize {
-    use rustix::process::{getrlimit, setrlimit, Resource, Rlimit};
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     // macOS refuses to raise the soft limit to the hard limit that it reports, so fall back to 10,240.
     for current in [limit.maximum, Some(10_240)] {

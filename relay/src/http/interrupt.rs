@@ -4,20 +4,20 @@
 //! reset instead: the server does not poll a body whose reader has stalled, and a normal close would still deliver the
 //! socket's buffer.
 
-use std::pin::{pin, Pin};
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll};
 
 use axum::body::Body;
 use axum::extract::Extension;
-use axum::http::{header, HeaderValue, Request, Response, StatusCode};
+use axum::http::{HeaderValue, Request, Response, StatusCode, header};
 use axum::middleware::Next;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::Notify;
 
-use super::{public_error, HttpState};
+use super::{HttpState, public_error};
 use crate::access::{Interruption, RunningRequest};
 
 /// A response up to this size is written to the socket at once. Only a larger one is cut off if its caller loses access.

@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use axum::http::{header, HeaderMap};
+use axum::http::{HeaderMap, header};
 use ipnet::IpNet;
 
 use super::origin::is_loopback_host;

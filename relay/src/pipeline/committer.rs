@@ -13,9 +13,9 @@ mod maintenance;
 mod recent;
 mod trial;
 
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{mpsc as blocking, Arc};
+use std::sync::{Arc, mpsc as blocking};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
@@ -24,7 +24,7 @@ use driftwood_store::{Store, StoreError};
 use driftwood_sync::{DocumentLog, DocumentName, ErrorCode, LinkId, PurgeId, PurgeRecord};
 use tokio::sync::mpsc;
 
-use self::append::{append, ReadQueues};
+use self::append::{ReadQueues, append};
 use self::groups::{Ending, Groups};
 use self::load::load;
 pub(crate) use self::load::{shorten, with_anchors};
@@ -32,7 +32,7 @@ pub(crate) use self::maintenance::rest_after;
 use self::maintenance::{checkpoint, scrub};
 use self::recent::Recent;
 use self::trial::run_trials;
-pub(crate) use self::trial::{run_trial, Trial};
+pub(crate) use self::trial::{Trial, run_trial};
 use crate::builds::Builds;
 use crate::telemetry::metrics::Metrics;
 

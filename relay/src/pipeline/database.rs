@@ -11,21 +11,21 @@ use std::time::{Duration, Instant};
 
 use driftwood_crdt::VersionVector;
 use driftwood_net::clock;
-use driftwood_store::postgres::{Bus, BusEvent, Database, DatabaseSettings, PostgresStore};
 use driftwood_store::StoreError;
+use driftwood_store::postgres::{Bus, BusEvent, Database, DatabaseSettings, PostgresStore};
 use driftwood_sync::shared::{Broadcast, Exchange, Outcome};
 use driftwood_sync::{DocumentName, LinkId, NodeId, PurgeId, Scope, Summary, Time};
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot, Semaphore};
-use tokio::task::{spawn_blocking, JoinSet};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 use self::checkpoints::Checkpoints;
 pub(crate) use self::health::Health;
 use super::committer::{self, Done, Extra, Trial};
 use super::purge_status::{Lift, PurgeStatus};
-use crate::builds::first_download::Download;
 use crate::builds::Builds;
+use crate::builds::first_download::Download;
 use crate::telemetry::metrics::Metrics;
 
 /// The pause before a failed database request is retried.
@@ -47,8 +47,7 @@ const LOADS_MAX: usize = 3;
 const LOAD_BYTES: usize = 256 << 10;
 
 /// The warning for a database that is reached over a network without a certificate check.
-pub(crate) const UNVERIFIED: &str =
-    "the database's certificate is not verified; outside a private network, \
+pub(crate) const UNVERIFIED: &str = "the database's certificate is not verified; outside a private network, \
     add sslmode=verify-full to --database-url, and sslrootcert=FILE if the provider has its own CA";
 
 /// Deletes the attachments of purged documents. Blocks.
@@ -110,7 +109,9 @@ impl Connections {
             tracing::warn!("{UNVERIFIED}");
         }
         if !settings.replicated_storage && !database.has_synchronous_standby().await? {
-            tracing::info!("the database has no synchronous standby, so the level `replicated` is refused; if its storage is replicated, pass --database-replicated-storage");
+            tracing::info!(
+                "the database has no synchronous standby, so the level `replicated` is refused; if its storage is replicated, pass --database-replicated-storage"
+            );
         }
         // Errors are ignored here, because the periodic rollback check repeats these queries and reports failures.
         let _ = database.track_identity().await;

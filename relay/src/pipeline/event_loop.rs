@@ -17,12 +17,12 @@ use driftwood_crdt::VersionVector;
 use driftwood_net::connection::{BufferBudget, Event, SendQueues};
 use driftwood_store::StoreError;
 use driftwood_sync::{
-    deletion, Capacity, DocumentName, ErrorCode, Event as NodeEvent, Input, Level, LinkKind, Node,
-    Output,
+    Capacity, DocumentName, ErrorCode, Event as NodeEvent, Input, Level, LinkKind, Node, Output,
+    deletion,
 };
 use futures_util::future::Either;
 use tokio::sync::mpsc;
-use tokio::time::{sleep_until, timeout, Instant};
+use tokio::time::{Instant, sleep_until, timeout};
 
 pub(crate) use self::shared::Shared;
 use self::shared::Waiting;
@@ -34,8 +34,8 @@ use super::handle::Request;
 use super::pending::PendingCommits;
 use super::purge_status::{Lift, PeerStates, PurgeStatus};
 use crate::access::{Resource, Sessions};
-use crate::builds::first_download::{may_be_new, QUICK_BYTES_MAX};
 use crate::builds::Builds;
+use crate::builds::first_download::{QUICK_BYTES_MAX, may_be_new};
 use crate::telemetry::metrics::{Metrics, ReplicationLag, Report};
 use crate::telemetry::traces::OpenSpans;
 use crate::webhook::{ChangeKind, Changed};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use driftwood_crdt::{Dot, VersionVector};
 use driftwood_sync::{DocumentName, Node, ProtocolError};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout, Instant};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::due::Due;
 use super::purge_status::{Lift, PurgeStatus};

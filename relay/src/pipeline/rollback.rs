@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use driftwood_net::clock;
-use driftwood_sync::{Node, Output, Time, RECOVERY_PERIOD};
+use driftwood_sync::{Node, Output, RECOVERY_PERIOD, Time};
 
 /// Checks whether the data folder was copied or restored, and returns the time of the latest such detection. A failure
 /// is logged here. It must not stop the relay, which has to start on a full disk.

@@ -2,15 +2,15 @@
 //!
 //! Every function here blocks.
 
-use driftwood_store::postgres::PostgresStore;
 use driftwood_store::StoreError;
+use driftwood_store::postgres::PostgresStore;
 use driftwood_sync::RelayId;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::encryption::EncryptedNames;
 use crate::settings::expiry::Retention;
 use crate::settings::history::HistorySettings;
-use crate::settings::{capacity, Options};
+use crate::settings::{Options, capacity};
 
 /// A relay counts as running for this long after its last announcement.
 pub(crate) const RUNNING_SECONDS: u32 = 30;

@@ -26,7 +26,9 @@ pub enum ServeError {
         error: io::Error,
     },
     /// The UDP address for QUIC cannot be bound.
-    #[error("cannot listen on {listen} over UDP: {error}; choose another address with --quic, or `--quic off`")]
+    #[error(
+        "cannot listen on {listen} over UDP: {error}; choose another address with --quic, or `--quic off`"
+    )]
     Quic {
         /// The address.
         listen: String,

@@ -9,8 +9,8 @@ use driftwood_net::quic::Endpoint;
 use driftwood_net::tls::Identity;
 use tokio::net::TcpListener;
 
-use super::tcp::listen;
 use super::ServeError;
+use super::tcp::listen;
 use crate::settings::{Config, QUIC_OFF};
 
 /// The maximum number of ports tried for port 0. The free TCP port that the system picks may already be in use for UDP.
@@ -41,7 +41,7 @@ impl Listeners {
                         listener,
                         address,
                         quic,
-                    })
+                    });
                 }
                 Err(ServeError::Quic { error, .. })
                     if error.kind() == ErrorKind::AddrInUse

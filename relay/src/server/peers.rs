@@ -4,15 +4,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use driftwood_net::connection::{Close, Links, WeakLinks};
-use driftwood_net::dialer::{keep_connected, Address, DialOptions, LinkState, QUIC_RETRY_INTERVAL};
+use driftwood_net::dialer::{Address, DialOptions, LinkState, QUIC_RETRY_INTERVAL, keep_connected};
 use driftwood_net::tls::Trust;
 use driftwood_sync::{Input, LinkKind, Node, RelayId, Token};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{setup, ServeError};
+use super::{ServeError, setup};
 use crate::admin::known_peers;
-use crate::attachments::replication::{replicate, Replicator};
+use crate::attachments::replication::{Replicator, replicate};
 use crate::history::keeper::Keeper;
 use crate::pipeline::purge_status::PeerStates;
 use crate::settings::history::HistorySettings;

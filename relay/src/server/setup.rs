@@ -9,10 +9,10 @@ use std::time::Duration;
 use driftwood_net::tls::Identity;
 use driftwood_sync::{Capacity, Node, NodeId};
 
-use super::storage::Opened;
 use super::ServeError;
+use super::storage::Opened;
 use crate::access::{Access, Authorizer, Sessions};
-use crate::attachments::{location, Attachments};
+use crate::attachments::{Attachments, location};
 use crate::auth::{KeySet, Keys};
 use crate::http::proxy::TrustedProxies;
 use crate::pipeline::database::Connections;
@@ -21,7 +21,7 @@ use crate::settings::encryption::EncryptedNames;
 use crate::settings::expiry::Retention;
 use crate::settings::history::HistorySettings;
 use crate::settings::memory::{self, Memory};
-use crate::settings::{capacity, Config, Options};
+use crate::settings::{Config, Options, capacity};
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::otlp::Collector;
 use crate::util::http_client::Outbound;
@@ -213,7 +213,9 @@ fn authorizer(options: &Options, outbound: &Outbound) -> Result<Option<Authorize
         )
     })?;
     if endpoint.is_cleartext() {
-        tracing::warn!("--authorize-url receives users' tokens without TLS; use https outside a private network");
+        tracing::warn!(
+            "--authorize-url receives users' tokens without TLS; use https outside a private network"
+        );
     }
     let seconds = options
         .authorize_cache_seconds
@@ -240,7 +242,9 @@ fn keys(
         ));
     }
     if url.is_some() && issuer.is_none() {
-        tracing::warn!("--auth-keys-url without --auth-issuer accepts any issuer; providers may share keys between tenants");
+        tracing::warn!(
+            "--auth-keys-url without --auth-issuer accepts any issuer; providers may share keys between tenants"
+        );
     }
     let set = KeySet::new(url, issuer, outbound).map_err(|error| match url {
         Some(_) => ServeError::Key(error),

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use driftwood_crdt::Delta;
 use driftwood_store::Store;
-use driftwood_sync::{is_near_limit, DocumentName};
+use driftwood_sync::{DocumentName, is_near_limit};
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, Instant};
+use tokio::time::{Instant, sleep};
 
-use crate::builds::{merge, sealed_log, BuildError, Builds, Needs};
+use crate::builds::{BuildError, Builds, Needs, merge, sealed_log};
 use crate::pipeline::handle::Handle;
 
 const INTERVAL: Duration = Duration::from_secs(10);

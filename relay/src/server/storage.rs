@@ -11,25 +11,25 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::monitor::Monitor;
-use super::{setup, ServeError};
+use super::{ServeError, setup};
 use crate::access::Access;
-use crate::attachments::{location, Attachments};
+use crate::attachments::{Attachments, location};
 use crate::builds::set_aside::{self, SetAside};
-use crate::builds::{sealed_log, Builds};
-use crate::expiry::notes::Notebook;
+use crate::builds::{Builds, sealed_log};
 use crate::expiry::Parts;
+use crate::expiry::notes::Notebook;
+use crate::history::History;
 use crate::history::keeper::Keeper;
 use crate::history::shelf::Shelf;
-use crate::history::History;
 use crate::pipeline::committer::{Committer, Done, Task};
 use crate::pipeline::database::{Connections, Executor};
 use crate::pipeline::event_loop::{Budgets, Shared, Storage};
 use crate::pipeline::siblings::Announcement;
 use crate::pipeline::startup::{restore, warn_of_plain_documents};
 use crate::pipeline::{rollback, runs};
+use crate::settings::Options;
 use crate::settings::history::HistorySettings;
 use crate::settings::memory::Memory;
-use crate::settings::Options;
 use crate::telemetry::metrics::Metrics;
 
 /// Where the documents are stored.

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use tokio::net::{lookup_host, TcpListener, TcpSocket};
+use tokio::net::{TcpListener, TcpSocket, lookup_host};
 
 /// The listen backlog. When many clients reconnect at once, those that do not fit wait a second for a SYN retransmission.
 const BACKLOG: u32 = 4096;

@@ -4,8 +4,7 @@ use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{Node, Scope};
 
 /// How to keep using a plain document that has a reserved name.
-pub(crate) const PLAIN_REMEDY: &str =
-    "start every relay with --plain-prefix PREFIX, and open the document with the client option `plain`";
+pub(crate) const PLAIN_REMEDY: &str = "start every relay with --plain-prefix PREFIX, and open the document with the client option `plain`";
 
 /// The reserved names, except those under a `--plain-prefix`.
 #[derive(Clone, Debug, Default)]

@@ -8,7 +8,7 @@ use driftwood_sync::DocumentName;
 use super::encryption::EncryptedNames;
 use crate::util::duration;
 
-const PERIOD_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+const PERIOD_MAX: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// How long a document's unused data is kept; `None` means for ever.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

@@ -6,12 +6,12 @@ use std::time::Duration;
 use driftwood_net::dialer::Address;
 use driftwood_sync::{DocumentName, Right};
 
-use super::encryption::EncryptedNames;
 use super::Options;
+use super::encryption::EncryptedNames;
 use crate::util::duration;
 
 const IDLE: Duration = Duration::from_secs(60);
-const IDLE_MAX: Duration = Duration::from_secs(86_400);
+const IDLE_MAX: Duration = Duration::from_hours(24);
 const SCHEDULE: &str = "all=1d,1h=7d,1d=90d,7d=365d,30d=forever";
 
 #[derive(Debug)]
@@ -90,7 +90,7 @@ impl HistorySettings {
                     return Err((
                         "--history-access",
                         format!("`{other}` is not read, write or admin"),
-                    ))
+                    ));
                 }
             },
             keeper: keeper.map_err(|error| ("--history-at", error.to_string()))?,

@@ -84,7 +84,7 @@ pub(crate) fn available() -> Option<u64> {
 /// The lower of `ulimit -d` and `ulimit -v`.
 #[cfg(target_os = "linux")]
 fn resource_limit() -> Option<u64> {
-    use rustix::process::{getrlimit, Resource};
+    use rustix::process::{Resource, getrlimit};
     let limits = [Resource::Data, Resource::As].map(|it| getrlimit(it).current);
     limits.into_iter().flatten().min()
 }

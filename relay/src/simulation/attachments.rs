@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use driftwood_sync::{DocumentName, Right};
 use object_store::memory::InMemory;
-use ring::digest::{digest, SHA256};
+use ring::digest::{SHA256, digest};
 
 use super::Relay;
-use crate::attachments::{block_on, Attachment, AttachmentError, AttachmentStore, Sha256, Upload};
+use crate::attachments::{Attachment, AttachmentError, AttachmentStore, Sha256, Upload, block_on};
 use crate::builds::set_aside::Place;
 use crate::expiry::notes::Notebook;
 use crate::history::shelf::Shelf;
-use crate::http::api::attachments::simulated::{authorize, Refusal};
+use crate::http::api::attachments::simulated::{Refusal, authorize};
 use crate::pipeline::event_loop::stepping::Step;
 
 /// Returns the name of an attachment with this content.

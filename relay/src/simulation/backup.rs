@@ -3,9 +3,9 @@
 //! A backup blocks, so it runs on its own thread. That thread and the caller take turns, which keeps a run deterministic.
 
 use std::io::{self, Write};
-use std::sync::atomic::AtomicBool;
-use std::sync::mpsc::{channel, Receiver, Sender};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 
 use driftwood_crdt::Timeline;

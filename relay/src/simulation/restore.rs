@@ -1,8 +1,8 @@
 //! The route through which a client restores a version on a simulated relay, without HTTP.
 
 use driftwood_crdt::Delta;
-use driftwood_sync::restore::{self, Admission};
 use driftwood_sync::DocumentName;
+use driftwood_sync::restore::{self, Admission};
 use tokio::sync::oneshot;
 
 use super::Relay;

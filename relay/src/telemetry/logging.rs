@@ -2,12 +2,12 @@
 //! tokens.
 
 use std::fmt::Write as _;
-use std::io::{self, stderr, IsTerminal as _};
+use std::io::{self, IsTerminal as _, stderr};
 
 use tracing_subscriber::filter::{LevelFilter, ParseError};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
-use tracing_subscriber::{fmt, EnvFilter};
+use tracing_subscriber::{EnvFilter, fmt};
 
 /// An invalid log filter.
 #[derive(Debug, thiserror::Error)]

@@ -11,7 +11,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 
 use super::health::Health;
-use super::snapshot::{Data, Histogram, Metric, Point, Snapshot, BOUNDS};
+use super::snapshot::{BOUNDS, Data, Histogram, Metric, Point, Snapshot};
 use super::traces::Traces;
 
 /// The first byte of messages that carry a delta, or a part of one.

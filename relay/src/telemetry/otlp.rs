@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, sleep_until, timeout, Instant};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 pub(crate) use self::collector::Collector;
 use super::metrics::{Metrics, Report};

@@ -439,8 +439,10 @@ mod tests {
     fn disabled_tracing_records_nothing() {
         let traces = Traces::default();
         let attributes = || -> [Attribute; 0] { panic!("attributes must not be evaluated") };
-        assert!(traces
-            .record(Operation::Load, Parent::Root, quick(), attributes)
-            .is_none());
+        assert!(
+            traces
+                .record(Operation::Load, Parent::Root, quick(), attributes)
+                .is_none()
+        );
     }
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use driftwood_store::{Store, StoreError};
-use tokio::time::{interval, Interval, MissedTickBehavior};
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 /// How often files are checked for changes. Polling is used because it is cheap and works on every file system.
 const POLL_INTERVAL: Duration = Duration::from_millis(400);

@@ -27,7 +27,7 @@ impl From<reqwest::Error> for FetchError {
     fn from(error: reqwest::Error) -> Self {
         let error = error.without_url();
         let causes = std::iter::successors(Some(&error as &dyn Error), |&it| it.source());
-        let mut text = causes.last().map(ToString::to_string).unwrap_or_default();
+        let mut text = causes.last().map_or_default(ToString::to_string);
         if text.contains("UnknownIssuer") {
             text.push_str("; add the server's CA certificate with --outbound-ca");
         }

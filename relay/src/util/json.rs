@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use driftwood_crdt::{limits, Doc, Dot, ItemRef, Kind, TreeRef, Value};
+use driftwood_crdt::{Doc, Dot, ItemRef, Kind, TreeRef, Value, limits};
 use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value as Json;

@@ -2,7 +2,7 @@
 
 use driftwood_crdt::limits::REPLICAS_MAX;
 use driftwood_store::Stored;
-use driftwood_sync::{is_near_limit, ErrorCode};
+use driftwood_sync::{ErrorCode, is_near_limit};
 use serde::Serialize;
 
 #[derive(Serialize)]

@@ -12,8 +12,8 @@ use driftwood_sync::{ErrorCode, Message, Part};
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
-use crate::crowd::{percentile, Crowd};
-use crate::hostile::{frame, hello, long, open, Ending, Hostile};
+use crate::crowd::{Crowd, percentile};
+use crate::hostile::{Ending, Hostile, frame, hello, long, open};
 use crate::login::Office;
 use crate::support::{Author, Program};
 

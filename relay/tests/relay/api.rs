@@ -1,20 +1,20 @@
 //! The HTTP document API, as used by a script without a CRDT library.
 
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use clap::Parser as _;
 use driftwood_crdt::{Expand, Kind, Unit};
 use driftwood_relay::config::{Args, Config, Rates};
 use driftwood_store::{MemoryStore, Store};
 use driftwood_sync::PurgeId;
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 
 use crate::login::Office;
 use crate::loopback::http;
 use crate::staged::Staged;
 use crate::store_contract::append;
-use crate::support::{name, soon, until, Author, Guest, Relay};
+use crate::support::{Author, Guest, Relay, name, soon, until};
 
 /// An HTTP response. `tag` is its `ETag`.
 struct Answer {
@@ -245,9 +245,11 @@ async fn writes_after_a_purge_use_a_new_replica_id() {
         .purge(&[PurgeId::of(&name("trip"))].into())
         .expect("purged");
     assert_eq!(post(&relay, "trip", &[], insert("new")).await.status, 200);
-    assert!(version()
-        .iter()
-        .all(|(replica, _)| before.get(replica) == 0));
+    assert!(
+        version()
+            .iter()
+            .all(|(replica, _)| before.get(replica) == 0)
+    );
     relay.stop().await.expect("a clean shutdown");
 }
 
@@ -621,9 +623,11 @@ async fn foreign_origins_and_hosts_are_refused() {
     );
     let rebound =
         "GET /api/documents/trip HTTP/1.1\r\nHost: evil.example\r\nConnection: close\r\n\r\n";
-    assert!(http(relay.address, rebound)
-        .await
-        .starts_with("HTTP/1.1 403"));
+    assert!(
+        http(relay.address, rebound)
+            .await
+            .starts_with("HTTP/1.1 403")
+    );
     relay.stop().await.expect("a clean shutdown");
 }
 
@@ -812,7 +816,7 @@ async fn assign_takes_a_text_beyond_the_limit_of_a_value() {
     ] {
         assert_eq!(post(&relay, "book", &[], changes).await.status, status);
         let read = get(&relay, "book", &[]).await.body;
-        assert!(read == json!({ "book": { "body": expected } }));
+        assert_eq!(read, json!({ "book": { "body": expected } }));
     }
 }
 

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::operation::metric;
-use crate::support::{noise, soon, Program};
+use crate::support::{Program, noise, soon};
 
 const PART: usize = 1 << 20;
 
@@ -64,7 +64,7 @@ impl Client {
     }
 
     fn builder() -> reqwest::ClientBuilder {
-        reqwest::Client::builder()
+        crate::support::http_client()
             .no_proxy()
             .pool_max_idle_per_host(0)
     }

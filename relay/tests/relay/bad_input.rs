@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_store::MemoryStore;
-use driftwood_sync::{ErrorCode, Hello, Level, Message, NodeId, Role, PROTOCOL_VERSIONS};
+use driftwood_sync::{ErrorCode, Hello, Level, Message, NodeId, PROTOCOL_VERSIONS, Role};
 use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio_tungstenite::tungstenite::{protocol, Message as Frame};
-use tokio_tungstenite::{connect_async, MaybeTlsStream, WebSocketStream};
+use tokio_tungstenite::tungstenite::{Message as Frame, protocol};
+use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
 use crate::hostile::{decode, frame};
-use crate::support::{name, soon, until, Author, Guest, Relay};
+use crate::support::{Author, Guest, Relay, name, soon, until};
 
 type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 

@@ -9,8 +9,8 @@ use tempfile::TempDir;
 
 use crate::loopback::http;
 use crate::operation::{get, metric};
-use crate::store_contract::{append, replay, ON_DISK};
-use crate::support::{name, noise, soon, Author, Program};
+use crate::store_contract::{ON_DISK, append, replay};
+use crate::support::{Author, Program, name, noise, soon};
 
 /// A client's `Host` implementation that uploads its changes as one merged delta, as the npm package does.
 struct Replica {
@@ -44,11 +44,9 @@ impl Host for Replica {
         since: &VersionVector,
         anchors: &[Dot],
     ) -> Result<Vec<Arc<[u8]>>, ErrorCode> {
-        Ok(vec![self
-            .doc
-            .delta_with_anchors(since, anchors)
-            .encode()
-            .into()])
+        Ok(vec![
+            self.doc.delta_with_anchors(since, anchors).encode().into(),
+        ])
     }
 
     fn notice(&mut self, notice: Notice) {
@@ -229,13 +227,17 @@ async fn a_document_above_a_lowered_limit_can_be_read_and_shrunk() {
         let refused = request(&relay, "POST", "album", set).await;
         assert!(refused.contains("size limit of 30000 bytes"), "{refused}");
         let delete = format!(r#"{{"changes":[{{"op":"delete","at":["m"],"key":"{key}"}}]}}"#);
-        assert!(request(&relay, "POST", "album", &delete)
-            .await
-            .starts_with("HTTP/1.1 200"));
+        assert!(
+            request(&relay, "POST", "album", &delete)
+                .await
+                .starts_with("HTTP/1.1 200")
+        );
     }
-    assert!(request(&relay, "POST", "album", set)
-        .await
-        .starts_with("HTTP/1.1 200"));
+    assert!(
+        request(&relay, "POST", "album", set)
+            .await
+            .starts_with("HTTP/1.1 200")
+    );
 }
 
 #[tokio::test]

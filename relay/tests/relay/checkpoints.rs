@@ -1,7 +1,7 @@
 //! Checkpoints: the catch-up deltas that they keep for outdated replicas, and the erased content that they must drop.
 
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId};
 use driftwood_store::{MemoryStore, Store, StoreOptions};
@@ -10,8 +10,8 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use crate::staged::Staged;
-use crate::store_contract::{append, on_each, replay, ON_DISK};
-use crate::support::{name, noise, soon, until, Author, Guest, Relay};
+use crate::store_contract::{ON_DISK, append, on_each, replay};
+use crate::support::{Author, Guest, Relay, name, noise, soon, until};
 
 const SECRET: &str = "Rumpelstiltskin";
 

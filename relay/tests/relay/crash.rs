@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use driftwood_crdt::VersionVector;
@@ -12,7 +12,7 @@ use driftwood_sync::Level;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::support::{name, noise, soon, until, Guest, Program};
+use crate::support::{Guest, Program, name, noise, soon, until};
 
 const WRITERS: u64 = 4;
 
@@ -230,7 +230,7 @@ async fn crash(folder: &Path, rounds: usize, more: &[&str]) {
         )
         .await;
         for guest in &guests {
-            assert!(guest.body(document) == guests[0].body(document));
+            assert_eq!(guest.body(document), guests[0].body(document));
         }
     }
 }

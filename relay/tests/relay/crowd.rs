@@ -11,7 +11,7 @@ use futures_util::future::select_all;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::support::{soon, Guest};
+use crate::support::{Guest, soon};
 
 /// The interval between one client's writes.
 const WRITE_EVERY: Duration = Duration::from_millis(500);

@@ -1,13 +1,13 @@
 //! Storage failures: a full disk, a damaged document and a failed fsync.
 
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use driftwood_store::Store;
 use driftwood_sync::{ErrorCode, Level};
 
 use crate::staged::Staged;
-use crate::support::{name, until, Guest, Relay};
+use crate::support::{Guest, Relay, name, until};
 
 #[tokio::test]
 async fn a_full_disk_is_reported_and_pauses_acknowledgements_until_space_is_freed() {
@@ -58,11 +58,12 @@ async fn a_damaged_document_is_refused_without_affecting_others() {
         ann.problems().contains(&ErrorCode::StoreCorrupt) && ann.saved("work", Level::Relay)
     })
     .await;
-    assert!(ann
-        .client
-        .node()
-        .saved(&name("trip"), Level::Relay)
-        .is_empty());
+    assert!(
+        ann.client
+            .node()
+            .saved(&name("trip"), Level::Relay)
+            .is_empty()
+    );
     relay.stop().await.expect("a clean shutdown");
 }
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use driftwood_sync::Level;
 use tempfile::TempDir;
 
-use crate::support::{noise, until, Guest, Program};
+use crate::support::{Guest, Program, noise, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_flood_that_exhausts_file_descriptors_does_not_affect_existing_clients() {

@@ -9,7 +9,7 @@ use driftwood_sync::{ErrorCode, Level};
 use tempfile::TempDir;
 
 use super::store_log::{find, segments};
-use super::support::{name, until, Author, Guest, Relay};
+use super::support::{Author, Guest, Relay, name, until};
 
 fn store(folder: &Path) -> Arc<dyn Store> {
     Arc::new(LogStore::open(folder).expect("a store"))

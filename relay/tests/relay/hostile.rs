@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{
-    Channel, Control, ErrorCode, Hello, Message, NodeId, Role, PROTOCOL_VERSIONS,
+    Channel, Control, ErrorCode, Hello, Message, NodeId, PROTOCOL_VERSIONS, Role,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};

@@ -12,7 +12,7 @@ use driftwood_store::{LogStore, MemoryStore, Store};
 use driftwood_sync::{ErrorCode, Input, Level, Token};
 use tempfile::TempDir;
 
-use crate::support::{name, until, Guest, Program, Relay};
+use crate::support::{Guest, Program, Relay, name, until};
 
 /// A token issuer: a signing key in a temporary folder, with helpers to start relays that trust it.
 pub(crate) struct Office {

@@ -1,8 +1,8 @@
 //! One relay in this process, real sockets.
 
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use driftwood_client::driver::{LinkState, Notice};
 use driftwood_relay::config::Config;
@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::staged::Staged;
-use crate::support::{name, soon, until, Guest, Program, Relay};
+use crate::support::{Guest, Program, Relay, name, soon, until};
 
 #[tokio::test]
 async fn two_clients_receive_each_others_edits() {
@@ -153,11 +153,12 @@ async fn acknowledgements_wait_for_the_flush_and_queued_changes_share_one_flush(
         })
         .await;
     }
-    assert!(ann
-        .client
-        .node()
-        .saved(&name("trip"), Level::Relay)
-        .is_empty());
+    assert!(
+        ann.client
+            .node()
+            .saved(&name("trip"), Level::Relay)
+            .is_empty()
+    );
 
     store.release_flushes();
     until("saved", [&mut ann, &mut bob], |[ann, _]| {

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::operation::get;
-use crate::support::{until, Guest, Program};
+use crate::support::{Guest, Program, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_relay_exits_with_an_error_when_its_folder_is_deleted_and_can_restart() {

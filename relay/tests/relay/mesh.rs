@@ -1,7 +1,7 @@
 //! Relays that are linked by `--peer`.
 
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use driftwood_crdt::VersionVector;
 use driftwood_relay::config::Config;
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::loopback::http;
 use crate::operation::{get, metric};
 use crate::proxy::Proxy;
-use crate::support::{copy_folder, soon, until, Guest, Program, Relay};
+use crate::support::{Guest, Program, Relay, copy_folder, soon, until};
 
 fn replicated(guest: &Guest) -> bool {
     guest.saved("trip", Level::Replicated)

@@ -9,7 +9,7 @@ use clap::Parser as _;
 use driftwood_crdt::ReplicaId;
 use driftwood_relay::config::{Args, Config};
 use driftwood_relay::server::Server;
-use driftwood_store::{LogStore, MemoryStore, Store, Stored, CHECKPOINT_RECORDS};
+use driftwood_store::{CHECKPOINT_RECORDS, LogStore, MemoryStore, Store, Stored};
 use driftwood_sync::{ErrorCode, Level};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use crate::loopback::http;
 use crate::store_contract::{append, replay};
 use crate::store_log::{find, segments};
-use crate::support::{name, soon, until, Author, Guest, Program, Relay};
+use crate::support::{Author, Guest, Program, Relay, name, soon, until};
 
 /// Runs a command on a data folder. Returns whether it reported success and its output, or the error that stopped it.
 pub(crate) fn command(data: &Path, args: &[&str]) -> Result<(bool, String), String> {
@@ -233,7 +233,7 @@ fn a_backup_leaves_the_unfinished_file_of_a_running_one_alone() {
     let partial = folder.path().join("backup.partial");
     std::fs::write(&partial, "half").expect("written");
     let running = std::fs::File::open(&partial).expect("opened");
-    fs4::fs_std::FileExt::lock_exclusive(&running).expect("locked");
+    running.lock().expect("locked");
     let error = command(&data, &["backup", file.to_str().expect("utf-8")]).expect_err("refused");
     assert!(error.contains("another backup is writing it"), "{error}");
     assert_eq!(std::fs::read(&partial).expect("still there"), b"half");
@@ -349,10 +349,12 @@ fn migration_between_backends_keeps_documents_owners_and_the_relay_id() {
         command(to, &["backup", path]).expect("the command runs");
         let new = folder.path().join(format!("new {kind}"));
         let args = ["restore", path, "--store", kind];
-        assert!(command(&new, &args)
-            .expect("the command runs")
-            .1
-            .contains("2 documents"));
+        assert!(
+            command(&new, &args)
+                .expect("the command runs")
+                .1
+                .contains("2 documents")
+        );
         let store = driftwood_store::open(&new, None).expect("a store");
         assert_eq!(replay(&*store, "trip").canonical(), author.doc.canonical());
     }
@@ -572,7 +574,7 @@ async fn a_refused_delta_is_counted_in_the_metrics() {
     let mut ann = Guest::at(relay.address, 1, "trip");
     let far = name("trip");
     let author = ann.client.host_mut().authors.get_mut(&far).expect("open");
-    let ahead = driftwood_net::clock::now() + Duration::from_secs(3 * 86_400);
+    let ahead = driftwood_net::clock::now() + Duration::from_hours(3 * 24);
     let mut edit = author.doc.edit(ahead.as_millis());
     edit.map("meta").set("title", "x").expect("fits");
     let delta = edit.commit().encode().into();

@@ -3,20 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::process::Command;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
+use axum::Router;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use axum::Router;
 use driftwood_relay::config::Config;
 use driftwood_relay::server::Server;
 use driftwood_store::MemoryStore;
 use driftwood_sync::Level;
 use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::common::v1::{any_value, AnyValue, KeyValue};
+use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use opentelemetry_proto::tonic::metrics::v1::{metric, number_data_point};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message as _;
@@ -28,7 +28,7 @@ use tokio::task::JoinHandle;
 use crate::login::Office;
 use crate::loopback::http;
 use crate::operation::{command, get, metric};
-use crate::support::{soon, until, Guest, Program, Relay};
+use crate::support::{Guest, Program, Relay, soon, until};
 
 /// A mock OTLP collector and webhook receiver that records its requests.
 struct Collector {
@@ -300,9 +300,11 @@ async fn exports_contain_spans_and_metrics_but_no_content_or_credentials() {
     assert!(reasons.into_iter().any(|reason| reason == "GOING_AWAY"));
     let syncs = collector.named("fsync");
     let commits = collector.named("commit");
-    assert!(syncs
-        .iter()
-        .all(|sync| commits.iter().any(|it| it.span_id == sync.parent_span_id)));
+    assert!(
+        syncs
+            .iter()
+            .all(|sync| commits.iter().any(|it| it.span_id == sync.parent_span_id))
+    );
     let loads = collector.named("load");
     let first = |load: &&&Span| text(&load.attributes, "driftwood.first") == "true";
     let load = loads.iter().find(first).expect("bob's first sync");

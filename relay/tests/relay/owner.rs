@@ -1,6 +1,6 @@
 //! Admin commands that root runs on the data folder of a relay that runs as another user.
 
-use std::os::unix::fs::{chown, MetadataExt as _, PermissionsExt};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +8,7 @@ use std::process::Command;
 use driftwood_sync::Level;
 use tempfile::TempDir;
 
-use crate::support::{until, Guest, Program};
+use crate::support::{Guest, Program, until};
 
 /// The relay's user and group ID. No such account needs to exist.
 const SERVICE: u32 = 44_550;

@@ -8,10 +8,10 @@ use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_relay::config::Config;
 use driftwood_store::{MemoryStore, Store as _};
 use flate2::read::GzDecoder;
-use reqwest::{Client, Method, RequestBuilder};
+use reqwest::{Method, RequestBuilder};
 
 use crate::login::Office;
-use crate::support::{name, Relay};
+use crate::support::{Relay, http_client, name};
 
 const PAGE: &str = "https://notes.example";
 
@@ -31,7 +31,10 @@ async fn start(config: Config, text: &str) -> Result<Relay> {
 
 fn request(relay: &Relay, method: Method, path: &str) -> RequestBuilder {
     let url = format!("http://{}/api/documents/{path}", relay.address);
-    Client::new().request(method, url)
+    http_client()
+        .build()
+        .expect("a client")
+        .request(method, url)
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::io::Read as _;
 use std::net::TcpListener;
 use std::process::Command;
 
-use driftwood_sync::{ErrorCode, Hello, Message, NodeId, Role, PROTOCOL_VERSION_MAX};
+use driftwood_sync::{ErrorCode, Hello, Message, NodeId, PROTOCOL_VERSION_MAX, Role};
 use tempfile::TempDir;
 use tokio_tungstenite::tungstenite::{self, protocol::CloseFrame};
 

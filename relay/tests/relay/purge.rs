@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::ReplicaId;
+use driftwood_crdt::ordered::BTreeMap;
 use driftwood_relay::config::Config;
 use driftwood_store::{MemoryStore, Store, StoreOptions};
 use driftwood_sync::{ErrorCode, Level, PurgeId, PurgeRecord, RelayId, Time};
@@ -15,8 +15,8 @@ use tempfile::TempDir;
 use crate::loopback::http;
 use crate::operation::command;
 use crate::operation::get;
-use crate::store_contract::{append, replay, ON_DISK};
-use crate::support::{copy_folder, name, soon, until, Author, Guest, Program, Relay};
+use crate::store_contract::{ON_DISK, append, replay};
+use crate::support::{Author, Guest, Program, Relay, copy_folder, name, soon, until};
 
 /// Content that compression leaves intact in a short delta, so that tests can search files for it.
 const SECRET: &str = "Qz7Secret";

@@ -19,9 +19,9 @@ use tokio::task::JoinHandle;
 
 use crate::hostile::open;
 use crate::login::Office;
-use crate::stranger::{framed, Stranger};
-use crate::support::{name, noise, soon, until, Guest, Program, Relay};
-use crate::tls::{reasons, Authority};
+use crate::stranger::{Stranger, framed};
+use crate::support::{Guest, Program, Relay, name, noise, soon, until};
+use crate::tls::{Authority, reasons};
 
 fn url(relay: SocketAddr) -> String {
     format!("quic://localhost:{}", relay.port())
@@ -406,7 +406,7 @@ async fn a_large_document_does_not_hold_up_small_changes_of_another() {
         bob.version("large") == ann.version("large")
     })
     .await;
-    assert!(bob.body("large") == ann.body("large"));
+    assert_eq!(bob.body("large"), ann.body("large"));
     relay.stop().await.expect("a clean shutdown");
 }
 

@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use crate::hostile::{hello, open};
-use crate::stranger::{dial, framed, varint, Stranger};
-use crate::support::{until, Guest, Relay};
+use crate::stranger::{Stranger, dial, framed, varint};
+use crate::support::{Guest, Relay, until};
 use crate::tls::Authority;
 
 /// The most streams that one connection may open.

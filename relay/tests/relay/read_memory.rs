@@ -4,7 +4,7 @@ use driftwood_crdt::{Doc, ReplicaId, Value};
 use driftwood_store::{LogStore, Store as _};
 
 use crate::loopback::http;
-use crate::support::{name, Program};
+use crate::support::{Program, name};
 
 #[tokio::test]
 async fn reading_binary_values_takes_at_most_eight_times_their_size() -> anyhow::Result<()> {

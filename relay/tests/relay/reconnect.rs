@@ -1,7 +1,7 @@
 //! The Rust client's token callback, its wait after `RATE_LIMITED`, and many documents on one socket.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use driftwood_client::driver::{LinkState, Notice};
@@ -10,7 +10,7 @@ use driftwood_store::MemoryStore;
 use driftwood_sync::{ErrorCode, Level};
 
 use crate::login::Office;
-use crate::support::{name, until, Guest, Relay};
+use crate::support::{Guest, Relay, name, until};
 
 fn outages(guest: &Guest) -> Vec<(&str, Duration)> {
     let notices = guest.client.host().notices.iter();

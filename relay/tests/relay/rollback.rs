@@ -9,7 +9,7 @@ use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_sync::{ErrorCode, Input, Level};
 
 use crate::login::Office;
-use crate::support::{copy_folder, name, until, Guest, Program};
+use crate::support::{Guest, Program, copy_folder, name, until};
 
 const TRIP: &str = "trip";
 

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::process::Command;
 
 use driftwood_crdt::{Doc, ReplicaId, Value};
-use driftwood_store::{LogStore, Store as _, CHECKPOINT_RECORDS};
+use driftwood_store::{CHECKPOINT_RECORDS, LogStore, Store as _};
 use driftwood_sync::{ErrorCode, Level};
 
 use crate::loopback::http;
 use crate::operation::{command, get, metric};
-use crate::support::{name, soon, until, Guest, Program};
+use crate::support::{Guest, Program, name, soon, until};
 
 /// The data segment limit of the relay, in KiB.
 const CAP_KIB: u32 = 192 << 10;
@@ -87,10 +87,12 @@ async fn a_checkpoint_that_ran_out_of_memory_is_not_retried_after_restart() -> a
     store_oversized(data.path())?;
     // `--memory` overstates the available memory, so the relay runs out during the checkpoint.
     let overstated = ["--memory", "64GiB"];
-    assert!(!start_capped(data.path(), &overstated)
-        .ended()
-        .await
-        .success());
+    assert!(
+        !start_capped(data.path(), &overstated)
+            .ended()
+            .await
+            .success()
+    );
 
     for replica in [2, 3] {
         let relay = start_capped(data.path(), &overstated);
@@ -147,8 +149,8 @@ async fn an_oversized_document_is_served_but_not_merged_in_memory() -> anyhow::R
 }
 
 #[tokio::test]
-async fn raising_the_memory_limit_makes_an_oversized_document_writable_even_if_no_checkpoint_is_due(
-) -> anyhow::Result<()> {
+async fn raising_the_memory_limit_makes_an_oversized_document_writable_even_if_no_checkpoint_is_due()
+-> anyhow::Result<()> {
     let data = tempfile::tempdir()?;
     let store = LogStore::open(data.path())?;
     let mut doc = Doc::new(ReplicaId::new(1));

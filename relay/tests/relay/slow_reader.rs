@@ -1,7 +1,7 @@
 //! Clients that stop reading.
 
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use crate::loopback::http;
 use crate::operation::{get, metric};
 use crate::proxy::Proxy;
 use crate::staged::Staged;
-use crate::support::{noise, soon, until, Guest, Program, Relay};
+use crate::support::{Guest, Program, Relay, noise, soon, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_reader_does_not_block_others_and_catches_up() {

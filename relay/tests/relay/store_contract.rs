@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_store::{
-    LogStore, MemoryStore, Owner, RedbStore, Store, StoreError, StoreOptions, CHECKPOINT_RECORDS,
+    CHECKPOINT_RECORDS, LogStore, MemoryStore, Owner, RedbStore, Store, StoreError, StoreOptions,
     TAIL_RECORDS,
 };
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use crate::support::{name, noise, Author};
+use crate::support::{Author, name, noise};
 
 /// A function that opens an on-disk store.
 pub(crate) type Open = fn(&Path, &StoreOptions) -> Result<Box<dyn Store>, StoreError>;

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use driftwood_store::{open, open_to_read, Kind, StoreError, StoreOptions};
-use driftwood_sync::{expiry, ErrorCode};
+use driftwood_store::{Kind, StoreError, StoreOptions, open, open_to_read};
+use driftwood_sync::{ErrorCode, expiry};
 use tempfile::TempDir;
 
-use crate::store_contract::{append, replay, ON_DISK};
-use crate::support::{name, Author};
+use crate::store_contract::{ON_DISK, append, replay};
+use crate::support::{Author, name};
 
 /// Every file below a folder with its content.
 pub(crate) fn files(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -38,7 +38,7 @@ fn a_folder_with_a_newer_store_format_is_refused_and_left_unchanged() {
         let error = error.err().expect("refused");
         assert_eq!(error.code(), Some(ErrorCode::FormatTooNew), "{kind}");
         assert!(error.to_string().contains("format 10"), "{error}");
-        assert!(files(folder.path()) == before);
+        assert_eq!(files(folder.path()), before);
     }
 }
 
@@ -72,7 +72,7 @@ fn a_folder_of_format_1_is_refused_with_the_release_that_converts_it() {
     let error = open(folder.path(), None).err().expect("refused");
     let remedy = "version 0.1.4: `driftwood-relay migrate --from";
     assert!(error.to_string().contains(remedy), "{error}");
-    assert!(files(folder.path()) == before);
+    assert_eq!(files(folder.path()), before);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn a_folder_with_foreign_files_is_refused_and_unchanged() {
         let before = files(folder.path());
         let opened = open(folder.path(), &StoreOptions::default());
         assert!(matches!(opened, Err(StoreError::Foreign { .. })));
-        assert!(files(folder.path()) == before);
+        assert_eq!(files(folder.path()), before);
     }
 }
 

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::store_contract::{append, replay};
 use crate::store_folder::files;
-use crate::support::{copy_folder, name, noise, Author};
+use crate::support::{Author, copy_folder, name, noise};
 
 fn open(path: &Path) -> LogStore {
     LogStore::open(path).expect("a store")

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use driftwood_crdt::codec::sealed::Sealed;
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
-use driftwood_store::{LogStore, Store, StoreOptions, CHECKPOINT_RECORDS};
+use driftwood_store::{CHECKPOINT_RECORDS, LogStore, Store, StoreOptions};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use crate::store_contract::{append, on_each, ON_DISK};
-use crate::support::{name, noise, soon, Author, Program};
+use crate::store_contract::{ON_DISK, append, on_each};
+use crate::support::{Author, Program, name, noise, soon};
 
 const NAME: &str = "team.e2ee/plan";
 

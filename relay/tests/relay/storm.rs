@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use driftwood_crdt::VersionVector;
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::proxy::Proxy;
-use crate::support::{name, seed, soon, until, Guest, Program, Random};
+use crate::support::{Guest, Program, Random, name, seed, soon, until};
 
 /// Faults are injected until the relays have acknowledged at least this many changes.
 const CHANGES_MIN: u64 = 500;

@@ -12,8 +12,8 @@ use quinn::{
 };
 use tokio::sync::mpsc;
 use tokio_rustls::rustls::crypto::ring;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{self, RootCertStore};
 
@@ -52,6 +52,7 @@ pub(crate) async fn dial(
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_file(ca).expect("a certificate");
     roots.add(ca).expect("a certificate");
+    #[expect(deprecated, reason = "ring is the cryptography of every other part")]
     let provider = Arc::new(ring::default_provider());
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])

@@ -175,11 +175,7 @@ impl Host for Notebook {
         since: &VersionVector,
         _anchors: &[Dot],
     ) -> Result<Vec<Arc<[u8]>>, ErrorCode> {
-        let log = self
-            .logs
-            .get(document)
-            .map(Vec::as_slice)
-            .unwrap_or_default();
+        let log = self.logs.get(document).map_or_default(Vec::as_slice);
         let missing = log.iter().filter(|(to, _)| !since.includes(to));
         Ok(missing.map(|(_, delta)| Arc::clone(delta)).collect())
     }
@@ -506,4 +502,10 @@ impl Drop for Program {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Starts an HTTP client with the product's TLS settings, because reqwest has no cryptography of its own here.
+pub(crate) fn http_client() -> reqwest::ClientBuilder {
+    reqwest::Client::builder()
+        .use_preconfigured_tls(driftwood_net::tls::Trust::public().client_config())
 }

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use crate::login::Office;
 use crate::loopback::http;
 use crate::operation::{get, metric};
-use crate::support::{soon, until, Guest, Relay};
+use crate::support::{Guest, Relay, soon, until};
 
 /// A test certificate authority, with a temporary folder for the certificates that it signs.
 pub(crate) struct Authority {

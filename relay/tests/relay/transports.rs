@@ -1,7 +1,7 @@
 //! Compares the relay's CPU and memory use for WebSocket over TLS and for QUIC. This is a measurement that prints its
 //! figures, and is ignored by default.
 
-use crate::support::{until, Guest, Program};
+use crate::support::{Guest, Program, until};
 use crate::tls::Authority;
 
 const MESSAGES: usize = 10_000;

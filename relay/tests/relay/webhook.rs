@@ -4,20 +4,20 @@ use std::fs::File;
 use std::process::Command;
 use std::sync::Arc;
 
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use driftwood_relay::config::Config;
 use driftwood_relay::server::Server;
 use driftwood_store::MemoryStore;
 use driftwood_sync::{ErrorCode, Level};
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use crate::login::Office;
 use crate::loopback::http;
-use crate::support::{soon, until, Guest, Program, Relay};
+use crate::support::{Guest, Program, Relay, soon, until};
 
 /// A received HTTP request.
 struct Told {

@@ -15,10 +15,10 @@ use std::sync::Arc;
 use driftwood_client::storage::Storage;
 use driftwood_client_core::Action;
 use driftwood_crdt::{Delta, Doc};
-use driftwood_simulation::direct::{Client, Site, DAY_MS};
+use driftwood_simulation::direct::{Client, DAY_MS, Site};
 use driftwood_store::LogStore;
-use driftwood_sync::deletion::Content;
 use driftwood_sync::DocumentName;
+use driftwood_sync::deletion::Content;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -219,7 +219,9 @@ fn main() -> Result<()> {
         device,
         storage: Storage::open(folder.path().join("device"))?,
     };
-    println!("| Years | Live text | First download | Reconnect | Relay's log | Relay's files | Device | IDs of the bot |");
+    println!(
+        "| Years | Live text | First download | Reconnect | Relay's log | Relay's files | Device | IDs of the bot |"
+    );
     println!("|--:|--:|--:|--:|--:|--:|--:|--:|");
     for year in 1..=years {
         for day in 0..365 {

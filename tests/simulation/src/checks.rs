@@ -29,7 +29,7 @@ use crate::search::Tally;
 use crate::server::{Server, Versions};
 use crate::story::{DeviceSetup, Notebook, Setup, User};
 use crate::violation::{Kind, Lack, Violation};
-use crate::world::{World, START_MS};
+use crate::world::{START_MS, World};
 
 /// A client notices a sleep of this length, even if its clock runs an eighth slower.
 const NOTICED_SLEEP_MS: u64 = 29_000;
@@ -116,7 +116,7 @@ impl Monitor {
     }
 
     /// Returns all devices that use a device's disk.
-    pub(crate) fn tabs(&self, device: usize) -> impl Iterator<Item = usize> {
+    pub(crate) fn tabs(&self, device: usize) -> impl Iterator<Item = usize> + use<> {
         self.sibling(device).into_iter().chain([device])
     }
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use driftwood_client_core::attachments::reference_key;
 use driftwood_client_core::Action;
+use driftwood_client_core::attachments::reference_key;
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, Value, VersionVector};
 use driftwood_relay::simulation::sha256;
 use driftwood_sync::deletion::Content;

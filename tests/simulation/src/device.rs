@@ -7,7 +7,7 @@ mod files;
 mod host;
 
 use driftwood_client_core::attachments::FileId;
-use driftwood_relay::simulation::{sha256, FileResponse};
+use driftwood_relay::simulation::{FileResponse, sha256};
 use driftwood_sync::{Backoff, DocumentName, Frame, Input, LinkId};
 
 pub(crate) use self::app::Shell;
@@ -302,10 +302,10 @@ impl Device {
             .process
             .as_mut()
             .filter(|_| self.cached_until.is_none());
-        if let Some(process) = process {
-            if process.shell.restart(&mut self.host) {
-                process.dialler = Dialler::new(Backoff::new(self.host.rng.next()), now);
-            }
+        if let Some(process) = process
+            && process.shell.restart(&mut self.host)
+        {
+            process.dialler = Dialler::new(Backoff::new(self.host.rng.next()), now);
         }
     }
 }

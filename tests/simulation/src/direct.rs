@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use driftwood_relay::config::Options;
 use driftwood_relay::simulation::{
-    sha256, token, AttachmentFolder, FileRequest, FileResponse, Relay,
+    AttachmentFolder, FileRequest, FileResponse, Relay, sha256, token,
 };
 use driftwood_store::Store;
 use driftwood_sync::{Config, DocumentName, LinkId, LinkKind, NodeId, Role, Time};

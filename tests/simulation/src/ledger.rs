@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_client_core::Action;
 use driftwood_crdt::{Dot, VersionVector};
-use driftwood_sync::deletion::Content;
 use driftwood_sync::DocumentName;
+use driftwood_sync::deletion::Content;
 
 use crate::content::{Change, Edit};
 use crate::story::User;

@@ -21,6 +21,6 @@ mod violation;
 mod visitor;
 mod world;
 
-pub use search::{run, shrink, shrink_while, Run, Tally};
+pub use search::{Run, Tally, run, shrink, shrink_while};
 pub use story::Story;
 pub use violation::{Promise, Violation};

@@ -11,9 +11,9 @@ use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use driftwood_client_core::ComparisonState;
 use driftwood_client_core::driver::io::{self, HostEvent};
 use driftwood_client_core::driver::{Document, Driver, Login, Options, Setup, StorageEvent, Tasks};
-use driftwood_client_core::ComparisonState;
 use driftwood_crdt::{Doc, VersionVector};
 use driftwood_sync::{
     Channel, Config, DocumentName, ErrorCode, Frame, Input, LinkId, NodeId, Role, Time,

@@ -103,7 +103,7 @@ impl Network {
     }
 
     pub(crate) fn next_arrival(&self) -> Option<u64> {
-        Some(self.packets.first_key_value()?.0 .0)
+        Some(self.packets.first_key_value()?.0.0)
     }
 
     pub(crate) fn take(&mut self) -> Option<Packet> {

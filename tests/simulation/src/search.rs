@@ -2,7 +2,7 @@
 
 use std::hash::Hasher as _;
 use std::mem::discriminant;
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::story::Story;
 use crate::violation::{Kind, Violation};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use driftwood_client_core::attachments::FileId;
 use driftwood_crdt::{Doc, ReplicaId, Timeline, VersionVector};
 use driftwood_relay::config::Options;
-use driftwood_relay::simulation::{token, AttachmentFolder, FileResponse, Relay};
+use driftwood_relay::simulation::{AttachmentFolder, FileResponse, Relay, token};
 use driftwood_store::{LogStore, SimulatedDisk, Store};
 use driftwood_sync::{Authors, Backoff, Config, DocumentName, NodeId, RelayId, Role, Time};
 use serde_json::json;

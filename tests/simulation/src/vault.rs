@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, Mutex};
 
-use driftwood_client_core::vault::{encode_key, Keys};
-use driftwood_crdt::codec::sealed::{self, Sealed};
+use driftwood_client_core::vault::{Keys, encode_key};
 use driftwood_crdt::Doc;
-use driftwood_sync::encryption::{Cipher, Purpose};
+use driftwood_crdt::codec::sealed::{self, Sealed};
 use driftwood_sync::DocumentName;
+use driftwood_sync::encryption::{Cipher, Purpose};
 
 use crate::rng::Rng;
 

@@ -16,11 +16,11 @@ mod history;
 mod regressions;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::{env, thread};
 
-use driftwood_simulation::{run, shrink, shrink_while, Story, Tally, Violation};
+use driftwood_simulation::{Story, Tally, Violation, run, shrink, shrink_while};
 
 /// The number of stories that the `simulation` step runs. They must reach every rare event.
 const STEP_STORIES: u64 = 1_000;

@@ -1,7 +1,7 @@
 //! The final summary, and the results file.
 
-use crate::table::{Outcome, Table};
 use crate::Args;
+use crate::table::{Outcome, Table};
 use anyhow::{Context, Result};
 use std::fmt::Write;
 use std::process::Command;

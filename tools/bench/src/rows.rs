@@ -8,7 +8,7 @@ pub mod offline;
 pub mod whole;
 
 use crate::contender::OURS;
-use crate::measure::{timed, Cap};
+use crate::measure::{Cap, timed};
 use crate::table::{Cell, Column, Table, Unit};
 use anyhow::Result;
 use std::panic::{self, AssertUnwindSafe};

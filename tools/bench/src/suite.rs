@@ -1,12 +1,12 @@
 //! Runs all workloads in sequence.
 
-use crate::contender::{Contender, Op, OURS};
+use crate::contender::{Contender, OURS, Op};
 use crate::op::Patch;
-use crate::rows::{branches, crowd, growth, history, offline, whole, Budget};
+use crate::rows::{Budget, branches, crowd, growth, history, offline, whole};
 use crate::table::Table;
-use crate::workload::{self, from_trace, History};
-use crate::{report, Args};
-use anyhow::{ensure, Result};
+use crate::workload::{self, History, from_trace};
+use crate::{Args, report};
+use anyhow::{Result, ensure};
 use std::panic;
 use std::time::Duration;
 

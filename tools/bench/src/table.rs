@@ -246,9 +246,11 @@ mod tests {
         ];
         let table = table(cells);
         assert_eq!((table.behind().len(), table.compared()), (0, 1));
-        assert!(table
-            .markdown()
-            .contains("not finished in 10 s (50 %) | 6.00 | b | 0.50x |"));
+        assert!(
+            table
+                .markdown()
+                .contains("not finished in 10 s (50 %) | 6.00 | b | 0.50x |")
+        );
     }
 
     #[test]

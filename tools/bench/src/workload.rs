@@ -9,10 +9,10 @@ mod typing;
 use crate::contender::Op;
 use crate::op::{Add, BlockOp, ListOp, Patch, Put, Shown};
 pub use random::Random;
-pub use repository::{repository, Event, Repository};
+pub use repository::{Event, Repository, repository};
 use std::collections::HashSet;
 use std::ops::Range;
-pub use trace::{read_folder, Trace};
+pub use trace::{Trace, read_folder};
 pub use typing::type_text;
 
 /// A sequential or concurrent editing history.

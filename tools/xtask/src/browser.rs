@@ -2,7 +2,7 @@
 
 use crate::workspace::Workspace;
 use crate::{process, system};
-use anyhow::{ensure, Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::env;
 use std::path::PathBuf;
 
@@ -101,10 +101,11 @@ pub(crate) fn webkit_variables() -> Result<Vec<(&'static str, PathBuf)>> {
 /// Installs Chromium if it is missing, and adds the headless shell to an existing installation where apt has it.
 pub(crate) fn ensure_chromium(workspace: &Workspace) -> Result<()> {
     CHROMIUM.ensure(workspace)?;
-    if HEADLESS.configured().is_none() && process::find(HEADLESS_SHELL).is_none() {
-        if let Err(error) = system::try_install(workspace, &[HEADLESS_SHELL]) {
-            println!("Warning: browser tests are slower without {HEADLESS_SHELL}: {error}");
-        }
+    if HEADLESS.configured().is_none()
+        && process::find(HEADLESS_SHELL).is_none()
+        && let Err(error) = system::try_install(workspace, &[HEADLESS_SHELL])
+    {
+        println!("Warning: browser tests are slower without {HEADLESS_SHELL}: {error}");
     }
     Ok(())
 }

@@ -4,10 +4,10 @@ mod balancer;
 mod database;
 
 use crate::demo;
-use crate::program::{self, answers, free_port, must_be_free, Program, LOOK_EVERY};
+use crate::program::{self, LOOK_EVERY, Program, answers, free_port, must_be_free};
 use crate::servers::POSTGRES;
 use crate::workspace::Workspace;
-use anyhow::{ensure, Context, Result};
+use anyhow::{Context, Result, ensure};
 use database::Database;
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::Command;

@@ -85,10 +85,11 @@ impl Graph {
             Some(name) => target.push(name.to_string()),
             None => return path,
         }
-        if let [_, a, b, tail @ ..] = path {
-            if is(a, ":") && is(b, ":") {
-                return self.path(own, target, tail);
-            }
+        if let [_, a, b, tail @ ..] = path
+            && is(a, ":")
+            && is(b, ":")
+        {
+            return self.path(own, target, tail);
         }
         while !self.file(&target).is_file() && target.pop().is_some() {}
         if target != *own {

@@ -1,6 +1,6 @@
 //! `cargo xtask demo`: builds and serves the demo page and a relay.
 
-use crate::program::{self, answers, must_be_free, Program, LOOK_EVERY};
+use crate::program::{self, LOOK_EVERY, Program, answers, must_be_free};
 use crate::workspace::Workspace;
 use crate::{build, process, setup};
 use anyhow::{Context, Result};

@@ -5,7 +5,7 @@ mod platform;
 
 use crate::workspace::Workspace;
 use crate::{build, process, setup};
-use anyhow::{ensure, Context, Result};
+use anyhow::{Context, Result, ensure};
 use platform::Platform;
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
@@ -208,7 +208,10 @@ fn checksums(out: &Path) -> Result<()> {
     let mut sums = String::new();
     for name in file_names(out)? {
         let bytes = fs::read(out.join(&name)).with_context(|| format!("cannot read {name}"))?;
-        writeln!(sums, "{:x}  {name}", Sha256::digest(&bytes))?;
+        for byte in Sha256::digest(&bytes) {
+            write!(sums, "{byte:02x}")?;
+        }
+        writeln!(sums, "  {name}")?;
         println!("  {name:<52} {:>10} bytes", bytes.len());
     }
     fs::write(out.join("SHA256SUMS"), sums).context("cannot write SHA256SUMS")

@@ -5,7 +5,7 @@
 
 use crate::process;
 use crate::workspace::Workspace;
-use anyhow::{bail, ensure, Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use std::fs;
 
 /// The fuzz targets, one for each decoder.

@@ -3,7 +3,7 @@
 
 use crate::workspace::Workspace;
 use crate::{cycles, layers, process, versions};
-use anyhow::{bail, Context, Result};
+use anyhow::{Context, Result, bail};
 use std::ffi::OsStr;
 use std::fs;
 use std::path::Path;

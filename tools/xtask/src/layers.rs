@@ -4,7 +4,7 @@
 //! Because the order is total, passing the check also means that no import cycle crosses a layer.
 //! The check reads tokens, so it sees paths inside macros and ignores comments. `#[cfg(test)]` code is exempt.
 
-use anyhow::{anyhow, Context, Result};
+use anyhow::{Context, Result, anyhow};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -11,7 +11,7 @@ mod random;
 use self::catalog::{Mutant, Subject};
 use crate::shard::Shard;
 use crate::workspace::Workspace;
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 
 const SCHEDULES: u64 = 10_000;
 const STORIES: u64 = 5_000;

@@ -5,7 +5,7 @@
 //! a valid module does, whichever compiler wrote it.
 
 use crate::wasm;
-use anyhow::{bail, Context, Result};
+use anyhow::{Context, Result, bail};
 use std::ops::Range;
 use wasmparser::{FunctionBody, Operator, Parser, Payload, RefType, ValType};
 
@@ -70,7 +70,7 @@ impl Body {
                 _ => None,
             };
             frame = frame.or(local.filter(|_| has_read_global));
-            instructions.push((start..reader.original_position(), local));
+            instructions.push((start as usize..reader.original_position() as usize, local));
         }
         Ok(Self {
             parameters,
@@ -121,7 +121,14 @@ impl Body {
                     wasm::leb128(&mut code, indices[*local]);
                 }
                 // These are the integer loads and stores, with an alignment of up to 2^3 bytes.
-                ([opcode @ (0x28 | 0x29 | 0x2c..=0x37 | 0x3a..=0x3e), ..=3, offset @ ..], _) => {
+                (
+                    [
+                        opcode @ (0x28 | 0x29 | 0x2c..=0x37 | 0x3a..=0x3e),
+                        ..=3,
+                        offset @ ..,
+                    ],
+                    _,
+                ) => {
                     code.extend([*opcode, 0]);
                     code.extend(offset);
                 }

@@ -1,6 +1,6 @@
 //! Runs other programs. Commands are echoed, and errors name the command.
 
-use anyhow::{bail, Context, Result};
+use anyhow::{Context, Result, bail};
 use std::ffi::OsStr;
 use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;

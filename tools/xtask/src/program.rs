@@ -1,11 +1,11 @@
 //! The long-running child processes of `cargo xtask demo` and `cargo xtask cluster`.
 
-use anyhow::{bail, ensure, Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -124,7 +124,7 @@ fn keep_from_ctrl_c(_command: &mut Command) {}
 
 #[cfg(unix)]
 fn ask_to_end(child: &Child) {
-    use rustix::process::{kill_process, Pid, Signal};
+    use rustix::process::{Pid, Signal, kill_process};
     // An error means that the child has already exited.
     let _ = kill_process(Pid::from_child(child), Signal::TERM);
 }

@@ -2,7 +2,7 @@
 
 use crate::workspace::Workspace;
 use crate::{process, system};
-use anyhow::{ensure, Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};

@@ -60,7 +60,7 @@ pub(crate) fn npm_packages(workspace: &Workspace, folder: &Path) -> Result<()> {
             // The tests use the system's browser, so Playwright must not download one.
             .env("PLAYWRIGHT_SKIP_BROWSER_DOWNLOAD", "1"),
     )
-    .context("cannot install the npm dependencies; Node 20.19 or later is required")
+    .context("cannot install the npm dependencies; Node 26 or later is required")
 }
 
 /// Whether `node_modules` is up to date, judged by modification times. On each install, npm writes

@@ -2,9 +2,9 @@
 
 use crate::wasm::{self, Function};
 use crate::workspace::Workspace;
-use anyhow::{ensure, Context, Result};
-use flate2::write::GzEncoder;
+use anyhow::{Context, Result, ensure};
 use flate2::Compression;
+use flate2::write::GzEncoder;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io::Write;

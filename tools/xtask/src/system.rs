@@ -20,7 +20,17 @@ pub(crate) fn is_full_scale() -> bool {
 /// Enables full-size test workloads for this process and its children. It sets an environment variable, so call it
 /// before starting a thread.
 pub(crate) fn enable_full_scale() {
-    env::set_var(FULL_SCALE, "1");
+    set_variable(FULL_SCALE, "1");
+}
+
+/// Sets an environment variable for this process and its children. Call it before starting a thread.
+#[expect(
+    unsafe_code,
+    reason = "the steps and their children read one environment"
+)]
+pub(crate) fn set_variable(name: &str, value: &str) {
+    // SAFETY: xtask sets its variables while it reads its arguments, when it has only one thread.
+    unsafe { env::set_var(name, value) };
 }
 
 #[cfg(unix)]

@@ -12,12 +12,11 @@ mod turns;
 use crate::shard::Shard;
 use crate::workspace::Workspace;
 use crate::{process, shard, system};
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 use report::Report;
-use std::env;
 use std::ops::RangeInclusive;
 use std::process::Command;
-use steps::{Step, Tier, STEPS};
+use steps::{STEPS, Step, Tier};
 
 /// The options of `cargo xtask test`.
 #[derive(clap::Args)]
@@ -100,7 +99,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     }
     // Always set the variable, so that an inherited value cannot shrink a run.
     let shard = part.map_or(Shard::WHOLE, |part| part.shard);
-    env::set_var(shard::VARIABLE, shard.to_string());
+    system::set_variable(shard::VARIABLE, &shard.to_string());
     if shard != Shard::WHOLE {
         println!("This part runs share {shard} of its step's work.");
     }

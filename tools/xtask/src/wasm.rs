@@ -44,7 +44,7 @@ fn map_sections<'a>(
         let Some((id, place)) = payload.as_section() else {
             continue;
         };
-        if let Some(bytes) = map(&payload, &module[place]) {
+        if let Some(bytes) = map(&payload, &module[place.start as usize..place.end as usize]) {
             new.push(id);
             leb128(&mut new, bytes.len());
             new.extend_from_slice(bytes);
@@ -140,7 +140,7 @@ pub(crate) fn functions(module: &[u8]) -> Result<Vec<Function<'_>>> {
     }
     let functions = (imported..).zip(code).map(|(index, code)| Function {
         name: names.remove(&index).unwrap_or_default(),
-        code: &module[code],
+        code: &module[code.start as usize..code.end as usize],
     });
     Ok(functions.collect())
 }

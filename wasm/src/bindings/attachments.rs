@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_client_core::attachments::{
-    keyed_references, references, Attempt, Command, Failure, FileId, FileState, OutboxEntry, Queue,
-    Reference, RemoteState, Retry, StoredFile, Verdict, Written, POLL_PAUSE,
+    Attempt, Command, Failure, FileId, FileState, OutboxEntry, POLL_PAUSE, Queue, Reference,
+    RemoteState, Retry, StoredFile, Verdict, Written, keyed_references, references,
 };
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::Doc;
@@ -17,7 +17,7 @@ use driftwood_sync::{DocumentName, Level, Time};
 use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
 
-use crate::bindings::document::{document_name, RawDocument};
+use crate::bindings::document::{RawDocument, document_name};
 use crate::bindings::workspace::RawWorkspace;
 use crate::platform::host::{self, member};
 

@@ -4,27 +4,27 @@
 use std::rc::{Rc, Weak};
 
 use driftwood_client_core::attachments::{hides_removed_files, references};
-use driftwood_client_core::driver::io::Storage as _;
 use driftwood_client_core::driver::State;
+use driftwood_client_core::driver::io::Storage as _;
 use driftwood_crdt::{Doc, ReplicaId};
 use js_sys::{Array, Function, Promise};
 use wasm_bindgen::prelude::*;
 use web_sys::IdbKeyRange;
 
-use crate::bindings::document::{document_name, RawDocument};
+use crate::bindings::document::{RawDocument, document_name};
 use crate::bindings::workspace::RawWorkspace;
 use crate::net::socket;
 use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::restarts::INHERIT_VAULTS;
-use crate::runtime::client::{registry, Client};
+use crate::runtime::client::{Client, registry};
 use crate::runtime::shell::host::UPLOAD_LISTENER;
 use crate::runtime::status;
-use crate::setup::{has_adapter, Selection};
+use crate::setup::{Selection, has_adapter};
 use crate::storage::adapter::{self, rows_from_js};
 use crate::storage::comparison;
-use crate::storage::database::{has_backend, starting_with, Operation, Rows};
+use crate::storage::database::{Operation, Rows, has_backend, starting_with};
 use crate::storage::store::Store;
 
 /// Registers the function that connects to storage adapters.
@@ -278,7 +278,7 @@ impl RawClient {
         ranges.push(store.unapplied_removals()?);
         let queued = store.database().update(&ranges, move |rows| {
             let changed = change.call1(&JsValue::UNDEFINED, &rows_to_js(&rows));
-            let changed = changed.map(|rows| rows_from_js(&rows)).unwrap_or_default();
+            let changed = changed.map_or_default(|rows| rows_from_js(&rows));
             changed.into_iter().map(operation).collect()
         });
         Ok(host::promise(async move {

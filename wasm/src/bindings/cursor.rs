@@ -9,11 +9,7 @@ use crate::platform::error::Failure;
 use crate::runtime::document::handles::Handle;
 
 fn side(right: bool) -> Side {
-    if right {
-        Side::Right
-    } else {
-        Side::Left
-    }
+    if right { Side::Right } else { Side::Left }
 }
 
 #[wasm_bindgen]

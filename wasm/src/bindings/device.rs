@@ -1,7 +1,7 @@
 //! `list`, `unsent`, `destroy` and `wipe`: the calls that work on a device's storage without an open document.
 
-use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::Core;
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_sync::DocumentName;
 use js_sys::Promise;
 use wasm_bindgen::prelude::*;
@@ -13,7 +13,7 @@ use crate::platform::host;
 use crate::runtime::client::registry;
 use crate::runtime::client::removal::announce;
 use crate::setup::{Owner, Selection, Setup};
-use crate::storage::database::{has_backend, Database};
+use crate::storage::database::{Database, has_backend};
 use crate::storage::namespace_move::Source;
 use crate::storage::removal::{self, Removal};
 use crate::storage::{comparison, first_release, layout, stash};
@@ -43,14 +43,14 @@ pub(crate) async fn remove(
         connect(setup).await?
     };
     // A wipe deletes the record of the move, so the copies that have yet to move go first.
-    if let Some(source) = Source::find(&database, setup).await? {
-        if let Some((removal, ranges)) = source.removal(name)? {
-            let unsent = (removal.delete(&source.database, ranges, keeps_unsent)).await?;
-            if !unsent.is_empty() {
-                return Ok(unsent);
-            }
-            announce(&source.name, &removal);
+    if let Some(source) = Source::find(&database, setup).await?
+        && let Some((removal, ranges)) = source.removal(name)?
+    {
+        let unsent = (removal.delete(&source.database, ranges, keeps_unsent)).await?;
+        if !unsent.is_empty() {
+            return Ok(unsent);
         }
+        announce(&source.name, &removal);
     }
     let copy = name.map(|it| (it, user.as_deref()));
     let removal = copy.map_or_else(Removal::everything, |it| Removal::of(it.0, it.1, false));

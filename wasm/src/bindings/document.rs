@@ -14,10 +14,10 @@ use crate::bindings::client::configured_client;
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host, memory, shared_buffer};
 use crate::runtime::client::{registry, removal, tokens};
-use crate::runtime::document::events::KeystrokeChange;
-use crate::runtime::document::handles::{kind, number, Handle};
-use crate::runtime::document::sink::Sink;
 use crate::runtime::document::Document;
+use crate::runtime::document::events::KeystrokeChange;
+use crate::runtime::document::handles::{Handle, kind, number};
+use crate::runtime::document::sink::Sink;
 use crate::setup::Selection;
 
 thread_local! {
@@ -310,7 +310,7 @@ impl RawDocument {
             Some(KeystrokeChange::One(handle)) => return handle.into(),
             Some(KeystrokeChange::Other(changes)) => self.0.emit_changes(&changes),
             None if shared_buffer::with_bytes(len, |bytes| self.import_changes(bytes)).is_err() => {
-                return -1.0
+                return -1.0;
             }
             None => {}
         }

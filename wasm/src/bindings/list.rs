@@ -9,7 +9,7 @@ use crate::bindings::document::RawDocument;
 use crate::platform::convert;
 use crate::platform::error::Failure;
 use crate::platform::shared_buffer;
-use crate::runtime::document::handles::{kind, Handle};
+use crate::runtime::document::handles::{Handle, kind};
 
 #[wasm_bindgen]
 impl RawDocument {

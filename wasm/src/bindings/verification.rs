@@ -10,8 +10,8 @@ use wasm_bindgen::prelude::*;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::registry;
-use crate::setup::{has_adapter, Login, Selection, Setup};
-use crate::storage::database::{between, only, Database, Operation};
+use crate::setup::{Login, Selection, Setup, has_adapter};
+use crate::storage::database::{Database, Operation, between, only};
 use crate::storage::{grants, provenance};
 
 /// The section of the tokens that a relay has accepted. A key has the token's expiry and its digest.

@@ -12,10 +12,10 @@ use js_sys::{Array, Function, Promise};
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::client::configured_client;
-use crate::bindings::document::{document_name, RawDocument};
+use crate::bindings::document::{RawDocument, document_name};
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host};
-use crate::runtime::client::{registry, tokens, Client};
+use crate::runtime::client::{Client, registry, tokens};
 use crate::runtime::status;
 use crate::runtime::workspace::editor::{BulkEditor, RawEditor};
 use crate::runtime::workspace::{Index, Workspace, WorkspaceSink};
@@ -154,17 +154,14 @@ impl RawWorkspace {
     /// Takes the next turn for each valid name.
     pub fn call(&self, names: Vec<String>, is_write: bool) -> RawCall {
         let valid = names.into_iter().filter_map(|it| document_name(&it).ok());
-        let call = Call::new(self.0 .0.clone(), valid.collect(), is_write);
+        let call = Call::new(self.0.0.clone(), valid.collect(), is_write);
         RawCall(RefCell::new(Some(Rc::new(call))))
     }
 
     /// The current position in the log of deleted local copies. Pass it to [`Self::write`], which fails if the log has grown
     /// since.
     pub fn fence(&self) -> JsValue {
-        self.0
-            .store()
-            .map(|store| store.fence())
-            .unwrap_or_default()
+        self.0.store().map_or_default(|store| store.fence())
     }
 
     /// Stores `[key, value]` pairs atomically. Rejects with `FENCED` if a copy was removed since `fence` was taken.
@@ -306,7 +303,7 @@ impl RawWorkspace {
     /// Starts the election, the downloads and the updates of the index.
     #[wasm_bindgen(js_name = runLoop)]
     pub fn run_loop(&self, keeps_all: bool) {
-        (self.0 .0).run_loop(if keeps_all { Keep::All } else { Keep::Opened });
+        (self.0.0).run_loop(if keeps_all { Keep::All } else { Keep::Opened });
     }
 
     /// Reports whether this tab holds the leader's lock.
@@ -366,12 +363,12 @@ impl RawWorkspace {
     /// Whether the only pending work is other users' latest changes.
     #[wasm_bindgen(js_name = isFollowing)]
     pub fn is_following(&self) -> bool {
-        self.0 .0.is_following(&self.0.sync_state())
+        self.0.0.is_following(&self.0.sync_state())
     }
 
     /// Resolves to the result of the app's wait, in the same form.
     pub fn synced(&self) -> Promise {
-        let workspace = self.0 .0.clone();
+        let workspace = self.0.0.clone();
         host::promise(async move { Ok(describe_state(workspace.synced().await?).into()) })
     }
 
@@ -413,7 +410,7 @@ impl RawWorkspace {
     /// Resolves to whether a function of the app has itself called for the [`Self::finish`] that begins now.
     #[wasm_bindgen(js_name = blocksFunction)]
     pub fn blocks_function(&self) -> Promise {
-        let answer = self.0 .0.clone().blocks_function();
+        let answer = self.0.0.clone().blocks_function();
         host::promise(async move { Ok(answer.await.into()) })
     }
 

@@ -38,7 +38,9 @@ pub(super) async fn refusal(endpoints: &[Endpoint]) -> Option<Failure> {
         match field("code").as_deref() {
             Some("ORIGIN_REFUSED") => {
                 let origin = host::member(&host::global("location"), "origin").as_string()?;
-                let message = format!("the relay does not allow this page's origin; start it with --allow-origin {origin}");
+                let message = format!(
+                    "the relay does not allow this page's origin; start it with --allow-origin {origin}"
+                );
                 return Some(Failure::new("ORIGIN_REFUSED", message));
             }
             Some("REMOTE_REFUSED") => return Some(Failure::new("REMOTE_REFUSED", field("error")?)),

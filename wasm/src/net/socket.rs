@@ -13,7 +13,7 @@ use wasm_bindgen::prelude::*;
 use web_sys::{BinaryType, MessageEvent, WebSocket};
 
 use super::probe;
-use crate::platform::error::{describe, Failure};
+use crate::platform::error::{Failure, describe};
 use crate::platform::host::{self, Listener, Timer};
 use crate::setup;
 

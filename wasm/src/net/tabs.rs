@@ -24,7 +24,7 @@ use wasm_bindgen::prelude::*;
 use web_sys::{BroadcastChannel, MessageEvent};
 
 use crate::platform::convert;
-use crate::platform::fields::{field, FromJs};
+use crate::platform::fields::{FromJs, field};
 use crate::platform::host::{self, Listener};
 use crate::storage::record::Format;
 use crate::storage::removal::Removal;
@@ -296,10 +296,11 @@ impl Tabs {
         let Some(message) = data.dyn_ref::<Array>() else {
             return;
         };
-        if message.get(0) == NOTICE && TAB.with(|tab| message.get(1) != *tab) {
-            if let Some(notice) = Notice::from_js(&message.get(2)) {
-                (self.emit)(Event::Notice(notice));
-            }
+        if message.get(0) == NOTICE
+            && TAB.with(|tab| message.get(1) != *tab)
+            && let Some(notice) = Notice::from_js(&message.get(2))
+        {
+            (self.emit)(Event::Notice(notice));
         }
         let (Some(kind), Some(from)) = (message.get(1).as_f64(), message.get(2).as_string()) else {
             return;

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use driftwood_sync::encryption::{Cipher, KeyId, OpenError, Purpose};
 use driftwood_sync::DocumentName;
+use driftwood_sync::encryption::{Cipher, KeyId, OpenError, Purpose};
 use wasm_bindgen::prelude::*;
 
 #[wasm_bindgen]

@@ -1,8 +1,8 @@
 //! The crate's error type. JavaScript receives it as a `DriftwoodError` with a stable `code`.
 
-use driftwood_client_core::{driver, MergeRefusal};
+use driftwood_client_core::{MergeRefusal, driver};
 use driftwood_crdt::{
-    limits::Limit, DecodeError, DeltaError, EditError, ImportError, MergeError, SeedError,
+    DecodeError, DeltaError, EditError, ImportError, MergeError, SeedError, limits::Limit,
 };
 use driftwood_sync::ProtocolError;
 use js_sys::{Error, Reflect};
@@ -179,32 +179,58 @@ impl From<driver::Error<Self>> for Failure {
         };
         let (code, message) = match error {
             E::AlreadyOpen => ("INVALID_ARGUMENT", "the document is already open"),
-            E::AccountChanged => ("ACCOUNT_CHANGED", "the document was closed because this copy belongs to another user; open it again to get the current user's copy"),
-            E::OtherUsersToken => ("TOKEN_FAILED", "the token function returned another user's token; open the documents in that user's namespace"),
+            E::AccountChanged => (
+                "ACCOUNT_CHANGED",
+                "the document was closed because this copy belongs to another user; open it again to get the current user's copy",
+            ),
+            E::OtherUsersToken => (
+                "TOKEN_FAILED",
+                "the token function returned another user's token; open the documents in that user's namespace",
+            ),
             E::UnrelatedRelay(home) => {
-                let message = format!("the stored documents belong to {home}, and this relay shares no history with it, so nothing was sent; use a namespace for each relay, or pass newRelay: true to move them");
+                let message = format!(
+                    "the stored documents belong to {home}, and this relay shares no history with it, so nothing was sent; use a namespace for each relay, or pass newRelay: true to move them"
+                );
                 return Self::new("UNRELATED_RELAY", message);
             }
-            E::Destroyed => ("DESTROYED", "the document was closed because destroy() or wipe() deleted it from this device"),
-            E::Wiped => ("DESTROYED", "the workspace was closed because wipe() deleted it from this device"),
-            E::Incomplete => ("STORAGE_UNAVAILABLE", "the documents on this device cannot be read, because IndexedDB is failing; try again later"),
+            E::Destroyed => (
+                "DESTROYED",
+                "the document was closed because destroy() or wipe() deleted it from this device",
+            ),
+            E::Wiped => (
+                "DESTROYED",
+                "the workspace was closed because wipe() deleted it from this device",
+            ),
+            E::Incomplete => (
+                "STORAGE_UNAVAILABLE",
+                "the documents on this device cannot be read, because IndexedDB is failing; try again later",
+            ),
             E::Closed => ("CLOSED", "the document was closed"),
-            E::NotEncrypted => ("INVALID_ARGUMENT", "reseal needs an encrypted document with a relay"),
+            E::NotEncrypted => (
+                "INVALID_ARGUMENT",
+                "reseal needs an encrypted document with a relay",
+            ),
             E::WorkspaceClosed => ("CLOSED", "the workspace was closed"),
             E::NotDownloaded(name) => {
-                let message = format!("\"{name}\" must be downloaded first, and no relay is connected");
+                let message =
+                    format!("\"{name}\" must be downloaded first, and no relay is connected");
                 return Self::new("OFFLINE", message);
             }
             E::NoAnswer(name) => {
-                let message = format!("\"{name}\" must be downloaded first, and the relay does not answer");
+                let message =
+                    format!("\"{name}\" must be downloaded first, and the relay does not answer");
                 return Self::new("OFFLINE", message);
             }
             E::Blocked(name) => {
-                let message = format!("the call on \"{name}\" has waited ten seconds for an asynchronous update() function, and has changed nothing; await that update first, and do not make the call inside its function");
+                let message = format!(
+                    "the call on \"{name}\" has waited ten seconds for an asynchronous update() function, and has changed nothing; await that update first, and do not make the call inside its function"
+                );
                 return Self::new("CALL_BLOCKED", message);
             }
             E::Expired(name) => {
-                let message = format!("\"{name}\" has expired, so there is nothing to restore; edit it to start a new document");
+                let message = format!(
+                    "\"{name}\" has expired, so there is nothing to restore; edit it to start a new document"
+                );
                 return Self::new("DISCARDED", message);
             }
             E::Forbidden(name) => {
@@ -212,7 +238,9 @@ impl From<driver::Error<Self>> for Failure {
                 return Self::new("FORBIDDEN", message);
             }
             E::Unreadable(cause) => return Self::new("STORAGE_UNAVAILABLE", cause.message),
-            E::OutboxUnreadable(cause) => return not_uploaded("the outbox could not be read", cause),
+            E::OutboxUnreadable(cause) => {
+                return not_uploaded("the outbox could not be read", cause);
+            }
             E::UploadFailed(name, cause) => {
                 let what = format!("changes to the closed document \"{name}\" remain unsent");
                 return not_uploaded(&what, cause);
@@ -227,7 +255,9 @@ impl From<driver::Error<Self>> for Failure {
                     || "no relay has acknowledged them".to_owned(),
                     |it| format!("the relay refuses them: {} ({})", it.message, it.code),
                 );
-                let message = format!("changes to \"{first}\"{others} exist only in memory, and {cause}; they are lost when this process or page ends, unless you pass a `storage`");
+                let message = format!(
+                    "changes to \"{first}\"{others} exist only in memory, and {cause}; they are lost when this process or page ends, unless you pass a `storage`"
+                );
                 return Self::new("UNSENT_CHANGES", message);
             }
             E::DownloadFailed(name, cause) => {

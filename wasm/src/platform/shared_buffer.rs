@@ -129,9 +129,9 @@ pub(crate) fn write_result(put: impl FnOnce(&mut Vec<u8>)) -> usize {
 /// Decodes `len` UTF-16 code units of the buffer, starting at code unit `start`. Returns `None` for a lone surrogate.
 pub(crate) fn string(start: usize, len: usize) -> Option<String> {
     BUFFER.with_borrow(|buffer| {
-        let pairs = buffer.0.get(2 * start..2 * (start + len))?.chunks_exact(2);
+        let (pairs, _) = buffer.0.get(2 * start..2 * (start + len))?.as_chunks();
         let mut text = String::with_capacity(len);
-        for letter in char::decode_utf16(pairs.map(|pair| u16::from_le_bytes([pair[0], pair[1]]))) {
+        for letter in char::decode_utf16(pairs.iter().copied().map(u16::from_le_bytes)) {
             text.push(letter.ok()?);
         }
         Some(text)

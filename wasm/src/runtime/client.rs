@@ -25,10 +25,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use driftwood_client_core::driver::Driver;
-use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::ReplicaId;
-use driftwood_sync::encryption::Cipher;
+use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::DocumentName;
+use driftwood_sync::encryption::Cipher;
 use js_sys::{Array, Function, Promise, WeakSet};
 use wasm_bindgen::JsValue;
 

@@ -37,7 +37,7 @@ use crate::net::tabs;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::platform::memory;
-use crate::runtime::client::{early_changes, Client};
+use crate::runtime::client::{Client, early_changes};
 use crate::runtime::document::collector::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
 use crate::runtime::document::observation::Observation;

@@ -1,7 +1,7 @@
 //! The status of a document, for JavaScript; see `Status` in `ts/types.ts`.
 
-use driftwood_client_core::driver::{DocumentStatus, State};
 use driftwood_client_core::Access;
+use driftwood_client_core::driver::{DocumentStatus, State};
 use serde::Serialize;
 use wasm_bindgen::JsValue;
 

@@ -3,9 +3,9 @@
 //! One database can hold the documents of several relays, and documents that never leave the device. A copy therefore records
 //! its *origin*, the relays that it was last synced with, and is offered to no other relay.
 
+use driftwood_client_core::ComparisonState;
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::{has_local_changes, marks_empty_copy};
-use driftwood_client_core::ComparisonState;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, DocumentState};
@@ -16,7 +16,7 @@ use crate::platform::host;
 use crate::setup::Owner;
 use crate::storage::database::Database;
 use crate::storage::layout::{
-    self, bytes_of, part, read_section, Key, COMPARISONS, DOCUMENTS, LISTINGS, ORIGINS,
+    self, COMPARISONS, DOCUMENTS, Key, LISTINGS, ORIGINS, bytes_of, part, read_section,
 };
 use crate::storage::loading::Metadata;
 use crate::storage::record::{self, Kind};

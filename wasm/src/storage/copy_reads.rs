@@ -3,8 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::DocumentName;
+use driftwood_sync::encryption::is_reserved;
 use js_sys::{Function, Promise, Uint8Array};
 use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;
@@ -13,7 +13,7 @@ use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::setup::Owner;
 use crate::storage::database::Rows;
-use crate::storage::layout::{self, part, StoredCopy};
+use crate::storage::layout::{self, StoredCopy, part};
 use crate::storage::store::Store;
 use crate::util::sorted_map::SortedMap;
 

@@ -11,7 +11,7 @@ use web_sys::IdbKeyRange;
 
 use crate::platform::error::Failure;
 use crate::platform::locks::{self, LockResult};
-use crate::setup::{has_adapter, Setup, ADAPTER_PREFIX};
+use crate::setup::{ADAPTER_PREFIX, Setup, has_adapter};
 use crate::storage::adapter::{self, Adapter};
 use crate::storage::indexeddb::{self, IndexedDb, Transaction, Update};
 

@@ -7,10 +7,10 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::DocumentName;
 
 use crate::platform::error::Failure;
-use crate::storage::database::{prefix, Database};
+use crate::storage::database::{Database, prefix};
 use crate::storage::layout::{
-    self, bytes_of, part, read_section, section, StoredCopy, DOCUMENTS, FIRST_RELEASE, RECORDS,
-    REVISIONS,
+    self, DOCUMENTS, FIRST_RELEASE, RECORDS, REVISIONS, StoredCopy, bytes_of, part, read_section,
+    section,
 };
 use crate::storage::loading::{self, Metadata};
 use crate::storage::record;
@@ -92,7 +92,5 @@ async fn stored_version(
     let rows = database.read(&StoredCopy::ranges(owner, name)?).await?;
     let copy = StoredCopy::from_rows(owner.map(Into::into), &rows);
     let loaded = loading::load(ReplicaId::new(0), &copy.records);
-    Ok(loaded
-        .map(|it| it.doc.version().clone())
-        .unwrap_or_default())
+    Ok(loaded.map_or_default(|it| it.doc.version().clone()))
 }

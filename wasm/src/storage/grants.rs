@@ -6,7 +6,7 @@ use js_sys::{Array, Uint8Array};
 
 use crate::platform::error::Failure;
 use crate::setup::Setup;
-use crate::storage::database::{prefix, Database, Operation};
+use crate::storage::database::{Database, Operation, prefix};
 use crate::storage::layout::part;
 use crate::storage::provenance::has_had_relay;
 

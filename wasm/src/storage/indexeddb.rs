@@ -26,9 +26,9 @@ pub(crate) use self::connection::Transaction;
 pub(crate) use self::opening::{exists, is_denial};
 use self::page_cache::{abort_on_hiding, commit};
 use self::rows::{request_rows, result, rows};
-use crate::platform::error::{describe, Failure};
+use crate::platform::error::{Failure, describe};
 use crate::platform::host;
-use crate::storage::database::{Change, Loss, Operation, Rows, FENCED};
+use crate::storage::database::{Change, FENCED, Loss, Operation, Rows};
 use crate::storage::fence::Fence;
 
 const STORE: &str = "records";

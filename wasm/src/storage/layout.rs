@@ -46,7 +46,7 @@ use web_sys::IdbKeyRange;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::setup::Owner;
-use crate::storage::database::{between, only, prefix, starting_with, Database, Operation, Rows};
+use crate::storage::database::{Database, Operation, Rows, between, only, prefix, starting_with};
 use crate::storage::loading::{Metadata, Records};
 use crate::storage::outbox_entry;
 
@@ -421,7 +421,7 @@ pub(crate) fn index_ranges(
     for kind in [REVISIONS, INDEX] {
         for owner in visible_to(user) {
             let section = section(kind, owner).into();
-            for pair in bounds.chunks_exact(2) {
+            for pair in bounds.as_chunks::<2>().0 {
                 let first = Array::of2(&section, &pair[0].as_str().into());
                 let last = Array::of3(&section, &pair[1].as_str().into(), &prefix.into());
                 ranges.push(between(&first, &last)?);

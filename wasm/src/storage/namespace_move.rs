@@ -10,11 +10,11 @@ use web_sys::IdbKeyRange;
 
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::setup::{default_database, Setup};
-use crate::storage::database::{between, only, prefix, Database, Operation};
+use crate::setup::{Setup, default_database};
+use crate::storage::database::{Database, Operation, between, only, prefix};
 use crate::storage::layout::{
-    all_ranges, part, section, ALL_SECTIONS, BATCHES, COMPARISONS, DOCUMENTS, KEY_HISTORY,
-    LISTINGS, PACKS, RELATED, REVISIONS,
+    ALL_SECTIONS, BATCHES, COMPARISONS, DOCUMENTS, KEY_HISTORY, LISTINGS, PACKS, RELATED,
+    REVISIONS, all_ranges, part, section,
 };
 use crate::storage::removal::Removal;
 use crate::storage::stash;

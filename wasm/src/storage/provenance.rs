@@ -5,9 +5,9 @@ use driftwood_sync::DocumentName;
 
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::storage::database::{prefix, Database};
+use crate::storage::database::{Database, prefix};
 use crate::storage::layout::{
-    self, bytes_of, part, read_section, section, Key, DOCUMENTS, LISTINGS, ORIGINS, RELATED,
+    self, DOCUMENTS, Key, LISTINGS, ORIGINS, RELATED, bytes_of, part, read_section, section,
 };
 use crate::storage::loading::Metadata;
 use crate::storage::store::Store;

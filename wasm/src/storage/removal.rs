@@ -16,9 +16,9 @@ use web_sys::IdbKeyRange;
 
 use crate::platform::convert;
 use crate::platform::error::Failure;
-use crate::platform::fields::{field, FromJs};
+use crate::platform::fields::{FromJs, field};
 use crate::platform::host;
-use crate::storage::database::{between, prefix, Database, Operation};
+use crate::storage::database::{Database, Operation, between, prefix};
 use crate::storage::layout;
 
 const SECTION: &str = "removed";

@@ -12,8 +12,8 @@ use wasm_bindgen::prelude::*;
 use crate::platform::error::Failure;
 use crate::platform::locks::{Lock, LockResult};
 use crate::platform::{host, local_storage};
-use crate::setup::{has_adapter, Setup};
-use crate::storage::database::{prefix, Database, Operation};
+use crate::setup::{Setup, has_adapter};
+use crate::storage::database::{Database, Operation, prefix};
 use crate::storage::indexeddb::page_cache;
 use crate::storage::record::{self, Kind};
 

@@ -10,18 +10,18 @@
 use std::future::Future;
 use std::rc::Rc;
 
-use driftwood_client_core::driver::Removal as _;
 use driftwood_client_core::Acks;
+use driftwood_client_core::driver::Removal as _;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
-use driftwood_sync::{deletion, DocumentName};
+use driftwood_sync::{DocumentName, deletion};
 use js_sys::Uint8Array;
 
 use crate::platform::error::Failure;
 use crate::platform::{host, local_storage};
 use crate::setup::Owner;
-use crate::storage::database::{only, Database, Operation, Rows};
-use crate::storage::layout::{bytes_of, part, Key};
+use crate::storage::database::{Database, Operation, Rows, only};
+use crate::storage::layout::{Key, bytes_of, part};
 use crate::storage::loading::Metadata;
 use crate::storage::record::{self, Format, Kind, Unreadable};
 use crate::storage::removal::{self, Removal};
@@ -186,7 +186,9 @@ pub(crate) fn decode(value: &str) -> Option<Vec<Changes>> {
         Ok((Kind::Stash, payload)) => payload,
         Err(Unreadable::TooNew) => return None,
         _ => {
-            host::warn("driftwood-sync: the last edits of a closed page are damaged in localStorage, and were skipped");
+            host::warn(
+                "driftwood-sync: the last edits of a closed page are damaged in localStorage, and were skipped",
+            );
             &[]
         }
     };
@@ -275,7 +277,10 @@ pub(crate) fn write(
 }
 
 /// Queues a transaction that stores the stashed changes. The future waits for it, and then removes their entries.
-pub(crate) fn replay(database: &Database, name: &str) -> impl Future<Output = Result<(), Failure>> {
+pub(crate) fn replay(
+    database: &Database,
+    name: &str,
+) -> impl Future<Output = Result<(), Failure>> + use<> {
     let (mut keys, mut documents) = (Vec::new(), Vec::new());
     for (key, value) in entries(name) {
         if let Some(changes) = decode(&value) {

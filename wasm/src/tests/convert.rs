@@ -1,5 +1,5 @@
 use driftwood_crdt::Value;
-use js_sys::{eval, JsString};
+use js_sys::{JsString, eval};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_test::wasm_bindgen_test;
 

@@ -1,5 +1,5 @@
-use driftwood_crdt::checksum::crc32;
 use driftwood_crdt::ReplicaId;
+use driftwood_crdt::checksum::crc32;
 use driftwood_sync::{DocumentName, Level};
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen_test::wasm_bindgen_test;

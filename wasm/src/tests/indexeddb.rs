@@ -10,7 +10,7 @@ use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::{sleep, unique, until};
 use crate::platform::host;
-use crate::storage::database::{prefix, Database};
+use crate::storage::database::{Database, prefix};
 use crate::storage::indexeddb::timeout::while_busy;
 use crate::storage::layout::Key;
 use crate::storage::store::{Store, StoreEvent};
@@ -98,9 +98,10 @@ async fn deleting_the_database_closes_an_open_connection() {
     let db = Database::open(&name).await.expect("opening succeeds");
     delete_database(&name);
     until("the connection is closed", || !db.is_open()).await;
-    assert!(db
-        .write(&[(key(&["a"]), Some(JsValue::NULL))], &[])
-        .is_err());
+    assert!(
+        db.write(&[(key(&["a"]), Some(JsValue::NULL))], &[])
+            .is_err()
+    );
 }
 
 #[wasm_bindgen_test]

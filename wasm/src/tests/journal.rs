@@ -89,10 +89,14 @@ async fn erased_content_is_removed_from_the_stored_journal() {
     delete_records(&database().await, &document.name)
         .await
         .expect("the records can be deleted");
-    assert!(database()
-        .await
-        .keys(&crate::storage::database::prefix(&["log", &name]).expect("the key range is valid"))
-        .await
-        .expect("the read succeeds")
-        .is_empty());
+    assert!(
+        database()
+            .await
+            .keys(
+                &crate::storage::database::prefix(&["log", &name]).expect("the key range is valid")
+            )
+            .await
+            .expect("the read succeeds")
+            .is_empty()
+    );
 }

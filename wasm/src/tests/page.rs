@@ -155,12 +155,14 @@ async fn closing_a_document_retries_a_write_that_failed_on_a_full_disk() {
     write(&document, "a");
     let full = FullDisk::new();
     document.commit();
-    assert!(document
-        .client
-        .store()
-        .expect("the client has a store")
-        .failure()
-        .is_some());
+    assert!(
+        document
+            .client
+            .store()
+            .expect("the client has a store")
+            .failure()
+            .is_some()
+    );
     drop(full);
     close(&document).await;
     let again = open_plain(&name).await;

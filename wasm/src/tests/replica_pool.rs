@@ -1,7 +1,7 @@
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::{unique, unlocked, until_async};
-use crate::platform::locks::{try_lock, LockResult};
+use crate::platform::locks::{LockResult, try_lock};
 use crate::storage::database::Database;
 use crate::storage::replica_pool::{ids, lease, retire};
 

@@ -8,7 +8,7 @@ use crate::storage::layout::Key;
 use crate::storage::record::Format;
 use crate::storage::removal::Removal;
 use crate::storage::replica_pool::{self, random_id};
-use crate::storage::stash::{self, Changes, ALL_REMOVALS};
+use crate::storage::stash::{self, ALL_REMOVALS, Changes};
 
 /// Returns the changes of a new document with this text.
 fn changes(name: &str, owner: Option<&str>, text: &str) -> Changes {
@@ -95,9 +95,11 @@ async fn a_replay_stores_changes_for_their_owner_only() {
     assert_eq!(text_of(&guest).await, "open");
     assert_eq!(text_of(&private).await, "");
     let names = crate::storage::layout::list(&database, Some("u1")).await;
-    assert!(names
-        .expect("the documents can be listed")
-        .contains(&private));
+    assert!(
+        names
+            .expect("the documents can be listed")
+            .contains(&private)
+    );
 }
 
 #[wasm_bindgen_test]

@@ -63,9 +63,11 @@ async fn erased_content_is_removed_from_the_stored_records() {
         write(&document, "TOPSECRET");
         stored(&document).await;
         assert!(holds().await);
-        assert!(RawDocument(document.clone())
-            .text_erase(handle, 0, 9)
-            .is_ok());
+        assert!(
+            RawDocument(document.clone())
+                .text_erase(handle, 0, 9)
+                .is_ok()
+        );
         if closes {
             close(&document).await;
         } else {

@@ -2,7 +2,7 @@
 
 use driftwood_client::HistoryChange;
 use driftwood_crdt::{Dot, Kind, PathStep, Value, VersionOp};
-use serde_json::{json, Value as Json};
+use serde_json::{Value as Json, json};
 
 use crate::json::from_value;
 

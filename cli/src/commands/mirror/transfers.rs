@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 use driftwood_client::{DownloadOptions, Repo};
 use tokio::sync::Semaphore;
-use tokio::task::{spawn_blocking, JoinSet};
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
 use crate::folder::Folder;
-use crate::mirror::{incoming_path, Transfer, TransferKey, TransferKind, TransferResults};
+use crate::mirror::{Transfer, TransferKey, TransferKind, TransferResults, incoming_path};
 use crate::note;
 
 const CONCURRENT_MAX: usize = 8;

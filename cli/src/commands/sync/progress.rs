@@ -114,11 +114,17 @@ impl Progress {
         let requested = self.requested.contains(name);
         match &status.error {
             _ if !status.is_settled(self.level) => State::Pending,
-            None if status.changes == 0 && (requested || *name != notebook()) => State::Missing { requested },
+            None if status.changes == 0 && (requested || *name != notebook()) => {
+                State::Missing { requested }
+            }
             None => State::Done,
             // Deleting a note that exceeds a quota or a size limit is the remedy, so it must not fail every later sync.
-            Some(error) if error.is_over_capacity() && !requested && self.deleted.contains(name) => {
-                State::Skipped(format!("it is deleted, and the relay has no room for it ({error})"))
+            Some(error)
+                if error.is_over_capacity() && !requested && self.deleted.contains(name) =>
+            {
+                State::Skipped(format!(
+                    "it is deleted, and the relay has no room for it ({error})"
+                ))
             }
             Some(Error::Protocol(error)) => {
                 let mut reason = explain(*error);

@@ -18,7 +18,7 @@ use crate::commands::now_ms;
 use crate::names::{first_free, slug};
 use crate::problem::{describe, explain, warning};
 use crate::tui::{
-    action, after_escape, letter, Action, Effect, Identity, Model, OpenNote, SaveState,
+    Action, Effect, Identity, Model, OpenNote, SaveState, action, after_escape, letter,
 };
 use crate::{note, prefix};
 

@@ -8,7 +8,7 @@ use driftwood_client::storage::Storage;
 use driftwood_client::{Document, DocumentName};
 use tempfile::NamedTempFile;
 
-use crate::tui::{tidy, Identity, OpenNote};
+use crate::tui::{Identity, OpenNote, tidy};
 
 /// Loads or generates the identity, and remembers a new display name.
 pub(in crate::commands) fn identity(storage: &Storage, name: Option<&str>) -> Result<Identity> {

@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use super::{parse_yaml, scalar_text, TAGS};
+use super::{TAGS, parse_yaml, scalar_text};
 
 /// A top-level key with all its lines, or a comment or blank line between two keys.
 pub(super) struct Entry {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::block::{field, Block, List};
+use super::block::{Block, List, field};
 use super::parse;
 use crate::merge::{self, Kind};
 

@@ -1,7 +1,7 @@
 //! What mirrors tell each other about their edits. It is stored in the note, so it survives any combination of deltas.
 
 use anyhow::Result;
-use base64::prelude::{Engine as _, BASE64_STANDARD_NO_PAD as BASE64};
+use base64::prelude::{BASE64_STANDARD_NO_PAD as BASE64, Engine as _};
 use driftwood_crdt::{Doc, Dot, VersionVector};
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::Inbound;
 use crate::diff::loses_text;
 use crate::folder::paths::{self, to_name};
-use crate::markdown::{plain_text, Markdown};
+use crate::markdown::{Markdown, plain_text};
 use crate::mirror::files::hash;
 use crate::mirror::state::{Entry, State};
 use crate::mirror::trash;

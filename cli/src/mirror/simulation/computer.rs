@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{bail, Result};
+use anyhow::{Result, bail};
 use driftwood_client::DocumentName;
 
 use super::memory::{Logs, MemoryFolder, MemoryStore};
 use crate::batch::Batch;
 use crate::mirror::{
-    hash, incoming_path, Files as _, Log, Message, Mirror, Outcome, Pass, Relay, Transfer,
-    TransferKind, TransferResults,
+    Files as _, Log, Message, Mirror, Outcome, Pass, Relay, Transfer, TransferKind,
+    TransferResults, hash, incoming_path,
 };
 
 /// The content of all attachments, by hash.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use anyhow::{bail, ensure, Result};
+use anyhow::{Result, bail, ensure};
 use fastrand::Rng;
 
 #[derive(Default)]

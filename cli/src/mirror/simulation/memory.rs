@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use anyhow::{ensure, Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use driftwood_client::DocumentName;
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 
@@ -13,7 +13,7 @@ use crate::batch::Store;
 use crate::folder::git::Repository;
 use crate::folder::paths::folders_of;
 use crate::folder::{FileId, Listing, Metadata};
-use crate::mirror::{hash, Files};
+use crate::mirror::{Files, hash};
 
 /// The number of writes that a process may still make, if it is about to be killed.
 #[derive(Clone, Default)]
@@ -243,10 +243,7 @@ pub(super) struct Logs(pub(super) BTreeMap<DocumentName, (VersionVector, Vec<Del
 
 impl Logs {
     pub(super) fn version(&self, document: &DocumentName) -> VersionVector {
-        self.0
-            .get(document)
-            .map(|it| it.0.clone())
-            .unwrap_or_default()
+        self.0.get(document).map_or_default(|it| it.0.clone())
     }
 
     pub(super) fn append(&mut self, document: &DocumentName, delta: &Delta) {

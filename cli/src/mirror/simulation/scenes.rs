@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 
-use super::lines::facts;
 use super::Story;
+use super::lines::facts;
 
 /// Returns a story in which every computer has the file `a.md`, with the text.
 fn with_note() -> Result<(Story, String)> {
@@ -166,10 +166,12 @@ fn stored_edit_wins_over_a_deletion_that_reaches_the_relay_first() -> Result<()>
         assert!(author.actions.iter().any(|it| it.0 == "merged"));
         story.delete(1, path);
         story.publish(1)?;
-        assert!(story.computers[1]
-            .actions
-            .iter()
-            .any(|it| it.0 == "unlisted"));
+        assert!(
+            story.computers[1]
+                .actions
+                .iter()
+                .any(|it| it.0 == "unlisted")
+        );
         story.settle()?;
         assert_eq!(texts(&story), [edited], "{path}");
     }

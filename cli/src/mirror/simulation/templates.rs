@@ -6,7 +6,7 @@
 //! In every third story, mirrors are killed. An edit can then be stored without its rename, and cross an edit under the old name, so
 //! these stories do not check the names.
 
-use anyhow::{bail, ensure, Result};
+use anyhow::{Result, bail, ensure};
 use fastrand::Rng;
 
 use super::computer::{Blobs, Computer};

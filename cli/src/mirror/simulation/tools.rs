@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 
 use self::Action::{Checkout, CheckoutAndEdit, Merge, Reset, Stash};
-use super::memory::Disk;
 use super::Story;
+use super::memory::Disk;
 use crate::folder::git::{Head, Indexed, Repository, Status};
 use crate::folder::paths::{are_nested, is_conflict_copy, is_markdown};
 

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{bail, ensure, Context as _, Result};
+use anyhow::{Context as _, Result, bail, ensure};
 use fastrand::Rng;
 
 use super::computer::{Blobs, Computer};

@@ -1,10 +1,10 @@
 //! Draws the key hints and the help screen.
 
+use ratatui::Frame;
 use ratatui::layout::Rect;
 use ratatui::style::Stylize as _;
 use ratatui::text::Line;
 use ratatui::widgets::{Paragraph, Wrap};
-use ratatui::Frame;
 
 use super::frame_of;
 use crate::tui::model::{Focus, Model};

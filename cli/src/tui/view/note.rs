@@ -1,17 +1,17 @@
 //! Draws the open note with its to-dos, tags and collaborators.
 
+use ratatui::Frame;
 use ratatui::layout::{Alignment, Constraint, Layout, Rect};
 use ratatui::style::{Modifier, Style, Stylize as _};
 use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Block, Borders, List, ListItem, ListState, Paragraph};
-use ratatui::Frame;
 
 use super::frame_of;
 use super::people::{colour, draw_carets, draw_own_at_edge};
 use crate::note::{self, Todo};
 use crate::output::one_line;
-use crate::tui::model::{Focus, Model};
 use crate::tui::OpenNote;
+use crate::tui::model::{Focus, Model};
 
 /// The minimum pane height for showing both the text and the to-dos.
 const BOTH_MIN: u16 = 6;

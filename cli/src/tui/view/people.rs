@@ -7,8 +7,8 @@ use ratatui::text::Line;
 
 use crate::note::BODY;
 use crate::output::one_line;
-use crate::tui::people::Person;
 use crate::tui::OpenNote;
+use crate::tui::people::Person;
 
 /// Returns a peer's text colour.
 pub(super) fn colour(person: &Person) -> Style {

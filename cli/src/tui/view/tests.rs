@@ -1,7 +1,7 @@
 use driftwood_crdt::{Doc, ReplicaId, Side, Unit};
 use driftwood_sync::{DocumentName, NodeId};
-use ratatui::backend::TestBackend;
 use ratatui::Terminal;
+use ratatui::backend::TestBackend;
 use ratatui_textarea::{Input, Key};
 
 use super::*;

@@ -3,16 +3,16 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::Doc;
+use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{DocumentName, Level, Time};
 
 use super::prefetches::Prefetches;
 use super::tracker::Tracker;
 use super::uploads::Uploads;
 use super::{
-    references, Attempt, Command, Failure, FileId, FileState, OutboxEntry, Reference, RemoteState,
-    Retry, StoredFile, Summary, Written,
+    Attempt, Command, Failure, FileId, FileState, OutboxEntry, Reference, RemoteState, Retry,
+    StoredFile, Summary, Written, references,
 };
 
 /// The attachment queue of one client. `E` is the shell's error type.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_crdt::{codec, Delta, Doc, ItemRef, Kind, MapRef, Value};
+use driftwood_crdt::{Delta, Doc, ItemRef, Kind, MapRef, Value, codec};
 use driftwood_sync::deletion;
 
 const HASH_LEN: usize = 64;

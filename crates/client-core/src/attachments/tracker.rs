@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use driftwood_sync::Time;
 
-use super::{Command, FileState, StoredFile, Verdict, POLL_PAUSE};
+use super::{Command, FileState, POLL_PAUSE, StoredFile, Verdict};
 
 #[derive(Debug)]
 struct Wait {

@@ -1,6 +1,6 @@
 //! Tests of the core against the scripted messages of one relay.
 
-use driftwood_sync::{Control, Frame, Hello, LinkKind, Message, NodeId, Role, PROTOCOL_VERSIONS};
+use driftwood_sync::{Control, Frame, Hello, LinkKind, Message, NodeId, PROTOCOL_VERSIONS, Role};
 
 use super::*;
 

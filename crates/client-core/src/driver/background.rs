@@ -1,7 +1,7 @@
 //! Opens and closes documents for the core, which syncs them in the background.
 
-use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::VersionVector;
+use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{DocumentName, Level};
 
 use super::io::{Content as _, HostEvent, Shell, Stage};

@@ -7,8 +7,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::VersionVector;
+use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{DocumentName, DocumentUpload};
 
 use super::drafts::DRAFT_BYTES_MAX;

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use driftwood_crdt::ReplicaId;
-use driftwood_sync::{deletion, Level, Time};
+use driftwood_sync::{Level, Time, deletion};
 
 use super::io::{Event, Shell};
 use super::{Document, Driver};

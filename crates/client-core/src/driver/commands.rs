@@ -1,7 +1,7 @@
 //! Executes the commands of the core.
 
 use driftwood_sync::{
-    deletion, DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, ProtocolError,
+    DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, ProtocolError, deletion,
 };
 
 use super::io::{Content as _, Event, HostEvent, Record, Shell, Stage, Write};
@@ -14,10 +14,10 @@ impl<S: Shell> Driver<S> {
     pub(super) fn execute(&self, shell: &S, command: Command) {
         if let Command::Export { document, link, .. } = &command {
             let document = self.relay_of(*link).and(self.document(document));
-            if let Some(document) = document {
-                if let Some(held) = &mut *document.held_exports.borrow_mut() {
-                    return held.push(command);
-                }
+            if let Some(document) = document
+                && let Some(held) = &mut *document.held_exports.borrow_mut()
+            {
+                return held.push(command);
             }
         }
         match command {

@@ -1,7 +1,7 @@
 //! Gives the core what it needs to compare the stored documents with a relay that may have lost data.
 
-use super::io::Shell;
 use super::Driver;
+use super::io::Shell;
 use crate::comparison_state::ComparisonState;
 
 impl<S: Shell> Driver<S> {

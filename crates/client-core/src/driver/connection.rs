@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use driftwood_sync::{Denial, ErrorCode, Input, LinkId, LinkKind, Liveness, ProtocolError, Time};
 
-use super::io::{Event, HostEvent, Shell};
 use super::Driver;
+use super::io::{Event, HostEvent, Shell};
 
 /// How long after a refused login the token function gets to supply a valid token, before the relay counts as unreachable.
 const LOGIN_RETRY_TIME: Duration = Duration::from_secs(5);

@@ -7,10 +7,10 @@
 use std::sync::Arc;
 
 use driftwood_crdt::{Delta, VersionVector};
-use driftwood_sync::{deletion, DocumentUpload};
+use driftwood_sync::{DocumentUpload, deletion};
 
-use super::io::{Content as _, Shell, Write};
 use super::Document;
+use super::io::{Content as _, Shell, Write};
 use crate::account::Destination;
 use crate::attachments::Written;
 use crate::identity::Verdict;

@@ -3,8 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::VersionVector;
+use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::{DocumentName, Level};
 
 use super::io::{Content as _, Event, Shell, Stage};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Dot, VersionVector};
 use driftwood_sync::encryption::Cipher;
-use driftwood_sync::{deletion, KeyUse, Level, Scope};
+use driftwood_sync::{KeyUse, Level, Scope, deletion};
 
 use super::io::{Content, Event, Shell};
 use super::{Document, Driver, Error, State};
@@ -126,7 +126,7 @@ impl<S: Shell> Document<S> {
                 None if status.state == State::Local => return Err(Error::NotEncrypted.into()),
                 None if marker.is_some() || !status.synced => client.next_event().await,
                 None if status.access == Access::Read => {
-                    return Err(Error::Forbidden(self.name.clone()).into())
+                    return Err(Error::Forbidden(self.name.clone()).into());
                 }
                 None if client
                     .node()

@@ -3,8 +3,8 @@
 use driftwood_crdt::{Doc, HiddenEdit};
 use driftwood_sync::family;
 
-use super::io::{Content as _, Event, Shell};
 use super::Document;
+use super::io::{Content as _, Event, Shell};
 
 /// The time between two searches for old hidden edits.
 const SEARCH_INTERVAL_MS: u64 = 60 * 60 * 1_000;

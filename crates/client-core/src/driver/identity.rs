@@ -8,7 +8,7 @@ use driftwood_sync::{DocumentName, Level};
 
 use super::io::{Content as _, HostEvent, Shell};
 use super::{Document, Driver};
-use crate::identity::{salted, Verdict};
+use crate::identity::{Verdict, salted};
 
 /// The right to write under a replica ID, until this is dropped.
 #[derive(Debug)]

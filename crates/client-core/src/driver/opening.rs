@@ -10,7 +10,7 @@ use super::io::{Content as _, Event, Shell, Stage, StoredCopy, Write};
 use super::outbox::marks_empty_copy;
 use super::saving::CLOSE_UPLOAD_TIME;
 use super::{Document, Driver, Error};
-use crate::identity::{salted, Identity, Opening, Trust};
+use crate::identity::{Identity, Opening, Trust, salted};
 use crate::progress::LocalCopy;
 use crate::status::Goal;
 

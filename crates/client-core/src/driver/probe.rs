@@ -13,8 +13,8 @@ use driftwood_sync::{
     DocumentName, ErrorCode, Event as NodeEvent, Input, LinkId, LinkKind, Node, Output, Scope, Time,
 };
 
-use super::io::{Event, Shell};
 use super::Driver;
+use super::io::{Event, Shell};
 use crate::problem::Impact;
 
 /// How long a relay may take to answer a probe, before the client dials again.

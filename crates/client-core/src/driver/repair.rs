@@ -8,8 +8,8 @@
 use driftwood_crdt::{Delta, Doc, EditError};
 use driftwood_sync::deletion;
 
-use super::io::{Content as _, Event, Shell};
 use super::Document;
+use super::io::{Content as _, Event, Shell};
 use crate::progress::Access;
 use crate::status::Goal;
 

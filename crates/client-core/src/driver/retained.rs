@@ -7,12 +7,12 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::Dot;
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_sync::{DocumentName, Level};
 
 use super::io::{Content as _, Event, Shell, Stage};
-use super::{fingerprint, Document, Owner, Removal, RemovalKind, Setup};
+use super::{Document, Owner, Removal, RemovalKind, Setup, fingerprint};
 use crate::account::Destination;
 use crate::identity::PreviousIds;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use driftwood_sync::{Input, Liveness, Time};
 
-use super::io::{Event, Shell};
 use super::Driver;
+use super::io::{Event, Shell};
 use crate::session::earliest;
 
 pub(super) type Deadline = Cell<Option<Time>>;

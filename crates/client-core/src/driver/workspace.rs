@@ -18,8 +18,8 @@ use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::rc::Rc;
 
-use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::VersionVector;
+use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, Keep, Scope, WorkspaceEntry};
 

@@ -8,7 +8,7 @@ use super::{Awaited, Job, Scheduler};
 use crate::command::{Command, Notice};
 use crate::outbox::{Refusal, Unsent};
 use crate::progress::{Access, Fault};
-use crate::session::{earliest, Call, Session};
+use crate::session::{Call, Session, earliest};
 use crate::status::{Goal, Status};
 
 /// An upload that makes no progress for this long leaves the window. The next round tries it again.

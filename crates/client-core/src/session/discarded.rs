@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::{Delta, VersionVector};
-use driftwood_sync::{deletion, DocumentName, ErrorCode, LinkId, LinkKind, ProtocolError};
+use driftwood_sync::{DocumentName, ErrorCode, LinkId, LinkKind, ProtocolError, deletion};
 
 use super::Session;
 use crate::command::{Command, Notice};
@@ -16,7 +16,7 @@ use crate::problem::is_over_capacity;
 use crate::progress::Upload;
 
 /// The delay before an abandoned upload is retried. It would take the room that the user makes for other documents.
-const NEVER: Duration = Duration::from_secs(365 * 86_400);
+const NEVER: Duration = Duration::from_hours(365 * 24);
 
 impl Session {
     /// Records that a peer at the version `since` is about to get a document's changes.

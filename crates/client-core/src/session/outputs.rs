@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{
-    deletion, DocumentName, Event, Input, Level, LinkId, LinkKind, Output, Right,
+    DocumentName, Event, Input, Level, LinkId, LinkKind, Output, Right, deletion,
 };
 
 use super::Session;
 use crate::command::{Command, Notice};
-use crate::problem::{is_over_capacity, Impact, MergeRefusal};
+use crate::problem::{Impact, MergeRefusal, is_over_capacity};
 use crate::progress::{Access, Fault};
 
 /// A delta that the node wants stored.
@@ -146,14 +146,13 @@ impl Session {
         if let Event::Access {
             document, right, ..
         } = &event
+            && let Some(progress) = self.update(document)
         {
-            if let Some(progress) = self.update(document) {
-                progress.access = match right {
-                    None => Access::None,
-                    Some(Right::Read) => Access::Read,
-                    Some(_) => Access::Write,
-                };
-            }
+            progress.access = match right {
+                None => Access::None,
+                Some(Right::Read) => Access::Read,
+                Some(_) => Access::Write,
+            };
         }
         Command::Notify(Notice::Event(event))
     }
@@ -249,10 +248,11 @@ impl Session {
 
     pub(super) fn clear_fault_if_recovered(&mut self, name: &DocumentName) {
         let has_fault = self.progress(name).is_some_and(|it| it.fault.is_some());
-        if has_fault && self.is_in_sync(name) {
-            if let Some(progress) = self.update(name) {
-                progress.fault = None;
-            }
+        if has_fault
+            && self.is_in_sync(name)
+            && let Some(progress) = self.update(name)
+        {
+            progress.fault = None;
         }
     }
 }

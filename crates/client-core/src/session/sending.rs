@@ -9,7 +9,7 @@ use std::sync::Arc;
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Input, LinkId, LinkKind, Time};
 
-use super::{deferral, Call, Session};
+use super::{Call, Session, deferral};
 
 /// The changes that a peer lacks. They are encoded once and then wait, because a busy document may never be durable as a whole.
 #[derive(Debug)]

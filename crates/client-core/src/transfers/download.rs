@@ -5,9 +5,9 @@ use std::mem::take;
 
 use driftwood_sync::DocumentName;
 
-use super::io::{answer, offline, unsupported, Io, OnDrop, PART_TIMEOUT_MAX};
-use super::{damaged, refusal, Answer, Command, Link, Request, Ticket, TransferError, Wait, Work};
-use crate::attachments::{FileId, FileState, Reference, References, StoredFile, POLL_PAUSE};
+use super::io::{Io, OnDrop, PART_TIMEOUT_MAX, answer, offline, unsupported};
+use super::{Answer, Command, Link, Request, Ticket, TransferError, Wait, Work, damaged, refusal};
+use crate::attachments::{FileId, FileState, POLL_PAUSE, Reference, References, StoredFile};
 
 const PART_BYTES: u64 = 1 << 20;
 
@@ -157,10 +157,10 @@ impl<E: TransferError> Download<E> {
 
     /// Makes sure that the store has a complete file of the right size.
     async fn fetch(&self) -> Result<(), E> {
-        if let Some(stored) = self.stored().await? {
-            if stored.size == self.size || self.is_intact().await? {
-                return Ok(());
-            }
+        if let Some(stored) = self.stored().await?
+            && (stored.size == self.size || self.is_intact().await?)
+        {
+            return Ok(());
         }
         // Parts are not fsynced, so those of an earlier run may have been damaged by a crash.
         let mut may_restart = self.received().await?.is_some_and(|it| it > 0);
@@ -261,6 +261,11 @@ impl<E: TransferError> Download<E> {
 
     fn mismatch(&self) -> E {
         let sha256 = &self.file.sha256;
-        refusal("HASH_MISMATCH", format!("the content of attachment {sha256} does not match the hash and size in its reference"))
+        refusal(
+            "HASH_MISMATCH",
+            format!(
+                "the content of attachment {sha256} does not match the hash and size in its reference"
+            ),
+        )
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use driftwood_sync::{DocumentName, Time};
 
 use super::{
-    refusal, Answer, Command, Limits, Link, RemoteStatus, Request, Ticket, TransferError, Work,
+    Answer, Command, Limits, Link, RemoteStatus, Request, Ticket, TransferError, Work, refusal,
 };
 use crate::attachments::{FileId, References, Retry};
 

@@ -14,12 +14,12 @@ use super::download::Download;
 use super::io::Io;
 use super::upload::Uploaded;
 use super::{
-    refusal, Answer, Change, Command, FileStatus, Link, Records, RemoteStatus, Task, Ticket,
-    TransferError,
+    Answer, Change, Command, FileStatus, Link, Records, RemoteStatus, Task, Ticket, TransferError,
+    refusal,
 };
 use crate::attachments::{
-    self, hides_removed_files, references, sealed_references, Attempt, Ending, Failure, FileId,
-    FileState, Queue, Reference, References, RemoteState, Retry, Verdict, Written,
+    self, Attempt, Ending, Failure, FileId, FileState, Queue, Reference, References, RemoteState,
+    Retry, Verdict, Written, hides_removed_files, references, sealed_references,
 };
 use crate::client::Core;
 use crate::progress::Fault;

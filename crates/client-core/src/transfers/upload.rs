@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::io::{answer, unsupported, Io, PART_TIMEOUT_MAX, QUERY_TIMEOUT};
-use super::{damaged, Change, Limits, RemoteStatus, Request, TransferError, Work, BODY_BYTES_MAX};
+use super::io::{Io, PART_TIMEOUT_MAX, QUERY_TIMEOUT, answer, unsupported};
+use super::{BODY_BYTES_MAX, Change, Limits, RemoteStatus, Request, TransferError, Work, damaged};
 use crate::attachments::{FileId, FileState, Retry};
 
 /// The relay's default limit.

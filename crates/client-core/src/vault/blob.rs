@@ -5,14 +5,14 @@
 
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use base64::Engine as _;
+use chacha20poly1305::XChaCha20Poly1305;
 use chacha20poly1305::aead::{Aead as _, Payload};
-use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305};
 use subtle::ConstantTimeEq as _;
 use unicode_normalization::UnicodeNormalization as _;
 use zeroize::Zeroizing;
 
 use super::{
-    check_scope, derive, encode, Keys, Random, Secret, VaultError, BASE64, KEY_BYTES, NONCE_BYTES,
+    BASE64, KEY_BYTES, Keys, NONCE_BYTES, Random, Secret, VaultError, check_scope, derive, encode,
 };
 
 const PREFIX: &str = "w1";
@@ -63,7 +63,7 @@ impl Keys {
 fn open(scope: &str, blob: &str, passphrase: &str) -> Option<Zeroizing<Vec<u8>>> {
     let bytes = BASE64.decode(blob.strip_prefix(PREFIX)?).ok()?;
     let (salt, rest) = bytes.split_first_chunk()?;
-    let (nonce, rest) = rest.split_at_checked(NONCE_BYTES)?;
+    let (nonce, rest) = rest.split_first_chunk::<NONCE_BYTES>()?;
     let (check, sealed) = rest.split_at_checked(CHECK_BYTES)?;
     let (cipher, expected) = stretch(passphrase, salt, scope);
     if check.ct_ne(&expected).into() {
@@ -100,5 +100,5 @@ fn stretch(
     memory.iter_mut().for_each(zeroize::Zeroize::zeroize);
     let bytes = derive::<{ KEY_BYTES + CHECK_BYTES }>(&secret, "wrap", scope);
     let (key, check) = bytes.split_last_chunk().expect("the check follows the key");
-    (XChaCha20Poly1305::new(key.into()), *check)
+    (super::cipher_with(key), *check)
 }

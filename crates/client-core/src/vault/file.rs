@@ -6,9 +6,9 @@
 use std::fmt;
 use std::io::{self, ErrorKind, Read};
 
-use chacha20poly1305::{AeadInPlace as _, KeyInit as _, XChaCha20Poly1305, XNonce};
+use chacha20poly1305::{AeadInOut as _, KeyInit as _, XChaCha20Poly1305, XNonce};
 
-use super::{decode_secret, encode, Random, Secret, VaultError, TAG_BYTES};
+use super::{Random, Secret, TAG_BYTES, VaultError, decode_secret, encode};
 
 /// The first byte of a sealed file.
 pub const FILE_FORMAT: u8 = 1;

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use super::Document;
 use crate::attachment::{AttachmentRef, DownloadOptions};
 use crate::error::{Error, Result};
-use crate::transfer::{run_on, Transfers};
+use crate::transfer::{Transfers, run_on};
 
 /// Attachments. [`AttachmentError::code`](crate::AttachmentError::code) returns the error codes that are named here.
 impl Document {

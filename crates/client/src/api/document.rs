@@ -10,10 +10,10 @@ use driftwood_net::clock;
 use driftwood_sync::encryption::PRESENCE_BYTES_MAX;
 use driftwood_sync::{DocumentName, ErrorCode, Level, Limits, PeerId, ProtocolError, Reporter};
 
-use crate::engine::worker::Worker;
 use crate::engine::Engine;
+use crate::engine::worker::Worker;
 use crate::error::{Error, Result};
-use crate::event::{authors, Change, Origin, Subscribers, Subscription};
+use crate::event::{Change, Origin, Subscribers, Subscription, authors};
 use crate::replica::{Replica, SharedReplica};
 use crate::status::DocumentStatus;
 

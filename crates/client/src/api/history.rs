@@ -6,8 +6,8 @@ mod restore;
 use driftwood_crdt::{Doc, Kind, Path, PathStep, ReplicaId, Unit, VersionOp};
 use driftwood_sync::{AuthoredRange, Authors, Level};
 use reqwest::Method;
-use serde::de::DeserializeOwned;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::Document;
 use crate::error::{Error, Result};

@@ -8,8 +8,8 @@ use driftwood_sync::{DocumentName, Keep, Level};
 
 use super::document::Wait;
 use super::{Document, Options, Workspace};
-use crate::engine::worker::Worker;
 use crate::engine::Engine;
+use crate::engine::worker::Worker;
 use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers, Subscription};
 use crate::status::Status;

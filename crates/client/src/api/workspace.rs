@@ -12,10 +12,10 @@ use driftwood_sync::{DocumentName, DocumentState, Keep, WorkspaceEntry};
 
 mod keys;
 
-use super::document::Wait;
 use super::Document;
-use crate::engine::worker::Worker;
+use super::document::Wait;
 use crate::engine::Engine;
+use crate::engine::worker::Worker;
 use crate::error::{Error, Result};
 use crate::event::{Subscribers, Subscription, WorkspaceChange};
 use crate::status::WorkspaceStatus;
@@ -153,7 +153,10 @@ impl Workspace {
         if !is_reserved(self.prefix()) && self.0.worker.coverage.is_encrypted(&document) {
             return Err(Error::encryption(
                 "KEY_MISSING",
-                format_args!("`{document}` is encrypted, so the workspace `{}` omits it; open a workspace on its vault's scope, or for an existing plain document set `Options::plain_prefix`", self.prefix()),
+                format_args!(
+                    "`{document}` is encrypted, so the workspace `{}` omits it; open a workspace on its vault's scope, or for an existing plain document set `Options::plain_prefix`",
+                    self.prefix()
+                ),
             ));
         }
         Document::open(&self.0.worker, document, wait).await

@@ -11,7 +11,7 @@ use driftwood_net::tls::Trust;
 use driftwood_sync::{Config, DocumentName, Input, Node, Scope};
 use tokio::time::Instant;
 
-use super::connections::{at, Connections, Incoming};
+use super::connections::{Connections, Incoming, at};
 use super::{DialError, Host, Notice, Refusal};
 
 /// The delay before a failed append or flush is retried.

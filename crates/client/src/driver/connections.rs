@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use driftwood_net::connection::{Close, Event, Links, SendQueues, TokenSource};
 use driftwood_net::dialer::{
-    keep_connected, Address, DialError, DialOptions, LinkState, QUIC_RETRY_INTERVAL,
+    Address, DialError, DialOptions, LinkState, QUIC_RETRY_INTERVAL, keep_connected,
 };
 use driftwood_net::tls::Trust;
 use driftwood_sync::{Limits, LinkKind};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep_until, timeout, Instant};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// The longest time that [`Incoming::drain`] waits for connections to end.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);

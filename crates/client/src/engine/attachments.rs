@@ -5,9 +5,9 @@ use std::future::Future;
 use std::mem::take;
 use std::sync::Arc;
 
+use driftwood_client_core::Core;
 use driftwood_client_core::attachments::References;
 use driftwood_client_core::transfers::{self, Answer, Command, Link, Records, Request, Ticket};
-use driftwood_client_core::Core;
 use driftwood_crdt::Doc;
 use driftwood_net::clock::now;
 use driftwood_net::tls::Trust;
@@ -20,8 +20,8 @@ use crate::attachment::TransferProgress;
 use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers};
 use crate::status::{Connection, DocumentStatus};
-use crate::storage::attachments::AttachmentStore;
 use crate::storage::Storage;
+use crate::storage::attachments::AttachmentStore;
 use crate::transfer::{Message, Relay, Route, Transfers, Update};
 
 type Reply = oneshot::Sender<Result<()>>;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use driftwood_client_core::driver::Download;
 use driftwood_client_core::{Acks, ComparisonState, LocalCopy, MergeRefusal, Notice};
 use driftwood_crdt::{Delta, Doc, Dot, HiddenEdit, VersionVector};
-use driftwood_sync::{deletion, expiry, DocumentName, ErrorCode};
+use driftwood_sync::{DocumentName, ErrorCode, deletion, expiry};
 
 use crate::error::{Error, Result};
-use crate::event::{authors, Change, Origin};
+use crate::event::{Change, Origin, authors};
 use crate::replica::SharedReplica;
 use crate::storage::{Revision, Storage, Transaction};
 

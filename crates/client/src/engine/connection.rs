@@ -1,16 +1,16 @@
 //! Connects to the relay, and passes the connection's events to the driver.
 
-use driftwood_client_core::driver::io::Network as _;
 use driftwood_client_core::Acks;
+use driftwood_client_core::driver::io::Network as _;
 use driftwood_net::clock;
 use driftwood_net::connection::Event as LinkEvent;
 use driftwood_sync::Input;
 use tokio::time::Instant;
 
-use super::shell::{login, Shell};
-use super::{ready, Engine};
-use crate::driver::connections::{at, Incoming};
+use super::shell::{Shell, login};
+use super::{Engine, ready};
 use crate::driver::LinkState;
+use crate::driver::connections::{Incoming, at};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::status::Connection;

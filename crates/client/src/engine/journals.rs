@@ -11,8 +11,8 @@ use driftwood_client_core::journal::Backlog;
 use driftwood_crdt::Journal;
 use driftwood_sync::DocumentName;
 
-use super::cache::Entry;
 use super::Engine;
+use super::cache::Entry;
 use crate::error::{Error, Result};
 use crate::event::Event;
 
@@ -117,10 +117,10 @@ impl Engine {
     }
 
     fn trim_backlog(&mut self, name: &DocumentName, current: &Current) {
-        if let Some(replica) = self.loaded(name) {
-            if let Some(backlog) = &mut replica.lock().journal {
-                backlog.set_stored(current.recorded, &current.journal);
-            }
+        if let Some(replica) = self.loaded(name)
+            && let Some(backlog) = &mut replica.lock().journal
+        {
+            backlog.set_stored(current.recorded, &current.journal);
         }
     }
 

@@ -7,8 +7,8 @@ use driftwood_client_core::driver::{Backlog, SyncState};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Level, Liveness, Node};
 
-use super::cache::Entry;
 use super::Engine;
+use super::cache::Entry;
 use crate::error::{Error, Result};
 use crate::status::{Connection, DocumentStatus, Status, WorkspaceStatus};
 use crate::storage::Transaction;

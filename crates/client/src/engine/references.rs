@@ -2,12 +2,12 @@
 
 use std::mem::take;
 
-use driftwood_client_core::attachments::{references, sealed_references, References};
+use driftwood_client_core::attachments::{References, references, sealed_references};
 use driftwood_crdt::Doc;
 use driftwood_sync::DocumentName;
 
-use super::attachments::Attachments;
 use super::Engine;
+use super::attachments::Attachments;
 use crate::error::Result;
 use crate::event::Event;
 
@@ -21,11 +21,11 @@ impl Engine {
     /// Handles new changes in a document's stored copy.
     pub(super) fn on_stored(&mut self, name: DocumentName) {
         self.prefetch_if_kept(&name);
-        if self.attachments.machine.needs_stored_review(&name) {
-            if let Err(error) = self.with_content(&name, |it, doc| it.review_stored(&name, doc)) {
-                let document = Some(name.clone());
-                self.events.send(&Event::Error { document, error });
-            }
+        if self.attachments.machine.needs_stored_review(&name)
+            && let Err(error) = self.with_content(&name, |it, doc| it.review_stored(&name, doc))
+        {
+            let document = Some(name.clone());
+            self.events.send(&Event::Error { document, error });
         }
         self.events.send(&Event::Stored(name));
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use driftwood_client_core::{Impact, Notice};
 use driftwood_sync::{DocumentName, ErrorCode, Level, ProtocolError};
 
-use super::cache::Report;
 use super::Engine;
+use super::cache::Report;
 use crate::error::Error;
 use crate::event::Event;
 

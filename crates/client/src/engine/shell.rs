@@ -14,9 +14,9 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use driftwood_client_core::driver::io::{HostEvent, WorkspaceEvent};
-use driftwood_client_core::driver::{self, io, Driver, Follow, Login, Options, Setup, Tasks};
+use driftwood_client_core::driver::{self, Driver, Follow, Login, Options, Setup, Tasks, io};
 use driftwood_crdt::VersionVector;
-use driftwood_net::connection::{token_expiry, Links, TokenSource};
+use driftwood_net::connection::{Links, TokenSource, token_expiry};
 use driftwood_net::{clock, random};
 use driftwood_sync::{
     Channel, Config, DocumentName, ErrorCode, Frame, LinkId, NodeId, Role, Scope, Time,
@@ -26,9 +26,9 @@ use tokio::task::JoinHandle;
 use self::content::Content;
 pub(super) use self::storage::Pool;
 use self::vaults::Vaults;
+use super::Settings;
 use super::cache::{Cache, Report};
 use super::uplink::Uplink;
-use super::Settings;
 use crate::driver::connections::{Connections, Incoming};
 use crate::error::{Error, Result};
 use crate::event::{Change, Subscribers, WorkspaceChange};
@@ -111,7 +111,7 @@ impl Shell {
     fn with_relay<T: Default>(&self, method: impl FnOnce(&Links) -> T) -> T {
         let (uplink, connections) = (self.uplink.borrow(), self.connections.borrow());
         let links = uplink.url.as_ref().and_then(|it| connections.dialled(it));
-        links.map(method).unwrap_or_default()
+        links.map_or_default(method)
     }
 
     fn report(&self, report: Report) {

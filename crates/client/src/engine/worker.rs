@@ -9,7 +9,7 @@ use driftwood_sync::encryption::is_reserved;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep_until;
 
-use super::{connection, Engine, Pool, RunningTask, Settings};
+use super::{Engine, Pool, RunningTask, Settings, connection};
 use crate::coverage::Coverage;
 use crate::driver::connections::Incoming;
 use crate::error::{Error, Result};

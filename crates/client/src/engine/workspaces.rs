@@ -9,7 +9,7 @@ use driftwood_sync::{DocumentName, Keep};
 
 use super::shell::{Listener, Shell};
 use super::task::RunningTask;
-use super::{ready, Engine};
+use super::{Engine, ready};
 use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers, WorkspaceChange};
 

@@ -41,7 +41,9 @@ impl Error {
     pub(crate) fn oversized_attachment(limit: u64) -> Self {
         Self::attachment(
             "LIMIT_ATTACHMENT_SIZE",
-            format_args!("the file exceeds the relay's limit of {limit} bytes for an attachment; see --max-attachment-bytes"),
+            format_args!(
+                "the file exceeds the relay's limit of {limit} bytes for an attachment; see --max-attachment-bytes"
+            ),
         )
     }
 

@@ -34,21 +34,27 @@ impl Error {
     pub(crate) fn no_vault(name: &str) -> Self {
         Self::encryption(
             "KEY_MISSING",
-            format_args!("`{name}` contains `.e2ee/`, so it is encrypted, and no vault covers it; use an app that has its vault, or for an existing plain document set `Options::plain_prefix` (--plain-prefix in the CLI)"),
+            format_args!(
+                "`{name}` contains `.e2ee/`, so it is encrypted, and no vault covers it; use an app that has its vault, or for an existing plain document set `Options::plain_prefix` (--plain-prefix in the CLI)"
+            ),
         )
     }
 
     pub(crate) fn stored_as_encrypted(name: &DocumentName) -> Self {
         Self::encryption(
             "KEY_MISSING",
-            format_args!("`{name}` was stored as an encrypted document, so a plain prefix must not cover it; narrow the prefix, or add the document's vault"),
+            format_args!(
+                "`{name}` was stored as an encrypted document, so a plain prefix must not cover it; narrow the prefix, or add the document's vault"
+            ),
         )
     }
 
     pub(crate) fn stored_as_plain(name: &DocumentName) -> Self {
         Self::encryption(
             "DECRYPTION_FAILED",
-            format_args!("`{name}` is not encrypted on this device, so a vault must not cover it; open it with a plain prefix and without the vault"),
+            format_args!(
+                "`{name}` is not encrypted on this device, so a vault must not cover it; open it with a plain prefix and without the vault"
+            ),
         )
     }
 }

@@ -34,10 +34,10 @@ use driftwood_store::{make_folder, sync_folder};
 use driftwood_sync::{DocumentName, PurgeId};
 use tempfile::NamedTempFile;
 
-use self::references::{wanted_file, REFERENCES};
-use super::lock::FolderLock;
+use self::references::{REFERENCES, wanted_file};
 use super::Storage;
-use crate::attachment::{is_sha256, AttachmentRef};
+use super::lock::FolderLock;
+use crate::attachment::{AttachmentRef, is_sha256};
 use crate::coverage::Coverage;
 use crate::error::{Error, Result};
 

@@ -8,7 +8,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use driftwood_store::{make_folder, sync_folder, Store as _};
+use driftwood_store::{Store as _, make_folder, sync_folder};
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, PurgeId};
 

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use driftwood_store::{make_folder, sync_folder, Store as _};
+use driftwood_store::{Store as _, make_folder, sync_folder};
 use driftwood_sync::{DocumentName, PurgeId};
 
 use super::{Storage, Transaction};

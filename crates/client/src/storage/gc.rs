@@ -9,14 +9,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use driftwood_client_core::gc::{self, Peers, Scan};
 use driftwood_client_core::Settings;
+use driftwood_client_core::gc::{self, Peers, Scan};
 use driftwood_crdt::{Delta, VersionVector};
-use driftwood_store::{make_folder, Store as _, Stored};
-use driftwood_sync::{deletion, encryption, DocumentName, PurgeId};
-use fs4::fs_std::FileExt;
+use driftwood_store::{Store as _, Stored, make_folder};
+use driftwood_sync::{DocumentName, PurgeId, deletion, encryption};
 
-use super::{replica_pool, Storage, Transaction};
+use super::{Storage, Transaction, replica_pool};
 use crate::error::{Error, Result};
 
 /// The time budget of one collection. After it, no further document is scanned until the next collection.
@@ -39,7 +38,7 @@ impl RunningLock {
             .open(path);
         Self(
             file.ok()
-                .filter(|file| FileExt::lock_shared(file).is_ok())
+                .filter(|file| file.lock_shared().is_ok())
                 .map(Arc::new),
         )
     }
@@ -47,9 +46,7 @@ impl RunningLock {
     /// Releases the lock, and returns whether no other process holds it.
     fn release_and_check_alone(&self) -> bool {
         self.0.as_deref().is_some_and(|file| {
-            FileExt::unlock(file).is_ok()
-                && matches!(file.try_lock_exclusive(), Ok(true))
-                && FileExt::unlock(file).is_ok()
+            file.unlock().is_ok() && file.try_lock().is_ok() && file.unlock().is_ok()
         })
     }
 }
@@ -73,7 +70,8 @@ impl Storage {
             return Ok(());
         };
         let result = self.collect_if_alone(driftwood_net::clock::now().as_millis());
-        FileExt::lock_shared(&**file).map_err(Error::io("lock", &self.folder))?;
+        file.lock_shared()
+            .map_err(Error::io("lock", &self.folder))?;
         result
     }
 

@@ -1,12 +1,10 @@
 //! The data folder's exclusive lock. The lock file names its holder, for error messages.
 
-use std::fs::{File, OpenOptions};
-use std::io::{ErrorKind, Read as _, Seek as _, Write as _};
+use std::fs::{File, OpenOptions, TryLockError};
+use std::io::{Read as _, Seek as _, Write as _};
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
-
-use fs4::fs_std::FileExt as _;
 
 use crate::error::{Error, Result};
 
@@ -31,11 +29,10 @@ impl FolderLock {
         let mut give_up = Instant::now() + wait;
         let mut before = None;
         loop {
-            match file.try_lock_exclusive() {
-                Ok(true) => break,
-                Ok(false) => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                Err(error) => return Err(Error::io("lock", path)(error)),
+            match file.try_lock() {
+                Ok(()) => break,
+                Err(TryLockError::WouldBlock) => {}
+                Err(TryLockError::Error(error)) => return Err(Error::io("lock", path)(error)),
             }
             let now = holder(&mut file);
             if before.as_ref() != Some(&now) {

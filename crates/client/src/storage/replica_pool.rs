@@ -7,7 +7,7 @@
 //! on Linux the boot ID, which also detects a disk rolled back across a reboot. The [sync state](super::sync_state)
 //! detects a backup written over the existing files. Only a relay can detect a rollback that includes memory.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -15,7 +15,6 @@ use std::time::UNIX_EPOCH;
 use driftwood_crdt::ReplicaId;
 use driftwood_store::sync_folder;
 use driftwood_sync::family;
-use fs4::fs_std::FileExt as _;
 
 use crate::error::{Error, Result};
 
@@ -180,9 +179,9 @@ fn ids(folder: &Path) -> io::Result<Vec<(ReplicaId, PathBuf)>> {
 }
 
 fn try_lock(file: &File) -> io::Result<bool> {
-    match file.try_lock_exclusive() {
-        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
-        tried => tried,
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => Ok(false),
+        tried => Ok(tried.map(|()| true)?),
     }
 }
 

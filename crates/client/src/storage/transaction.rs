@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use driftwood_crdt::{Changes, Delta, Doc, MergeError, ReplicaId, VersionVector};
 use driftwood_net::clock::now;
 use driftwood_store::{LogStore, Store as _, StoreOptions, Stored};
-use driftwood_sync::{deletion, DocumentName, PurgeId, PurgeRecord, RelayId};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId, deletion};
 
 use super::attachments::AttachmentStore;
 use super::gc::TIME_BUDGET;
@@ -17,7 +17,7 @@ use super::journal::Rewrites;
 use super::lock::FolderLock;
 use super::open_log::{OpenLog, Turn};
 use super::sync_state::SyncState;
-use super::{replica_pool, Lease, Storage};
+use super::{Lease, Storage, replica_pool};
 use crate::error::{Error, Result};
 
 const LOCK_WAIT: Duration = Duration::from_secs(5);

@@ -5,11 +5,11 @@ use std::io::Read;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use driftwood_client_core::attachments::{FileId, References};
-use driftwood_client_core::transfers::{Answer, Task, Wait, PREFETCH_WAIT};
-use driftwood_client_core::vault::{sealed_size, FileKey};
+use driftwood_client_core::transfers::{Answer, PREFETCH_WAIT, Task, Wait};
+use driftwood_client_core::vault::{FileKey, sealed_size};
 use driftwood_net::clock::now;
 use driftwood_sync::DocumentName;
-use futures_util::{stream, StreamExt as _, TryStreamExt as _};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Message, Transfers, Update};
@@ -106,12 +106,11 @@ impl Transfers {
         options: &DownloadOptions,
     ) -> Result<()> {
         let wait = || options.wait.unwrap_or(Wait::Until(now() + PREFETCH_WAIT));
-        if adds_listed {
-            if let Answer::Listing(listed) =
+        if adds_listed
+            && let Answer::Listing(listed) =
                 self.run(Task::List(document.clone(), wait()), drop).await?
-            {
-                files.extend(listed.iter().map(|(sha256, size)| (sha256.clone(), *size)));
-            }
+        {
+            files.extend(listed.iter().map(|(sha256, size)| (sha256.clone(), *size)));
         }
         let total = files.values().copied().fold(0, u64::saturating_add);
         let (wait, sum) = (wait(), &AtomicU64::new(0));

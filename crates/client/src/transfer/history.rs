@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use driftwood_sync::DocumentName;
-use reqwest::{header, Method};
+use reqwest::{Method, header};
 
-use super::http::{exchange, Problem, Route};
 use super::Transfers;
+use super::http::{Problem, Route, exchange};
 use crate::error::{Error, Result};
 use crate::status::Connection;
 
@@ -78,7 +78,7 @@ impl Transfers {
         };
         let (status, _, body) = exchanged.map_err(|error| {
             let cause = std::iter::successors(Some(&*error as &dyn std::error::Error), |it| it.source()).last();
-            let (url, cause) = (&relay.url, cause.map(ToString::to_string).unwrap_or_default());
+            let (url, cause) = (&relay.url, cause.map_or_default(ToString::to_string));
             Error::history("TRANSFER_FAILED", format_args!("a request to /api/history of {url} failed ({cause}); check that proxies and firewalls allow it"))
         })?;
         if status.is_success() {
@@ -88,8 +88,16 @@ impl Transfers {
         let (url, status) = (&relay.url, status.as_u16());
         Err(match code {
             Some(code) => Error::history(&code, error.unwrap_or_default()),
-            None if status >= 500 => Error::history("UNAVAILABLE", format_args!("{url} answered with status {status}; retry later")),
-            None => Error::history("HISTORY_UNSUPPORTED", format_args!("{url} answered /api/history with status {status}; upgrade the relay or configure its proxy")),
+            None if status >= 500 => Error::history(
+                "UNAVAILABLE",
+                format_args!("{url} answered with status {status}; retry later"),
+            ),
+            None => Error::history(
+                "HISTORY_UNSUPPORTED",
+                format_args!(
+                    "{url} answered /api/history with status {status}; upgrade the relay or configure its proxy"
+                ),
+            ),
         })
     }
 }

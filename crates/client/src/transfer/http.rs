@@ -4,12 +4,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use driftwood_client_core::attachments::{FileId, Retry};
-use driftwood_client_core::transfers::{self, Answer, RemoteStatus, Request, BODY_BYTES_MAX};
+use driftwood_client_core::transfers::{self, Answer, BODY_BYTES_MAX, RemoteStatus, Request};
 use driftwood_net::dialer::Address;
 use driftwood_net::http;
 use driftwood_net::tls::Trust;
 use driftwood_sync::DocumentName;
-use reqwest::{header, Client, Method, RequestBuilder, StatusCode};
+use reqwest::{Client, Method, RequestBuilder, StatusCode, header};
 use serde::Deserialize;
 use serde_json::from_slice;
 use tokio::time::timeout;

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
 use driftwood_client::{Connection, ErrorCode, Event, Level, Repo};
-use tokio::io::{copy_bidirectional, AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::support::{body, prepend, receive, run, Relay};
+use crate::support::{Relay, body, prepend, receive, run};
 
 /// A reverse proxy that replaces a text in the head of each request. It answers 502 while the relay is down.
 struct Proxy {

@@ -8,10 +8,10 @@ use anyhow::Result;
 use driftwood_client::{AttachmentRef, Document, DownloadOptions, Error, Event, Level, Repo};
 use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{watch, Semaphore};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{run, Relay};
+use crate::support::{Relay, run};
 
 /// A proxy that holds back the first request with one method.
 struct Proxy {

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::Result;
 use driftwood_client::{AttachmentRef, Document, DownloadOptions, Error, Event, Level, Repo};
 
-use crate::support::{prepend, receive, run, Relay};
+use crate::support::{Relay, prepend, receive, run};
 
 fn refer(doc: &Document, reference: &AttachmentRef) -> Result<()> {
     Ok(doc.edit(|edit| edit.map("files").set("photo", reference))?)
@@ -88,10 +88,11 @@ fn a_refusal_ends_while_the_reference_is_removed_also_after_a_restart() -> Resul
         prepend(&doc, "No photo after all.")?;
         doc.saved(Level::Relay).await?;
         refer(&doc, &reference)?;
-        assert!(doc
-            .saved(Level::Relay)
-            .await
-            .is_err_and(|it| it.is_over_capacity()));
+        assert!(
+            doc.saved(Level::Relay)
+                .await
+                .is_err_and(|it| it.is_over_capacity())
+        );
         Ok(())
     })
 }

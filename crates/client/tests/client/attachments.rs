@@ -15,7 +15,7 @@ use driftwood_client::{
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::support::{prepend, receive, run, Relay};
+use crate::support::{Relay, prepend, receive, run};
 
 const MIB: usize = 1 << 20;
 const HASH_OF_ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
@@ -544,10 +544,11 @@ fn files_above_the_size_limit_or_quota_are_refused_until_they_are_discarded() ->
         let (large, extra) = (doc.attach(content(1_001)).await?, full.attach("abc").await?);
         repo.connect(&relay.url()).await?;
         assert_eq!(code(doc.saved(Level::Relay).await), "LIMIT_ATTACHMENT_SIZE");
-        assert!(full
-            .saved(Level::Relay)
-            .await
-            .is_err_and(|it| it.is_over_capacity()));
+        assert!(
+            full.saved(Level::Relay)
+                .await
+                .is_err_and(|it| it.is_over_capacity())
+        );
         doc.discard_attachment(&large).await?;
         full.discard_attachment(&extra).await?;
         assert_eq!(

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-use crate::support::{run, Relay};
+use crate::support::{Relay, run};
 
 #[allow(dead_code, reason = "the test does not call `main`")]
 #[path = "../../examples/config.rs"]

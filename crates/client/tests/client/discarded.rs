@@ -5,10 +5,10 @@ use std::path::Path;
 
 use anyhow::Result;
 use driftwood_client::storage::Storage;
-use driftwood_client::{generate_key, Options, Repo, Vault};
+use driftwood_client::{Options, Repo, Vault, generate_key};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
-use driftwood_sync::deletion::{self, Content};
 use driftwood_sync::DocumentName;
+use driftwood_sync::deletion::{self, Content};
 
 /// Stores a note with scattered insertions, and then discards it. Returns a copy from before the discard.
 fn store_discarded(storage: &Storage, name: &DocumentName) -> Result<Doc> {

@@ -12,9 +12,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
-use driftwood_client::{generate_key, AttachmentRef, Document, Error, Level, Options, Repo, Vault};
+use driftwood_client::{AttachmentRef, Document, Error, Level, Options, Repo, Vault, generate_key};
 
-use crate::support::{body, prepend, Relay};
+use crate::support::{Relay, body, prepend};
 
 const SCOPE: &str = "team.e2ee/";
 const PLAN: &str = "team.e2ee/plan";

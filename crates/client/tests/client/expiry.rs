@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::Result;
 use driftwood_client::{Error, Event, Level, Repo};
 
-use crate::support::{body, prepend, receive, run, Relay};
+use crate::support::{Relay, body, prepend, receive, run};
 
 #[test]
 fn an_offline_edit_returns_after_an_expiry_and_recover_brings_back_the_rest() -> Result<()> {

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use driftwood_client::{Event, Level};
 
-use crate::support::{prepend, receive, run, Relay};
+use crate::support::{Relay, prepend, receive, run};
 
 #[test]
 fn the_author_of_a_hidden_edit_is_told_once_although_the_document_is_closed() -> Result<()> {

@@ -4,7 +4,7 @@ use anyhow::Result;
 use driftwood_client::crdt::{Kind, Path, PathStep, UndoOptions, Value, VersionOp};
 use driftwood_client::{Document, Error, Level, Options, Repo};
 
-use crate::support::{body, prepend, run, Relay};
+use crate::support::{Relay, body, prepend, run};
 
 async fn start(dir: &std::path::Path) -> Result<Relay> {
     let mut relay = Relay::with_auth(dir).await?;

@@ -1,7 +1,7 @@
 //! A repo reports the truth when a callback panics or is slow, or when a document is removed under it.
 
 use std::fs;
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use anyhow::Result;
 use driftwood_client::crdt::EditError;
 use driftwood_client::{Error, ErrorCode, Event, Level, Options, Repo};
 
-use crate::support::{body, prepend, receive, run, Relay};
+use crate::support::{Relay, body, prepend, receive, run};
 
 #[test]
 fn a_token_callback_that_has_panicked_is_called_again() -> Result<()> {
@@ -160,15 +160,18 @@ fn a_purged_document_is_not_saved_on_the_relay_and_cannot_be_recovered() -> Resu
         )
         .await;
         notes.synced().await?;
-        assert!(doc
-            .saved(Level::Relay)
-            .await
-            .is_err_and(|it| is_purged(&it)));
+        assert!(
+            doc.saved(Level::Relay)
+                .await
+                .is_err_and(|it| is_purged(&it))
+        );
         assert_eq!(doc.status().saved, Some(Level::Local));
-        assert!(notes
-            .recover("notes/1")
-            .await
-            .is_err_and(|it| is_purged(&it)));
+        assert!(
+            notes
+                .recover("notes/1")
+                .await
+                .is_err_and(|it| is_purged(&it))
+        );
         Ok(())
     })
 }

@@ -11,7 +11,7 @@ use driftwood_client::{
 };
 use driftwood_sync::PurgeId;
 
-use crate::support::{body, prepend, receive, run, Relay};
+use crate::support::{Relay, body, prepend, receive, run};
 
 fn trip() -> DocumentName {
     DocumentName::new("trip").expect("the name is valid")

@@ -6,7 +6,7 @@ use anyhow::Result;
 use driftwood_client::{Connection, Event, Level, Options, Repo};
 use futures_util::FutureExt as _;
 
-use crate::support::{body, create_notes, prepend, receive, run, Relay};
+use crate::support::{Relay, body, create_notes, prepend, receive, run};
 
 #[test]
 fn a_first_download_skips_the_backoff_delay() -> Result<()> {

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use driftwood_client::Options;
 
-use crate::support::{create_notes, run, Relay};
+use crate::support::{Relay, create_notes, run};
 
 const NOTES: usize = 300;
 

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use anyhow::Result;
 use driftwood_client::crdt::{Doc, Dot, ReplicaId, VersionVector};
 use driftwood_client::driver::{Client, Host, Notice, Refusal};
-use driftwood_client::{now, Connection, DocumentName, ErrorCode, Event, Level, Options};
+use driftwood_client::{Connection, DocumentName, ErrorCode, Event, Level, Options, now};
 use driftwood_sync::{Config, Input, LinkId, NodeId, Role};
 
-use crate::support::{body, prepend, receive, run, Relay};
+use crate::support::{Relay, body, prepend, receive, run};
 
 const DAY_MS: u64 = 86_400_000;
 

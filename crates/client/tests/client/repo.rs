@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use driftwood_client::crdt::{Doc, EditError};
 use driftwood_client::{Error, ErrorCode, Event, Level, Options, Origin, Repo};
 
-use crate::support::{body, create_notes, prepend, receive, run, Relay};
+use crate::support::{Relay, body, create_notes, prepend, receive, run};
 
 #[test]
 fn dropping_a_repo_stores_its_edits_and_frees_its_replica_id() -> Result<()> {

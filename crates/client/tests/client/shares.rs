@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
 use driftwood_client::{ChangeKind, ErrorCode, Options};
-use serde_json::{json, Value};
+use serde_json::{Value, json};
 
-use crate::support::{body, prepend, receive, run, Relay};
+use crate::support::{Relay, body, prepend, receive, run};
 
 /// Pairs of a name and a right.
 type Shares = Arc<Mutex<Vec<(&'static str, &'static str)>>>;

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 use driftwood_client::crdt::{Doc, Kind, Path, UndoOptions};
 use driftwood_client::{Document, Error, Event, Level, Origin, Repo, UndoManager};
 
-use crate::support::{body, prepend, receive, run, Relay};
+use crate::support::{Relay, body, prepend, receive, run};
 
 /// Returns options for the named root texts, under which each edit is its own step.
 fn ungrouped(texts: &[&str]) -> UndoOptions {

@@ -1,9 +1,9 @@
 //! Editing many documents of a workspace with one call.
 
-use anyhow::{bail, Result};
+use anyhow::{Result, bail};
 use driftwood_client::{Error, Keep, Repo};
 
-use crate::support::{body, create_notes, run, Relay};
+use crate::support::{Relay, body, create_notes, run};
 
 #[test]
 fn update_edits_each_document_once_and_reports_progress_and_failures() -> Result<()> {

@@ -1,10 +1,10 @@
 //! What an upload tells other replicas about its changes.
 
 use anyhow::{Context as _, Result};
-use driftwood_client::storage::Storage;
 use driftwood_client::Repo;
+use driftwood_client::storage::Storage;
 
-use crate::support::{body, prepend, run, Relay};
+use crate::support::{Relay, body, prepend, run};
 
 #[test]
 fn an_upload_does_not_depend_on_changes_that_arrived_after_its_edits() -> Result<()> {

@@ -4,10 +4,10 @@ use std::net::TcpListener;
 
 use anyhow::Result;
 use driftwood_client::{Connection, ErrorCode, Event, Level, Repo};
-use driftwood_sync::{Hello, Message, NodeId, Role, PROTOCOL_VERSION_MAX};
+use driftwood_sync::{Hello, Message, NodeId, PROTOCOL_VERSION_MAX, Role};
 use tokio_tungstenite::tungstenite;
 
-use crate::support::{body, prepend, run, Relay};
+use crate::support::{Relay, body, prepend, run};
 
 /// Plays a relay that speaks only `version`, for this many connections.
 fn refuse(listener: &TcpListener, version: u64, connections: usize) {

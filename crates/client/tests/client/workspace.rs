@@ -3,7 +3,7 @@
 use anyhow::Result;
 use driftwood_client::{ChangeKind, Connection, Error, Keep, Level, Options, Repo, Workspace};
 
-use crate::support::{body, create_notes, prepend, receive, run, Relay};
+use crate::support::{Relay, body, create_notes, prepend, receive, run};
 
 async fn names(workspace: &Workspace) -> Result<Vec<String>> {
     Ok(workspace

@@ -7,19 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use driftwood_client::crdt::{Doc, MapEdit, Path};
 use driftwood_client::{
-    generate_key, AttachmentRef, ChangeKind, Connection, Document, DocumentName, DownloadOptions,
-    Error, Event, Level, Options, Repo, Subscription, Vault, Workspace, WorkspaceChange,
+    AttachmentRef, ChangeKind, Connection, Document, DocumentName, DownloadOptions, Error, Event,
+    Level, Options, Repo, Subscription, Vault, Workspace, WorkspaceChange, generate_key,
 };
 use serde::Deserialize;
-use serde_json::{json, Value};
-use tokio::sync::{watch, Mutex};
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, watch};
 
 #[derive(Deserialize)]
 struct Request {
@@ -516,7 +516,7 @@ impl Session {
             RemovalAction::Reconnect => self.repo.connect(&self.relay).await?,
             RemovalAction::Rest => self.is_busy.store(false, Ordering::Relaxed),
             RemovalAction::Recover { name } => {
-                return Ok(self.notes()?.recover(name).await?.into())
+                return Ok(self.notes()?.recover(name).await?.into());
             }
             RemovalAction::Erase { name } => {
                 let document = self.open_note(name).await?;

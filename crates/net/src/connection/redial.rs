@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use driftwood_sync::{ErrorCode, Message};
 use tokio::sync::Notify;
-use tokio::time::{sleep_until, Instant};
+use tokio::time::{Instant, sleep_until};
 
 use super::TokenSource;
 

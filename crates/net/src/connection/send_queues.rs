@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use driftwood_sync::{Channel, ErrorCode, Frame, Input, LinkId, Rights};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::send_queue::{Backpressure, Close, SendQueue, Transport};
 use super::Event;
+use super::send_queue::{Backpressure, Close, SendQueue, Transport};
 
 /// The send queues of all open connections. Owned by the task that runs the sync `Node`.
 #[derive(Default)]

@@ -5,12 +5,12 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use base64::Engine as _;
-use driftwood_client_core::{renewal_delay, Settings};
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use driftwood_client_core::{Settings, renewal_delay};
 use driftwood_sync::{Input, Time, Token};
-use futures_util::future::BoxFuture;
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 
 use super::Links;

@@ -2,8 +2,8 @@
 
 use std::error::Error;
 
-use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::Matcher;
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::http::Uri;

@@ -1,6 +1,6 @@
 //! Replaces the QUIC transport when the `quic` feature is off. `quic://` addresses then use `wss://`.
 
-use std::future::{ready, Ready};
+use std::future::{Ready, ready};
 
 use driftwood_sync::LinkKind;
 

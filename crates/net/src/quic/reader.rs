@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use driftwood_sync::{Input, LinkId};
-use futures_util::stream::FuturesUnordered;
 use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use quinn::{Connection, RecvStream};
-use tokio::sync::{watch, Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
-use crate::connection::{Event, Links, SendQueue, INCOMING_BYTES_MAX};
+use crate::connection::{Event, INCOMING_BYTES_MAX, Links, SendQueue};
 
 /// Messages up to this length are exempt from the memory limit [`LONG_BYTES_MAX`], so reading them never waits for memory.
 const SHORT_BYTES_MAX: usize = 1 << 10;

@@ -12,9 +12,7 @@ use std::{fs, io};
 #[non_exhaustive]
 pub enum EncodingError {
     /// Invalid UTF-8, typically a legacy code page.
-    #[error(
-        "line {line} is not UTF-8 (it may be Windows-1252 or Latin-1); save the text as UTF-8"
-    )]
+    #[error("line {line} is not UTF-8 (it may be Windows-1252 or Latin-1); save the text as UTF-8")]
     Utf8 {
         /// The first invalid line, counted from 1.
         line: usize,
@@ -108,11 +106,11 @@ fn check_size(bytes: u64, limit_mib: u32) -> io::Result<()> {
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, EncodingError> {
-    let pairs = bytes.chunks_exact(2);
-    if !pairs.remainder().is_empty() {
+    let (pairs, rest) = bytes.as_chunks();
+    if !rest.is_empty() {
         return Err(EncodingError::Utf16);
     }
-    char::decode_utf16(pairs.map(|pair| unit([pair[0], pair[1]])))
+    char::decode_utf16(pairs.iter().copied().map(unit))
         .collect::<Result<_, _>>()
         .map_err(|_| EncodingError::Utf16)
 }

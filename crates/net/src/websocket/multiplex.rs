@@ -3,7 +3,7 @@
 //! The node sees each sublink as an ordinary link, with its own handshake, login and limits. All sublinks end with the
 //! connection. docs/reference/protocol.md specifies the frames.
 
-use std::future::{poll_fn, Future};
+use std::future::{Future, poll_fn};
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -193,8 +193,8 @@ mod tests {
     use futures_util::StreamExt as _;
     use tokio::io::DuplexStream;
     use tokio::sync::mpsc::Receiver;
-    use tokio_tungstenite::tungstenite::protocol::Role;
     use tokio_tungstenite::WebSocketStream;
+    use tokio_tungstenite::tungstenite::protocol::Role;
 
     use super::*;
     use crate::connection::{Event, SendQueues};

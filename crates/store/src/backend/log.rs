@@ -41,15 +41,15 @@ use self::documents::{Documents, Entry, State};
 use self::frame::{Delta, OwnerRecord, Payload, Record};
 use self::head::{Binding, Purged};
 use self::index::Table;
-use self::recover::{recover, Indexed};
+use self::recover::{Indexed, recover};
 use self::segments::{Log, Thresholds};
 use self::sled_table::SledTable;
 use crate::base::error::StoreError;
-use crate::base::folder::{self, FolderLock, Kind, INDEX};
+use crate::base::folder::{self, FolderLock, INDEX, Kind};
 use crate::base::lock;
 use crate::checkpoint::job::Compaction;
 use crate::checkpoint::missing::MissingDeltas;
-use crate::checkpoint::{StoredDelta, ENCRYPTED};
+use crate::checkpoint::{ENCRYPTED, StoredDelta};
 use crate::store::{Owner, Store, StoreOptions, Stored};
 
 /// Free space is checked after this many bytes, and after each flush.
@@ -235,7 +235,7 @@ impl LogStore {
         let needed = bytes as u64;
         let take = |room: u64| room.checked_sub(needed);
         let order = Ordering::Relaxed;
-        if self.room.fetch_update(order, order, take).is_ok() {
+        if self.room.try_update(order, order, take).is_ok() {
             return Ok(());
         }
         let available = self.log.disk().available_bytes()?;
@@ -529,11 +529,7 @@ impl Store for LogStore {
 fn version_diff(to: &VersionVector, held: &VersionVector) -> VersionVector {
     let news = |(replica, seq): &(ReplicaId, u64)| held.get(*replica) < *seq;
     let news: VersionVector = to.iter().filter(news).collect();
-    if news.is_empty() {
-        to.clone()
-    } else {
-        news
-    }
+    if news.is_empty() { to.clone() } else { news }
 }
 
 impl Drop for LogStore {
@@ -544,10 +540,10 @@ impl Drop for LogStore {
         // Updating the index only speeds up the next start. Acknowledged changes are durable without it.
         let mut index = lock(&self.index);
         let behind = self.log.end() > self.indexed.load(Ordering::Relaxed);
-        if behind || self.stale.load(Ordering::Relaxed) {
-            if let Err(error) = self.write_index(&mut index) {
-                tracing::warn!(%error, "cannot update the index; the next start replays the log");
-            }
+        if (behind || self.stale.load(Ordering::Relaxed))
+            && let Err(error) = self.write_index(&mut index)
+        {
+            tracing::warn!(%error, "cannot update the index; the next start replays the log");
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::base::lock;
 use crate::checkpoint::job::Compaction;
 use crate::checkpoint::missing::MissingDeltas;
 use crate::checkpoint::record_bytes;
-use crate::checkpoint::{forces_checkpoint, is_due, StoredDelta};
+use crate::checkpoint::{StoredDelta, forces_checkpoint, is_due};
 use crate::store::{Owner, Store, Stored};
 
 /// A [`Store`] that keeps everything in memory. [`flush`](Store::flush) does nothing.

@@ -29,8 +29,8 @@ use std::time::Duration;
 
 use deadpool::managed::{Object, Pool, PoolError, QueueMode, WeakPool};
 use tokio::time::{sleep, timeout};
-use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::Row;
+use tokio_postgres::types::{ToSql, Type};
 
 pub use self::blocking::PostgresStore;
 pub use self::bus::{Bus, BusEvent};

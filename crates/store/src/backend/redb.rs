@@ -26,8 +26,8 @@ use crate::base::space;
 use crate::checkpoint::job::Compaction;
 use crate::checkpoint::missing::MissingDeltas;
 use crate::checkpoint::record_bytes;
-use crate::checkpoint::{forces_checkpoint, is_due, StoredDelta};
-use crate::store::{check_intact, Owner, Store, StoreOptions, Stored};
+use crate::checkpoint::{StoredDelta, forces_checkpoint, is_due};
+use crate::store::{Owner, Store, StoreOptions, Stored, check_intact};
 
 /// The database's file.
 const FILE: &str = "documents.redb";

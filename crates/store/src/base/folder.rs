@@ -1,13 +1,12 @@
 //! The data folder: its format file, its lock and its relay ID.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use driftwood_sync::RelayId;
-use fs4::fs_std::FileExt as _;
 use serde::{Deserialize, Serialize};
 
 use super::error::StoreError;
@@ -302,7 +301,10 @@ pub(crate) fn lock(path: &Path, wait: Duration) -> Result<FolderLock, StoreError
         .truncate(false)
         .open(path.join(LOCK))?;
     let give_up = Instant::now() + wait;
-    while !file.try_lock_exclusive()? {
+    while let Err(error) = file.try_lock() {
+        if let TryLockError::Error(error) = error {
+            return Err(error.into());
+        }
         // The lock of a process that was killed can outlive it for a moment.
         if Instant::now() >= give_up {
             return Err(StoreError::InUse {

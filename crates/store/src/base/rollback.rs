@@ -32,10 +32,10 @@ pub fn detect_rollback(folder: &Path, now: Time) -> io::Result<Option<Time>> {
     let mut lines = text.split_inclusive('\n').filter(|it| it.ends_with('\n'));
     let time = lines.next().and_then(|it| it.trim().parse().ok());
     let mut detected_ms: u64 = time.unwrap_or(0);
-    if let Some(recorded) = lines.next() {
-        if recorded.trim() != identity(&path)? {
-            detected_ms = now.as_millis().max(detected_ms.saturating_add(1));
-        }
+    if let Some(recorded) = lines.next()
+        && recorded.trim() != identity(&path)?
+    {
+        detected_ms = now.as_millis().max(detected_ms.saturating_add(1));
     }
     let mut file = replace(folder, &format!("{detected_ms}\n"))?;
     // Append the creation time only after the rename, because on Windows a rename can change it.
@@ -94,8 +94,8 @@ mod tests {
     }
 
     #[test]
-    fn no_rollback_is_reported_after_restarting_or_moving_the_folder_or_interrupting_a_check(
-    ) -> io::Result<()> {
+    fn no_rollback_is_reported_after_restarting_or_moving_the_folder_or_interrupting_a_check()
+    -> io::Result<()> {
         let root = tempfile::tempdir()?;
         let (first, moved) = (root.path().join("first"), root.path().join("moved"));
         fs::create_dir(&first)?;

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use driftwood_crdt::VersionVector;
 use driftwood_sync::deletion::is_discarded;
-use fs4::fs_std::FileExt as _;
+use fs4::FileExt as _;
 
 use super::folder::available_bytes;
 

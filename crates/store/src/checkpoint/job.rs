@@ -1,7 +1,7 @@
 //! How much of a log a checkpoint merges.
 
-use super::catch_up::CatchUp;
 use super::StoredDelta;
+use super::catch_up::CatchUp;
 use crate::checkpoint;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use driftwood_crdt::codec::sealed::{self, Sealed};
 use driftwood_crdt::{Delta, VersionVector};
 
-use super::catch_up::CatchUp;
 use super::StoredDelta;
+use super::catch_up::CatchUp;
 
 /// A reader gets a bundle in at most this many parts, even if they exceed the size limit, because each part reads the whole bundle.
 const BUNDLE_PARTS_MAX: usize = 16;

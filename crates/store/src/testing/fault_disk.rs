@@ -71,11 +71,7 @@ impl FaultDisk {
     }
 
     pub(crate) fn available_bytes(&self) -> u64 {
-        if self.inner().full {
-            0
-        } else {
-            1 << 40
-        }
+        if self.inner().full { 0 } else { 1 << 40 }
     }
 
     /// Creates a disk from the image that a power loss left.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use driftwood_crdt::{Delta, Doc, ReplicaId};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId, Time};
 
-use super::fault_disk::{Acknowledged, DurableState, FaultDisk, Image, Op, Rng, LOSSES};
+use super::fault_disk::{Acknowledged, DurableState, FaultDisk, Image, LOSSES, Op, Rng};
 use crate::store::Store;
 
 const DOCUMENTS: [&str; 3] = ["trip", "work", "notes"];

@@ -189,11 +189,11 @@ impl RateLimiter {
         limits: &Limits,
     ) -> Balance {
         let balance = self.take(source, now, amount, limits);
-        if let Balance::Exhausted { .. } = balance {
-            if let Some(meter) = self.meters.get_mut(source) {
-                meter.changes.level += thousandths(amount.0);
-                meter.bytes.level += thousandths(amount.1);
-            }
+        if let Balance::Exhausted { .. } = balance
+            && let Some(meter) = self.meters.get_mut(source)
+        {
+            meter.changes.level += thousandths(amount.0);
+            meter.bytes.level += thousandths(amount.1);
         }
         balance
     }

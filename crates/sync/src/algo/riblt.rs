@@ -6,11 +6,11 @@
 //! is a valid sketch. Decoding d differences takes about 1.4 d symbols (1.8 d for d = 8). Unlike in the
 //! paper, symbols have no count, because each side recognises its own items.
 
+use driftwood_crdt::DecodeError;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::ordered::BTreeSet;
-use driftwood_crdt::DecodeError;
 
-use crate::base::hash::{mix, HashKey, GOLDEN};
+use crate::base::hash::{GOLDEN, HashKey, mix};
 
 /// One cell of an invertible Bloom lookup table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

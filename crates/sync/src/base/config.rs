@@ -66,11 +66,7 @@ pub(crate) const RELAY: bool = cfg!(feature = "relay");
 impl Config {
     /// The effective role. It is constant in a client build, so the compiler removes relay code.
     pub(crate) fn role(&self) -> Role {
-        if RELAY {
-            self.role
-        } else {
-            Role::Client
-        }
+        if RELAY { self.role } else { Role::Client }
     }
 
     #[cfg(feature = "relay")]

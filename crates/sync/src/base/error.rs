@@ -255,9 +255,7 @@ impl ProtocolError {
         match self.denial() {
             Some(Denial::Expired) => return "the token has expired; sign in again",
             Some(Denial::Revoked) => return "access was revoked",
-            Some(Denial::KeyRemoved) => {
-                return "the token's signing key was removed; sign in again"
-            }
+            Some(Denial::KeyRemoved) => return "the token's signing key was removed; sign in again",
             Some(Denial::UnknownKey) => return "the relay does not know the token's signing key",
             Some(Denial::Unspecified) | None => {}
         }
@@ -269,12 +267,18 @@ impl ProtocolError {
             }
             ErrorCode::BadFrame => "malformed message at byte #",
             ErrorCode::FrameTooLarge => "a message exceeds the limit of # bytes",
-            ErrorCode::Forbidden => "permission denied for this document or change; check the token and the relay's --auth-rule",
+            ErrorCode::Forbidden => {
+                "permission denied for this document or change; check the token and the relay's --auth-rule"
+            }
             ErrorCode::Gap => "a delta depends on missing changes",
             ErrorCode::NeedSkeleton => "a delta references garbage-collected elements",
-            ErrorCode::DotConflict | ErrorCode::ReplicaForked => "a replica ID was reused; continue with a new ID",
+            ErrorCode::DotConflict | ErrorCode::ReplicaForked => {
+                "a replica ID was reused; continue with a new ID"
+            }
             ErrorCode::ForgedReplica => "the replica ID belongs to another user",
-            ErrorCode::ClockAhead => "a change is dated too far in the future; check the device's clock",
+            ErrorCode::ClockAhead => {
+                "a change is dated too far in the future; check the device's clock"
+            }
             ErrorCode::RateLimited => "rate limit exceeded; retry in # ms",
             ErrorCode::StorageFull => "storage is full",
             ErrorCode::StoreCorrupt => "the stored document is corrupt",
@@ -288,40 +292,88 @@ impl ProtocolError {
             ErrorCode::LimitCounter => "a counter is out of range",
             ErrorCode::LimitSiblings => "a key has too many concurrent values",
             ErrorCode::LimitSeq => "a sequence number is out of range",
-            ErrorCode::LimitReplicas if self.value == 0 => "the document has too many replica IDs; copy its content into a new document",
-            ErrorCode::LimitReplicas => "the document has reached the limit of # replica IDs; write from an existing replica, or copy the content into a new document",
-            ErrorCode::LimitDocuments => "this connection can open no more documents (its limit is now #); close some, here or on the user's other connections",
+            ErrorCode::LimitReplicas if self.value == 0 => {
+                "the document has too many replica IDs; copy its content into a new document"
+            }
+            ErrorCode::LimitReplicas => {
+                "the document has reached the limit of # replica IDs; write from an existing replica, or copy the content into a new document"
+            }
+            ErrorCode::LimitDocuments => {
+                "this connection can open no more documents (its limit is now #); close some, here or on the user's other connections"
+            }
             ErrorCode::LimitName => "a document name must be 1 to 256 bytes",
             ErrorCode::LimitPresence => "presence exceeds the limit of # bytes",
             ErrorCode::LimitDelta => "a delta exceeds a size limit (#), as sent or after decoding",
-            ErrorCode::UNDELIVERABLE if self.value == 0 => "the relay's copy of the document is corrupt; open it on a device that has a copy, or restore a backup",
-            ErrorCode::UNDELIVERABLE => "the document exceeds the # bytes that the relay can deliver; delete content from a device that has it",
-            ErrorCode::ACCESS_UNAVAILABLE => "the relay cannot reach its authorization service; syncing resumes when it can",
-            ErrorCode::LIMIT_DOCUMENT_SIZE => "the change exceeds the document size limit of # bytes, stored or decoded; delete content, and if that does not help, raise the relay's --max-document-bytes or --memory",
-            ErrorCode::QUOTA_BYTES => "the change exceeds the storage quota of # bytes; delete content, or raise the relay's --quota",
-            ErrorCode::QUOTA_DOCUMENTS => "a quota or the relay's memory allows no more than # documents; discard this one, purge a document, or raise the relay's --quota or --memory",
-            ErrorCode::UNRELATED_RELAY => "the stored documents belong to another relay, so nothing was sent; check the address, or confirm the new relay",
-            ErrorCode::WRONG_ADDRESS => "no relay at this path (HTTP #); check the relay's address, and the routes of its proxy",
-            ErrorCode::UPGRADE_BLOCKED => "the relay is reachable, but a proxy does not pass the WebSocket upgrade on; make it forward the Upgrade and Connection headers",
+            ErrorCode::UNDELIVERABLE if self.value == 0 => {
+                "the relay's copy of the document is corrupt; open it on a device that has a copy, or restore a backup"
+            }
+            ErrorCode::UNDELIVERABLE => {
+                "the document exceeds the # bytes that the relay can deliver; delete content from a device that has it"
+            }
+            ErrorCode::ACCESS_UNAVAILABLE => {
+                "the relay cannot reach its authorization service; syncing resumes when it can"
+            }
+            ErrorCode::LIMIT_DOCUMENT_SIZE => {
+                "the change exceeds the document size limit of # bytes, stored or decoded; delete content, and if that does not help, raise the relay's --max-document-bytes or --memory"
+            }
+            ErrorCode::QUOTA_BYTES => {
+                "the change exceeds the storage quota of # bytes; delete content, or raise the relay's --quota"
+            }
+            ErrorCode::QUOTA_DOCUMENTS => {
+                "a quota or the relay's memory allows no more than # documents; discard this one, purge a document, or raise the relay's --quota or --memory"
+            }
+            ErrorCode::UNRELATED_RELAY => {
+                "the stored documents belong to another relay, so nothing was sent; check the address, or confirm the new relay"
+            }
+            ErrorCode::WRONG_ADDRESS => {
+                "no relay at this path (HTTP #); check the relay's address, and the routes of its proxy"
+            }
+            ErrorCode::UPGRADE_BLOCKED => {
+                "the relay is reachable, but a proxy does not pass the WebSocket upgrade on; make it forward the Upgrade and Connection headers"
+            }
             ErrorCode::TLS_FAILED => match self.value {
-                1 => "the server's certificate has an untrusted issuer; pass its CA with --ca, a relay's --peer-ca, or NODE_EXTRA_CA_CERTS",
-                2 => "the server's certificate has expired or is not valid yet; renew it, or check this device's clock",
+                1 => {
+                    "the server's certificate has an untrusted issuer; pass its CA with --ca, a relay's --peer-ca, or NODE_EXTRA_CA_CERTS"
+                }
+                2 => {
+                    "the server's certificate has expired or is not valid yet; renew it, or check this device's clock"
+                }
                 3 => "the server's certificate is for another host; use a name that it lists",
-                4 => "the server presents a CA certificate; it needs one with basicConstraints=CA:FALSE",
+                4 => {
+                    "the server presents a CA certificate; it needs one with basicConstraints=CA:FALSE"
+                }
                 5 => "the server does not use TLS; use ws:// for a relay without a certificate",
-                6 => "the server does not speak plain HTTP; use wss:// for a relay with a certificate",
+                6 => {
+                    "the server does not speak plain HTTP; use wss:// for a relay with a certificate"
+                }
                 _ => "the server's certificate is invalid; replace it",
             },
-            ErrorCode::NOT_REPLICATED => "the relay has no peer, or its database has no synchronous standby; add one, or wait for the level `relay`",
-            ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",
-            ErrorCode::LIMIT_MEMORY => "the user's share of the relay's memory, or the total for all users, is full (# bytes); close connections or documents, or raise the relay's --user-memory or --memory",
-            ErrorCode::KEY_MISSING if self.value == 1 => "this device has used a newer key or a longer scope for the document; pass that scope's current vault",
-            ErrorCode::KEY_MISSING if self.value == 2 => "the vault lacks the key of another document, so its own may be outdated; add that key, or reseal or discard that document",
-            ErrorCode::KEY_MISSING => "the document needs a key that the vault does not have; add that key",
+            ErrorCode::NOT_REPLICATED => {
+                "the relay has no peer, or its database has no synchronous standby; add one, or wait for the level `relay`"
+            }
+            ErrorCode::LIMIT_WORKSPACES => {
+                "the limit of # workspaces per connection is reached; close one, or use a shorter prefix"
+            }
+            ErrorCode::LIMIT_MEMORY => {
+                "the user's share of the relay's memory, or the total for all users, is full (# bytes); close connections or documents, or raise the relay's --user-memory or --memory"
+            }
+            ErrorCode::KEY_MISSING if self.value == 1 => {
+                "this device has used a newer key or a longer scope for the document; pass that scope's current vault"
+            }
+            ErrorCode::KEY_MISSING if self.value == 2 => {
+                "the vault lacks the key of another document, so its own may be outdated; add that key, or reseal or discard that document"
+            }
+            ErrorCode::KEY_MISSING => {
+                "the document needs a key that the vault does not have; add that key"
+            }
             ErrorCode::DECRYPTION_FAILED => match self.value {
                 0 => "the relay sent a record that is altered or from another document",
-                1 => "the relay's copy of the document is not encrypted; if that is intended, use the option `plain`",
-                _ => "the relay's copy of the document cannot be merged; reseal it on a device that has all changes",
+                1 => {
+                    "the relay's copy of the document is not encrypted; if that is intended, use the option `plain`"
+                }
+                _ => {
+                    "the relay's copy of the document cannot be merged; reseal it on a device that has all changes"
+                }
             },
             ErrorCode::ENCRYPTION_UNSUPPORTED => match self.value {
                 1 => "the relay's --plain-prefix covers this encrypted document",

@@ -158,7 +158,7 @@ impl Default for Limits {
             news_pause: Duration::from_millis(250),
             gap_time: Duration::from_secs(5),
             store_retry_time: Duration::from_secs(10),
-            clock_ahead: Duration::from_secs(2 * 86_400),
+            clock_ahead: Duration::from_hours(2 * 24),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 
 /// The protocol version that a [`Node`](crate::Node) speaks. A program that announces it must decode [`Control`](crate::Control)
 /// and [`WorkspaceMessage`](crate::WorkspaceMessage) as well as [`Message`](crate::Message). Packed version vectors and loans of
@@ -29,10 +29,18 @@ impl VersionMismatch {
         let is_relay = RELAY && self.own == Role::Relay;
         match (is_relay, self.version < PROTOCOL_VERSION_MAX) {
             (false, true) => "the relay is outdated (it speaks protocol #); upgrade the relay",
-            (false, false) => "this app is outdated (the relay speaks protocol #); reload or upgrade the app",
-            (true, true) if self.peer == Some(Role::Relay) => "a peer relay is outdated (it speaks protocol #); upgrade that relay",
-            (true, true) => "a client is outdated (it speaks protocol #); reload or upgrade its app",
-            (true, false) => "this relay is outdated (a client or peer relay speaks protocol #); upgrade this relay",
+            (false, false) => {
+                "this app is outdated (the relay speaks protocol #); reload or upgrade the app"
+            }
+            (true, true) if self.peer == Some(Role::Relay) => {
+                "a peer relay is outdated (it speaks protocol #); upgrade that relay"
+            }
+            (true, true) => {
+                "a client is outdated (it speaks protocol #); reload or upgrade its app"
+            }
+            (true, false) => {
+                "this relay is outdated (a client or peer relay speaks protocol #); upgrade this relay"
+            }
         }
     }
 }

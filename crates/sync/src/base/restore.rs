@@ -8,7 +8,7 @@
 use driftwood_crdt::limits::Limit;
 use driftwood_crdt::{Delta, Doc, Dot, EditError, Path, ReplicaId, UndoManager, VersionVector};
 
-use crate::base::deletion::{is_deleted, raise, tag_of, DIGEST_BITS, RESTORER_TAG};
+use crate::base::deletion::{DIGEST_BITS, RESTORER_TAG, is_deleted, raise, tag_of};
 
 /// A relay's decision about a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-use crate::base::deletion::{tag_of, DIGEST_BITS, RESTORER_TAG, SERIAL_TAG};
+use crate::base::deletion::{DIGEST_BITS, RESTORER_TAG, SERIAL_TAG, tag_of};
 
 /// Every [encoded](VersionVector::encode) version with a serial change contains one of these. Another version rarely does.
 pub const ENCODED_TAGS: [[u8; 3]; 2] = [encoded(SERIAL_TAG), encoded(RESTORER_TAG)];

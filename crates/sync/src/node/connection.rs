@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::algo::rate_limit::{Balance, RateScope, LOGIN_CHANGES};
+use crate::algo::rate_limit::{Balance, LOGIN_CHANGES, RateScope};
 use crate::algo::timer::Alarm;
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{Channel, DocumentKey, LinkId};
-use crate::base::protocol_version::{VersionMismatch, PROTOCOL_VERSIONS, PROTOCOL_VERSION_MAX};
+use crate::base::protocol_version::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSIONS, VersionMismatch};
 use crate::base::rights::{Rights, Token};
 use crate::base::time::Time;
 use crate::node::Node;
@@ -19,7 +19,7 @@ use crate::protocol::input::LinkKind;
 use crate::protocol::message::{Hello, Message};
 use crate::protocol::output::Output;
 use crate::protocol::packed::Packed;
-use crate::protocol::wire::{WireError, AGENT_BYTES_MAX};
+use crate::protocol::wire::{AGENT_BYTES_MAX, WireError};
 use crate::protocol::workspace::WorkspaceMessage;
 use crate::relay::admission::Arrival;
 use crate::relay::revocations::Revocations;
@@ -113,7 +113,7 @@ impl Node {
         let message = match Message::decode(bytes) {
             Ok(message) => message,
             Err(WireError::Decode(error)) => {
-                return self.fail(link, ErrorCode::BadFrame, error.offset() as u64)
+                return self.fail(link, ErrorCode::BadFrame, error.offset() as u64);
             }
             Err(WireError::Version { max, .. }) => return self.refuse_version(link, None, max),
         };

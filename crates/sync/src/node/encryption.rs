@@ -19,7 +19,7 @@ use crate::protocol::output::Output;
 use crate::relay::admission::Arrival;
 use crate::replication::{ack_requests, catch_up, sealing, transfer, uplink};
 use crate::state::key_history::{KeyUse, Operation};
-use crate::state::keyring::{Refusal, NOT_AUTHENTIC, NOT_MERGEABLE, NO_KEY};
+use crate::state::keyring::{NO_KEY, NOT_AUTHENTIC, NOT_MERGEABLE, Refusal};
 use crate::state::sealed_log::{KeyCheck, State};
 
 impl Node {
@@ -248,7 +248,7 @@ impl Node {
             let (plain, is_current_key) = match self.cx.keyring.open_delta(&name, record) {
                 Ok(opened) => opened,
                 Err(cause) if sealing::on_unreadable(&mut self.cx, link, key, cause, record) => {
-                    continue
+                    continue;
                 }
                 Err(_) => break,
             };

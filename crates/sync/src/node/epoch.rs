@@ -2,7 +2,7 @@
 
 use driftwood_crdt::VersionVector;
 
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
 use crate::base::time::Time;
@@ -91,7 +91,7 @@ impl Node {
     /// Returns the acknowledgements that [`Self::withdraw_acks`] would keep: those of a relay, and those of a replication.
     pub fn acks_on_current_links(&self, document: &DocumentName) -> [VersionVector; 2] {
         let document = self.cx.documents.by_name(document);
-        document.map(acks::on_current_links).unwrap_or_default()
+        document.map_or_default(acks::on_current_links)
     }
 
     /// Runs when a relay accepts a document, of which it has the version `theirs`. If the relay may merely have forgotten the document's

@@ -9,11 +9,11 @@ use driftwood_crdt::{DecodeError, Delta, Dot, ReplicaId, VersionVector};
 
 use crate::algo::reassembly::{Assembled, TransferId};
 use crate::base::capacity::is_near_limit;
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::deletion;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
-use crate::base::memory::{counted_bytes, Growth};
+use crate::base::memory::{Growth, counted_bytes};
 use crate::base::rights::Right;
 use crate::node::Node;
 use crate::protocol::event::Event;

@@ -7,7 +7,7 @@ use driftwood_crdt::{Delta, Dot, VersionVector};
 
 use crate::algo::version_patch::Base;
 use crate::algo::version_sketch::solve;
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentName, LinkId};
 use crate::base::time::Time;

@@ -3,7 +3,7 @@
 use driftwood_crdt::ordered::BTreeSet;
 
 use crate::algo::timer::Alarm;
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::purge_record::{PurgeId, PurgeRecord};

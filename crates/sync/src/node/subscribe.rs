@@ -8,7 +8,7 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 use crate::algo::peer_version::PeerVersion;
 use crate::algo::timer::Alarm;
 use crate::algo::version_patch::Base;
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::error::{Denial, ErrorCode};
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::rights::Right;
@@ -291,15 +291,15 @@ impl Node {
         if self.is_purged(name) {
             return self.cx.refuse(link, name, channel, ErrorCode::Purged, 0);
         }
-        if let (Some(key), Some(own)) = (self.cx.documents.key(name), own) {
-            if ownership::is_forged(&self.cx, link, key, own) {
-                return self.forged(link, name, Some(channel));
-            }
+        if let (Some(key), Some(own)) = (self.cx.documents.key(name), own)
+            && ownership::is_forged(&self.cx, link, key, own)
+        {
+            return self.forged(link, name, Some(channel));
         }
-        if let Ok(base) = self.unpack_open(link, name, &mut open) {
-            if !self.upholds_purge(link, name, &open.version) {
-                self.accept_open(link, name, open, base);
-            }
+        if let Ok(base) = self.unpack_open(link, name, &mut open)
+            && !self.upholds_purge(link, name, &open.version)
+        {
+            self.accept_open(link, name, open, base);
         }
     }
 

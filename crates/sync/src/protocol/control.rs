@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::DecodeError;
+use driftwood_crdt::codec::{Reader, Writer};
 
 use crate::base::config::RELAY;
 use crate::base::error::ErrorCode;

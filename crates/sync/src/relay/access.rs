@@ -60,10 +60,10 @@ pub(crate) fn park(cx: &mut Context, link: LinkId, name: &DocumentName, open: Pa
 /// Drops the cached access decision for a document, unless the client has it open or has a pending `Open` message
 /// for it.
 pub(crate) fn forget_unless_open(cx: &mut Context, link: LinkId, name: &DocumentName) {
-    if !has_open(cx, link, name) {
-        if let Some(access) = cx.link_access(link) {
-            access.forget(name);
-        }
+    if !has_open(cx, link, name)
+        && let Some(access) = cx.link_access(link)
+    {
+        access.forget(name);
     }
 }
 

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{Delta, VersionVector};
 
-use crate::base::capacity::{is_near_limit, Capacity, Gauge, Usage};
-use crate::base::config::{Role, RELAY};
+use crate::base::capacity::{Capacity, Gauge, Usage, is_near_limit};
+use crate::base::config::{RELAY, Role};
 use crate::base::deletion;
 use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
-use crate::base::memory::{counted_bytes, Growth, User};
+use crate::base::memory::{Growth, User, counted_bytes};
 use crate::protocol::control::Control;
 use crate::protocol::input::LinkKind;
 use crate::relay::index_budget::{self, IndexBudget};

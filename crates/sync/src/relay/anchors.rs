@@ -14,7 +14,7 @@ use crate::relay::recovery;
 use crate::state::context::Context;
 
 /// No replica drops the tombstone of a younger element. Clients wait a week, and a writer's clock may be two days ahead.
-const YOUNG: Duration = Duration::from_secs(4 * 86_400);
+const YOUNG: Duration = Duration::from_hours(4 * 24);
 
 /// The most runs of elements that are remembered for all documents together, unless one document has more.
 const RUNS_MAX: usize = 1 << 17;

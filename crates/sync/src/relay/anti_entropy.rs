@@ -7,7 +7,7 @@
 
 use driftwood_crdt::VersionVector;
 
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, LinkId, NodeId};
 use crate::protocol::message::{FeedPage, Message};

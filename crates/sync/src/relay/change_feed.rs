@@ -6,7 +6,7 @@
 use driftwood_crdt::ordered::BTreeMap;
 
 use crate::algo::riblt::Sketch;
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::hash::HashKey;
 use crate::base::ids::{DocumentKey, DocumentName, NodeId};
 use crate::protocol::message::{FeedEntry, FeedPage};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use driftwood_crdt::VersionVector;
 
 use crate::base::deletion;
-use crate::base::hash::{mix, GOLDEN};
+use crate::base::hash::{GOLDEN, mix};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::protocol::shared::{Append, Exchange};
 use crate::relay::admission::Admission;

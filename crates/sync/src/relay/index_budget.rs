@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::VersionVector;
+use driftwood_crdt::ordered::BTreeMap;
 
 use crate::base::memory::User;
 use crate::base::time::Time;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
-use crate::algo::riblt::{solve, Sketch, Symbol};
+use crate::algo::riblt::{Sketch, Symbol, solve};
 use crate::algo::timer::Alarm;
 use crate::base::config::RELAY;
 use crate::base::deletion;
@@ -20,8 +20,8 @@ use crate::base::rights::{Right, Scope};
 use crate::base::shares::Shares;
 use crate::protocol::event::Event;
 use crate::protocol::workspace::{
-    DocumentLog, ListingStatus, Summary, WorkspaceMessage, FETCHES_MAX, FETCH_BYTES,
-    FETCH_DELTAS_MAX, PAGE_DOCUMENTS_MAX, WORKSPACES_MAX,
+    DocumentLog, FETCH_BYTES, FETCH_DELTAS_MAX, FETCHES_MAX, ListingStatus, PAGE_DOCUMENTS_MAX,
+    Summary, WORKSPACES_MAX, WorkspaceMessage,
 };
 use crate::relay::purge::Purges;
 use crate::relay::push_pace::{Pace, RecentChanges};
@@ -246,13 +246,13 @@ impl Listings {
         access: PrefixAccess,
     ) {
         let subscriber = self.subscribers.get_mut(&link);
-        if let Some(subscription) = subscriber.and_then(|it| it.subscriptions.get_mut(prefix)) {
-            if subscription.access != access {
-                let added = access.bytes().saturating_sub(subscription.access.bytes());
-                self.growth.push((link, added as u64));
-                subscription.access = access;
-                subscription.restart(cx, link);
-            }
+        if let Some(subscription) = subscriber.and_then(|it| it.subscriptions.get_mut(prefix))
+            && subscription.access != access
+        {
+            let added = access.bytes().saturating_sub(subscription.access.bytes());
+            self.growth.push((link, added as u64));
+            subscription.access = access;
+            subscription.restart(cx, link);
         }
     }
 
@@ -395,7 +395,7 @@ impl Subscription {
             }
             PrefixAccess::Requested => return Ok(()),
             PrefixAccess::Unavailable if granted.is_none() => {
-                return Err(ListingStatus::Unavailable)
+                return Err(ListingStatus::Unavailable);
             }
             PrefixAccess::Unavailable | PrefixAccess::Decided(..) => {}
         }

@@ -5,8 +5,8 @@
 
 use std::collections::VecDeque;
 
-use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::Dot;
+use driftwood_crdt::ordered::BTreeMap;
 
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::memory::User;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use driftwood_crdt::ordered::BTreeMap;
 
 use crate::base::config::Role;
-use crate::base::protocol_version::{VersionMismatch, PROTOCOL_VERSION_MAX};
+use crate::base::protocol_version::{PROTOCOL_VERSION_MAX, VersionMismatch};
 use crate::base::time::Time;
 
 const REPORT_PERIOD: Duration = Duration::from_secs(3_600);

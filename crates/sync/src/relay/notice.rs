@@ -77,10 +77,10 @@ impl Notices {
                 cx.outputs.send_frame(link, None, Arc::clone(&frame));
             }
         }
-        if self.recent.len() == NOTICES_MAX {
-            if let Some(oldest) = self.recent.pop_front() {
-                self.ids.remove(&oldest.id);
-            }
+        if self.recent.len() == NOTICES_MAX
+            && let Some(oldest) = self.recent.pop_front()
+        {
+            self.ids.remove(&oldest.id);
         }
         self.recent.push_back(notice);
     }

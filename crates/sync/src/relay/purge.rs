@@ -13,7 +13,7 @@ use crate::base::config::RELAY;
 use crate::base::hash::fnv1a;
 use crate::base::ids::{DocumentName, LinkId};
 use crate::base::purge_record::{PurgeId, PurgeRecord, RelayId};
-use crate::protocol::message::{Message, PurgeRecords, PURGE_RECORDS_MAX};
+use crate::protocol::message::{Message, PURGE_RECORDS_MAX, PurgeRecords};
 use crate::protocol::output::Output;
 use crate::state::context::Context;
 

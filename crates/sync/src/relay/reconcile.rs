@@ -120,10 +120,10 @@ fn compared(
     matched(cx, feed, link, (ours.head, &keys), number);
     // The peer moves its differing documents past `number` only once `Unmatched` has arrived. If the link fails before
     // that, a saved position would skip them, so the next link must compare again.
-    if let Some(session) = cx.links.get_mut(&link) {
-        if let Some(remote) = session.remote.filter(|_| keys.len() < differ.len()) {
-            session.exchange().reconciled = feed.take_cursor(remote);
-        }
+    if let Some(session) = cx.links.get_mut(&link)
+        && let Some(remote) = session.remote.filter(|_| keys.len() < differ.len())
+    {
+        session.exchange().reconciled = feed.take_cursor(remote);
     }
 }
 

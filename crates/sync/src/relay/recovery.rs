@@ -29,7 +29,7 @@ use crate::state::recovery::{Note, Testimony};
 use crate::state::shared::QueuedNote;
 
 /// How long after a detected rollback any writer may upload other users' changes.
-pub const RECOVERY_PERIOD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+pub const RECOVERY_PERIOD: Duration = Duration::from_hours(7 * 24);
 
 /// The most notes per document that record a client's claim of lost changes. The limit is needed because any
 /// writer can cause such notes, and no quota counts them.

@@ -8,9 +8,9 @@
 
 use std::sync::Arc;
 
+use driftwood_crdt::DecodeError;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_crdt::DecodeError;
 
 use crate::base::error::ErrorCode;
 use crate::base::hash::{fnv1a, mix};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, LinkId};
 use crate::protocol::control::Control;

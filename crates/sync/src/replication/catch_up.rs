@@ -6,7 +6,7 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, Dot, DotSet, VersionVector};
 
 use crate::algo::peer_version::PeerVersion;
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::protocol::input::LinkKind;
@@ -110,11 +110,11 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
                 since = VersionVector::new();
             }
         }
-        if let Some((budget, user)) = &mut budget {
-            if !budget.start_load(link, user.clone(), session.loads, document.size.bytes) {
-                session.queue.insert(key);
-                break;
-            }
+        if let Some((budget, user)) = &mut budget
+            && !budget.start_load(link, user.clone(), session.loads, document.size.bytes)
+        {
+            session.queue.insert(key);
+            break;
         }
         let anchors = std::mem::take(&mut peer.anchors);
         peer.loading = Some(Loading::Fresh);
@@ -282,10 +282,10 @@ pub(crate) fn on_gap(cx: &mut Context, link: LinkId, channel: Channel, version: 
         return;
     };
     if let Some(peer) = document.peers.get_mut(&link) {
-        if let Some((loading, theirs)) = peer.loading.as_mut().zip(peer.theirs.as_ref()) {
-            if !version.includes(&theirs.version()) {
-                *loading = Loading::Outdated;
-            }
+        if let Some((loading, theirs)) = peer.loading.as_mut().zip(peer.theirs.as_ref())
+            && !version.includes(&theirs.version())
+        {
+            *loading = Loading::Outdated;
         }
         peer.theirs = Some(version.into());
         peer.undeliverable = false;

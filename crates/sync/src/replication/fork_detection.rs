@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, VersionVector};
 
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, LinkId};
 use crate::protocol::output::Output;
@@ -22,10 +22,10 @@ pub(crate) fn record_fingerprint(
     delta: &Delta,
     bytes: &Arc<[u8]>,
 ) {
-    if cx.config.role() == Role::Relay {
-        if let Some(document) = cx.documents.get_mut(key) {
-            document.fingerprints.note(delta, bytes);
-        }
+    if cx.config.role() == Role::Relay
+        && let Some(document) = cx.documents.get_mut(key)
+    {
+        document.fingerprints.note(delta, bytes);
     }
 }
 

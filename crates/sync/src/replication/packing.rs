@@ -10,13 +10,13 @@ use driftwood_crdt::{Delta, VersionVector};
 
 use crate::algo::version_patch::{Base, Patch};
 use crate::algo::version_sketch::sketch;
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::ids::{DocumentKey, LinkId};
 use crate::protocol::message::Message;
 use crate::protocol::output::{Frame, Level};
 use crate::protocol::packed::{Packed, PackedVersion};
 use crate::state::context::Context;
-use crate::state::peer::{Peer, PLAIN_ENTRIES_MAX};
+use crate::state::peer::{PLAIN_ENTRIES_MAX, Peer};
 
 /// The cells of a first sketch, which take 1.3 KB and yield about 60 entries. Each `Restate` message multiplies them by eight.
 const FIRST_CELLS: usize = 96;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::base::config::{Role, RELAY};
+use crate::base::config::{RELAY, Role};
 use crate::base::encryption::PRESENCE_BYTES_MAX;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId, NodeId, PeerId};

@@ -14,7 +14,7 @@ use crate::protocol::message::Message;
 use crate::replication::{catch_up, packing, presence, uplink};
 use crate::state::context::Context;
 use crate::state::key_history::Operation;
-use crate::state::keyring::{Keyring, Refusal, HELD, NOT_AUTHENTIC, NOT_MERGEABLE, NO_KEY};
+use crate::state::keyring::{HELD, Keyring, NO_KEY, NOT_AUTHENTIC, NOT_MERGEABLE, Refusal};
 use crate::state::locks::Lock;
 use crate::state::sealed_log::{KeyCheck, SealedLog, State};
 
@@ -123,12 +123,12 @@ pub(crate) fn start_uploads(cx: &mut Context, key: DocumentKey) {
     let mut links = Vec::new();
     for (&link, peer) in &mut document.peers {
         let log = peer.sealed.as_mut().filter(|it| !it.is_verified);
-        if let Some((log, theirs)) = log.zip(peer.theirs.as_ref()) {
-            if document.version.includes(&theirs.version()) {
-                (log.is_verified, log.replay) = (true, None);
-                log.verified_at.clone_from(&document.version);
-                links.push(link);
-            }
+        if let Some((log, theirs)) = log.zip(peer.theirs.as_ref())
+            && document.version.includes(&theirs.version())
+        {
+            (log.is_verified, log.replay) = (true, None);
+            log.verified_at.clone_from(&document.version);
+            links.push(link);
         }
     }
     for link in links {
@@ -153,7 +153,7 @@ pub(crate) fn on_unreadable(
         return false;
     };
     let theirs = document.peers.get(&link).and_then(|it| it.theirs.as_ref());
-    let theirs = theirs.map(PeerVersion::version).unwrap_or_default();
+    let theirs = theirs.map_or_default(PeerVersion::version);
     let (name, ours) = (document.name.clone(), &document.version);
     if (document.overwrites && cx.keyring.may_overwrite(&name) || deletion::is_discarded(ours))
         && ours.includes(&theirs)

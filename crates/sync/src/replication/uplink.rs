@@ -44,11 +44,11 @@ pub(crate) fn on_refusal(cx: &mut Context, link: LinkId, key: DocumentKey, code:
         // If the document was reopened during the purge, the relay's `Shut` message has removed the peer already.
         opens::keep_refused(cx, link, key, code);
     }
-    if let Some(document) = cx.documents.get_mut(key) {
-        if let Some(peer) = document.peers.get_mut(&link) {
-            peer.refused = Some(code);
-            peer.theirs = None;
-        }
+    if let Some(document) = cx.documents.get_mut(key)
+        && let Some(peer) = document.peers.get_mut(&link)
+    {
+        peer.refused = Some(code);
+        peer.theirs = None;
     }
     if let Some(session) = cx.links.get_mut(&link) {
         session.was_full |= code == ErrorCode::LimitDocuments;
@@ -144,7 +144,7 @@ pub(crate) fn is_synced(cx: &Context, document: &DocumentName) -> bool {
 
 /// Whether a connected relay has neither delivered nor refused an open document.
 pub(crate) fn awaits_download(cx: &Context, document: &DocumentName) -> bool {
-    let ready = (cx.links.iter()).filter(|(&link, it)| it.is_ready() && cx.is_uplink(link));
+    let ready = (cx.links.iter()).filter(|&(&link, it)| it.is_ready() && cx.is_uplink(link));
     let answered = relay_peers(cx, document).filter(|it| it.synced || it.refused.is_some());
     answered.count() < ready.count()
 }
@@ -172,7 +172,7 @@ pub(crate) fn relay_peers<'a>(
         .into_iter()
         .flat_map(|it| &it.peers);
     peers
-        .filter(|(&link, _)| cx.is_uplink(link))
+        .filter(|&(&link, _)| cx.is_uplink(link))
         .map(|(_, peer)| &**peer)
 }
 

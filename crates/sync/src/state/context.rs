@@ -6,7 +6,7 @@ use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
 use crate::algo::timer::{Alarm, Timers};
 use crate::base::capacity::Charge;
-use crate::base::config::{Config, Role, RELAY};
+use crate::base::config::{Config, RELAY, Role};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::memory::{MemoryLimits, User};

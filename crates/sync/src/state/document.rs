@@ -7,8 +7,8 @@ use std::sync::{Arc, Weak};
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-use crate::base::capacity::{is_near_limit, Charge};
-use crate::base::config::{Role, RELAY};
+use crate::base::capacity::{Charge, is_near_limit};
+use crate::base::config::{RELAY, Role};
 use crate::base::credit::Credit;
 use crate::base::encryption::DISCARDED_BYTES_MAX;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
@@ -375,13 +375,13 @@ pub(crate) struct FeedPosition {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::PROTOCOL_VERSIONS;
     use crate::base::config::Config;
     use crate::base::ids::NodeId;
     use crate::node::Node;
     use crate::protocol::input::{Input, LinkKind};
     use crate::protocol::message::{Hello, Message};
     use crate::state::peer::PendingAcks;
-    use crate::PROTOCOL_VERSIONS;
     #[cfg(target_arch = "wasm32")]
     use wasm_bindgen_test::wasm_bindgen_test as test;
 

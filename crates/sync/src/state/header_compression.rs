@@ -4,8 +4,8 @@
 //! that continues an entry travels as [`Message::Next`], without its header. A receiver without a
 //! matching entry reports a gap.
 
-use driftwood_crdt::codec::OpHeader;
 use driftwood_crdt::VersionVector;
+use driftwood_crdt::codec::OpHeader;
 
 use crate::base::ids::DocumentKey;
 use crate::protocol::message::Message;

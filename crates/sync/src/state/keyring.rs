@@ -9,7 +9,7 @@ use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{Delta, VersionVector};
 
 use crate::base::deletion;
-use crate::base::encryption::{is_reserved, Cipher, KeyId, OpenError, Purpose};
+use crate::base::encryption::{Cipher, KeyId, OpenError, Purpose, is_reserved};
 use crate::base::error::ErrorCode;
 use crate::base::hash::{fnv1a, mix};
 use crate::base::ids::{DocumentName, LinkId, PeerId};

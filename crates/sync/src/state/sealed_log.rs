@@ -96,7 +96,7 @@ impl SealedLog {
     pub(crate) fn check_record(&mut self, record: &[u8]) -> bool {
         let is_running = self.key_check == KeyCheck::Running;
         if is_running && !self.unchecked.is_empty() {
-            let read = Sealed::read(record).map(|it| it.to).unwrap_or_default();
+            let read = Sealed::read(record).map_or_default(|it| it.to);
             self.unchecked = self.unchecked.difference(&read).collect();
             if !self.unchecked.is_empty() {
                 return false;

@@ -14,7 +14,7 @@ use crate::base::ids::{DocumentName, LinkId};
 use crate::base::time::Time;
 use crate::protocol::event::{Event, FetchedDocument};
 use crate::protocol::workspace::{
-    DocumentLog, WorkspaceMessage, FETCHES_MAX, FETCH_BYTES, PAGE_DOCUMENTS_MAX,
+    DocumentLog, FETCH_BYTES, FETCHES_MAX, PAGE_DOCUMENTS_MAX, WorkspaceMessage,
 };
 use crate::replication::uplink;
 use crate::state::context::Context;
@@ -218,8 +218,7 @@ impl Downloads {
         for name in names {
             let log = logs
                 .next_if(|log| log.0 == name)
-                .map(|log| log.1)
-                .unwrap_or_default();
+                .map_or_default(|log| log.1);
             let deltas = plain_deltas(cx, &name, &log).unwrap_or_default();
             if let Some(version) = version_of(&deltas) {
                 cx.keyring.unlock(&name);

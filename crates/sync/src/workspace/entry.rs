@@ -293,7 +293,7 @@ impl WorkspaceEntry {
         use DocumentState::{Absent, Deleted, Forbidden, Live, Purged};
         Some(match (before.state(), self.state()) {
             (Live, Live) if self.digest() == before.digest() && self.local == before.local => {
-                return None
+                return None;
             }
             (Live, Live) => ChangeKind::Changed,
             (Deleted, Live) => ChangeKind::Restored,

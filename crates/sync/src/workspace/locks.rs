@@ -9,8 +9,8 @@ use crate::state::context::Context;
 use crate::state::key_history::Vault;
 use crate::state::keyring::HELD;
 use crate::state::locks::{Doubt, Hold, Lock};
-use crate::workspace::entry::{DocumentState, Keep, WorkspaceEntry};
 use crate::workspace::Workspaces;
+use crate::workspace::entry::{DocumentState, Keep, WorkspaceEntry};
 
 impl Workspaces {
     /// Ends the locks that new keys may lift.

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::VersionVector;
+use driftwood_crdt::ordered::BTreeSet;
 
 use crate::algo::riblt::Sketch;
 use crate::base::encryption::is_reserved;
 use crate::base::error::{ErrorCode, ProtocolError, Reporter};
-use crate::base::hash::{mix, HashKey};
+use crate::base::hash::{HashKey, mix};
 use crate::base::ids::{DocumentName, LinkId, NAME_BYTES_MAX};
 use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::workspace::{
-    ListingStatus, Summary, WorkspaceMessage, SUBSCRIBE_SYMBOLS_MAX, WORKSPACES_MAX,
+    ListingStatus, SUBSCRIBE_SYMBOLS_MAX, Summary, WORKSPACES_MAX, WorkspaceMessage,
 };
 use crate::replication::uplink;
 use crate::state::context::Context;

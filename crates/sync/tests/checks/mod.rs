@@ -6,7 +6,7 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
     Config, Control, DocumentName, Hello, Input, LinkId, LinkKind, Message, Node, NodeId, Output,
-    Part, Role, Time, WorkspaceMessage, PROTOCOL_VERSIONS,
+    PROTOCOL_VERSIONS, Part, Role, Time, WorkspaceMessage,
 };
 use peak_alloc::PeakAlloc;
 

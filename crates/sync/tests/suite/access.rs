@@ -7,7 +7,7 @@ use driftwood_sync::{Denial, ErrorCode, Event, Input, Level, LinkKind, Right, Ro
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use crate::world::{name, World};
+use crate::world::{World, name};
 
 const RELAY: usize = 0;
 const OWNER: usize = 1;

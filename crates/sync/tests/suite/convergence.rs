@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use driftwood_sync::{ErrorCode, Input, Level, LinkKind, Role};
 
-use crate::world::{name, World};
+use crate::world::{World, name};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 

@@ -6,7 +6,7 @@ use driftwood_sync::{Capacity, Control, ErrorCode, Event, Input, LinkKind, Right
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use crate::world::{name, World};
+use crate::world::{World, name};
 
 /// Returns a simulation whose relay (host 0) stores one delta of about `letters` bytes. The delta size limit is 20,000 bytes.
 fn relay_with(letters: usize) -> World {

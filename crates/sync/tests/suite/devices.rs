@@ -10,7 +10,7 @@ use driftwood_sync::{
     Role, Shares, WorkspaceEntry, WorkspaceStatus,
 };
 
-use crate::world::{name, World};
+use crate::world::{World, name};
 
 pub(crate) const PREFIX: &str = "notes/";
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{Input, LinkId, LinkKind};
 
-use crate::world::{name, scaled, World};
+use crate::world::{World, name, scaled};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 

@@ -6,7 +6,7 @@ use driftwood_sync::{ErrorCode, Input, LinkId, LinkKind, Message, NodeId, Output
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use crate::lone::{a_delta, hello_of, Relay};
+use crate::lone::{Relay, a_delta, hello_of};
 use crate::world::name;
 
 const NAME: &str = "team.e2ee/plan";

@@ -5,7 +5,7 @@ use std::time::Duration;
 use driftwood_crdt::ReplicaId;
 use driftwood_sync::{ErrorCode, Input, Level, LinkId, LinkKind, Reporter};
 
-use crate::world::{name, World};
+use crate::world::{World, name};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -583,9 +583,11 @@ fn a_full_disk_delays_the_ack_until_a_retry_succeeds() {
     world.settle();
     let saved = |world: &World| world.saved(anna, anna, "notes", Level::Relay);
     assert_eq!(saved(&world), 0);
-    assert!(world.hosts[anna]
-        .problems
-        .contains(&(ErrorCode::StorageFull, Reporter::Peer)));
+    assert!(
+        world.hosts[anna]
+            .problems
+            .contains(&(ErrorCode::StorageFull, Reporter::Peer))
+    );
     assert_eq!(
         world.hosts[relay].stores, 1,
         "the relay does not retry on every delta"
@@ -632,9 +634,11 @@ fn a_change_from_the_future_is_refused_until_the_clock_catches_up() {
     });
     world.apply(anna, effects);
     world.settle();
-    assert!(world.hosts[anna]
-        .problems
-        .contains(&(ErrorCode::ClockAhead, Reporter::Peer)));
+    assert!(
+        world.hosts[anna]
+            .problems
+            .contains(&(ErrorCode::ClockAhead, Reporter::Peer))
+    );
     assert_eq!(world.hosts[relay].stores, 0);
     assert!(world.closes.is_empty());
     // The relay requests the change again once its timestamp is within the limit.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::{Input, LinkId, LinkKind, Message, NodeId, Output, Role};
 
-use crate::lone::{a_delta, hello_of, sent, Relay, LINK};
+use crate::lone::{LINK, Relay, a_delta, hello_of, sent};
 use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;

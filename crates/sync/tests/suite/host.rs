@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, Dot, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::{
-    counted_bytes, Capacity, Channel, Config, DocumentLog, DocumentName, ErrorCode, Event, Frame,
-    Grant, Input, Level, LinkId, MemoryLimits, Node, NodeId, Output, PeerId, ProtocolError,
-    PurgeId, PurgeRecord, Reporter, Right, Rights, Role, Scope, Time, Token, WorkspaceMessage,
+    Capacity, Channel, Config, DocumentLog, DocumentName, ErrorCode, Event, Frame, Grant, Input,
+    Level, LinkId, MemoryLimits, Node, NodeId, Output, PeerId, ProtocolError, PurgeId, PurgeRecord,
+    Reporter, Right, Rights, Role, Scope, Time, Token, WorkspaceMessage, counted_bytes,
 };
 
 use crate::devices::Device;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
     Channel, Config, ErrorCode, Grant, Hello, Input, LinkId, LinkKind, Message, Node, NodeId,
-    Output, Rate, Right, Rights, Role, Scope, Time, Token, PROTOCOL_VERSIONS,
+    Output, PROTOCOL_VERSIONS, Rate, Right, Rights, Role, Scope, Time, Token,
 };
 
 use crate::lone::sent;
@@ -538,11 +538,13 @@ fn a_client_changes_its_replica_id_after_a_forged_replica_error() {
     step(Input::Connected { link: ADA, kind });
     let bytes = hello(Role::Relay, 1, None).encode().to_vec();
     let opened = sent(&step(Input::Received { link: ADA, bytes }));
-    let [Message::Open {
-        channel,
-        own: Some(said),
-        ..
-    }] = opened[..]
+    let [
+        Message::Open {
+            channel,
+            own: Some(said),
+            ..
+        },
+    ] = opened[..]
     else {
         panic!("{opened:?}");
     };
@@ -627,9 +629,11 @@ fn peer_relay_on_an_outgoing_connection_must_authenticate() {
     let rights = a_relays_rights();
     let outputs = relay.input(Input::Admitted { link: ADA, rights });
     let messages = sent(&outputs);
-    assert!(messages
-        .iter()
-        .any(|it| matches!(it, Message::Since { .. })));
+    assert!(
+        messages
+            .iter()
+            .any(|it| matches!(it, Message::Since { .. }))
+    );
     assert_eq!(logins(&outputs), 0, "the token was already sent in `Hello`");
 
     // On an outgoing connection, the peer relay is disconnected if it sends any other message between `Hello` and `Login`.

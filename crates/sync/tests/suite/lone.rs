@@ -2,8 +2,8 @@
 
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
-    Channel, Config, Control, Hello, Input, LinkId, LinkKind, Message, Node, NodeId, Output, Role,
-    Time, PROTOCOL_VERSIONS,
+    Channel, Config, Control, Hello, Input, LinkId, LinkKind, Message, Node, NodeId, Output,
+    PROTOCOL_VERSIONS, Role, Time,
 };
 
 use crate::world::name;

@@ -11,7 +11,7 @@ use driftwood_sync::{
 
 use crate::host::Job;
 use crate::random::Random;
-use crate::world::{name, scaled, World};
+use crate::world::{World, name, scaled};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 

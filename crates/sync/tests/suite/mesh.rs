@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use driftwood_sync::{Config, Input, Level, LinkKind, NodeId, Role};
 
-use crate::world::{name, World};
+use crate::world::{World, name};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -67,7 +67,7 @@ fn changes_reach_the_other_relay_and_count_as_replicated() {
 #[test]
 fn future_dated_change_accepted_by_one_relay_reaches_the_other() {
     let mut world = World::new(1);
-    let day = Duration::from_secs(86_400);
+    let day = Duration::from_hours(24);
     let a = world.add(Role::Relay, |config| config.limits.clock_ahead = day * 4);
     let b = world.relay();
     link(&mut world, a, b);

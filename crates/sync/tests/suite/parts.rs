@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use driftwood_sync::{Config, ErrorCode, Input, Level, LinkKind, Message, Part, Reporter, Role};
 
-use crate::lone::{a_delta, sent, Relay, LINK};
-use crate::world::{name, World};
+use crate::lone::{LINK, Relay, a_delta, sent};
+use crate::world::{World, name};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -267,7 +267,7 @@ fn large_delta_transfer_pauses_while_the_link_is_congested() {
     world.input(relay, Input::Congested { link });
     world.type_text(anna, "notes", &noise(100));
     world.settle();
-    assert!(world.text(ben, "notes").is_empty());
+    assert_eq!(world.text(ben, "notes"), "");
     world.input(relay, Input::Drained { link });
     for _ in 0..200 {
         world.deliver(false);
@@ -278,7 +278,7 @@ fn large_delta_transfer_pauses_while_the_link_is_congested() {
     }
     world.input(relay, Input::Congested { link });
     world.settle();
-    assert!(world.text(ben, "notes").is_empty());
+    assert_eq!(world.text(ben, "notes"), "");
     world.input(relay, Input::Drained { link });
     world.settle();
     world.check_converged("notes");
@@ -297,9 +297,11 @@ fn a_delta_over_the_size_limit_is_refused_and_not_retried() {
     world.connect_all();
     world.type_text(anna, "notes", &noise(200));
     world.settle();
-    assert!(world.hosts[anna]
-        .problems
-        .contains(&(ErrorCode::LimitDelta, Reporter::Peer)));
+    assert!(
+        world.hosts[anna]
+            .problems
+            .contains(&(ErrorCode::LimitDelta, Reporter::Peer))
+    );
     let parts = delivered(&world, PART);
     world.type_text(anna, "notes", "x");
     world.settle();

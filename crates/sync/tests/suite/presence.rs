@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use driftwood_sync::{Input, LinkKind, NodeId};
 
-use crate::world::{name, World};
+use crate::world::{World, name};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -68,7 +68,7 @@ fn presence_updates_and_removals_propagate_between_relays() {
     leave(&mut world, anna);
     world.settle();
     assert!(seen(&world, ben).is_empty());
-    assert!(seen(&world, anna) == ["ben"]);
+    assert_eq!(seen(&world, anna), ["ben"]);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use driftwood_sync::{
 };
 
 use crate::random::Random;
-use crate::world::{name, World};
+use crate::world::{World, name};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -167,9 +167,11 @@ fn a_purge_completes_after_a_crash() {
         "the store has not run the purge yet"
     );
     world.crash(0);
-    assert!(!mark(&world, 0)
-        .expect("the purge record survives the crash")
-        .is_done());
+    assert!(
+        !mark(&world, 0)
+            .expect("the purge record survives the crash")
+            .is_done()
+    );
     world.connect_all();
     world.settle();
     assert!(
@@ -221,9 +223,11 @@ fn latest_timestamp_wins_between_a_purge_and_a_concurrent_revocation() {
     }
     link_relays(&mut world);
     for relay in 0..2 {
-        assert!(mark(&world, relay)
-            .expect("the relay has the purge record")
-            .is_purged());
+        assert!(
+            mark(&world, relay)
+                .expect("the relay has the purge record")
+                .is_purged()
+        );
     }
 }
 
@@ -257,17 +261,21 @@ fn edit_after_a_revoked_purge_reaches_a_relay_that_was_still_purging() {
         purge(&mut world, 0, lift);
         talk(&mut world, &[0]);
     }
-    assert!(!mark(&world, 0)
-        .expect("the relay has the purge record")
-        .is_done());
+    assert!(
+        !mark(&world, 0)
+            .expect("the relay has the purge record")
+            .is_done()
+    );
     let client = world.client(&[0], "trip");
     world.connect(*world.routes.last().expect("just added"));
     world.type_text(client, "trip", "new");
     talk(&mut world, &[0, client]);
     world.settle();
-    assert!(mark(&world, 0)
-        .expect("the relay has the purge record")
-        .is_done());
+    assert!(
+        mark(&world, 0)
+            .expect("the relay has the purge record")
+            .is_done()
+    );
     let replicated = world.saved(client, client, "trip", Level::Replicated);
     assert_eq!(replicated, world.made(client, "trip"));
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
     Channel, Config, ErrorCode, FeedEntry, FeedPage, Hello, Input, Level, LinkKind, Message, Node,
-    NodeId, Output, Rate, Role, Symbol, Symbols, Time, PROTOCOL_VERSIONS,
+    NodeId, Output, PROTOCOL_VERSIONS, Rate, Role, Symbol, Symbols, Time,
 };
 
-use crate::lone::{a_delta, hello, hello_of, sent, Relay, LINK};
+use crate::lone::{LINK, Relay, a_delta, hello, hello_of, sent};
 use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
@@ -41,9 +41,11 @@ fn assert_refused(outputs: &[Output], code: ErrorCode, about: Channel, value: u6
             value
         }]
     );
-    assert!(!outputs
-        .iter()
-        .any(|output| matches!(output, Output::Disconnect { .. })));
+    assert!(
+        !outputs
+            .iter()
+            .any(|output| matches!(output, Output::Disconnect { .. }))
+    );
 }
 
 #[test]
@@ -181,9 +183,11 @@ fn a_damaged_delta_is_reported_with_an_offset() {
         panic!("{outputs:?}")
     };
     assert!(value >= 3 && value <= message.encode().len() as u64);
-    assert!(!outputs
-        .iter()
-        .any(|output| matches!(output, Output::Store { .. })));
+    assert!(
+        !outputs
+            .iter()
+            .any(|output| matches!(output, Output::Store { .. }))
+    );
 }
 
 #[test]
@@ -633,9 +637,11 @@ fn a_known_dot_with_different_content_is_refused() {
     assert_eq!(stores(&relay.say(&a_change(5, 0, "x"))), 1);
     assert_eq!(stores(&relay.say(&a_change(5, 1, "y"))), 1);
     // An exact duplicate is accepted. Different content under the same dot is a conflict.
-    assert!(!sent(&relay.say(&a_change(5, 1, "y")))
-        .iter()
-        .any(|message| matches!(message, Message::Error { .. })));
+    assert!(
+        !sent(&relay.say(&a_change(5, 1, "y")))
+            .iter()
+            .any(|message| matches!(message, Message::Error { .. }))
+    );
     assert_refused(
         &relay.say(&a_change(5, 1, "z")),
         ErrorCode::DotConflict,

@@ -7,7 +7,7 @@ use driftwood_sync::{Control, ErrorCode, Event, Input, LinkKind, RevocationEntry
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use crate::world::{scaled, World};
+use crate::world::{World, scaled};
 
 const NOTICE: u8 = 0x18;
 const NEVER: Time = Time::from_millis(u64::MAX);
@@ -118,7 +118,7 @@ fn revocations_propagate_unchanged_across_relays_after_a_year_offline() {
     let mut mesh = Mesh::new(1, 4, &[(1, 0), (1, 2), (3, 2)]);
     mesh.revoke(0, vec![entry("eve", 10), entry("bob", 20)]);
     mesh.revoke(3, vec![entry("eve", 15), entry("bob", 5), entry("kim", 0)]);
-    mesh.world.pass(Duration::from_secs(365 * 24 * 3_600));
+    mesh.world.pass(Duration::from_hours(365 * 24));
     mesh.heal();
     assert_eq!(
         mesh.stored,

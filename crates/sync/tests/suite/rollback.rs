@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::{Doc, ReplicaId};
-use driftwood_sync::{ErrorCode, Input, LinkKind, Message, Time, RECOVERY_PERIOD};
+use driftwood_sync::{ErrorCode, Input, LinkKind, Message, RECOVERY_PERIOD, Time};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
 use crate::host::Snapshot;
-use crate::world::{name, scaled, World};
+use crate::world::{World, name, scaled};
 
 const NOTE: &str = "notes/a/1";
 
@@ -81,7 +81,7 @@ impl Deployment for Mesh {
             .disk
             .contains_key(&note)
             .then(|| host.durable_log(note));
-        log.map(|it| it.1).unwrap_or_default()
+        log.map_or_default(|it| it.1)
     }
 
     fn restart(&mut self, relay: usize) {

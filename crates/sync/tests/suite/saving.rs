@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
-    Config, Hello, Input, Level, LinkId, LinkKind, Message, Node, NodeId, Output, Role, Time,
-    PROTOCOL_VERSIONS,
+    Config, Hello, Input, Level, LinkId, LinkKind, Message, Node, NodeId, Output,
+    PROTOCOL_VERSIONS, Role, Time,
 };
 
-use crate::lone::{hello, hello_of, sent, Relay, LINK};
+use crate::lone::{LINK, Relay, hello, hello_of, sent};
 use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;

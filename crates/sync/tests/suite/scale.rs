@@ -9,7 +9,7 @@ use driftwood_sync::{Backoff, Event, Input, Level, LinkId, LinkKind, Rate, Role}
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
 use crate::host::Effect;
-use crate::world::{name, World};
+use crate::world::{World, name};
 
 #[test]
 fn two_thousand_documents_sync_and_reconnect_within_a_tight_rate_limit() {

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::{Config, Input, LinkKind, Node, NodeId, Output, Role, Time};
 
-use crate::lone::{a_delta, LINK};
+use crate::lone::{LINK, a_delta};
 use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;

@@ -6,7 +6,7 @@ use driftwood_crdt::Edit;
 use driftwood_sync::{Config, Level, LinkKind};
 
 use crate::parts::noise;
-use crate::world::{name, Route, World};
+use crate::world::{Route, World, name};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
@@ -122,7 +122,7 @@ fn many_large_deltas_do_not_take_a_round_trip_each() {
     let ben = world.client(&[RELAY], "a");
     world.connect_all();
     world.trickle(100 << 20, 1);
-    assert!(world.text(ben, "a") == world.text(anna, "a"));
+    assert_eq!(world.text(ben, "a"), world.text(anna, "a"));
 }
 
 #[test]

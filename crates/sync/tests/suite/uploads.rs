@@ -7,7 +7,7 @@ use driftwood_sync::{DocumentUpload, ErrorCode, Event, Keep, WorkspaceMessage};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use crate::world::{name, World};
+use crate::world::{World, name};
 
 const RELAY: usize = 0;
 const ADA: usize = 1;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::{
-    DocumentName, ErrorCode, FeedEntry, FeedPage, Hello, Level, Message, NodeId, Part, PurgeId,
-    PurgeRecord, PurgeRecords, RelayId, Role, Symbol, Symbols, Time, Token, WireError,
-    PROTOCOL_VERSION_MAX,
+    DocumentName, ErrorCode, FeedEntry, FeedPage, Hello, Level, Message, NodeId,
+    PROTOCOL_VERSION_MAX, Part, PurgeId, PurgeRecord, PurgeRecords, RelayId, Role, Symbol, Symbols,
+    Time, Token, WireError,
 };
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;

@@ -13,7 +13,7 @@ use driftwood_sync::{
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
 use crate::devices::PREFIX;
-use crate::world::{name, scaled, World};
+use crate::world::{World, name, scaled};
 
 const RELAY: usize = 0;
 const ADA: usize = 1;
@@ -173,11 +173,13 @@ fn concurrent_deletions_by_two_users_converge_and_can_be_undone() {
 #[test]
 fn read_only_user_cannot_delete_a_document() {
     let mut world = shared_note("bob read notes/", Keep::All);
-    assert!(world.hosts[BOB]
-        .node
-        .workspace_entry(PREFIX, &name(NOTE))
-        .unwrap()
-        .is_read_only());
+    assert!(
+        world.hosts[BOB]
+            .node
+            .workspace_entry(PREFIX, &name(NOTE))
+            .unwrap()
+            .is_read_only()
+    );
     world.mark(BOB, NOTE, delete);
     world.sync_all();
     assert_eq!(

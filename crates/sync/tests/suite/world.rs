@@ -125,11 +125,7 @@ pub(crate) fn scaled(default: usize, full: usize) -> usize {
         reason = "only the size of the test depends on it"
     )]
     let is_full = std::env::var("DRIFTWOOD_FULL_SCALE").is_ok_and(|it| it == "1");
-    if is_full {
-        full
-    } else {
-        default
-    }
+    if is_full { full } else { default }
 }
 
 impl World {

@@ -7,8 +7,8 @@ use driftwood_crdt::codec::OpHeader;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{Input, LinkId, LinkKind, Message, NodeId, Output, Role};
 
-use crate::lone::{hello_of, sent, Relay, LINK};
-use crate::world::{name, World};
+use crate::lone::{LINK, Relay, hello_of, sent};
+use crate::world::{World, name};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 

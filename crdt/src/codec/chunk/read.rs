@@ -5,9 +5,9 @@
 
 use std::ops::Range;
 
-use super::{top_run, HISTORY, PIECE_BYTES, RUN_BYTES, WHOLE};
+use super::{HISTORY, PIECE_BYTES, RUN_BYTES, WHOLE, top_run};
 use crate::bytes::{DecodeError, RawReader, Reader};
-use crate::codec::runs::{side, LEFT, NEXT, RIGHT, TOP};
+use crate::codec::runs::{LEFT, NEXT, RIGHT, TOP, side};
 use crate::codec::size::RUN_SIZE;
 use crate::limits;
 use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};

@@ -1,6 +1,6 @@
 //! Header compression for consecutive compact deltas by one replica.
 
-use super::{flags_of, is_compact, COVERED, FIRST, OTHERS};
+use super::{COVERED, FIRST, OTHERS, flags_of, is_compact};
 use crate::bytes::RawReader;
 use crate::model::ReplicaId;
 

@@ -1,9 +1,9 @@
 //! The fast path for reading and writing a text keystroke in the compact encoding. For any other input it returns
 //! `None`, and the general codec takes over.
 
-use super::{flags_of, is_compact, place, CHARACTER, COMPACT, CONTENT, COVERED, EPOCH, FIRST};
+use super::{CHARACTER, COMPACT, CONTENT, COVERED, EPOCH, FIRST, flags_of, is_compact, place};
 use super::{IMPLICIT_PATH, MINUTES, NOTHING, OTHERS, PLACE, REMOVED, SEQUENCE, TEXT};
-use crate::bytes::{varint_word, RawReader};
+use crate::bytes::{RawReader, varint_word};
 use crate::codec::compression::PLAIN_MAX;
 use crate::codec::delta::KEYSTROKE_BYTES;
 use crate::codec::removals::DOT_RUN_BYTES;
@@ -11,7 +11,7 @@ use crate::codec::runs;
 use crate::codec::runs::{LEFT, NEXT, TOP};
 use crate::limits;
 use crate::model::{Dot, DotRun, Minute, ReplicaId, VersionVector};
-use crate::sequence::{content, Chars, NewRun, RunLink};
+use crate::sequence::{Chars, NewRun, RunLink, content};
 
 /// The largest number that this fast path writes. Larger numbers fall back to the encoder of `OpList`.
 const NUMBER_MAX: u64 = (1 << 28) - 1;
@@ -397,8 +397,8 @@ impl<'a> HeaderWriter<'a> {
 mod tests {
 
     use super::*;
-    use crate::testing::test;
     use crate::Delta;
+    use crate::testing::test;
 
     #[test]
     fn keystroke_with_large_numbers_either_round_trips_or_is_not_encoded() {

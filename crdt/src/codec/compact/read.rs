@@ -2,10 +2,10 @@
 
 use smallvec::SmallVec;
 
-use super::{flags_of, has_ops, is_compact, Op, OpContent, OpList, Place, Written, CHARACTER};
+use super::{CHARACTER, Op, OpContent, OpList, Place, Written, flags_of, has_ops, is_compact};
 use super::{CHILD, CONTENT, COVERED, ELEMENT, EPOCH, FIRST, GENERATIONS, IMPLICIT_PATH};
 use super::{KNOWN_KEY, KNOWN_KEY_BYTES_MAX, LIST, MANY, MINUTE, NOTHING, OPERATIONS, OPS_MAX};
-use super::{OTHERS, OTHER_BYTES, PLACE, REMOVED, SAME_TIME, SEQUENCE, TALLY, TEXT, VALUE};
+use super::{OTHER_BYTES, OTHERS, PLACE, REMOVED, SAME_TIME, SEQUENCE, TALLY, TEXT, VALUE};
 use crate::bytes::{DecodeError, Reader};
 use crate::causal::Sibling;
 use crate::codec::containers::check_nesting;
@@ -19,7 +19,7 @@ use crate::container::Cell;
 use crate::limits::{self, Limit};
 use crate::model::{Dot, DotRun, KeyRef, Kind, Minute, ReplicaId, Slot, Timestamp, VersionVector};
 use crate::replica::Delta;
-use crate::sequence::{content, RunLink};
+use crate::sequence::{RunLink, content};
 use crate::types::Tally;
 
 const INVALID: &str = "invalid compact delta";
@@ -32,7 +32,7 @@ struct Earlier<'a> {
     container: u32,
     depth: usize,
     stamp: Option<Timestamp>,
-    keys: SmallVec<[&'a str; 4]>,
+    keys: SmallVec<&'a str, 4>,
 }
 
 /// Decodes operations, whose first byte was already read, as a general delta.

@@ -2,9 +2,9 @@
 
 use smallvec::SmallVec;
 
-use super::{place, Op, OpContent, OpList, Place, CHARACTER, CHILD, COMPACT, COVERED, ELEMENT};
+use super::{CHARACTER, CHILD, COMPACT, COVERED, ELEMENT, Op, OpContent, OpList, Place, place};
 use super::{EPOCH, FIRST, GENERATIONS, IMPLICIT_PATH, KNOWN_KEY, KNOWN_KEY_BYTES_MAX, LIST, MANY};
-use super::{MINUTE, NOTHING, OPERATIONS, OTHERS, OTHER_BYTES, REMOVED, SAME_TIME, SEVERAL};
+use super::{MINUTE, NOTHING, OPERATIONS, OTHER_BYTES, OTHERS, REMOVED, SAME_TIME, SEVERAL};
 use super::{TALLY, TEXT, VALUE};
 use crate::bytes::Writer;
 use crate::codec::compression::PLAIN_MAX;
@@ -37,7 +37,7 @@ impl OpList<'_> {
             out.byte(OPERATIONS);
             out.varint(self.ops.len() as u64);
         }
-        let mut keys: SmallVec<[&str; 4]> = SmallVec::new();
+        let mut keys: SmallVec<&str, 4> = SmallVec::new();
         let (mut seen, mut container, mut time) = (self.seen.seq, 0, None);
         for op in &self.ops {
             let (content, removed) = (op.content(), self.removed_by(op));

@@ -218,11 +218,7 @@ fn lengths(leaves: &[u32]) -> [usize; BITS as usize + 1] {
 /// Decodes a nibble into the number of consecutive byte values that have no Huffman code.
 fn gap(half: u8) -> usize {
     let half = usize::from(half);
-    if half < 8 {
-        half + 1
-    } else {
-        (half - 7) * 16
-    }
+    if half < 8 { half + 1 } else { (half - 7) * 16 }
 }
 
 #[cfg(test)]

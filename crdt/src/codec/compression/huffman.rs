@@ -1,7 +1,7 @@
 //! A Huffman coder that uses new code tables every few thousand bytes.
 
 use super::code_lengths;
-use super::code_lengths::{CodeLengths, BITS, WHOLE};
+use super::code_lengths::{BITS, CodeLengths, WHOLE};
 use crate::bytes::{DecodeError, Reader, Writer};
 
 /// The block size in bytes. Each block has its own code tables.
@@ -344,7 +344,7 @@ mod tests {
     fn read_all(written: &[u8], max: usize) -> Result<Vec<u8>, DecodeError> {
         let mut input = Reader::new(written);
         let bytes = read(&mut input, max, &mut Vec::new())?;
-        assert!(input.rest().is_empty());
+        assert_eq!(input.rest(), []);
         Ok(bytes)
     }
 

@@ -1,7 +1,7 @@
 //! Resolved character offsets of a text's marks, updated incrementally as the text changes.
 
 use super::marks::MarkPriority;
-use super::{TextBody, EMBED};
+use super::{EMBED, TextBody};
 use crate::model::{Anchor, MarkSpan, Marks, Value};
 use crate::types::MvRegister;
 use crate::util::ordered::{BTreeMap, BTreeSet};
@@ -75,7 +75,7 @@ impl MarkGroup {
         let middle = starts.sum::<usize>() / self.marks.len();
         let mut later = Vec::new();
         for at in (0..self.marks.len()).rev() {
-            if self.marks[at].0 .0 > middle {
+            if self.marks[at].0.0 > middle {
                 later.push(self.marks.swap_remove(at));
             }
         }

@@ -3,14 +3,14 @@
 use std::convert::Infallible;
 
 use super::mark_positions::MarkPositions;
-use super::{Expand, Segment, TextBody, EMBED, EMBED_CHAR};
+use super::{EMBED, EMBED_CHAR, Expand, Segment, TextBody};
 use crate::causal::Change;
 use crate::limits::MARKS_SHOWN_MAX;
 use crate::model::{Anchor, Dot, DotRun, MarkSpan, Side, Timestamp, Value};
 use crate::sequence::Extent;
 use crate::types::MvRegister;
 use crate::util::ordered::{BTreeMap, BTreeSet};
-use crate::util::{plain, ChunkedVec, Position};
+use crate::util::{ChunkedVec, Position, plain};
 
 impl TextBody {
     /// Returns the anchors of a mark on a range.

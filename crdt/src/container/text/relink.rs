@@ -3,8 +3,8 @@
 //! In a page with moves, a reader's result depends on more than the formatting of live characters: links name dots, and a mark
 //! on a moved line's tombstones is displayed on its copy. A revert gives characters new dots, so it must translate both.
 
-use super::link::{parse_runs, COPY, DELETED};
 use super::TextBody;
+use super::link::{COPY, DELETED, parse_runs};
 use crate::causal::{Change, Sibling};
 use crate::model::{Anchor, Dot, DotRun, MarkSpan, Side, Value, VersionVector};
 use crate::util::ordered::{BTreeMap, BTreeSet};

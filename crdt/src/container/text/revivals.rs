@@ -6,7 +6,7 @@
 //! The sequence holds a revived character like a live one. This table knows that the character's own dot is deleted, so a payload
 //! has its tombstone and its revivals.
 
-use super::{patches_of, TextBody, TextPayload};
+use super::{TextBody, TextPayload, patches_of};
 use crate::causal::{Change, DotStore};
 use crate::container::TextPatch;
 use crate::model::{Dot, DotRun, DotSet, Interval, Minute, ReplicaId, VersionVector};

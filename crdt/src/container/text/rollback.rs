@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{patches_of, TextBody};
+use super::{TextBody, patches_of};
 use crate::container::event::TextPatch;
 use crate::model::{Dot, DotRun, MarkSpan, Value, VersionVector};
 use crate::sequence::{Chars, Content, Extent, Visibility};

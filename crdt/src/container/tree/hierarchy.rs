@@ -418,8 +418,8 @@ impl Extend<Dot> for ChildList {
 mod tests {
 
     use super::*;
-    use crate::testing::test;
     use crate::ReplicaId;
+    use crate::testing::test;
     use proptest::prelude::*;
 
     proptest! {

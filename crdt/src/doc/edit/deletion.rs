@@ -4,7 +4,7 @@ use super::{CreatedDots, Edit, NodeEdit};
 use crate::container::{Body, Cell, ChangeKind, Element, RestoreOp};
 use crate::model::{Deleted, Dot, DotRun, DotSet, Kind, Marker, Slot, Timestamp};
 use crate::sequence::RestorePoint;
-use crate::state::{ContainerId, RecordedWrite, RemovedContent, ROOT};
+use crate::state::{ContainerId, ROOT, RecordedWrite, RemovedContent};
 
 /// The containers that a write is about to delete at a map key.
 #[derive(Default)]

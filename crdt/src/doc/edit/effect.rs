@@ -9,7 +9,7 @@ use crate::doc::undo::Aliases;
 use crate::model::{Dot, DotSet, Key, KeyRef, Kind, ReplicaId, Slot};
 use crate::sequence::Content as _;
 use crate::state::{ContainerId, ContainerWrite, DocState, EntryContent, RecordedWrite};
-use crate::state::{RemovedContent, RemovedEntry, Visible, ROOT};
+use crate::state::{ROOT, RemovedContent, RemovedEntry, Visible};
 
 /// Whether `replica` would change the document by inverting `write`.
 pub(crate) fn has_effect(

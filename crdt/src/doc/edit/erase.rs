@@ -14,7 +14,7 @@ use super::list::ListEdit;
 use super::text::TextEdit;
 use super::tree::TreeEdit;
 use super::unordered::{MapEdit, SetEdit};
-use super::{list, text, tree, Edit, NodeEdit};
+use super::{Edit, NodeEdit, list, text, tree};
 use crate::container::Body;
 use crate::model::{
     Deleted, Dot, DotRun, DotSet, EditError, Key, Kind, Path, PathSegment, Slot, Value,

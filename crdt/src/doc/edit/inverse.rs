@@ -8,8 +8,8 @@
 
 use super::{Edit, NodeEdit};
 use crate::causal::Change;
-use crate::container::{is_of_page, TextBody, TextPatch, Touched, TreeBody};
 use crate::container::{Body, Cell, ChangeKind, ListBody, ListPatch, MapBody, MoveOp, RestoreOp};
+use crate::container::{TextBody, TextPatch, Touched, TreeBody, is_of_page};
 use crate::doc::undo::Aliases;
 use crate::limits::COUNTER_MAX;
 use crate::model::{Anchor, Dot, DotRun, DotSet, MarkSpan, ReplicaId, Value};
@@ -745,7 +745,7 @@ impl CounterUndo {
             return Self::of_deletion(counter, part, tallies, names);
         }
         let own = counter.tally_of(replica);
-        let says = own.map(Sums::from).unwrap_or_default();
+        let says = own.map_or_default(Sums::from);
         let lost = tallies.iter().filter(|tally| !names.has(tally.dot));
         let lost: Vec<Tally> = lost.copied().collect();
         let again = lost

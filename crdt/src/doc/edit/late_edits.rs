@@ -4,8 +4,8 @@
 //! have no effect and their insertions lie among tombstones. A replica that has its own copy from before the expiry can repair that,
 //! because the recovery links its content to the originals.
 
-use super::list::{list, ListEdit};
-use super::text::{text, TextEdit};
+use super::list::{ListEdit, list};
+use super::text::{TextEdit, text};
 use super::{Edit, NodeEdit};
 use crate::causal::DotStore as _;
 use crate::container::{Body, ChangeKind, ListBody, TextBody, TextPatch};

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
+use super::NodeEdit;
 use super::text::TextEdit;
 use super::unordered::MapEdit;
-use super::NodeEdit;
 use crate::container::{Body, Cell, ChangeKind, Element, ListBody, ListPatch};
 use crate::model::{Dot, DotRun, DotSet, EditError, Kind, Value};
 

@@ -1,7 +1,7 @@
 //! Operations on sets of dots, for the recovery of expired documents in the sync crate. They are not part of the public API.
 
-use super::text::text;
 use super::NodeEdit;
+use super::text::text;
 use crate::causal::DotStore as _;
 use crate::container::{Body, Cell, ChangeKind, ListBody, RestoreOp, TextBody, TextPatch};
 use crate::doc::Doc;

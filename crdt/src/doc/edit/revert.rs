@@ -10,20 +10,20 @@ mod links;
 use std::ops::Range;
 
 use super::list::ListEdit;
-use super::text::{text, TextEdit};
+use super::text::{TextEdit, text};
 use super::tree::TreeEdit;
 use super::unordered::{CounterEdit, MapEdit, SetEdit};
 use super::{Edit, NodeEdit};
-use crate::container::{names_dots, RestoreOp, Segment, TextBody, TextPatch, TreeBody, EMBED};
 use crate::container::{Body, Cell, ChangeKind, Element, Expand, Hierarchy, ListBody, ListPatch};
-use crate::doc::read::NodeRef;
+use crate::container::{EMBED, RestoreOp, Segment, TextBody, TextPatch, TreeBody, names_dots};
 use crate::doc::Doc;
+use crate::doc::read::NodeRef;
 use crate::limits::Limit;
 use crate::model::{Dot, DotRun, DotSet, EditError, Kind, Path, PathSegment, Slot, Value};
 use crate::replica::Delta;
-use crate::sequence::content::part;
 use crate::sequence::Unit;
-use crate::state::{ContainerId, DocState, RecordedWrite, Visible, ROOT};
+use crate::sequence::content::part;
+use crate::state::{ContainerId, DocState, ROOT, RecordedWrite, Visible};
 use crate::types::{PnCounter, Tally};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::plain;
@@ -225,10 +225,7 @@ impl NodeEdit<'_> {
     }
 
     fn restore_map(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
-        let seen = then
-            .at
-            .map(|at| then.state.containers.seen(at))
-            .unwrap_or_default();
+        let seen = then.at.map_or_default(|at| then.state.containers.seen(at));
         let seen = seen.into_iter().chain(self.state.containers.seen(self.at));
         let keys: BTreeSet<String> = seen.map(|(key, _)| key.to_owned()).collect();
         keys.iter().try_for_each(|key| self.restore_key(key, then))
@@ -259,10 +256,10 @@ impl NodeEdit<'_> {
             let earlier = containers
                 .iter_mut()
                 .find(|it| it.0.kind == slot.kind && it.0 != slot);
-            if let Some((earlier, then)) = earlier {
-                if then.purpose == Purpose::Recover || then.to_value() == now.to_value() {
-                    *earlier = slot;
-                }
+            if let Some((earlier, then)) = earlier
+                && (then.purpose == Purpose::Recover || then.to_value() == now.to_value())
+            {
+                *earlier = slot;
             }
         }
         let stays = |slot: Slot| {
@@ -643,7 +640,7 @@ impl NodeEdit<'_> {
             let now = if is_same {
                 here.next().map(|(now, _)| now)
             } else {
-                Some(dot).filter(|_| self.is_same(then, dot, kind))
+                self.is_same(then, dot, kind).then_some(dot)
             };
             TargetElement {
                 then: dot,

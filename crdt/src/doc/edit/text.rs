@@ -8,7 +8,7 @@ use crate::container::{Body, ChangeKind, Expand, LazyText, MarkPositions, TextBo
 use crate::container::{EMBED, EMBED_CHAR};
 use crate::model::{Anchor, DotSet, EditError, Marks, Value};
 use crate::sequence::{Extent, Unit};
-use crate::state::{check_key, LastTextEdit};
+use crate::state::{LastTextEdit, check_key};
 
 /// An editor for a text.
 #[derive(Debug)]
@@ -184,10 +184,12 @@ impl TextEdit<'_> {
             return text(&self.0).chars.resolve(unit, range.start).map(drop);
         }
         let is_logged = range.start != range.end && self.0.state.rollback.is_some();
-        if self.0.is_plain() && !is_logged && !self.0.state.mark_cache.contains(self.0.at) {
-            if let Some(replaced) = self.0.replace_fast(unit, &range, new) {
-                return replaced;
-            }
+        if self.0.is_plain()
+            && !is_logged
+            && !self.0.state.mark_cache.contains(self.0.at)
+            && let Some(replaced) = self.0.replace_fast(unit, &range, new)
+        {
+            return replaced;
         }
         self.replace_general(unit, range, new)
     }

@@ -1,6 +1,6 @@
 //! Transactions inside one edit.
 
-use std::panic::{catch_unwind, resume_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use super::Edit;
 use crate::model::{Dot, DotRun, DotSet};

@@ -1,7 +1,7 @@
 //! Editing trees.
 
-use super::unordered::MapEdit;
 use super::NodeEdit;
+use super::unordered::MapEdit;
 use crate::container::{Body, ChangeKind, Touched, TreeBody};
 use crate::model::{Dot, DotSet, EditError, Kind};
 

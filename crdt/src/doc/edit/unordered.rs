@@ -1,13 +1,13 @@
 //! Editing maps, sets and counters.
 
+use super::NodeEdit;
 use super::deletion::Doomed;
 use super::list::ListEdit;
 use super::text::TextEdit;
 use super::tree::TreeEdit;
-use super::NodeEdit;
 use crate::container::{Body, ChangeKind, MapBody, SavedItem};
 use crate::model::{DotRun, DotSet, EditError, Kind, Value};
-use crate::state::{check_key, RemovedContent};
+use crate::state::{RemovedContent, check_key};
 use crate::types::{MapItem, Tally};
 
 /// An editor for a map.

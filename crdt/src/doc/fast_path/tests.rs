@@ -2,9 +2,9 @@
 
 mod lists;
 
+use crate::ReplicaId;
 use crate::state::EventLog;
 use crate::testing::test;
-use crate::ReplicaId;
 use crate::{ChangeKind, Changes, Delta, Doc, Edit, EditError, ImportError, MergeError};
 use proptest::prelude::*;
 

@@ -1,16 +1,16 @@
 //! Diffs a Rust value against a container and writes the differences.
 
-use serde::ser::Error;
 use serde::Serialize;
+use serde::ser::Error;
 
+use super::AssignError;
 use super::merge::merge;
 use super::ser::Shape;
-use super::AssignError;
+use crate::doc::edit::NodeEdit;
 use crate::doc::edit::list::ListEdit;
 use crate::doc::edit::revert::longest_increasing;
 use crate::doc::edit::text::TextEdit;
 use crate::doc::edit::unordered::{CounterEdit, MapEdit, SetEdit};
-use crate::doc::edit::NodeEdit;
 use crate::doc::read::{ItemRef, NodeRef};
 use crate::limits::Limit;
 use crate::model::{EditError, Kind, Value};

@@ -3,7 +3,7 @@
 use serde::de::value::SeqDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error, IntoDeserializer, MapAccess};
 use serde::de::{SeqAccess, VariantAccess, Visitor};
-use serde::{de, forward_to_deserialize_any, Deserialize};
+use serde::{Deserialize, de, forward_to_deserialize_any};
 
 use super::ReadError;
 use crate::doc::read::{ItemRef, ListRef, MapRef, NodeRef};

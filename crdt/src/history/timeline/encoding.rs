@@ -11,8 +11,8 @@
 
 use super::{Timeline, TimelineVersion};
 use crate::bytes::{DecodeError, Reader, Writer};
-use crate::history::removers::{Author, Removed};
 use crate::history::JournalError;
+use crate::history::removers::{Author, Removed};
 use crate::model::{Dot, DotRun, Minute, ReplicaId};
 use crate::util::ordered::BTreeMap;
 

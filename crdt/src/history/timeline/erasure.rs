@@ -3,12 +3,12 @@
 //! An erasure lists dots. A map key's earlier values are found through the key of such a dot, or of a value that it replaced. If the
 //! timeline knows neither, it removes only the listed dots, because a guess could destroy the values of another key.
 
-use super::{decode, replay, TimelineVersion};
+use super::{TimelineVersion, decode, replay};
 use crate::causal::DotStore as _;
 use crate::container::{BodyPayload, Cell, TableEntry};
 use crate::doc::Doc;
-use crate::history::redact::{paths, Redaction};
 use crate::history::JournalError;
+use crate::history::redact::{Redaction, paths};
 use crate::model::{Dot, DotSet, Interval, Path, Value, VersionVector};
 use crate::replica::Delta;
 use crate::util::ordered::BTreeMap;

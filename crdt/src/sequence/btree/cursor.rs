@@ -4,11 +4,11 @@
 //! - [`InsertCursors`] remember the last two insertion points.
 //! - [`PendingLength`] defers updating a leaf's ancestors until the finger moves to another leaf.
 
-use super::{Leaf, SpanPos, SpanTree, CONTENT_MAX};
+use super::{CONTENT_MAX, Leaf, SpanPos, SpanTree};
 use crate::model::{Dot, DotRun, LocalId, Minute};
-use crate::sequence::content::{even, Content, Extent, Unit};
-use crate::sequence::span::Span;
 use crate::sequence::SPAN_MAX;
+use crate::sequence::content::{Content, Extent, Unit, even};
+use crate::sequence::span::Span;
 
 /// A cache of the last lookup: its leaf, the visible length before that leaf, and the position within the leaf.
 #[derive(Clone, Copy, Debug)]

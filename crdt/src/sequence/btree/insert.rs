@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use super::cursor::{InsertCursors, LeafPrefix};
-use super::{Child, Insertion, Leaf, Node, SpanPos, SpanTree, CONTENT_MAX, FANOUT, NONE};
+use super::{CONTENT_MAX, Child, FANOUT, Insertion, Leaf, NONE, Node, SpanPos, SpanTree};
 use crate::model::LocalId;
+use crate::sequence::SPAN_MAX;
 use crate::sequence::content::{Content, Extent};
 use crate::sequence::span::{Span, Visibility};
-use crate::sequence::SPAN_MAX;
 
 impl<C: Content> SpanTree<C> {
     /// Inserts a span and its content before `place`. O(log n).

@@ -1,7 +1,7 @@
 //! Removes spans and refills tombstones, which only the rollback of a transaction does.
 
 use super::cursor::{Finger, InsertCursors};
-use super::{Insertion, SpanPos, SpanTree, NONE};
+use super::{Insertion, NONE, SpanPos, SpanTree};
 use crate::sequence::content::{Content, Extent};
 use crate::sequence::span::Span;
 

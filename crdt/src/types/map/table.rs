@@ -6,9 +6,9 @@ use std::sync::OnceLock;
 
 use super::MapItem;
 use crate::causal::Sibling;
-use crate::model::{dot, Dot, DotMap, DotRun};
+use crate::model::{Dot, DotMap, DotRun, dot};
 use crate::types::register::MvRegister;
-use crate::util::{plain, ChunkedVec, KeyPrefix, Position, Slab};
+use crate::util::{ChunkedVec, KeyPrefix, Position, Slab, plain};
 
 /// A key and its register.
 pub(super) type KeyEntry<K, V> = (K, MvRegister<V>);

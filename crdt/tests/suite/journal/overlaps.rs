@@ -1,6 +1,6 @@
 //! A journal keeps every version, whichever deltas repeat changes and in whichever order it gets them.
 
-use super::{has, view, View, NAMES, NEEDLE};
+use super::{NAMES, NEEDLE, View, has, view};
 use crate::support;
 use crate::testing::test;
 use driftwood_crdt::{
@@ -102,7 +102,7 @@ impl Device {
 
 fn reloaded(journal: &Journal) -> Journal {
     let loaded = Journal::from_bytes(&journal.to_bytes()).unwrap();
-    assert!(loaded == *journal);
+    assert_eq!(loaded, *journal);
     loaded
 }
 
@@ -188,7 +188,7 @@ fn check(rows: &[Row], seed: usize, erasing: Erasing) {
     let (device, other) = (&devices[seed % 3], &devices[(seed + 1) % 3]);
     let new = Journal::new(&Doc::new(ReplicaId::new(0)));
     let resumed = device.resume(new, seed);
-    assert!(device.resume(resumed.clone(), seed / 7) == resumed);
+    assert_eq!(device.resume(resumed.clone(), seed / 7), resumed);
     let mut merged = device.journal.clone();
     merged.merge(&other.journal, &device.doc).unwrap();
     let own = [
@@ -341,7 +341,7 @@ fn whole_copies_add_only_their_differences() {
     for copy in &copies {
         assert_eq!(text_at(&ann.journal, copy, "a"), copy.text("a").to_string());
     }
-    assert!(ann.resume(ann.journal.clone(), 0) == ann.journal);
+    assert_eq!(ann.resume(ann.journal.clone(), 0), ann.journal);
 }
 
 #[test]
@@ -370,7 +370,7 @@ fn forgotten_versions_do_not_return_from_the_log() {
     }
     ann.journal.compact(ann.past[1].version()).unwrap();
     let journal = ann.resume(ann.journal.clone(), 0);
-    assert!(journal == ann.journal);
+    assert_eq!(journal, ann.journal);
     for forgotten in [&VersionVector::new(), ann.past[0].version()] {
         assert!(journal.at(forgotten).is_err());
     }

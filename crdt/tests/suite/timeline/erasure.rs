@@ -2,7 +2,7 @@
 
 use driftwood_crdt::{Doc, Edit, Value, VersionVector};
 
-use super::{device, Keeper, Rng, SEEDS};
+use super::{Keeper, Rng, SEEDS, device};
 
 const MARKER: &str = "n33dle";
 
@@ -133,10 +133,12 @@ fn an_erased_marker_is_in_no_version_even_if_the_eraser_was_long_offline() {
                     .get("m"),
                 keeper.doc.to_value().as_map().unwrap().get("m")
             );
-            assert!(keeper
-                .diff(None, newest)
-                .iter()
-                .all(|it| !format!("{:?}", it.op).contains(MARKER)));
+            assert!(
+                keeper
+                    .diff(None, newest)
+                    .iter()
+                    .all(|it| !format!("{:?}", it.op).contains(MARKER))
+            );
             pass_time(&mut keeper, &mut ann, &mut rng);
         }
     }

@@ -178,10 +178,12 @@ impl Patched {
                     removed: Value::List(removed),
                 },
             ) => {
-                assert!(items
-                    .drain(start..start + removed.len())
-                    .map(|it| it.to_value())
-                    .eq(removed));
+                assert!(
+                    items
+                        .drain(start..start + removed.len())
+                        .map(|it| it.to_value())
+                        .eq(removed)
+                );
             }
             (Node::List(items), VersionOp::MoveFrom { id, start }) => {
                 drop(self.moving.insert(id, items.remove(start.unwrap())));
@@ -205,10 +207,12 @@ impl Patched {
                     removed: Value::String(text),
                 },
             ) => {
-                assert!(chars
-                    .drain(start..start + text.chars().count())
-                    .map(|it| it.0)
-                    .eq(text.chars()));
+                assert!(
+                    chars
+                        .drain(start..start + text.chars().count())
+                        .map(|it| it.0)
+                        .eq(text.chars())
+                );
             }
             // A segment has its embed apart from its marks.
             (Node::Text(_), VersionOp::Format { name, .. }) if !super::NAMES.contains(&&*name) => {}

@@ -1,6 +1,6 @@
 //! Undoing the latest step restores the previous state, whatever history led to that state.
 
-use super::copies::{bring, exchange, Copy};
+use super::copies::{Copy, bring, exchange};
 use crate::docs::delete_unmarked;
 use crate::testing::test;
 use driftwood_crdt::Edit;

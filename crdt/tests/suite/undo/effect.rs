@@ -4,7 +4,7 @@ use crate::testing::test;
 use driftwood_crdt::{Doc, Kind, Path, UndoManager};
 use proptest::prelude::*;
 
-use super::copies::{bring, exchange, pair, seen, Copy};
+use super::copies::{Copy, bring, exchange, pair, seen};
 use crate::support;
 
 /// The root counter that each replica's oldest step changes. That step always has an effect, so undoing everything really inverts all

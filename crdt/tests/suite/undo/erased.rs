@@ -3,7 +3,7 @@
 use crate::testing::test;
 use driftwood_crdt::{Dot, Edit, Journal, ReplicaId};
 
-use super::copies::{exchange, pair, Copy};
+use super::copies::{Copy, exchange, pair};
 
 /// An edit in a test case. The `Dot` argument is the ID of the tree's first node.
 type Write = fn(&mut Edit<'_>, Dot);

@@ -6,7 +6,7 @@ use crate::testing::test;
 use driftwood_crdt::{Doc, Dot, ReplicaId, UndoManager, UndoOptions};
 use proptest::prelude::*;
 
-use super::copies::{exchange, pair, seen, solo, Copy};
+use super::copies::{Copy, exchange, pair, seen, solo};
 use crate::support::{self, Step, World};
 
 proptest! {

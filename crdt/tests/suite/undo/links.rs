@@ -6,7 +6,7 @@ use crate::testing::test;
 use driftwood_crdt::{Doc, Edit, Expand, Journal, Kind, Path, Timeline, Unit, Value};
 use proptest::prelude::*;
 
-use super::copies::{bring, exchange, pair, Copy};
+use super::copies::{Copy, bring, exchange, pair};
 
 fn repair(copy: &mut Copy) {
     copy.doc.edit(copy.now).repair_copies().unwrap();

@@ -17,7 +17,7 @@ use crate::docs::delete_unmarked;
 use std::collections::BTreeSet;
 
 use crate::testing::test;
-use copies::{exchange, pair, seen, Copy};
+use copies::{Copy, exchange, pair, seen};
 use driftwood_crdt::{Doc, Edit, Expand, Item, Kind, Path, ReplicaId, UndoManager, UndoOptions};
 use driftwood_crdt::{Undone, Unit, Value};
 

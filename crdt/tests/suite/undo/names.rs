@@ -6,7 +6,7 @@ use crate::testing::test;
 use driftwood_crdt::{Dot, Expand, Unit, Value};
 use proptest::prelude::*;
 
-use super::copies::{bring, exchange, pair, seen, Copy};
+use super::copies::{Copy, bring, exchange, pair, seen};
 use super::item;
 
 /// Two synced replicas with a list (of maps, called cards, and one plain value) and a tree of two nodes.

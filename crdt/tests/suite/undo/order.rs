@@ -6,7 +6,7 @@ use crate::testing::test;
 use driftwood_crdt::{Expand, Unit, Value};
 use proptest::prelude::*;
 
-use super::copies::{exchange, pair, Copy};
+use super::copies::{Copy, exchange, pair};
 
 /// The relative order of each pair of elements when it was first seen.
 #[derive(Default)]

@@ -8,7 +8,7 @@ use crate::testing::test;
 use driftwood_crdt::{Doc, Dot, Edit, EditError, Item, Kind, ReplicaId, Value};
 use proptest::prelude::*;
 
-use super::copies::{bring, exchange, pair, seen, Copy};
+use super::copies::{Copy, bring, exchange, pair, seen};
 
 /// The kind of edit and two position parameters.
 type Write = (u8, usize, usize);

@@ -7,7 +7,7 @@ use std::panic::catch_unwind;
 
 use driftwood_crdt::{Doc, Dot, Edit, Kind, MapEdit, Path};
 
-use super::copies::{bring, Copy};
+use super::copies::{Copy, bring};
 use crate::testing::test;
 use crate::transactions::Random;
 
@@ -69,8 +69,8 @@ impl Known {
 
     /// Returns the records with a live entry. Of several at one key, the last one shows.
     fn standing(&self) -> BTreeSet<Record> {
-        let entries = self.live().filter(|it| matches!(it.0 .1, Part::Entry(_)));
-        entries.map(|it| it.0 .0).collect()
+        let entries = self.live().filter(|it| matches!(it.0.1, Part::Entry(_)));
+        entries.map(|it| it.0.0).collect()
     }
 
     fn shown(&self) -> BTreeMap<Path, Record> {
@@ -86,9 +86,9 @@ impl Known {
     }
 
     fn content(&self, record: Record) -> Content {
-        let parts = self.live().filter(|it| it.0 .0 == record);
+        let parts = self.live().filter(|it| it.0.0 == record);
         let mut content = Content::default();
-        for part in parts.map(|it| it.0 .1).collect::<BTreeSet<_>>() {
+        for part in parts.map(|it| it.0.1).collect::<BTreeSet<_>>() {
             match part {
                 Part::Field(step) => _ = content.0.insert(step.to_string()),
                 Part::Char(step) => content.1.push(letter(step)),

@@ -4,7 +4,7 @@ use crate::docs::delete_unmarked;
 use crate::testing::test;
 use driftwood_crdt::{Doc, Edit, Kind, MapEdit, Value};
 
-use super::copies::{exchange, pair, seen, Copy};
+use super::copies::{Copy, exchange, pair, seen};
 
 /// Opens the one map in the root container of this kind. With `is_new`, creates it.
 fn with_shape(copy: &mut Copy, kind: Kind, is_new: bool, write: fn(&mut MapEdit<'_>)) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::copies::{exchange, Copy};
+use super::copies::{Copy, exchange};
 use crate::testing::test;
 use driftwood_crdt::{
     Cursor, Delta, Difference, Doc, Dot, Edit, Expand, Journal, Kind, MergeError,

@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use driftwood_net::dialer::Address;
 use driftwood_net::tls::Trust;
-use reqwest::{header, Client, Method, RequestBuilder, StatusCode};
+use reqwest::{Client, Method, RequestBuilder, StatusCode, header};
 use serde::de::DeserializeOwned;
 
-use super::{Replicator, Reply, Request, OFFSET_HEADER, PEER_HEADER};
+use super::{OFFSET_HEADER, PEER_HEADER, Replicator, Reply, Request};
 use crate::attachments::{Attachment, AttachmentError, Status};
-use crate::util::http_client::{body, FetchError};
+use crate::util::http_client::{FetchError, body};
 
 /// The timeout of one request to the peer. It is long enough for a long poll, or for uploading a file's last part and
 /// waiting for the peer to assemble the file.
@@ -68,7 +68,7 @@ impl Peer {
             .expect("a request of strings and numbers serializes to JSON");
         let reply: Reply = match json(self.request(Method::POST, "exchange").body(body)).await {
             Err(PeerError::Refused(StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED)) => {
-                return Err(PeerError::Unsupported)
+                return Err(PeerError::Unsupported);
             }
             reply => reply?,
         };

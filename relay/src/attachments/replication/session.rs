@@ -8,10 +8,10 @@ use driftwood_net::dialer::Address;
 use driftwood_net::random;
 use driftwood_net::tls::Trust;
 use driftwood_sync::Backoff;
-use futures_util::stream::FuturesUnordered;
 use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use reqwest::StatusCode;
-use tokio::sync::{watch, Semaphore};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 
 use super::peer::{Peer, PeerError};
@@ -25,10 +25,10 @@ const TRANSFERS_MAX: usize = 4;
 const PENDING_MAX: usize = 2_000;
 
 /// Replication with a peer restarts at this interval, so that the relays compare their full file lists again.
-const SESSION_LIFETIME: Duration = Duration::from_secs(60 * 60);
+const SESSION_LIFETIME: Duration = Duration::from_hours(1);
 
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
+const RETRY_DELAY_MAX: Duration = Duration::from_mins(10);
 
 /// Replicates attachments with a peer while `linked` is true, that is, while the sync connection to the peer is up.
 pub(crate) async fn replicate(

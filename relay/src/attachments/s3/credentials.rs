@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{bail, ensure, Context as _, Result};
+use anyhow::{Context as _, Result, bail, ensure};
 use async_trait::async_trait;
 use object_store::aws::{
     AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider,
@@ -16,7 +16,7 @@ use object_store::aws::{
 use object_store::{CredentialProvider, RetryConfig, StaticCredentialProvider};
 use reqwest::{ClientBuilder, Url};
 
-use super::transport::{token_header, ContainerAgent, Transport};
+use super::transport::{ContainerAgent, Transport, token_header};
 use super::variables;
 use crate::util::http_client::Outbound;
 
@@ -36,7 +36,9 @@ pub(super) fn provider(
         "web-identity" => Source::web_identity(region, outbound),
         "container" => Source::container(outbound),
         "instance" => Source::instance(outbound),
-        _ => bail!("--s3-credentials must be environment, web-identity, container or instance, not `{name}`"),
+        _ => bail!(
+            "--s3-credentials must be environment, web-identity, container or instance, not `{name}`"
+        ),
     };
     source
         .and_then(|source| source.provider(name))
@@ -118,8 +120,7 @@ impl Source {
             client: outbound.client(&endpoint).no_proxy(),
             endpoint,
             agent: Some(agent),
-            advice:
-                "check the task role or pod identity, and AWS_CONTAINER_AUTHORIZATION_TOKEN or its _FILE",
+            advice: "check the task role or pod identity, and AWS_CONTAINER_AUTHORIZATION_TOKEN or its _FILE",
         })
     }
 
@@ -244,10 +245,12 @@ mod tests {
             "http://192.0.2.1/",
             "http://[2001:db8::1]/",
         ] {
-            assert!(full(url)
-                .expect_err(url)
-                .to_string()
-                .contains("unencrypted"));
+            assert!(
+                full(url)
+                    .expect_err(url)
+                    .to_string()
+                    .contains("unencrypted")
+            );
         }
         let task = container_url(Some("/v2/credentials/1"), None).expect("a path");
         assert_eq!(task.as_str(), "http://169.254.170.2/v2/credentials/1");

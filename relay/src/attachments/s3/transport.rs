@@ -2,12 +2,12 @@
 
 use async_trait::async_trait;
 use http_body_util::BodyExt as _;
+use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService,
 };
-use object_store::ClientOptions;
-use reqwest::header::{HeaderValue, AUTHORIZATION};
+use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Body, Client, Request, Url};
 
 use crate::util::http_client::FetchError;

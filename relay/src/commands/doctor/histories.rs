@@ -7,7 +7,7 @@ use crate::history::health::Finding;
 use crate::history::shelf::Shelf;
 use crate::history::to_drop;
 use crate::server::setup;
-use crate::settings::{capacity, Config, Options};
+use crate::settings::{Config, Options, capacity};
 
 pub(super) fn check(
     config: &Config,

@@ -1,7 +1,7 @@
 //! Checks the relays that have connected to this one. No setting names them, but expiry and purges wait for them.
 
 use super::Findings;
-use crate::admin::{self, known_peers, Request};
+use crate::admin::{self, Request, known_peers};
 use crate::settings::Config;
 
 /// Returns the IDs of the linked relays, or `None` if this relay is not running.

@@ -8,7 +8,7 @@ use crate::admin::Request;
 use crate::builds::set_aside::Place;
 use crate::commands::maintenance;
 use crate::server::setup;
-use crate::settings::{memory, Config, Options};
+use crate::settings::{Config, Options, memory};
 
 pub(super) fn settings(options: &Options, findings: &mut Findings<'_>) -> anyhow::Result<()> {
     let memory = match setup::memory(options) {

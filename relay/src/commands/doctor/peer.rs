@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use driftwood_crdt::VersionVector;
-use driftwood_net::connection::{Links, SendQueues, GOING_AWAY};
-use driftwood_net::dialer::{keep_connected, Address, DialOptions, LinkState, QUIC_RETRY_INTERVAL};
+use driftwood_net::connection::{GOING_AWAY, Links, SendQueues};
+use driftwood_net::dialer::{Address, DialOptions, LinkState, QUIC_RETRY_INTERVAL, keep_connected};
 use driftwood_net::tls::Trust;
 use driftwood_net::{clock, random};
 use driftwood_sync::{

@@ -8,15 +8,15 @@ use std::sync::Arc;
 use axum::http::HeaderValue;
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId};
 use driftwood_net::{clock, random};
-use driftwood_store::{empty_document, Store};
-use driftwood_sync::{serial, DocumentName, ErrorCode};
+use driftwood_store::{Store, empty_document};
+use driftwood_sync::{DocumentName, ErrorCode, serial};
 use tokio::time::Instant;
 
 use super::change::Changes;
 use super::etag::EntityTags;
 use super::last_writes::LastWrites;
-use super::{change_memory, resume, tag, written, Answer, Built, Problem, TURN_TIME_MAX};
-use crate::builds::{Builds, BUILD_FACTOR};
+use super::{Answer, Built, Problem, TURN_TIME_MAX, change_memory, resume, tag, written};
+use crate::builds::{BUILD_FACTOR, Builds};
 use crate::http::HttpState;
 use crate::pipeline::handle::Commit;
 

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 
 use axum::body::Body;
 use axum::extract::{Extension, Query};
-use axum::http::{request, Method, Request};
+use axum::http::{Method, Request, request};
 use driftwood_sync::{DocumentName, RateLimiter, Right};
 use http_body_util::BodyExt as _;
 use serde::Deserialize;
@@ -24,11 +24,11 @@ use self::rejection::Rejection;
 use super::caller::Caller;
 use super::problem::Problem;
 use super::{
-    cors, document_body, json_body_response, json_response, request_body, Answer, BODY_BYTES_MAX,
+    Answer, BODY_BYTES_MAX, cors, document_body, json_body_response, json_response, request_body,
 };
-use crate::attachments::replication::{Replicator, PEER_HEADER};
+use crate::attachments::replication::{PEER_HEADER, Replicator};
 use crate::attachments::{
-    Attachment, Attachments, Sha256, Status, Upload, PART_BYTES, POLL_TIMEOUT,
+    Attachment, Attachments, PART_BYTES, POLL_TIMEOUT, Sha256, Status, Upload,
 };
 use crate::http::proxy::Remote;
 use crate::http::{HttpState, Progress};

@@ -4,16 +4,16 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{header, HeaderMap};
+use axum::http::{HeaderMap, header};
 use driftwood_sync::{DocumentName, Grant, Right, Scope, Shares};
-use futures_util::{stream, StreamExt as _};
+use futures_util::{StreamExt as _, stream};
 use tokio::time::timeout;
 
 use super::problem::Problem;
 use crate::access::{Login, Target};
 use crate::attachments::replication::PEER_HEADER;
 use crate::http::proxy::Remote;
-use crate::http::{bearer, HttpState};
+use crate::http::{HttpState, bearer};
 
 /// The longest wait for the authorization endpoint, queueing included.
 const AUTHORIZE_TIMEOUT: Duration = Duration::from_secs(10);

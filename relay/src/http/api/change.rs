@@ -2,7 +2,7 @@
 
 use driftwood_crdt::serde::{AssignError, Partial};
 use driftwood_crdt::{
-    limits, Doc, EditError, Item, Kind, ListEdit, MapEdit, NodeEdit, Path, Side, TextEdit, Unit,
+    Doc, EditError, Item, Kind, ListEdit, MapEdit, NodeEdit, Path, Side, TextEdit, Unit, limits,
 };
 use serde::Deserialize;
 use serde_json::Value as Json;

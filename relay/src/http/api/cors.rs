@@ -1,7 +1,7 @@
 //! The headers that let web pages read documents, and call the routes of attachments and history.
 
 use axum::body::Body;
-use axum::http::{header, HeaderValue};
+use axum::http::{HeaderValue, header};
 
 use super::Answer;
 

@@ -3,12 +3,12 @@
 use std::io::{self, BufWriter, Write};
 
 use axum::body::Body;
-use axum::http::{header, HeaderMap, HeaderValue};
+use axum::http::{HeaderMap, HeaderValue, header};
 use bytes::Bytes;
 use driftwood_crdt::Doc;
 use driftwood_net::connection::Charge;
-use flate2::write::GzEncoder;
 use flate2::Compression;
+use flate2::write::GzEncoder;
 use tokio::sync::mpsc;
 
 use super::gzip;

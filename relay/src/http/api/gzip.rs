@@ -1,6 +1,6 @@
 //! Decides whether a response is compressed, and at which level.
 
-use axum::http::{header, HeaderMap};
+use axum::http::{HeaderMap, header};
 use flate2::Compression;
 
 /// A shorter body fits in one packet, so compression saves no time.

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Extension, Query};
-use axum::http::{header, request, HeaderValue, Method, Request};
-use driftwood_crdt::{limits, Doc, Unit};
+use axum::http::{HeaderValue, Method, Request, header, request};
+use driftwood_crdt::{Doc, Unit, limits};
 use driftwood_net::connection::Charge;
 use driftwood_store::empty_document;
 use driftwood_sync::{DocumentName, Right};
@@ -21,14 +21,14 @@ use serde_json::json;
 
 use self::rejection::Rejection;
 use super::caller::Caller;
-use super::change::{Offsets, AMBIGUOUS_OFFSETS};
+use super::change::{AMBIGUOUS_OFFSETS, Offsets};
 use super::problem::Problem;
+use super::{Answer, request_body};
 use super::{cors, document, document_body, json_body_response, json_response, open};
-use super::{request_body, Answer};
 use crate::builds::Builds;
 use crate::history::{Cut, History};
-use crate::http::proxy::Remote;
 use crate::http::HttpState;
+use crate::http::proxy::Remote;
 use crate::util::json::{Shape, TextFormat};
 
 const PAGE: usize = 100;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use driftwood_crdt::Dot;
 use driftwood_sync::{DocumentName, PurgeId};
-use ring::digest::{digest, SHA256};
+use ring::digest::{SHA256, digest};
 
 /// A bounded cache of the last dot that the HTTP API wrote to each document. Eviction is safe, but the document's next
 /// write then needs a new replica ID.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use axum::http::{header, HeaderValue, StatusCode};
+use axum::http::{HeaderValue, StatusCode, header};
 use driftwood_net::connection::BufferLimit;
 use driftwood_store::StoreError;
 use driftwood_sync::ProtocolError;
 use serde_json::json;
 
-use super::{change, json_response, Answer};
+use super::{Answer, change, json_response};
 use crate::builds::BuildError;
 
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +19,9 @@ pub(super) enum Problem {
     Login(crate::auth::TokenError),
     #[error("the token does not grant this access to the document")]
     Forbidden,
-    #[error("web pages can only read documents over HTTP; write with the npm package, or from a backend")]
+    #[error(
+        "web pages can only read documents over HTTP; write with the npm package, or from a backend"
+    )]
     PageWrite,
     #[error("{0}")]
     Bad(String),
@@ -33,9 +35,13 @@ pub(super) enum Problem {
     Deleted,
     #[error("the document was purged")]
     Gone,
-    #[error("a document whose name contains `.e2ee/` is encrypted, so only a sync client with its key can read or change it; for an existing plain document, start the relay with --plain-prefix PREFIX")]
+    #[error(
+        "a document whose name contains `.e2ee/` is encrypted, so only a sync client with its key can read or change it; for an existing plain document, start the relay with --plain-prefix PREFIX"
+    )]
     Encrypted,
-    #[error("the document is encrypted, although a --plain-prefix covers it; remove or narrow that prefix")]
+    #[error(
+        "the document is encrypted, although a --plain-prefix covers it; remove or narrow that prefix"
+    )]
     NotPlain,
     #[error(
         "the current version does not satisfy If-Match or If-None-Match; read the document again"
@@ -59,13 +65,19 @@ pub(super) enum Problem {
     TooLarge(BuildError),
     #[error("the texts with their marks exceed {} MiB of JSON; read the document without `texts=delta`, or with a sync client", .0 >> 20)]
     MarksTooLarge(u64),
-    #[error("the document has more than the {0} bytes of JSON that `max` allows; raise `max`, or open the document with a sync client")]
+    #[error(
+        "the document has more than the {0} bytes of JSON that `max` allows; raise `max`, or open the document with a sync client"
+    )]
     OverMax(u64),
     #[error("server overloaded or storage unavailable; retry later")]
     Busy,
-    #[error("server overloaded: the request timed out in the queue for builds, which runs two of a user's requests at a time; retry later")]
+    #[error(
+        "server overloaded: the request timed out in the queue for builds, which runs two of a user's requests at a time; retry later"
+    )]
     BuildQueue,
-    #[error("the change was not confirmed, because storage is unavailable; read the document before retrying")]
+    #[error(
+        "the change was not confirmed, because storage is unavailable; read the document before retrying"
+    )]
     Unconfirmed,
     #[error("the authorization endpoint is unavailable; retry later")]
     Authorizer,

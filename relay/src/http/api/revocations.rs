@@ -6,15 +6,15 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::Extension;
 use axum::http::Request;
-use axum::routing::{post, MethodRouter};
+use axum::routing::{MethodRouter, post};
 use driftwood_net::clock;
 use tokio::time::sleep;
 
-use super::{json_response, request_body, Answer, Caller, Problem, BODY_BYTES_MAX};
+use super::{Answer, BODY_BYTES_MAX, Caller, Problem, json_response, request_body};
 use crate::access::{Access, Action, Revocation};
 use crate::auth::is_global_admin;
-use crate::http::proxy::Remote;
 use crate::http::HttpState;
+use crate::http::proxy::Remote;
 
 pub(crate) fn route() -> MethodRouter {
     post(handle).fallback(async || Problem::Method.answer())

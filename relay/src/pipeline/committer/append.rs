@@ -1,7 +1,7 @@
 //! The thread that appends deltas to the store and fsyncs them in group commits.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{mpsc as blocking, Arc};
+use std::sync::{Arc, mpsc as blocking};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use driftwood_sync::{DocumentName, PurgeId};
 
 use super::groups::Groups;
 use super::recent::Recent;
-use super::{failed, Done, Results, Task, Trial};
+use super::{Done, Results, Task, Trial, failed};
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
 

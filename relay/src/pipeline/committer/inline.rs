@@ -3,15 +3,15 @@
 //! Each store thread is a function that returns when its queue is closed. Here it gets a closed queue with the tasks that
 //! are waiting, so it processes them and returns.
 
-use std::sync::atomic::AtomicBool;
-use std::sync::mpsc::{channel, sync_channel, Receiver, Sender, SyncSender};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 
 use driftwood_store::Store;
 use driftwood_sync::PurgeId;
 use tokio::sync::mpsc;
 
-use super::append::{append, ReadQueues};
+use super::append::{ReadQueues, append};
 use super::groups::Groups;
 use super::load::load;
 use super::maintenance::{checkpoint, scrub};

@@ -1,6 +1,6 @@
 //! The threads that read changes and documents for peers.
 
-use std::sync::{mpsc as blocking, Arc};
+use std::sync::{Arc, mpsc as blocking};
 use std::thread;
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use driftwood_sync::{DocumentLog, DocumentName};
 
 use super::groups::Groups;
 use super::recent::Recent;
-use super::{failed, Done, Extra, PassOn, Results, Task};
+use super::{Done, Extra, PassOn, Results, Task, failed};
 use crate::builds::first_download::Download;
-use crate::builds::{merge, sealed_log, BuildError, Builds, Needs};
+use crate::builds::{BuildError, Builds, Needs, merge, sealed_log};
 
 /// The maximum bytes of deltas read at a time for one peer. The rest is read once the peer's send queue has room.
 const LOAD_BYTES: usize = 128 << 10;

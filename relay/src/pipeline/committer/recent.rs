@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use driftwood_crdt::{Delta, VersionVector};
-use driftwood_sync::{deletion, DocumentName};
+use driftwood_sync::{DocumentName, deletion};
 
 /// The size of the cache, including overhead.
 const BYTES_MAX: usize = 1 << 20;

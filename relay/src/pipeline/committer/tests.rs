@@ -2,7 +2,7 @@ use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 use driftwood_crdt::{Doc, MergeError};
-use driftwood_store::{empty_document, MemoryStore, Owner, Stored};
+use driftwood_store::{MemoryStore, Owner, Stored, empty_document};
 
 use super::load::with_anchors;
 use super::*;

@@ -4,17 +4,17 @@
 //! stored deltas, which is quick. Otherwise it compacts the document, and merges the write into a copy to measure the
 //! real growth.
 
-use std::sync::{mpsc as blocking, Arc};
+use std::sync::{Arc, mpsc as blocking};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{Delta, ImportError, MergeError};
 use driftwood_store::Store;
-use driftwood_sync::{counted_bytes, AnchorCheck, DocumentName, Growth};
+use driftwood_sync::{AnchorCheck, DocumentName, Growth, counted_bytes};
 
 use super::{Done, Results};
-use crate::builds::{sealed_log, BuildError, Builds, Needs};
+use crate::builds::{BuildError, Builds, Needs, sealed_log};
 use crate::pipeline::handle::Commit;
 use crate::pipeline::pending::Answer;
 

@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use driftwood_store::StoreError;
-use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::DocumentName;
+use driftwood_sync::encryption::is_reserved;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
-use tokio::time::{timeout_at, Instant};
+use tokio::time::{Instant, timeout_at};
 
 use super::Connections;
 use crate::builds::{BuildError, Builds};

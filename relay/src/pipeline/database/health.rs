@@ -1,11 +1,11 @@
 //! Tracks whether the database accepts writes, for `/readyz` and the log.
 
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use driftwood_store::postgres::Database;
 use driftwood_store::StoreError;
+use driftwood_store::postgres::Database;
 use tokio::time::sleep;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);

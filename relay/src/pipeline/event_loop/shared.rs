@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use driftwood_net::clock;
-use driftwood_store::postgres::{pause_after_batch, BusEvent};
+use driftwood_store::postgres::{BusEvent, pause_after_batch};
 use driftwood_sync::shared::Exchange;
 use driftwood_sync::{DocumentName, Event as NodeEvent, Node};
 use tokio::sync::mpsc;

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_net::clock;
 use driftwood_sync::{
-    counted_bytes, AnchorCheck, DocumentName, ErrorCode, Growth, Input, LinkId, LinkKind,
-    ProtocolError, Reporter,
+    AnchorCheck, DocumentName, ErrorCode, Growth, Input, LinkId, LinkKind, ProtocolError, Reporter,
+    counted_bytes,
 };
 
-use super::shared::Waiting;
 use super::EventLoop;
+use super::shared::Waiting;
 use crate::pipeline::committer::{Task, Trial};
 use crate::pipeline::handle::Commit;
-use crate::pipeline::pending::{refusal, Answer};
+use crate::pipeline::pending::{Answer, refusal};
 
 impl EventLoop {
     pub(super) fn start_trial(

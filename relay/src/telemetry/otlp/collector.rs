@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
-use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
 use reqwest::Method;
+use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
 
 use super::{ExportError, OtlpError};
 use crate::settings::Options;

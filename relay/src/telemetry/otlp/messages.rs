@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use opentelemetry_proto::tonic::common::v1::{any_value, AnyValue, InstrumentationScope, KeyValue};
+use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
 use opentelemetry_proto::tonic::metrics::v1::{self as metrics, metric, number_data_point};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
@@ -11,7 +11,7 @@ use opentelemetry_proto::tonic::trace::v1::{self as trace, status::StatusCode};
 use prometheus_client::registry::Unit;
 use prost::Message as _;
 
-use crate::telemetry::snapshot::{Data, Metric, Point, Snapshot, BOUNDS};
+use crate::telemetry::snapshot::{BOUNDS, Data, Metric, Point, Snapshot};
 use crate::telemetry::traces::{Operation, Span, Value};
 
 pub(super) fn resource(attributes: BTreeMap<String, String>) -> Resource {

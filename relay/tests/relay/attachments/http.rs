@@ -5,9 +5,9 @@ use std::sync::Arc;
 use driftwood_store::MemoryStore;
 use reqwest::Method;
 
-use super::{folder, json, on_disk, start, text, Client, File, PART};
+use super::{Client, File, PART, folder, json, on_disk, start, text};
 use crate::login::Office;
-use crate::support::{noise, Relay};
+use crate::support::{Relay, noise};
 
 #[tokio::test]
 async fn files_of_boundary_sizes_round_trip_and_are_scoped_to_their_document() {

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use tempfile::TempDir;
 
-use super::{eventually, folder, on_disk, path_of, start, text, File, PART};
+use super::{File, PART, eventually, folder, on_disk, path_of, start, text};
 use crate::operation::command;
 
 fn run(data: &TempDir, args: &[&str], success: bool, expected: &str) {

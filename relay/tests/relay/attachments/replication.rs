@@ -6,7 +6,7 @@ use reqwest::Method;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use super::{eventually, folder, json, on_disk, path_of, start, text, Client, File, PART};
+use super::{Client, File, PART, eventually, folder, json, on_disk, path_of, start, text};
 use crate::login::Office;
 use crate::support::Program;
 use crate::tls::Authority;
@@ -18,7 +18,10 @@ fn peer(relay: &Program) -> String {
 /// Starts to upload the rest of a file, and stalls in the middle of the part at `end`.
 async fn stalled_upload(relay: &Program, file: &File, start: usize, end: usize) -> TcpStream {
     let (hash, document, size) = (&file.hash, file.document, file.bytes.len());
-    let head = format!("PUT /api/attachments/{hash}?document={document}&size={size} HTTP/1.1\r\nHost: localhost\r\nUpload-Offset: {start}\r\nContent-Length: {}\r\n\r\n", size - start);
+    let head = format!(
+        "PUT /api/attachments/{hash}?document={document}&size={size} HTTP/1.1\r\nHost: localhost\r\nUpload-Offset: {start}\r\nContent-Length: {}\r\n\r\n",
+        size - start
+    );
     let mut stream = TcpStream::connect(relay.address).await.expect("connected");
     stream.write_all(head.as_bytes()).await.expect("sent");
     stream

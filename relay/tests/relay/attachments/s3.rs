@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use reqwest::Method;
 use tempfile::TempDir;
 
-use super::{eventually, folder, json, on_disk, start, text, Client, File, PART};
+use super::{Client, File, PART, eventually, folder, json, on_disk, start, text};
 use crate::support::Program;
 
 const LIVE: &str = "--attachments=s3://files/live";

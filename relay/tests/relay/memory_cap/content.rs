@@ -4,7 +4,7 @@ use driftwood_crdt::{Delta, Doc, Kind, ReplicaId, Value};
 use driftwood_sync::ErrorCode;
 use futures_util::future::join_all;
 
-use super::scene::{exchange, Scene};
+use super::scene::{Scene, exchange};
 use super::socket::{Link, Replies};
 use super::{BUILDS, DECODED_MAX, EXCESS};
 use crate::hostile::open;

@@ -7,10 +7,10 @@ use driftwood_crdt::{Delta, Doc, ReplicaId, Value};
 use driftwood_store::{LogStore, Store as _};
 use driftwood_sync::{ErrorCode, Message};
 
-use super::content::decoded_size;
-use super::scene::{exchange, Scene};
-use super::socket::Link;
 use super::MEMORY;
+use super::content::decoded_size;
+use super::scene::{Scene, exchange};
+use super::socket::Link;
 use crate::hostile::open;
 use crate::support::{name, noise};
 

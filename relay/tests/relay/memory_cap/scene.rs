@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 
 use driftwood_client::driver::{LinkState, Notice};
 use driftwood_sync::{ErrorCode, Level};
-use rustix::process::{getrlimit, setrlimit, Resource, Rlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::socket::Link;
 use super::SHARE;
+use super::socket::Link;
 use crate::login::Office;
 use crate::loopback::http;
 use crate::operation::{get, metric};
-use crate::support::{noise, soon, until, Guest, Program};
+use crate::support::{Guest, Program, noise, soon, until};
 
 const PAUSE: Duration = Duration::from_millis(50);
 

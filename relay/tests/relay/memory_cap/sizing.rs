@@ -10,10 +10,10 @@ use driftwood_sync::{Level, Message};
 
 use super::content::decoded_size;
 use super::scene::{check_peak, exchange, start_capped};
-use super::socket::{settle, total, Link};
+use super::socket::{Link, settle, total};
 use crate::hostile::open;
 use crate::login::Office;
-use crate::support::{name, noise, until, Author, Guest};
+use crate::support::{Author, Guest, name, noise, until};
 
 /// The memory and all loads of the documented sizing example are divided by this, because a debug build would take
 /// minutes at full size.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use driftwood_crdt::VersionVector;
@@ -13,7 +13,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::hostile::{frame, hello, long, read_frame, Hostile};
+use crate::hostile::{Hostile, frame, hello, long, read_frame};
 use crate::support::soon;
 
 const ATTACH: u8 = 0x80;

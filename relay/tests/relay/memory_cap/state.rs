@@ -1,10 +1,10 @@
 //! Scenarios that exhaust a user's memory budget for connection state: connections, open documents, subscriptions and presence.
 
-use driftwood_sync::{ErrorCode, Limits, Message, NodeId, WorkspaceMessage, NAME_BYTES_MAX};
+use driftwood_sync::{ErrorCode, Limits, Message, NAME_BYTES_MAX, NodeId, WorkspaceMessage};
 
-use super::scene::{eventually, Scene};
-use super::socket::{settle, total, Link, SUBLINKS_MAX};
-use super::{assert_limited, EXCESS, SHARE};
+use super::scene::{Scene, eventually};
+use super::socket::{Link, SUBLINKS_MAX, settle, total};
+use super::{EXCESS, SHARE, assert_limited};
 use crate::hostile::open;
 
 /// The memory that docs/relay/memory.md budgets per connection, and per open document or workspace subscription.

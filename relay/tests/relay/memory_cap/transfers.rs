@@ -7,13 +7,13 @@ use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_store::{LogStore, Store as _};
 use driftwood_sync::{ErrorCode, Message, Part};
 use futures_util::future::join_all;
-use ring::digest::{digest, SHA256};
+use ring::digest::{SHA256, digest};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use super::scene::{body, eventually, exchange, request, status, Scene};
-use super::socket::{settle, total, Link, PART_BYTES};
-use super::{assert_limited, EXCESS, SHARE};
+use super::scene::{Scene, body, eventually, exchange, request, status};
+use super::socket::{Link, PART_BYTES, settle, total};
+use super::{EXCESS, SHARE, assert_limited};
 use crate::hostile::open;
 use crate::support::{name, noise, soon};
 

@@ -7,12 +7,12 @@ use driftwood_client_core::Action;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_relay::simulation::sha256;
 use driftwood_sync::deletion::{self, Content};
-use driftwood_sync::{expiry, DocumentName};
+use driftwood_sync::{DocumentName, expiry};
 
-use crate::content::{self, referred, text, Change, Edit};
+use crate::content::{self, Change, Edit, referred, text};
 use crate::ledger::Entry;
-use crate::server::{Sweep, ATTACHMENTS_MS, DELETED_MS};
-use crate::story::{User, DAY_MS};
+use crate::server::{ATTACHMENTS_MS, DELETED_MS, Sweep};
+use crate::story::{DAY_MS, User};
 use crate::violation::Kind;
 use crate::world::World;
 

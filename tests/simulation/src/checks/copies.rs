@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use driftwood_crdt::{Doc, Dot, ReplicaId, VersionVector};
-use driftwood_sync::{deletion, DocumentName, DocumentState, WorkspaceEntry};
+use driftwood_sync::{DocumentName, DocumentState, WorkspaceEntry, deletion};
 
-use crate::content::{text, Edit, Shown};
+use crate::content::{Edit, Shown, text};
 use crate::device::{Effect, Shell};
 use crate::ledger::Entry;
 use crate::secrets::PLACES;

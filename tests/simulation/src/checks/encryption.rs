@@ -1,7 +1,7 @@
 //! Checks that relays get nothing readable of an encrypted document, and that a reseal retires the old keys.
 
 use driftwood_crdt::codec::sealed;
-use driftwood_sync::{deletion, DocumentName, Message, Right};
+use driftwood_sync::{DocumentName, Message, Right, deletion};
 
 use crate::device::Shell;
 use crate::server::history::Backup;

@@ -6,11 +6,11 @@
 use std::mem::discriminant;
 
 use driftwood_crdt::{ReplicaId, VersionVector};
-use driftwood_sync::{deletion, DocumentName, ErrorCode, Right};
+use driftwood_sync::{DocumentName, ErrorCode, Right, deletion};
 
 use crate::content::text;
 use crate::network::End;
-use crate::story::{DeviceEvent, Op, Profile, User, NOTES};
+use crate::story::{DeviceEvent, NOTES, Op, Profile, User};
 use crate::violation::{Kind, Violation};
 use crate::world::World;
 

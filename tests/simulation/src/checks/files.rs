@@ -5,7 +5,7 @@ use driftwood_crdt::{Dot, ReplicaId};
 use driftwood_relay::simulation::sha256;
 use driftwood_sync::{DocumentName, Level, Right};
 
-use crate::content::{self, referred, Edit};
+use crate::content::{self, Edit, referred};
 use crate::device::LocalFile;
 use crate::violation::{Claim, Kind, Lack};
 use crate::world::World;

@@ -1,7 +1,7 @@
 //! Checks the versions and authors that relays keep.
 
 use driftwood_crdt::Timeline;
-use driftwood_sync::{deletion, Authors, DocumentName};
+use driftwood_sync::{Authors, DocumentName, deletion};
 
 use crate::server::Server;
 use crate::story::User;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use driftwood_crdt::{Delta, Doc, Timeline, VersionVector};
-use driftwood_sync::{deletion, DocumentName};
+use driftwood_sync::{DocumentName, deletion};
 
 use crate::content::{referred, text};
 use crate::secrets::{self, PLACES};
-use crate::server::history::{BackedUp, Backup, Named, ERASURE_MS};
 use crate::server::Server;
+use crate::server::history::{BackedUp, Backup, ERASURE_MS, Named};
 use crate::violation::Kind;
 use crate::world::World;
 

@@ -16,7 +16,7 @@ use driftwood_client_core::{Core, Fault, LocalCopy};
 use driftwood_crdt::{Doc, Journal, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, Input, Keep, Level, LinkId, Time};
 
-use super::client::{login, Client, Content, Failure, Index};
+use super::client::{Client, Content, Failure, Index, login};
 use super::{Effect, Host};
 use crate::content::Edit;
 use crate::story::Profile;
@@ -485,11 +485,9 @@ impl Shell {
                     saved.map(|(replica, count)| (replica, count.min(version.get(replica))));
                 capped.collect()
             };
-            return handle.map(common).unwrap_or_default();
+            return handle.map_or_default(common);
         }
-        let mut saved = handle
-            .map(|_| client.node().saved(name, level))
-            .unwrap_or_default();
+        let mut saved = handle.map_or_default(|_| client.node().saved(name, level));
         if client
             .core()
             .status(name)

@@ -7,18 +7,18 @@ mod storage;
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::{poll_fn, Future};
+use std::future::{Future, poll_fn};
 use std::ops::Deref;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::{Poll, Waker};
 
 use driftwood_client_core::driver::io::HostEvent;
-use driftwood_client_core::driver::{self, io, Driver, Login, Options, Setup, Tasks};
+use driftwood_client_core::driver::{self, Driver, Login, Options, Setup, Tasks, io};
 use driftwood_client_core::{Impact, Notice};
 use driftwood_crdt::{EditError, MergeError, VersionVector};
 use driftwood_sync::{
-    encryption, Channel, DocumentName, ErrorCode, Event, Frame, LinkId, ProtocolError, Time,
+    Channel, DocumentName, ErrorCode, Event, Frame, LinkId, ProtocolError, Time, encryption,
 };
 
 pub(super) use self::content::Content;

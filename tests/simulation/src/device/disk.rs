@@ -11,7 +11,7 @@ use driftwood_client_core::driver::io::OutboxRow;
 use driftwood_client_core::driver::{self, RemovalKind};
 use driftwood_client_core::gc::Scan;
 use driftwood_client_core::identity::salted;
-use driftwood_client_core::{journal, Acks, ComparisonState};
+use driftwood_client_core::{Acks, ComparisonState, journal};
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, DocumentState, KeyUse, WorkspaceEntry};

@@ -7,15 +7,15 @@ use std::mem::{replace, take};
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::{
-    references, FileId, FileState, OutboxEntry, Reference, Retry, StoredFile,
+    FileId, FileState, OutboxEntry, Reference, Retry, StoredFile, references,
 };
 use driftwood_client_core::transfers::{
     self, Answer, Change, Command, Limits, Link, Records, RemoteStatus, Task, Ticket,
     TransferError, Transfers, Wait, Work,
 };
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
-use driftwood_relay::simulation::{sha256, FileRequest, FileResponse};
-use driftwood_sync::{encryption, DocumentName, Level, Right};
+use driftwood_relay::simulation::{FileRequest, FileResponse, sha256};
+use driftwood_sync::{DocumentName, Level, Right, encryption};
 
 use super::{Effect, Host, Shell};
 use crate::story::{DiskFault, Profile};

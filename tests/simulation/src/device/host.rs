@@ -8,16 +8,16 @@ use driftwood_client_core::{Core, Settings};
 use driftwood_crdt::{Delta, Doc, VersionVector};
 use driftwood_sync::expiry::{self, Precaution};
 use driftwood_sync::{
-    encryption, Config, DocumentName, Frame, LinkId, NodeId, ProtocolError, Right, Role, Time,
+    Config, DocumentName, Frame, LinkId, NodeId, ProtocolError, Right, Role, Time, encryption,
 };
 use serde_json::json;
 
-use super::disk::{Disk, Removal, Write};
 use super::Request;
+use super::disk::{Disk, Removal, Write};
 use crate::content::{self, Change, Edit, Shown};
 use crate::rng::Rng;
 use crate::secrets::Editor;
-use crate::story::{DeviceSetup, Notebook, Profile, Setup, User, NOTES};
+use crate::story::{DeviceSetup, NOTES, Notebook, Profile, Setup, User};
 use crate::vault::OddKey;
 
 /// The longest time that a transaction or a read takes.

@@ -4,9 +4,9 @@ use std::cell::{Ref, RefCell};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use driftwood_client_core::driver::io::{self, Event, MakeChange, Stage, Write};
-use driftwood_client_core::driver::Document;
 use driftwood_client_core::MergeRefusal;
+use driftwood_client_core::driver::Document;
+use driftwood_client_core::driver::io::{self, Event, MakeChange, Stage, Write};
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 
 use super::Client;

@@ -1,10 +1,10 @@
 //! The storage of a light client, and its end of a workspace.
 
+use driftwood_client_core::ComparisonState;
 use driftwood_client_core::driver::io::{
     self, Decoded, Found, OutboxRow, Record, StoredCopy, WorkspaceEvent,
 };
 use driftwood_client_core::driver::{DownloadResult, Lease, Owner, Workspace};
-use driftwood_client_core::ComparisonState;
 use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 

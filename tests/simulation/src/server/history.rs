@@ -123,7 +123,7 @@ impl Server {
         } else if histories
             .arrivals
             .last()
-            .is_none_or(|it| it.1 .0 != self.holds.0)
+            .is_none_or(|it| it.1.0 != self.holds.0)
         {
             histories.arrivals.push((now, self.holds.clone()));
         }
@@ -145,7 +145,7 @@ impl Server {
             frame_ms,
             due: now,
             names: self.histories.names.clone(),
-            overdue: overdue.map(|it| it.1.clone()).unwrap_or_default(),
+            overdue: overdue.map_or_default(|it| it.1.clone()),
         });
     }
 

@@ -3,7 +3,7 @@
 use driftwood_sync::Right;
 
 use super::runs::insert_runs;
-use super::{DeviceEvent, DeviceSetup, Op, Profile, RelayEvent, Setup, Step, Use, NOTES};
+use super::{DeviceEvent, DeviceSetup, NOTES, Op, Profile, RelayEvent, Setup, Step, Use};
 use crate::rng::Rng;
 
 type Run = Vec<(Op, u64)>;
@@ -133,10 +133,10 @@ impl Additions<'_> {
         self.setup.is_shared = true;
         self.setup.devices[guest].is_guest = true;
         for step in self.steps.iter_mut() {
-            if let Op::Note(device, _, usage @ Use::WriteWithFirstRelease) = &mut step.op {
-                if *device == guest {
-                    *usage = Use::Write(0);
-                }
+            if let Op::Note(device, _, usage @ Use::WriteWithFirstRelease) = &mut step.op
+                && *device == guest
+            {
+                *usage = Use::Write(0);
             }
         }
         let sign_in = (Op::Device(guest, DeviceEvent::SwitchUser), self.pause());
@@ -221,10 +221,11 @@ impl Additions<'_> {
     /// Turns some writes into bulk edits, and adds one that may follow a start at once.
     fn add_updates(&mut self) {
         for step in self.steps.iter_mut() {
-            if let Op::Note(device, _, usage @ Use::Write(0)) = &mut step.op {
-                if self.setup.devices[*device].has_workspace && self.rng.one_in(2) {
-                    *usage = self.rng.pick(&[Use::Update, Use::UpdateUpTo]);
-                }
+            if let Op::Note(device, _, usage @ Use::Write(0)) = &mut step.op
+                && self.setup.devices[*device].has_workspace
+                && self.rng.one_in(2)
+            {
+                *usage = self.rng.pick(&[Use::Update, Use::UpdateUpTo]);
             }
         }
         if let Some(device) = self.device(|it| it.has_workspace) {

@@ -104,7 +104,7 @@ impl Display for Use {
             Self::Restore => "restores",
             Self::WriteWithFirstRelease => "writes offline with the first release in",
             Self::WriteSecret(place, bytes) => {
-                return write!(f, "writes secret {place} with {bytes} bytes in")
+                return write!(f, "writes secret {place} with {bytes} bytes in");
             }
             Self::EraseSecret(place) => return write!(f, "erases secret {place} in"),
             Self::DeleteSecret(place) => return write!(f, "deletes secret {place} in"),

@@ -6,8 +6,8 @@
 use driftwood_sync::Right;
 
 use super::{
-    ageing, apps, history, DeviceEvent, DeviceSetup, DiskFault, Op, Profile, Quota, RelayEvent,
-    Setup, Step, Story, Use, User, DAY_MS, NOTES,
+    DAY_MS, DeviceEvent, DeviceSetup, DiskFault, NOTES, Op, Profile, Quota, RelayEvent, Setup,
+    Step, Story, Use, User, ageing, apps, history,
 };
 use crate::rng::Rng;
 

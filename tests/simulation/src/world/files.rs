@@ -29,10 +29,10 @@ impl World {
     /// Lets the app download the files that an open document refers to.
     pub(super) fn download_files(&mut self, index: usize, name: &DocumentName) {
         let device = &mut self.devices[index];
-        if let Some(Process { shell, files, .. }) = &mut device.process {
-            if let Some(doc) = shell.document(name) {
-                files.download(&device.host, name, &doc);
-            }
+        if let Some(Process { shell, files, .. }) = &mut device.process
+            && let Some(doc) = shell.document(name)
+        {
+            files.download(&device.host, name, &doc);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use driftwood_client_core::restore::Restore;
 use driftwood_crdt::{Delta, Doc, Dot, Kind as Container, Path};
-use driftwood_sync::restore::{checksum, Admission};
+use driftwood_sync::restore::{Admission, checksum};
 use driftwood_sync::{DocumentName, Right};
 
 use super::World;

@@ -4,14 +4,14 @@ use std::cell::Ref;
 
 use driftwood_client_core::Action;
 use driftwood_crdt::{Doc, ReplicaId};
-use driftwood_sync::deletion::Content;
 use driftwood_sync::DocumentName;
+use driftwood_sync::deletion::Content;
 
 use super::World;
-use crate::content::{letter, referred, Edit};
+use crate::content::{Edit, letter, referred};
 use crate::device::{Removal, Shell};
 use crate::network::End;
-use crate::story::{DeviceEvent, Op, Profile, RelayEvent, Step, Use, DAY_MS};
+use crate::story::{DAY_MS, DeviceEvent, Op, Profile, RelayEvent, Step, Use};
 use crate::vault::OddKey;
 
 const YEAR_MS: i64 = 365 * DAY_MS.cast_signed();
@@ -89,11 +89,11 @@ impl World {
             }
             Use::Purge => return self.purge(setup.relay, name),
             Use::Attach | Use::Detach | Use::CopyReference => {
-                return self.use_file(index, name, usage, letter)
+                return self.use_file(index, name, usage, letter);
             }
             Use::Erase => return self.edit(index, name, Edit::Erase),
             Use::WriteSecret(place, bytes) => {
-                return self.edit(index, name, Edit::WriteSecret(place, letter, bytes))
+                return self.edit(index, name, Edit::WriteSecret(place, letter, bytes));
             }
             Use::EraseSecret(place) => return self.edit(index, name, Edit::EraseSecret(place)),
             Use::DeleteSecret(place) => return self.edit(index, name, Edit::DeleteSecret(place)),

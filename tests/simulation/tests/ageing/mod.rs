@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use driftwood_crdt::{Doc, Edit, ReplicaId, Value};
-use driftwood_simulation::direct::{Client, Site, DAY_MS};
+use driftwood_simulation::direct::{Client, DAY_MS, Site};
 use driftwood_store::SimulatedDisk;
 use driftwood_sync::DocumentName;
 

@@ -6,10 +6,10 @@ use driftwood_client_core::Action;
 use driftwood_crdt::Edit;
 use driftwood_net::clock::simulate_error;
 use driftwood_relay::config::Options;
-use driftwood_simulation::direct::{Client, Site, DAY_MS};
+use driftwood_simulation::direct::{Client, DAY_MS, Site};
 use driftwood_store::SimulatedDisk;
-use driftwood_sync::deletion::Content;
 use driftwood_sync::DocumentName;
+use driftwood_sync::deletion::Content;
 
 const YEAR_MS: i64 = 365 * DAY_MS.cast_signed();
 

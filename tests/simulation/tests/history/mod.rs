@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Edit, Unit, VersionOp};
 use driftwood_relay::config::Options;
-use driftwood_simulation::direct::{Client, Site, DAY_MS};
-use driftwood_store::{SimulatedDisk, Store, CHECKPOINT_RECORDS};
+use driftwood_simulation::direct::{Client, DAY_MS, Site};
+use driftwood_store::{CHECKPOINT_RECORDS, SimulatedDisk, Store};
 use driftwood_sync::DocumentName;
 
 const USERS: [&str; 3] = ["ada", "bob", "cy"];
@@ -179,9 +179,10 @@ fn a_full_history_drops_old_unnamed_versions_and_then_refuses_names_and_stops() 
     });
     let results: Vec<_> = results.collect();
     assert!(results[..6].iter().all(Result::is_ok), "{results:?}");
-    assert!(results[6..].iter().all(|it| it
-        .as_ref()
-        .is_err_and(|it| it.contains("no room for another name"))));
+    assert!(results[6..].iter().all(|it| {
+        it.as_ref()
+            .is_err_and(|it| it.contains("no room for another name"))
+    }));
     let timeline = team.site.relay().versions(&team.name).unwrap();
     assert_eq!(
         timeline

@@ -10,7 +10,7 @@ mod limits;
 mod listings;
 mod storage;
 
-use driftwood_simulation::{run, Story};
+use driftwood_simulation::{Story, run};
 
 /// The number of seeds with which each story runs.
 const TIMINGS: usize = 4;

@@ -1,20 +1,20 @@
 //! A benchmark client, and a group of clients whose deliveries are recorded.
 
 use crate::dialect::{Dialect, Heard, Saved, Update};
-use crate::document::{readable, Copy};
+use crate::document::{Copy, readable};
 use crate::marker::{self, Bits};
 use crate::server::Server;
-use anyhow::{bail, ensure, Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
-use tokio::task::{spawn_local, JoinHandle};
+use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use crate::contender::Contender;
-use crate::socket::{connect, Incoming, Outgoing};
+use crate::socket::{Incoming, Outgoing, connect};
 
 /// The time limit for joining a document.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(30);

@@ -1,7 +1,7 @@
 //! The servers under test.
 
-use crate::dialect::{Dialect, Driftwood, Raw, Yjs, YjsFlavour};
 use crate::Site;
+use crate::dialect::{Dialect, Driftwood, Raw, Yjs, YjsFlavour};
 use std::path::Path;
 use std::process::Command;
 

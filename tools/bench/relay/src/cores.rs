@@ -1,7 +1,7 @@
 //! CPU affinity: the first available core runs the server, and the second runs the load generator.
 
 use anyhow::{Context, Result};
-use nix::sched::{sched_getaffinity, sched_setaffinity, CpuSet};
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 use std::sync::OnceLock;
 

@@ -8,7 +8,7 @@ use anyhow::Result;
 use bytes::Bytes;
 
 pub use driftwood::Driftwood;
-pub use raw::{Raw, CHANGE as RAW_CHANGE, JOINED as RAW_JOINED, SAVED as RAW_SAVED};
+pub use raw::{CHANGE as RAW_CHANGE, JOINED as RAW_JOINED, Raw, SAVED as RAW_SAVED};
 pub use yjs::{Flavour as YjsFlavour, Yjs};
 
 /// An encoded change.

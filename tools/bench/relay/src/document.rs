@@ -148,7 +148,7 @@ pub fn readable(contender: Contender, change: &Bytes) -> Result<Bytes> {
 
 #[cfg(feature = "peers")]
 mod yjs {
-    use super::{Update, TEXT};
+    use super::{TEXT, Update};
     use anyhow::Result;
     use yrs::updates::decoder::Decode as _;
     use yrs::updates::encoder::Encode as _;

@@ -20,7 +20,7 @@ mod session;
 mod socket;
 mod stack;
 
-use anyhow::{ensure, Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
 use contender::Contender;
 use cores::Cores;

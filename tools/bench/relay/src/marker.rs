@@ -16,17 +16,19 @@ pub fn word(number: u32) -> String {
 /// Iterates over the numbers of the markers in `bytes`.
 pub fn find(bytes: &[u8]) -> impl Iterator<Item = u32> + '_ {
     let mut rest = bytes;
-    std::iter::from_fn(move || loop {
-        let at = rest.iter().position(|&byte| byte == SIGN)?;
-        rest = &rest[at + 1..];
-        let digits = rest.get(..LENGTH - 1)?;
-        if digits.iter().all(u8::is_ascii_digit) {
-            rest = &rest[LENGTH - 1..];
-            return Some(
-                digits
-                    .iter()
-                    .fold(0, |number, digit| number * 10 + u32::from(digit - b'0')),
-            );
+    std::iter::from_fn(move || {
+        loop {
+            let at = rest.iter().position(|&byte| byte == SIGN)?;
+            rest = &rest[at + 1..];
+            let digits = rest.get(..LENGTH - 1)?;
+            if digits.iter().all(u8::is_ascii_digit) {
+                rest = &rest[LENGTH - 1..];
+                return Some(
+                    digits
+                        .iter()
+                        .fold(0, |number, digit| number * 10 + u32::from(digit - b'0')),
+                );
+            }
         }
     })
 }

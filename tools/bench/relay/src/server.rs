@@ -1,11 +1,11 @@
 //! Runs a server under test as a child process.
 
-use crate::contender::Contender;
-use crate::cores::{pin, Cores};
 use crate::Site;
-use anyhow::{ensure, Context, Result};
-use nix::sys::signal::{kill, Signal};
-use nix::time::{clock_getcpuclockid, ClockId};
+use crate::contender::Contender;
+use crate::cores::{Cores, pin};
+use anyhow::{Context, Result, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::time::{ClockId, clock_getcpuclockid};
 use nix::unistd::Pid;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};

@@ -1,6 +1,6 @@
 //! A long editing session of one writer, either recorded or generated.
 
-use anyhow::{ensure, Context, Result};
+use anyhow::{Context, Result, ensure};
 use flate2::read::GzDecoder;
 use serde::Deserialize;
 use std::fs::File;

@@ -2,15 +2,15 @@
 //!
 //! It supports only what these servers send: unfragmented frames without extensions (RFC 6455 §5).
 
-use anyhow::{bail, ensure, Context, Result};
-use base64::prelude::{Engine as _, BASE64_STANDARD};
+use anyhow::{Context, Result, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::{Buf as _, Bytes, BytesMut};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Instant;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::Mutex;
 
 /// The buffer space reserved for each read.

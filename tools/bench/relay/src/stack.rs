@@ -3,11 +3,11 @@
 mod postgres;
 mod service;
 
-use crate::contender::{self, Contender};
-use crate::cores::{pin, Cores};
-use crate::server::{free_port, Server};
 use crate::Site;
-use anyhow::{bail, Context, Result};
+use crate::contender::{self, Contender};
+use crate::cores::{Cores, pin};
+use crate::server::{Server, free_port};
+use anyhow::{Context, Result, bail};
 use nix::sys::signal::Signal;
 use nix::time::ClockId;
 pub use postgres::{Postgres, Writes};

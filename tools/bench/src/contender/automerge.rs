@@ -6,7 +6,7 @@ use crate::measure::Cap;
 use crate::op::{Add, BlockOp, ListOp, Patch, Put, Shown};
 use automerge::transaction::Transactable;
 use automerge::{
-    ActorId, AutoCommit, ObjId, ObjType, ReadDoc, ScalarValue, ScalarValueRef, ValueRef, ROOT,
+    ActorId, AutoCommit, ObjId, ObjType, ROOT, ReadDoc, ScalarValue, ScalarValueRef, ValueRef,
 };
 use std::marker::PhantomData;
 

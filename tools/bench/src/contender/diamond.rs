@@ -4,9 +4,9 @@
 use super::{Open, Replica, Structure};
 use crate::measure::Cap;
 use crate::op::{Patch, Shown};
-use diamond_types::list::encoding::{ENCODE_FULL, ENCODE_PATCH};
-use diamond_types::list::ListCRDT;
 use diamond_types::AgentId;
+use diamond_types::list::ListCRDT;
+use diamond_types::list::encoding::{ENCODE_FULL, ENCODE_PATCH};
 
 const OWN: &str = "the engine can decode its own output";
 

@@ -1,7 +1,7 @@
 //! The Driftwood adapter, which uses only the public API. An edit takes effect immediately, and a commit returns its
 //! delta.
 
-use super::{wide, Open, Replica, Structure};
+use super::{Open, Replica, Structure, wide};
 use crate::measure::Cap;
 use crate::op::{Add, BlockOp, ListOp, Patch, Put, Shown};
 use driftwood_crdt::{Doc, Edit, Item, ReplicaId, VersionVector};

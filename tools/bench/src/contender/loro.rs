@@ -1,6 +1,6 @@
 //! The Loro adapter. A snapshot can omit the history, and its columns are compressed with LZ4.
 
-use super::{wide, Open, Replica, Structure};
+use super::{Open, Replica, Structure, wide};
 use crate::measure::Cap;
 use crate::op::{Add, BlockOp, ListOp, Patch, Put, Shown};
 use loro::{

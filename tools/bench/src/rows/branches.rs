@@ -1,12 +1,12 @@
 //! One replica merges the commits that many authors made on branches.
 
-use super::{prepared, sample, take_turns, Budget, Sample};
+use super::{Budget, Sample, prepared, sample, take_turns};
 use crate::contender::Contender;
 use crate::measure::Cap;
 use crate::op::Patch;
 use crate::table::{Column, Table, Unit};
 use crate::workload::{Event, Repository};
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 use std::collections::VecDeque;
 
 const WITHOUT_EVENTS: &str = "h1 merge commits one by one (ms)";

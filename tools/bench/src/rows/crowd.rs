@@ -1,12 +1,12 @@
 //! Many replicas each make one edit at the same position, and one replica merges them all.
 
-use super::{prepared, sample, take_turns, Budget, Sample};
+use super::{Budget, Sample, prepared, sample, take_turns};
 use crate::contender::{Contender, Op};
 use crate::measure::timed;
 use crate::op::{ListOp, Patch, Put, Shown};
 use crate::table::{Column, Table, Unit};
 use crate::workload::Random;
-use anyhow::{ensure, Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 
 /// A workload with one edit per replica, each on an empty document.

@@ -5,10 +5,10 @@
 pub mod counted;
 mod documents;
 
-use crate::contender::{Contender, Op, OURS};
-use crate::measure::{memory, timed, Cap};
+use crate::contender::{Contender, OURS, Op};
+use crate::measure::{Cap, memory, timed};
 use crate::op::{ListOp, Patch, Put};
-use crate::table::{number_shown, Unit};
+use crate::table::{Unit, number_shown};
 use crate::workload::Random;
 use std::fmt::Write;
 use std::time::Duration;
@@ -291,7 +291,9 @@ fn in_turn(size: usize, limit: Duration) -> Option<f64> {
 }
 
 fn markdown(size: usize, grown: &[Growth]) -> String {
-    let mut out = format!("### growth of Driftwood's cost, from {size} edits (turns: a tenth; replicas, pieces, marks, blocks and nodes: a hundredth)\n\n");
+    let mut out = format!(
+        "### growth of Driftwood's cost, from {size} edits (turns: a tenth; replicas, pieces, marks, blocks and nodes: a hundredth)\n\n"
+    );
     out.push_str("Growth above 12 times is bold. That is the target for the session and for maps. The worst cases target O(log n) per edit;\ntheir remaining cost is mostly memory latency, so the next table counts instructions.\n\n");
     out.push_str("| measure | at the size | at ten times | times |\n| :- | -: | -: | -: |\n");
     for Growth {

@@ -2,13 +2,13 @@
 
 mod measures;
 
-use super::{prepared, take_turns, Budget, Sample};
+use super::{Budget, Sample, prepared, take_turns};
 use crate::contender::{Contender, Op, Replica, Structure};
 use crate::measure::Cap;
 use crate::op::Shown;
-use crate::table::{Column, Table, Unit, CACHED_ENCODE, CACHED_SAVE};
+use crate::table::{CACHED_ENCODE, CACHED_SAVE, Column, Table, Unit};
 use crate::workload::{History, Session};
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 use measures::Merge;
 use std::time::Duration;
 

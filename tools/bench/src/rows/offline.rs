@@ -1,12 +1,12 @@
 //! Two replicas make many edits offline, then merge.
 
-use super::{prepared, take_turns, Budget, Sample};
+use super::{Budget, Sample, prepared, take_turns};
 use crate::contender::{Contender, Op, Replica};
-use crate::measure::{timed, Cap};
+use crate::measure::{Cap, timed};
 use crate::op::{ListOp, Patch, Put, Shown};
 use crate::table::{Column, Table, Unit};
 use crate::workload::Random;
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 
 /// A workload: the shared initial edits, and each replica's offline edits.
 pub struct Apart<O> {
@@ -215,7 +215,9 @@ pub fn lists(edits: usize, shared: usize) -> Apart<ListOp> {
         (0..edits).map(edit).collect()
     });
     Apart {
-        name: format!("list: 2 peers, {shared} shared items, {edits} inserts and deletes each offline, then both merge"),
+        name: format!(
+            "list: 2 peers, {shared} shared items, {edits} inserts and deletes each offline, then both merge"
+        ),
         base,
         edits: both,
     }

@@ -2,12 +2,12 @@
 //!
 //! Unlike the rows of an editing history, these do not include reading the result.
 
-use super::{prepared, sample, take_turns, Budget, Sample};
+use super::{Budget, Sample, prepared, sample, take_turns};
 use crate::contender::{Contender, Op};
 use crate::measure::Cap;
 use crate::table::{Column, Table, Unit};
 use crate::workload::History;
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 
 const WITHOUT_EVENTS: &str = "i1 merge whole state into empty (ms)";
 const WITH_EVENTS: &str = "i2 merge whole state into empty, with change events (ms)";

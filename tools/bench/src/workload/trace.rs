@@ -1,8 +1,8 @@
 //! Recorded editing traces: gzipped JSON, sequential or concurrent, as josephg/editing-traces publishes them.
 
-use super::{session, Session};
+use super::{Session, session};
 use crate::op::Patch;
-use anyhow::{ensure, Context, Result};
+use anyhow::{Context, Result, ensure};
 use flate2::read::GzDecoder;
 use serde::Deserialize;
 use std::fs::{self, File};

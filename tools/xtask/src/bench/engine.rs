@@ -1,6 +1,6 @@
 //! `cargo xtask bench engine`: builds `tools/bench/` and runs it.
 
-use super::{results, Profile, TARGET};
+use super::{Profile, TARGET, results};
 use crate::process;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result};

@@ -1,6 +1,6 @@
 //! `cargo xtask bench relay`: builds the relay and `tools/bench/relay`, installs the other servers, and runs them side by side.
 
-use super::{results, Profile, TARGET};
+use super::{Profile, TARGET, results};
 use crate::servers::{POSTGRES, REDIS};
 use crate::workspace::Workspace;
 use crate::{native, process};

@@ -1,8 +1,8 @@
 //! A PostgreSQL server in a temporary folder.
 
 use crate::process;
-use crate::program::{free_port, Program};
-use anyhow::{ensure, Context, Result};
+use crate::program::{Program, free_port};
+use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
@@ -92,7 +92,7 @@ impl Folder {
         };
         #[cfg(unix)]
         {
-            use std::os::unix::fs::{chown, PermissionsExt as _};
+            use std::os::unix::fs::{PermissionsExt as _, chown};
             fs::set_permissions(&folder.path, fs::Permissions::from_mode(0o700))?;
             let (user, group) = folder.owner.unzip();
             chown(&folder.path, user, group).context("cannot give the folder to `nobody`")?;

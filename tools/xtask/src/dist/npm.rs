@@ -1,10 +1,10 @@
 //! The npm tarballs: the client library, the relay's launcher, and one relay binary per platform.
 
-use super::{copy, stage, Binaries, VERSION};
+use super::{Binaries, VERSION, copy, stage};
 use crate::process;
 use crate::workspace::Workspace;
-use anyhow::{ensure, Context, Result};
-use serde_json::{json, Value};
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 

@@ -10,7 +10,7 @@
 //! | `filter` | A part of the tests' names, as for `cargo test` |
 
 use crate::workspace::Workspace;
-use anyhow::{bail, ensure, Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use std::fs;
 use std::path::Path;
 

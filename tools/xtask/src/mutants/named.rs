@@ -3,12 +3,12 @@
 //! The copy is built like the native tests, with the dev profile and [`native::CRATES`]. All test binaries therefore
 //! share one build of their dependencies.
 
+use super::Verdict;
 use super::catalog::{Mutant, TestBinary};
 use super::copy::Copy;
-use super::Verdict;
 use crate::workspace::Workspace;
 use crate::{native, tally};
-use anyhow::{bail, ensure, Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -170,8 +170,7 @@ mod tests {
 
     #[test]
     fn only_a_failed_test_catches_a_mutant() {
-        let failed =
-            "failures:\n\n---- a::b stdout ----\n    at a.rs\n\nfailures:\n    a::b\n    c\n\n\
+        let failed = "failures:\n\n---- a::b stdout ----\n    at a.rs\n\nfailures:\n    a::b\n    c\n\n\
             test result: FAILED. 1 passed; 2 failed; 0 ignored; 0 measured; 9 filtered out";
         let (after, by) = (3, "b, c".to_owned());
         assert_eq!(verdict(failed).unwrap(), Verdict::Caught { after, by });

@@ -1,11 +1,11 @@
 //! Tests mutants with the engine's schedules or the simulation's stories.
 
+use super::Verdict;
 use super::catalog::Mutant;
 use super::copy::Copy;
-use super::Verdict;
 use crate::workspace::Workspace;
 use crate::{schedules, simulation};
-use anyhow::{bail, ensure, Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use std::process::Command;
 
 /// A test that runs a given number of random cases.

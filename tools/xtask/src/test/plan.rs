@@ -1,6 +1,6 @@
 //! Selects the steps to run.
 
-use super::steps::{Step, Tier, STEPS};
+use super::steps::{STEPS, Step, Tier};
 use anyhow::{Context, Result};
 use std::ops::RangeInclusive;
 

@@ -3,10 +3,10 @@
 //! Rust's test harness cannot skip a test at run time, and a test that returns early counts as passed. Such a test is marked
 //! `#[ignore]` instead, and its name ends in one of the suffixes below. It is run explicitly where its prerequisite is met.
 
-use crate::servers::{Server, POSTGRES};
+use crate::servers::{POSTGRES, Server};
 use crate::workspace::Workspace;
 use crate::{process, system};
-use anyhow::{ensure, Result};
+use anyhow::{Result, ensure};
 use std::env;
 use std::path::PathBuf;
 

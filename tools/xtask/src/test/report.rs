@@ -1,7 +1,7 @@
 //! Collects the results of the steps and prints the summary.
 
 use super::failures::{self, Failure};
-use super::steps::{Step, Tier, STEPS};
+use super::steps::{STEPS, Step, Tier};
 use super::turns::{Audience, End};
 use crate::tally::{Suite, Tally};
 use std::mem;

@@ -8,7 +8,7 @@ use crate::setup::WASM_TARGET;
 use crate::shard::Shard;
 use crate::workspace::Workspace;
 use crate::{browser, dist, native, process, schedules, system};
-use anyhow::{ensure, Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::process::Command;
 use std::{env, fs, thread};
 
@@ -190,10 +190,10 @@ pub(super) fn conditional(workspace: &Workspace) -> Result<()> {
 /// Runs the memory and instruction limit tests. The instruction tests need Valgrind; outside CI they are skipped if it
 /// cannot be installed.
 pub(super) fn bounds(workspace: &Workspace) -> Result<()> {
-    if process::find("valgrind").is_none() {
-        if let Err(error) = system::try_install(workspace, &["valgrind"]) {
-            println!("Valgrind could not be installed: {error:#}");
-        }
+    if process::find("valgrind").is_none()
+        && let Err(error) = system::try_install(workspace, &["valgrind"])
+    {
+        println!("Valgrind could not be installed: {error:#}");
     }
     let mut test = schedules::release_test(workspace, "bounds", true);
     let mut corpus = cargo_test(workspace);

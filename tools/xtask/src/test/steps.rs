@@ -132,8 +132,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "hygiene",
-        about:
-            "layers, absolute paths, debug leftovers, versions, the npm lock file, mutant patterns",
+        about: "layers, absolute paths, debug leftovers, versions, the npm lock file, mutant patterns",
         run: |workspace| hygiene::check(workspace).and_then(|()| mutants::check_aims(workspace)),
         ..STEP
     },
@@ -260,8 +259,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "vitest",
-        about:
-            "the longest tests of the npm package, or all at full scale, with the released module",
+        about: "the longest tests of the npm package, or all at full scale, with the released module",
         needs: &["browser", "binaries", "package"],
         run: runners::vitest,
         suites: Some(tally::vitest),
@@ -397,8 +395,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "tab-stories",
-        about:
-            "random reloads, links and killed tabs in three engines: 4 each, or 100 at full scale",
+        about: "random reloads, links and killed tabs in three engines: 4 each, or 100 at full scale",
         needs: &["browser", "gecko", "webkitgtk", "binaries", "package"],
         run: runners::tab_stories,
         suites: Some(tally::playwright),

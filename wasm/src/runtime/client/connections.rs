@@ -5,7 +5,7 @@ use driftwood_sync::{Input, LinkId};
 use crate::net::socket;
 use crate::runtime::client::inbox::Message;
 use crate::runtime::client::links::Endpoint;
-use crate::runtime::client::{early_changes, Client};
+use crate::runtime::client::{Client, early_changes};
 
 /// Registers a new link.
 pub(super) fn connected(client: &Client, endpoint: Endpoint) {

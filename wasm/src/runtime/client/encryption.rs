@@ -14,9 +14,9 @@ use wasm_bindgen::JsValue;
 use crate::net::tabs::Notice;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::{key_history, Client};
-use crate::runtime::document::sink::Event;
+use crate::runtime::client::{Client, key_history};
 use crate::runtime::document::Document;
+use crate::runtime::document::sink::Event;
 use crate::storage::record::Format;
 
 thread_local! {

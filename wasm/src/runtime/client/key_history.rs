@@ -7,7 +7,7 @@ use driftwood_sync::{DocumentName, KeyUse};
 use crate::net::tabs::Notice;
 use crate::runtime::client::Client;
 use crate::storage::database::Rows;
-use crate::storage::layout::{part, Key, KEY_HISTORY};
+use crate::storage::layout::{KEY_HISTORY, Key, part};
 use crate::storage::removal::Removal;
 
 thread_local! {

@@ -7,7 +7,7 @@ use wasm_bindgen::JsValue;
 
 use crate::net::socket::Socket;
 use crate::platform::host::{self, Listener};
-use crate::runtime::client::{connections, siblings, stashing, Client};
+use crate::runtime::client::{Client, connections, siblings, stashing};
 
 /// Registers the listeners for page lifecycle and network events. Dropping them removes them.
 pub(super) fn watch_page(client: &Client) -> Vec<Listener> {

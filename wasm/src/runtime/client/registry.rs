@@ -4,8 +4,8 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use driftwood_client_core::driver::{Driver, Options, Process, Verdict};
 use driftwood_client_core::Core;
+use driftwood_client_core::driver::{Driver, Options, Process, Verdict};
 use driftwood_sync::{Config, DocumentName, NodeId, Role};
 use js_sys::WeakSet;
 use wasm_bindgen::{JsCast, JsValue};
@@ -18,9 +18,9 @@ use crate::runtime::client::guards::Guards;
 use crate::runtime::client::inbox::Inbox;
 use crate::runtime::client::links::Links;
 use crate::runtime::client::{
-    connections, page_lifecycle, restarts, siblings, stashing, tokens, Client,
+    Client, connections, page_lifecycle, restarts, siblings, stashing, tokens,
 };
-use crate::setup::{has_adapter, Login, Selection, Setup};
+use crate::setup::{Login, Selection, Setup, has_adapter};
 use crate::storage::layout;
 
 thread_local! {

@@ -7,7 +7,7 @@ use js_sys::Function;
 use wasm_bindgen::JsValue;
 
 use crate::platform::host::{Listener, Timer};
-use crate::runtime::client::{tokens, Client};
+use crate::runtime::client::{Client, tokens};
 use crate::setup::Setup;
 
 /// Gives a new client the vaults of an ended one's `RawClient`.
@@ -29,7 +29,7 @@ pub(super) struct Planned {
 /// Plans the client that follows an ended one. The wait does not keep a Node process alive.
 pub(super) fn plan(ended: &Client, setup: Setup, start: fn(Rc<Planned>)) {
     cancel(&|it| it.is_same_account(&setup));
-    let delay = setup.restart.map(|it| it.delay).unwrap_or_default();
+    let delay = setup.restart.map_or_default(|it| it.delay);
     let planned = Rc::new_cyclic(|me: &std::rc::Weak<Planned>| {
         let (on_timer, on_online) = (me.clone(), me.clone());
         Planned {

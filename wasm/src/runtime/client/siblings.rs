@@ -8,7 +8,7 @@ use crate::net::tabs::{self, Notice, Tabs};
 use crate::platform::host;
 use crate::runtime::client::inbox::Message;
 use crate::runtime::client::links::Endpoint;
-use crate::runtime::client::{connections, early_changes, encryption, key_history, Client};
+use crate::runtime::client::{Client, connections, early_changes, encryption, key_history};
 use crate::storage::record::Format;
 use crate::storage::removal::Removal;
 

@@ -12,7 +12,7 @@ use crate::runtime::client::Client;
 use crate::runtime::document::Document;
 use crate::setup::has_adapter;
 use crate::storage::fence::Fence;
-use crate::storage::stash::{self, Changes, ALL_REMOVALS, BYTES_MAX};
+use crate::storage::stash::{self, ALL_REMOVALS, BYTES_MAX, Changes};
 use crate::storage::store::Store;
 use crate::storage::{indexeddb, outbox_entry};
 

@@ -12,7 +12,7 @@ use driftwood_crdt::VersionVector;
 use driftwood_sync::deletion;
 
 use crate::platform::host;
-use crate::platform::locks::{try_lock, LockResult};
+use crate::platform::locks::{LockResult, try_lock};
 use crate::runtime::client::stashing;
 use crate::runtime::document::{Document, Stored};
 use crate::storage::layout::Key;

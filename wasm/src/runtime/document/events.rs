@@ -5,9 +5,9 @@ use js_sys::Array;
 use wasm_bindgen::prelude::*;
 
 use crate::platform::shared_buffer::{self, Patch};
+use crate::runtime::document::Document;
 use crate::runtime::document::handles::Handle;
 use crate::runtime::document::sink::{Event, Sink};
-use crate::runtime::document::Document;
 
 /// The result of merging a remote keystroke.
 pub(crate) enum KeystrokeChange {

@@ -15,11 +15,11 @@ use driftwood_client_core::gc::{self, Peers, Scan};
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Doc, VersionVector};
 use wasm_bindgen::JsValue;
-use wasm_bindgen_futures::{future_to_promise, JsFuture};
+use wasm_bindgen_futures::{JsFuture, future_to_promise};
 
 use crate::platform::host;
-use crate::runtime::document::collector::VERIFIED_MS;
 use crate::runtime::document::Document;
+use crate::runtime::document::collector::VERIFIED_MS;
 use crate::storage::layout::Key;
 use crate::storage::loading::Loaded;
 use crate::storage::record::{self, Format, Kind};

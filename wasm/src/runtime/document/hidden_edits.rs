@@ -4,7 +4,7 @@ use driftwood_crdt::HiddenEdit;
 use js_sys::Array;
 
 use super::sink::Event;
-use super::{events, handles, Document};
+use super::{Document, events, handles};
 use crate::platform::{convert, host};
 
 impl Document {

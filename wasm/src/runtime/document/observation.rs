@@ -6,7 +6,7 @@
 mod splices;
 mod writer;
 
-use driftwood_crdt::{ordered, ChangeKind, Changes, Doc, Extent, ItemRef, Kind, ListPatch};
+use driftwood_crdt::{ChangeKind, Changes, Doc, Extent, ItemRef, Kind, ListPatch, ordered};
 use driftwood_crdt::{Path, TextPatch};
 
 use crate::runtime::document::handles::{Handle, Handles};

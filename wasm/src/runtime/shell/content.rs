@@ -4,18 +4,18 @@ use std::cell::Ref;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use driftwood_client_core::MergeRefusal;
 use driftwood_client_core::attachments::Written;
 use driftwood_client_core::driver::io::{Content, Event as DriverEvent, MakeChange, Stage, Write};
-use driftwood_client_core::MergeRefusal;
 use driftwood_crdt::{Doc, Dot, Journal, ReplicaId, VersionVector};
 
 use crate::platform::error::Failure;
-use crate::runtime::client::{encryption, stashing, Client};
+use crate::runtime::client::{Client, encryption, stashing};
 use crate::runtime::document::sink::Event;
 use crate::runtime::document::{Decoded, Document};
 use crate::runtime::workspace::copies;
 use crate::storage::layout::{Key, RECEIPT};
-use crate::storage::loading::{corrupt, Backups, Loaded, Records};
+use crate::storage::loading::{Backups, Loaded, Records, corrupt};
 use crate::storage::{outbox_entry, record};
 
 /// A larger document is closed and loaded again for its upload, because hundreds of continued uploads can be in memory.

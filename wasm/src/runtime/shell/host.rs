@@ -4,15 +4,15 @@ use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
 
-use driftwood_client_core::driver::io::{Host, HostEvent};
 use driftwood_client_core::Notice;
+use driftwood_client_core::driver::io::{Host, HostEvent};
 use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Time};
 use js_sys::Uint8Array;
 use wasm_bindgen::JsValue;
 
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::{registry, siblings, stashing, tokens, Client};
+use crate::runtime::client::{Client, registry, siblings, stashing, tokens};
 use crate::runtime::document::sink::Event;
 use crate::setup::Login;
 
@@ -33,9 +33,13 @@ fn upload_attachments(client: &Client, has_lost_data: bool, files: Option<(&str,
 
 fn near_limit(code: ErrorCode, used: u64, limit: u64) -> Failure {
     let message = if code == ErrorCode::LimitReplicas {
-        format!("the document uses {used} of {limit} replica IDs; copy its content into a new document before they run out")
+        format!(
+            "the document uses {used} of {limit} replica IDs; copy its content into a new document before they run out"
+        )
     } else {
-        format!("the document uses {used} of the {limit} bytes that the relay allows; delete content or split the document")
+        format!(
+            "the document uses {used} of the {limit} bytes that the relay allows; delete content or split the document"
+        )
     };
     Failure::new(code.as_str(), message)
 }

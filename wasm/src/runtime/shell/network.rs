@@ -5,7 +5,7 @@ use driftwood_sync::{Channel, ErrorCode, Frame, LinkId};
 
 use crate::net::socket::Socket;
 use crate::runtime::client::links::Endpoint;
-use crate::runtime::client::{connections, siblings, Client};
+use crate::runtime::client::{Client, connections, siblings};
 
 impl Network for Client {
     fn send(&self, link: LinkId, _: Option<Channel>, frame: Frame) {

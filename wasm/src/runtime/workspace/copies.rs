@@ -1,11 +1,11 @@
 //! Lists, reads and creates the local copies of a workspace's documents without opening them.
 
+use driftwood_client_core::Acks;
+use driftwood_client_core::driver::Download;
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::driver::io::Storage as _;
-use driftwood_client_core::driver::Download;
-use driftwood_client_core::Acks;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
-use driftwood_sync::{deletion, DocumentName, Level};
+use driftwood_sync::{DocumentName, Level, deletion};
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::JsValue;
 
@@ -13,12 +13,12 @@ use super::Workspace;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::{encryption, stashing};
-use crate::runtime::document::snapshot::write_document;
 use crate::runtime::document::Document;
+use crate::runtime::document::snapshot::write_document;
 use crate::setup::Owner;
 use crate::storage::database::Rows;
 use crate::storage::layout::{self, Key, StoredCopy};
-use crate::storage::loading::{self, corrupt, Metadata};
+use crate::storage::loading::{self, Metadata, corrupt};
 use crate::storage::record::{self, Format, Kind};
 use crate::storage::stash::Changes;
 

@@ -10,8 +10,8 @@ use wasm_bindgen::prelude::*;
 use super::result_of;
 use crate::platform::error::Failure;
 use crate::runtime::client::Client;
-use crate::runtime::document::sink::Sink;
 use crate::runtime::document::Document;
+use crate::runtime::document::sink::Sink;
 
 #[wasm_bindgen]
 extern "C" {

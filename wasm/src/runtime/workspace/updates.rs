@@ -11,13 +11,13 @@ use driftwood_crdt::{Delta, Doc};
 use driftwood_sync::DocumentName;
 use js_sys::{Array, Uint8Array};
 
-use super::copies::READER;
 use super::Workspace;
+use super::copies::READER;
 use crate::platform::error::Failure;
 use crate::runtime::document::compaction::is_plain;
 use crate::setup::Owner;
 use crate::storage::database::{Operation, Queued, Rows};
-use crate::storage::layout::{part, Key, StoredCopy};
+use crate::storage::layout::{Key, StoredCopy, part};
 use crate::storage::loading::{self, Metadata};
 use crate::storage::record::{self, Kind};
 
@@ -39,7 +39,7 @@ impl Workspace {
         &self,
         max: usize,
         with_content: bool,
-    ) -> Option<impl Future<Output = Array>> {
+    ) -> Option<impl Future<Output = Array> + use<>> {
         let (names, owner) = self.start_updates(max);
         names.first()?;
         let (workspace, results) = (self.clone(), Results::default());

@@ -9,11 +9,11 @@ use web_sys::{IdbDatabase, IdbObjectStore, IdbRequest, IdbTransaction};
 
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Listener};
-use crate::storage::database::{Loss, FENCED};
+use crate::storage::database::{FENCED, Loss};
 use crate::storage::fence::Fence;
 use crate::storage::indexeddb::rows::result;
 use crate::storage::indexeddb::timeout::while_busy;
-use crate::storage::indexeddb::{failure, opening, page_cache, STORE};
+use crate::storage::indexeddb::{STORE, failure, opening, page_cache};
 
 /// A transaction times out when no transaction of its connection has completed for this long.
 const TRANSACTION_MS: f64 = 10_000.0;

@@ -8,10 +8,10 @@ use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
 use web_sys::{IdbDatabase, IdbFactory, IdbOpenDbRequest};
 
-use crate::platform::error::{describe, Failure};
+use crate::platform::error::{Failure, describe};
 use crate::platform::host;
-use crate::storage::indexeddb::timeout::within;
 use crate::storage::indexeddb::STORE;
+use crate::storage::indexeddb::timeout::within;
 
 /// The timeout of an open request, which another tab can block indefinitely.
 const OPEN_MS: f64 = 4_000.0;

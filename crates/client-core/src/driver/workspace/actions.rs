@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use driftwood_crdt::{Doc, VersionVector};
 use driftwood_sync::deletion::Content as Kept;
-use driftwood_sync::{expiry, DocumentName, ErrorCode, Time};
+use driftwood_sync::{DocumentName, ErrorCode, Time, expiry};
 
 use super::Workspace;
 use crate::driver::io::{Content as _, Shell};
 use crate::driver::{Document, Error, State};
 use crate::status::Goal;
-use crate::workspace::{discard_unread, Action, Deletion, Knowledge, Purpose, Readiness};
+use crate::workspace::{Action, Deletion, Knowledge, Purpose, Readiness, discard_unread};
 
 /// How long a relay may stay silent before a task that needs its answer fails.
 const ANSWER_TIME: Duration = Duration::from_secs(20);
@@ -159,7 +159,7 @@ impl<S: Shell> Workspace<S> {
         };
         match purpose {
             Purpose::Read if self.is_unknown_name(name) && !self.has_listing() => {
-                return Some(Deletion::after_download(name.clone()))
+                return Some(Deletion::after_download(name.clone()));
             }
             _ if is_new() => return None,
             _ => {}
@@ -352,7 +352,7 @@ impl<S: Shell> Workspace<S> {
             match readiness {
                 Readiness::Ready if awaits_rights || awaits_content => {}
                 Readiness::Ready if looks_missing => {
-                    return Err(Error::NotDownloaded(name.clone()).into())
+                    return Err(Error::NotDownloaded(name.clone()).into());
                 }
                 Readiness::Ready => return Ok(()),
                 Readiness::Waiting => {}
@@ -441,10 +441,10 @@ impl<S: Shell> Document<S> {
         client.core_mut().acquire(&name, Goal::Upload);
         self.client.spawn(async move {
             // Storage reports its own failures, and `Task::Recover` repeats this work.
-            if let Ok((document, _)) = client.find_or_open(&name).await {
-                if document.settle_recoveries().await.is_ok() {
-                    let _ = document.finish_storing().await;
-                }
+            if let Ok((document, _)) = client.find_or_open(&name).await
+                && document.settle_recoveries().await.is_ok()
+            {
+                let _ = document.finish_storing().await;
             }
             client.update(|core| core.release(&name));
             client.release();

@@ -7,15 +7,15 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::rc::Rc;
 
-use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::VersionVector;
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_sync::{DocumentName, DocumentState, WorkspaceEntry};
 
 use super::Workspace;
+use crate::driver::Call;
 use crate::driver::batches::Members;
 use crate::driver::drafts::DRAFT_BYTES_MAX;
 use crate::driver::io::{Content as _, Shell, StoredCopy};
-use crate::driver::Call;
 use crate::workspace::Purpose;
 
 /// The most documents that are edited and not stored yet.
@@ -284,7 +284,7 @@ impl<S: Shell> Workspace<S> {
         let (client, digest) = (&self.client, self.draft_digest(name)?);
         let is_usable =
             copy.bytes <= DRAFT_BYTES_MAX && copy.owner == client.setup.borrow().owner();
-        let (mut copy, mut draft) = (Some(copy).filter(|_| is_usable), None);
+        let (mut copy, mut draft) = (is_usable.then_some(copy), None);
         editor.edit(name, &mut |handle| {
             let document = client
                 .load(name.clone(), copy.take()?, false, Some(handle))

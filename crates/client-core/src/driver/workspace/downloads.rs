@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, FetchedDocument, Level, FETCH_DELTAS_MAX};
+use driftwood_sync::{DocumentName, FETCH_DELTAS_MAX, FetchedDocument, Level};
 
 use super::Workspace;
 use crate::driver::io::Shell;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use driftwood_sync::{ErrorCode, Keep, Time};
 
 use super::{SyncState, Workspace};
-use crate::driver::io::{Candidacy, Index as _, Shell};
 use crate::driver::State;
+use crate::driver::io::{Candidacy, Index as _, Shell};
 
 /// How long a tab waits for a leader that stores nothing, such as a frozen tab.
 const TAKEOVER_TIME: Duration = Duration::from_secs(10);

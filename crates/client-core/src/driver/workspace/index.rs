@@ -11,8 +11,8 @@ use driftwood_sync::{DocumentName, Keep, Time};
 
 use super::{Task, Workspace};
 use crate::client::Core;
-use crate::driver::io::{HostEvent, Index as _, Shell, WorkspaceEvent};
 use crate::driver::State;
+use crate::driver::io::{HostEvent, Index as _, Shell, WorkspaceEvent};
 use crate::workspace::Outcome;
 
 /// The least time between two updates of the index while a user types, and the polling interval for uploads by other tabs.
@@ -196,10 +196,10 @@ impl<S: Shell> Workspace<S> {
 
     async fn scan(&self) -> Result<(), S::Error> {
         let (indexing, client) = (&self.indexing, &self.client);
-        if !indexing.expects_memory.get() {
-            if let Err(error) = self.attach().await {
-                self.index.tell(WorkspaceEvent::Error(error));
-            }
+        if !indexing.expects_memory.get()
+            && let Err(error) = self.attach().await
+        {
+            self.index.tell(WorkspaceEvent::Error(error));
         }
         // Attaching applies the removals of earlier sessions, and this scan covers them.
         indexing.needs_scan.set(false);

@@ -10,8 +10,8 @@ use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::{ChangeKind, DocumentName, Time, WorkspaceChange, WorkspaceStatus};
 
 use super::Workspace;
-use crate::driver::io::{Index as _, Shell};
 use crate::driver::State;
+use crate::driver::io::{Index as _, Shell};
 
 /// How long the caches wait, so that a series of changes shares one write.
 const DELAY: Duration = Duration::from_secs(5);

@@ -8,11 +8,11 @@
 use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc};
-use driftwood_sync::{deletion, DocumentName, Level};
+use driftwood_sync::{DocumentName, Level, deletion};
 
 use super::{DownloadResult, Workspace};
-use crate::driver::io::Shell;
 use crate::driver::Owner;
+use crate::driver::io::Shell;
 use crate::progress::Acks;
 
 impl<S: Shell> Workspace<S> {

@@ -4,12 +4,12 @@
 //! documents have work, and ends once each of them has caught up with that time.
 
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::VersionVector;
+use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::{DocumentName, Liveness, Time, WorkspaceEntry};
 
 use super::{Backlog, SyncState, Task, Workspace};

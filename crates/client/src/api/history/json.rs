@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base64::prelude::{Engine as _, BASE64_STANDARD};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use driftwood_crdt::{Dot, Kind, PathStep, ReplicaId, Value, VersionOp};
 use driftwood_sync::{Authors, Authorship};
 use serde::Deserialize;

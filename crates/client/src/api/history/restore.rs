@@ -9,7 +9,7 @@ use driftwood_sync::restore::checksum;
 use reqwest::Method;
 use serde::Deserialize;
 
-use super::{decode_state, route_of, History};
+use super::{History, decode_state, route_of};
 use crate::api::Document;
 use crate::error::{Error, Result};
 

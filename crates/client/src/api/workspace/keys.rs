@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use driftwood_sync::encryption::KeyId;
 use driftwood_sync::{DocumentName, DocumentState, ErrorCode};
-use futures_util::{stream, StreamExt as _};
+use futures_util::{StreamExt as _, stream};
 
 use super::Workspace;
 use crate::error::{Error, Result};
-use crate::vault::{generate_key, Vault};
+use crate::vault::{Vault, generate_key};
 
 /// How many documents are open at a time.
 const CONCURRENT_RESEALS: usize = 8;

@@ -5,16 +5,16 @@ use std::mem::take;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use driftwood_client_core::driver::io::{self, Event, MakeChange, Write};
-use driftwood_client_core::driver::Document;
 use driftwood_client_core::MergeRefusal;
+use driftwood_client_core::driver::Document;
+use driftwood_client_core::driver::io::{self, Event, MakeChange, Write};
 use driftwood_crdt::{Doc, Dot, ReplicaId, VersionVector};
 use driftwood_sync::expiry;
 
 use super::Shell;
 use crate::engine::cache::Report;
 use crate::error::{Error, Result};
-use crate::event::{authors, Change, Origin};
+use crate::event::{Change, Origin, authors};
 use crate::replica::SharedReplica;
 
 pub(in crate::engine) struct Content {

@@ -6,8 +6,8 @@ use driftwood_client_core::attachments::{FileId, FileState, OutboxEntry, StoredF
 use driftwood_client_core::transfers::{Answer, Change, Records, Work};
 use driftwood_sync::DocumentName;
 
-use super::content::has_hash;
 use super::AttachmentStore;
+use super::content::has_hash;
 use crate::error::{Error, Result};
 
 impl Records<Error> for Arc<AttachmentStore> {

@@ -8,11 +8,10 @@ use std::path::PathBuf;
 use driftwood_client_core::attachments::{FileId, FileState, Reference};
 use driftwood_store::make_folder;
 use driftwood_sync::DocumentName;
-use fs4::fs_std::FileExt as _;
 use ring::digest::{Context, SHA256};
 use tempfile::NamedTempFile;
 
-use super::{list, parent, remove, remove_if_empty, AttachmentStore, INCOMING, PARTIAL};
+use super::{AttachmentStore, INCOMING, PARTIAL, list, parent, remove, remove_if_empty};
 use crate::attachment::AttachmentRef;
 use crate::error::{Error, Result};
 
@@ -34,7 +33,7 @@ impl AttachmentStore {
             let create = || {
                 make_folder(&folder)?;
                 let copy = NamedTempFile::new_in(&folder)?;
-                copy.as_file().lock_exclusive()?;
+                copy.as_file().lock()?;
                 Ok(copy)
             };
             create().map_err(Error::io("create a file in", &folder))?
@@ -68,7 +67,7 @@ impl AttachmentStore {
             return Ok(());
         };
         for path in list(&self.root.join(INCOMING))? {
-            if File::open(&path).is_ok_and(|it| matches!(it.try_lock_exclusive(), Ok(true))) {
+            if File::open(&path).is_ok_and(|it| it.try_lock().is_ok()) {
                 remove(&path)?;
             }
         }
@@ -186,7 +185,7 @@ fn hash(mut source: impl Read, mut consume: impl FnMut(&[u8]) -> Result<()>) -> 
                 return Err(Error::attachment(
                     "FILE_UNREADABLE",
                     format_args!("the file could not be read: {error}"),
-                ))
+                ));
             }
         }
     }

@@ -7,7 +7,7 @@ use driftwood_client_core::attachments::{FileId, FileState, Reference, StoredFil
 use driftwood_store::{make_folder, sync_folder};
 
 use super::{
-    file_name, list, parent, remove, remove_if_empty, section, AttachmentStore, COPIED, STATES,
+    AttachmentStore, COPIED, STATES, file_name, list, parent, remove, remove_if_empty, section,
 };
 use crate::attachment::is_sha256;
 use crate::error::{Error, Result};
@@ -18,10 +18,11 @@ impl AttachmentStore {
     /// Records whether the document refers to a file. A file whose reference returns becomes unsent.
     pub(crate) fn set_reference(&self, file: &FileId, reference: Reference) -> Result<()> {
         let _guard = self.create_and_lock()?;
-        if reference == Reference::Present && self.reference(file) == Reference::Removed {
-            if let Some((path, _)) = self.find(file)? {
-                self.place(&path, file, FileState::Unsent)?;
-            }
+        if reference == Reference::Present
+            && self.reference(file) == Reference::Removed
+            && let Some((path, _)) = self.find(file)?
+        {
+            self.place(&path, file, FileState::Unsent)?;
         }
         self.write_reference(file, reference)
     }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read as _, Seek as _};
 
 use driftwood_client_core::attachments::{FileId, Retry};
-use driftwood_client_core::vault::{FileKey, VaultError, FILE_FORMAT};
+use driftwood_client_core::vault::{FILE_FORMAT, FileKey, VaultError};
 
 use super::AttachmentStore;
 use crate::error::{Error, Result};

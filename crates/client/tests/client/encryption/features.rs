@@ -1,11 +1,11 @@
 //! Workspaces, presence, journals, removals and imports in encrypted documents.
 
 use anyhow::Result;
-use driftwood_client::crdt::{Doc, MapEdit, Path, ReplicaId};
 use driftwood_client::Level;
+use driftwood_client::crdt::{Doc, MapEdit, Path, ReplicaId};
 
-use super::{code, device, download, new_vault, offline_device, until, upload, PLAN, SCOPE};
-use crate::support::{body, prepend, run, Relay};
+use super::{PLAN, SCOPE, code, device, download, new_vault, offline_device, until, upload};
+use crate::support::{Relay, body, prepend, run};
 
 #[test]
 fn a_workspace_above_the_scope_omits_encrypted_documents() -> Result<()> {

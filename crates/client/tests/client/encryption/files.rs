@@ -7,9 +7,9 @@ use serde_json::json;
 
 use super::secrecy::Recorder;
 use super::{
-    code, device, download, new_vault, offline_device, refer, referred_file, PLAN, SCOPE, SIBLING,
+    PLAN, SCOPE, SIBLING, code, device, download, new_vault, offline_device, refer, referred_file,
 };
-use crate::support::{receive, run, Relay};
+use crate::support::{Relay, receive, run};
 
 #[test]
 fn each_attached_file_has_its_own_key_which_its_reference_keeps() -> Result<()> {
@@ -24,7 +24,7 @@ fn each_attached_file_has_its_own_key_which_its_reference_keeps() -> Result<()> 
         assert_eq!([first.size(), second.size()], [1 + 70_000 + 2 * 16; 2]);
         assert_ne!(first.sha256(), second.sha256());
         refer(&doc, &second)?;
-        assert!(referred_file(&doc).await? == content);
+        assert_eq!(referred_file(&doc).await?, content);
 
         let key = first.key().expect("the file is sealed");
         assert!(!format!("{first:?}").contains(&key[..43]));

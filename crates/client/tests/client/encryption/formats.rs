@@ -4,13 +4,13 @@ use std::io::{self, Cursor, ErrorKind, Read};
 use std::sync::{Arc, LazyLock, Mutex};
 
 use anyhow::Result;
-use driftwood_client::{generate_key, DocumentName, Vault};
-use driftwood_client_core::vault::{sealed_size, FileKey, Keys, Random, VaultError};
+use driftwood_client::{DocumentName, Vault, generate_key};
+use driftwood_client_core::vault::{FileKey, Keys, Random, VaultError, sealed_size};
 use driftwood_sync::encryption::{Cipher as _, KeyId, OpenError, Purpose};
-use ring::digest::{digest, SHA256};
+use ring::digest::{SHA256, digest};
 use serde_json::Value;
 
-use super::{code, new_vault, PLAN, SCOPE};
+use super::{PLAN, SCOPE, code, new_vault};
 
 static VECTORS: LazyLock<Value> = LazyLock::new(|| {
     serde_json::from_str(include_str!(
@@ -115,7 +115,7 @@ fn a_blob_matches_the_vector_and_opens_only_unaltered() -> Result<()> {
 
 #[test]
 fn sealed_files_match_the_vectors() -> Result<()> {
-    use base64::prelude::{Engine as _, BASE64_URL_SAFE_NO_PAD};
+    use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 
     for vector in list(&VECTORS["files"]) {
         let length = vector["length"].as_u64().expect("a number");

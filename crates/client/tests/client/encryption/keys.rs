@@ -2,14 +2,14 @@
 
 use anyhow::Result;
 use driftwood_client::crdt::codec::sealed::Sealed;
-use driftwood_client::{generate_key, ErrorCode, Event, Level, Repo, Vault};
+use driftwood_client::{ErrorCode, Event, Level, Repo, Vault, generate_key};
 use driftwood_store::{LogStore, Store as _};
 
 use super::{
-    code, device, download, new_vault, offline_device, refer, referred_file, until, upload, PLAN,
-    SCOPE, SIBLING,
+    PLAN, SCOPE, SIBLING, code, device, download, new_vault, offline_device, refer, referred_file,
+    until, upload,
 };
-use crate::support::{body, prepend, receive, run, Relay};
+use crate::support::{Relay, body, prepend, receive, run};
 
 /// Adds a writing key, and returns a vault with only that key.
 fn rotate(vault: &Vault) -> Result<Vault> {
@@ -54,8 +54,8 @@ fn without_its_vault_a_repo_opens_and_uploads_nothing_until_the_vault_is_added()
 }
 
 #[test]
-fn an_outdated_device_uploads_nothing_until_it_has_the_new_key_which_suffices_after_a_reseal(
-) -> Result<()> {
+fn an_outdated_device_uploads_nothing_until_it_has_the_new_key_which_suffices_after_a_reseal()
+-> Result<()> {
     run(async |dir| {
         let (relay, vault) = (Relay::start(dir).await?, new_vault());
         let outdated = Vault::new(SCOPE, vault.keys())?;

@@ -11,8 +11,8 @@ use driftwood_client::{DocumentName, ErrorCode, Level, Options, Repo};
 use driftwood_sync::{Config, Input, LinkId, NodeId, Role};
 
 use super::secrecy::Recorder;
-use super::{code, device, download, new_vault, offline_device, upload, PLAN, SCOPE, SIBLING};
-use crate::support::{prepend, run, Relay};
+use super::{PLAN, SCOPE, SIBLING, code, device, download, new_vault, offline_device, upload};
+use crate::support::{Relay, prepend, run};
 
 async fn plain_relay(dir: &Path) -> Result<Relay> {
     let mut relay = Relay::start(dir).await?;

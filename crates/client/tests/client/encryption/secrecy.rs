@@ -5,14 +5,14 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
-use driftwood_client::crdt::{codec, Expand, Unit};
 use driftwood_client::Level;
+use driftwood_client::crdt::{Expand, Unit, codec};
 use driftwood_store::{LogStore, Store as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{code, device, download, new_vault, offline_device, refer, referred_file, until, PLAN};
-use crate::support::{body, command, prepend, run, Relay};
+use super::{PLAN, code, device, download, new_vault, offline_device, refer, referred_file, until};
+use crate::support::{Relay, body, command, prepend, run};
 
 /// They share no substring that a compressor could replace.
 const MARKERS: [&str; 8] = [

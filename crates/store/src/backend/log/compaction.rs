@@ -8,9 +8,9 @@ use driftwood_crdt::Doc;
 use driftwood_sync::DocumentName;
 
 use super::frame::{Base, OwnerRecord, Payload, Record};
-use super::index::{head_key, mark_key, owner_key, Meta, Table};
-use super::segments::{scan, ScanItem};
-use super::{lock, read, Contents, Entry, LogStore, RECORD_BYTES_MORE};
+use super::index::{Meta, Table, head_key, mark_key, owner_key};
+use super::segments::{ScanItem, scan};
+use super::{Contents, Entry, LogStore, RECORD_BYTES_MORE, lock, read};
 use crate::base::error::StoreError;
 use crate::checkpoint;
 use crate::checkpoint::job::Compaction;

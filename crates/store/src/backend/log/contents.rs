@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use driftwood_crdt::{Delta as Change, VersionVector};
 
+use super::LogStore;
 use super::documents::Entry;
 use super::frame::Payload;
 use super::read_range::ReadRange;
-use super::LogStore;
 use crate::base::error::StoreError;
 use crate::base::lock;
 use crate::checkpoint::StoredDelta;

@@ -9,7 +9,7 @@ use driftwood_sync::DocumentName;
 use super::head::Head;
 use crate::base::error::StoreError;
 use crate::base::lock;
-use crate::store::{check_intact, Stored};
+use crate::store::{Stored, check_intact};
 
 #[derive(Default)]
 pub(super) struct Documents {

@@ -4,7 +4,7 @@ use driftwood_crdt::VersionVector;
 use driftwood_sync::DocumentName;
 
 use super::segments::Segment;
-use super::{lock, LogStore, RECORD_BYTES_MORE};
+use super::{LogStore, RECORD_BYTES_MORE, lock};
 use crate::base::error::StoreError;
 use crate::base::space::{self, BALLAST, FREEING_SHARE};
 

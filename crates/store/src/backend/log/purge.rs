@@ -13,8 +13,8 @@ use super::compaction::Index;
 use super::frame::{Payload, PurgeEntry, Record};
 use super::head::Purged;
 use super::recover::Indexed;
-use super::segments::{scan, ScanItem};
-use super::{lock, read, Entry, LogStore};
+use super::segments::{ScanItem, scan};
+use super::{Entry, LogStore, lock, read};
 use crate::base::error::StoreError;
 
 impl LogStore {

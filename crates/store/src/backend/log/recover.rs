@@ -12,9 +12,9 @@ use driftwood_sync::{DocumentName, PurgeId};
 use super::disk::Disk;
 use super::frame::{Payload, Record};
 use super::head::{Binding, Head, Purged};
-use super::index::{checksum, Key, Meta, Table};
+use super::index::{Key, Meta, Table, checksum};
 use super::segments::{
-    file_name, read_all, scan, start_of, subtract_replaced, ScanItem, Segment, Segments,
+    ScanItem, Segment, Segments, file_name, read_all, scan, start_of, subtract_replaced,
 };
 
 /// A document's recovered metadata.

@@ -3,13 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
+use super::LogStore;
 use super::disk::{Disk, DiskFile};
 use super::index::Table;
 use super::segments::Thresholds;
-use super::LogStore;
 use crate::base::error::StoreError;
 #[cfg(feature = "simulation")]
-use crate::testing::fault_disk::{Acknowledged, DurableState, Image, Loss, Rng, LOSSES};
+use crate::testing::fault_disk::{Acknowledged, DurableState, Image, LOSSES, Loss, Rng};
 use crate::testing::fault_disk::{Entries, FaultDisk, Op};
 
 /// Small enough that rotation, compaction, segment deletion and indexing happen every few records.

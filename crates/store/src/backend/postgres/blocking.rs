@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::shared::{Append, Exchange};
-use driftwood_sync::{deletion, DocumentName, PurgeId, PurgeRecord};
+use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, deletion};
 use tokio::runtime::Handle;
 use tokio_postgres::types::Type;
 
 use super::listing::name;
 use super::log::corrupt;
-use super::{unsigned, Database, Param, Result, StoreError, LONG, SHORT};
+use super::{Database, LONG, Param, Result, SHORT, StoreError, unsigned};
 use crate::checkpoint::job::Compaction;
 use crate::store::{Owner, Store, Stored};
 

@@ -9,16 +9,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use driftwood_sync::shared::Broadcast;
 use driftwood_sync::NodeId;
-use tokio::sync::{mpsc, Notify};
+use driftwood_sync::shared::Broadcast;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::types::Type;
 
 use self::payload::Outgoing;
 use super::connection::{Connection, Endpoint};
 use super::problem::describe;
-use super::{pause_after_batch, Database, Param, Result, StoreError, SHORT};
+use super::{Database, Param, Result, SHORT, StoreError, pause_after_batch};
 
 /// An idle relay notifies at this interval. A relay reconnects if it receives no notification, not even its own, for
 /// three intervals.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use driftwood_sync::{DocumentName, PurgeId};
 use tokio::task::spawn_blocking;
-use tokio_postgres::types::Type;
 use tokio_postgres::Row;
+use tokio_postgres::types::Type;
 
 use super::listing::{bounds, names};
 use super::log::{corrupt, pack, unpack};
-use super::{signed, unsigned, Database, Param, Result, LONG, SHORT};
+use super::{Database, LONG, Param, Result, SHORT, signed, unsigned};
 use crate::checkpoint::job::Compaction;
-use crate::checkpoint::{record_bytes, StoredDelta};
+use crate::checkpoint::{StoredDelta, record_bytes};
 
 /// A checkpoint that is ready to replace a document's log records up to sequence number `seq`.
 pub(super) struct Merged {

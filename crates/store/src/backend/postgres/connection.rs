@@ -1,9 +1,9 @@
 //! Opens connections to a database. If the URL lists several hosts, finds the one that accepts writes.
 
 use std::fmt;
-use std::future::{poll_fn, ready, Future};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::future::{Future, poll_fn, ready};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use deadpool::managed::{Manager, Metrics, RecycleError, RecycleResult};
@@ -16,8 +16,8 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::problem::describe_connecting;
 use super::tls::{self, Verify};
-use super::url::{is_remote, DatabaseUrl};
-use super::{Result, StoreError, SHORT};
+use super::url::{DatabaseUrl, is_remote};
+use super::{Result, SHORT, StoreError};
 
 /// The connection timeout if the database URL lists only one host.
 const SINGLE_HOST_TIME: Duration = Duration::from_secs(15);

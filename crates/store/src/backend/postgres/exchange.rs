@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use driftwood_crdt::ReplicaId;
 use driftwood_sync::shared::{Append, Cursor, Exchange, Outcome};
-use driftwood_sync::{serial, PurgeId};
-use tokio_postgres::types::Type;
+use driftwood_sync::{PurgeId, serial};
 use tokio_postgres::Row;
+use tokio_postgres::types::Type;
 
 use super::log::{join_versions, pack, unpack};
-use super::{signed, unsigned, Database, Param, Result, SHORT};
+use super::{Database, Param, Result, SHORT, signed, unsigned};
 use crate::checkpoint;
 
 const READ: &str = "select o.*, (select driftwood.durably()) as replicated

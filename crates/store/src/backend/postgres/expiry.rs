@@ -1,11 +1,11 @@
 //! The queries with which a relay frees deleted documents and unused attachments.
 
-use driftwood_sync::{deletion, DocumentName, PurgeId};
+use driftwood_sync::{DocumentName, PurgeId, deletion};
 use tokio_postgres::types::Type;
 
-use super::listing::{names, RAISES};
+use super::listing::{RAISES, names};
 use super::log::join_versions;
-use super::{Param, PostgresStore, Result, LONG, SHORT};
+use super::{LONG, Param, PostgresStore, Result, SHORT};
 
 /// Holds for a discarded document that counts towards no quota. Any other document has a checkpoint with a size or a later delta, so
 /// every write ends the condition, even one by an older relay.

@@ -4,7 +4,7 @@ use driftwood_sync::{DocumentName, PurgeId};
 use tokio_postgres::types::Type;
 
 use super::listing::names;
-use super::{Param, PostgresStore, Result, LONG, SHORT};
+use super::{LONG, Param, PostgresStore, Result, SHORT};
 
 /// The state of a history and its document when they were read. A write succeeds only while it is unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

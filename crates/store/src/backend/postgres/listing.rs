@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use driftwood_sync::shared::QuotaUsage;
-use driftwood_sync::{deletion, DocumentName, PurgeId, Scope, Summary};
-use tokio_postgres::types::Type;
+use driftwood_sync::{DocumentName, PurgeId, Scope, Summary, deletion};
 use tokio_postgres::Row;
+use tokio_postgres::types::Type;
 
 use super::expiry::IS_RELEASED;
 use super::log::join_versions;
-use super::{unsigned, Database, Param, Result, LONG, SHORT};
+use super::{Database, LONG, Param, Result, SHORT, unsigned};
 use crate::store::Stored;
 
 /// A subquery that concatenates the version vector entries of all records of document `d`. Their join is its version.

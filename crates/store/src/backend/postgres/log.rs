@@ -8,7 +8,7 @@ use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::{DocumentLog, DocumentName, PurgeId};
 use tokio_postgres::types::Type;
 
-use super::{Database, Result, StoreError, LONG, SHORT};
+use super::{Database, LONG, Result, SHORT, StoreError};
 use crate::checkpoint::catch_up::CatchUp;
 use crate::checkpoint::missing::MissingDeltas;
 

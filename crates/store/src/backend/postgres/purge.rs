@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId, Time};
 use tokio_postgres::types::Type;
 
-use super::{signed, unsigned, Database, Param, Result, LONG, SHORT};
+use super::{Database, LONG, Param, Result, SHORT, signed, unsigned};
 
 /// The state after [`Database::purge`].
 #[derive(Clone, Debug)]

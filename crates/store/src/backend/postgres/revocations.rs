@@ -4,7 +4,7 @@ pub use driftwood_sync::RevocationEntry;
 use driftwood_sync::Time;
 use tokio_postgres::types::Type;
 
-use super::{signed, unsigned, Database, Param, Result, SHORT};
+use super::{Database, Param, Result, SHORT, signed, unsigned};
 
 fn saturating(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)

@@ -6,7 +6,7 @@
 
 use driftwood_sync::Time;
 
-use super::{unsigned, Database, Result, SHORT};
+use super::{Database, Result, SHORT, unsigned};
 
 const CREATE: &str = "insert into driftwood.owners (id, replica, seq, principal)
     values ('identity', 0, 0, '{}') on conflict (id, replica) do nothing";

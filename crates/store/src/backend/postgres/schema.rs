@@ -4,12 +4,12 @@
 //! migration or with records that older relays cannot work with, because they refuse to start on a higher one.
 
 use tokio::time::timeout;
+use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
-use tokio_postgres::Client;
 
 use super::problem::describe;
-use super::{Database, Result, StoreError, LONG, SHORT};
+use super::{Database, LONG, Result, SHORT, StoreError};
 
 /// The SQL migration for each schema revision, starting at revision 1. Never edit a migration that has been released.
 const MIGRATIONS: [&str; 5] = [

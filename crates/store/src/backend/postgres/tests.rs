@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::shared::{Append, Cursor, Exchange, Outcome};
-use driftwood_sync::{serial, DocumentName, Scope, Summary, Time};
+use driftwood_sync::{DocumentName, Scope, Summary, Time, serial};
 
 use super::{Database, SHORT};
 use crate::checkpoint::job::Compaction;

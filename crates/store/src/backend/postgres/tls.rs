@@ -9,8 +9,8 @@ use tokio_rustls::rustls::client::danger::{
 };
 use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use tokio_rustls::rustls::crypto::{
-    ring, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
-    WebPkiSupportedAlgorithms,
+    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
 };
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{
@@ -18,8 +18,8 @@ use tokio_rustls::rustls::pki_types::{
 };
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{
-    version, CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    version,
 };
 use x509_cert::der::{Decode as _, Encode as _};
 
@@ -48,6 +48,7 @@ pub(super) fn connector(settings: &TlsSettings) -> Result<MakeRustlsConnect, Str
 }
 
 fn client_config(settings: &TlsSettings) -> Result<ClientConfig, String> {
+    #[expect(deprecated, reason = "ring is the cryptography of every other part")]
     let provider = Arc::new(ring::default_provider());
     let mut verifier = Verifier {
         verify: settings.verify,
@@ -75,7 +76,7 @@ fn client_config(settings: &TlsSettings) -> Result<ClientConfig, String> {
         (true, false) => &[&version::TLS13],
         (false, true) => &[&version::TLS12],
         (true, true) => {
-            return Err("ssl_min_protocol_version is above ssl_max_protocol_version".into())
+            return Err("ssl_min_protocol_version is above ssl_max_protocol_version".into());
         }
     };
     let mut config = ClientConfig::builder_with_provider(provider)
@@ -106,7 +107,9 @@ pub(super) fn remedy(problem: &CertificateError) -> &'static str {
             "reissue it as X.509 version 3 with a subjectAltName, \
              or use sslmode=verify-ca with the server's own certificate as sslrootcert"
         }
-        _ => "add sslrootcert=FILE or sslrootcert=env:NAME to the URL, with the CA certificates of the database's provider",
+        _ => {
+            "add sslrootcert=FILE or sslrootcert=env:NAME to the URL, with the CA certificates of the database's provider"
+        }
     }
 }
 
@@ -115,7 +118,7 @@ pub(super) fn remedy(problem: &CertificateError) -> &'static str {
 fn bare_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
     ParsedCertificate::try_from(certificate).err()?;
     let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
-    let key = certificate.tbs_certificate.subject_public_key_info;
+    let key = certificate.tbs_certificate().subject_public_key_info();
     key.to_der().ok().map(Into::into)
 }
 
@@ -194,9 +197,9 @@ impl ServerCertVerifier for Verifier {
 
 #[cfg(test)]
 mod tests {
+    use tokio_rustls::rustls::ServerConfig;
     use tokio_rustls::rustls::pki_types::PrivateKeyDer;
     use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-    use tokio_rustls::rustls::ServerConfig;
     use tokio_rustls::{TlsAcceptor, TlsConnector};
 
     use super::*;
@@ -204,9 +207,11 @@ mod tests {
     /// A certificate of X.509 version 1, and its private key.
     fn version_1() -> (CertificateDer<'static>, PrivateKeyDer<'static>) {
         let made = rcgen::generate_simple_self_signed(["localhost".into()]).unwrap();
-        let mut certificate = x509_cert::Certificate::from_der(made.cert.der()).unwrap();
-        certificate.tbs_certificate.version = x509_cert::Version::V1;
-        certificate.tbs_certificate.extensions = None;
+        // A certificate of version 1 lacks the first and the last field: the version and the extensions.
+        let mut certificate = Vec::<x509_cert::der::Any>::from_der(made.cert.der()).unwrap();
+        let fields: Vec<x509_cert::der::Any> = certificate[0].decode_as().unwrap();
+        let fields = fields[1..fields.len() - 1].to_vec();
+        certificate[0] = x509_cert::der::Any::encode_from(&fields).unwrap();
         let key = made.signing_key.serialize_der().try_into().unwrap();
         (certificate.to_der().unwrap().into(), key)
     }
@@ -218,6 +223,7 @@ mod tests {
     ) -> Result<(), Error> {
         let key = ring::sign::any_supported_type(key).unwrap();
         let identity = SingleCertAndKey::from(CertifiedKey::new(vec![certificate], key));
+        #[expect(deprecated, reason = "ring is the cryptography of every other part")]
         let server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()

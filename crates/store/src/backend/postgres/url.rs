@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
-use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 use tokio_postgres::Config;
+use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
 use super::problem::describe;
 use super::tls::{TlsSettings, Verify};
@@ -16,8 +16,7 @@ use super::tls::{TlsSettings, Verify};
 const CONNECT_TIME: Duration = Duration::from_secs(3);
 
 /// Default URL parameters. The TCP settings make a connection to an unreachable machine fail after about 15 seconds.
-const DEFAULTS: &str =
-    "keepalives_idle=5&keepalives_interval=5&tcp_user_timeout=15000&application_name=driftwood-relay";
+const DEFAULTS: &str = "keepalives_idle=5&keepalives_interval=5&tcp_user_timeout=15000&application_name=driftwood-relay";
 
 /// Parameters that tokio-postgres implements.
 const PASSED: &[&str] = &[
@@ -277,7 +276,9 @@ impl Parameters {
             | ("target_session_attrs", "any" | "prefer-standby" | "primary" | "read-write") => {}
             _ if IGNORED.contains(&name) => {}
             ("target_session_attrs", "read-only" | "standby") => {
-                tracing::warn!("ignoring target_session_attrs={value} in the database URL; a relay uses the writable host");
+                tracing::warn!(
+                    "ignoring target_session_attrs={value} in the database URL; a relay uses the writable host"
+                );
             }
             _ => return Err(format!("parameter `{name}` {}", refusal(name))),
         }
@@ -316,8 +317,12 @@ fn refusal(name: &str) -> &'static str {
         "passfile" | "service" | "servicefile" => {
             "needs libpq's files, which the relay does not read; put their settings in the URL"
         }
-        "scram_client_key" | "scram_server_key" | "oauth_client_id" | "oauth_client_secret"
-        | "oauth_issuer" | "oauth_scope" => "is not supported; log in with a password",
+        "scram_client_key"
+        | "scram_server_key"
+        | "oauth_client_id"
+        | "oauth_client_secret"
+        | "oauth_issuer"
+        | "oauth_scope" => "is not supported; log in with a password",
         "replication" => "asks for a replication connection, which a relay cannot use; remove it",
         _ => "is unknown; correct or remove it",
     }

@@ -11,7 +11,7 @@ use driftwood_crdt::{Delta, VersionVector};
 use crate::base::deletion;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
-use crate::base::memory::{counted_bytes, Growth};
+use crate::base::memory::{Growth, counted_bytes};
 use crate::node::Node;
 use crate::protocol::event::Event;
 use crate::protocol::shared::{Broadcast, Outcome};
@@ -247,11 +247,11 @@ impl Node {
         self.flushed(name, &version);
         // The store's report of the usage already covers the discards of other relays.
         let document = self.cx.documents.get_mut(key);
-        if let Some(document) = document.filter(|_| !outcome.version.is_empty()) {
-            if document.size.is_discarded || deletion::may_change_state(&outcome.version) {
-                document.size.is_discarded = deletion::is_discarded(&document.version);
-                document.size.is_encrypted = self.cx.keyring.is_encrypted(name.as_str());
-            }
+        if let Some(document) = document.filter(|_| !outcome.version.is_empty())
+            && (document.size.is_discarded || deletion::may_change_state(&outcome.version))
+        {
+            document.size.is_discarded = deletion::is_discarded(&document.version);
+            document.size.is_encrypted = self.cx.keyring.is_encrypted(name.as_str());
         }
         if !outcome.version.is_empty() {
             ownership::request_withheld(&mut self.cx, key);

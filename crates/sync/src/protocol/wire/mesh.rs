@@ -1,15 +1,15 @@
 //! The encoding of messages between relays. A client build omits it.
 
+use driftwood_crdt::DecodeError;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_crdt::DecodeError;
 
 use crate::algo::riblt::Symbol;
 use crate::base::config::RELAY;
-use crate::base::purge_record::{PurgeId, PurgeRecord, RelayId, RELAYS_MAX};
+use crate::base::purge_record::{PurgeId, PurgeRecord, RELAYS_MAX, RelayId};
 use crate::base::time::Time;
 use crate::protocol::message::{
-    FeedEntry, FeedPage, Message, PurgeRecords, Symbols, PURGE_RECORDS_MAX,
+    FeedEntry, FeedPage, Message, PURGE_RECORDS_MAX, PurgeRecords, Symbols,
 };
 use crate::protocol::wire::read_name;
 

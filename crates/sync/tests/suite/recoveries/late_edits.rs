@@ -6,7 +6,7 @@ use driftwood_sync::{deletion, expiry};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use super::{assert_has_content_of, edit, expire, first_draft, revise, Device};
+use super::{Device, assert_has_content_of, edit, expire, first_draft, revise};
 
 /// Lets `first` recover the expired document before `late` returns. The result is their merge without the expiry.
 fn recover_first(

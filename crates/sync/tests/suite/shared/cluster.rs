@@ -7,13 +7,13 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 use driftwood_sync::shared::{Broadcast, Exchange, Outcome};
 use driftwood_sync::{
-    serial, Config, DocumentLog, DocumentName, ErrorCode, Event, Input, Level, LinkId, LinkKind,
-    Role, Scope, Summary,
+    Config, DocumentLog, DocumentName, ErrorCode, Event, Input, Level, LinkId, LinkKind, Role,
+    Scope, Summary, serial,
 };
 
 use super::store::{Log, Store};
 use crate::host::Job;
-use crate::world::{name, World};
+use crate::world::{World, name};
 
 pub(super) const RELAYS: [usize; 3] = [0, 1, 2];
 pub(super) const NOTE: &str = "notes/a/1";

@@ -5,7 +5,7 @@ use driftwood_sync::{ErrorCode, Input, Level, LinkKind, Message, Role};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use super::cluster::{Cluster, Task, NOTE, RELAYS};
+use super::cluster::{Cluster, NOTE, RELAYS, Task};
 use crate::world::name;
 
 /// Connects a new user with the fixed replica ID 77, so that all users created here compete for that ID.
@@ -32,10 +32,12 @@ fn start_read(cluster: &mut Cluster, relay: usize) {
     cluster.world.hosts[relay].node.resync(cluster.world.now);
     cluster.settle();
     let is_read = |it: &Task| matches!(it, Task::Exchange(it) if it.append.is_none());
-    assert!(cluster
-        .tasks
-        .iter()
-        .any(|it| it.0 == relay && is_read(&it.1)));
+    assert!(
+        cluster
+            .tasks
+            .iter()
+            .any(|it| it.0 == relay && is_read(&it.1))
+    );
 }
 
 #[test]

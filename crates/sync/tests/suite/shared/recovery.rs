@@ -4,7 +4,7 @@ use driftwood_sync::{Event, Keep, Level};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use super::cluster::{Cluster, Task, NOTE};
+use super::cluster::{Cluster, NOTE, Task};
 use crate::world::name;
 
 /// Runs the cluster until a pending task satisfies `is_wanted`, and returns that task's index.

@@ -6,9 +6,9 @@ use driftwood_sync::{ErrorCode, Input, Keep, LinkKind, Message};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use super::cluster::{Cluster, Task, NOTE, RELAYS};
+use super::cluster::{Cluster, NOTE, RELAYS, Task};
 use crate::rollback::{Deployment, Team};
-use crate::world::{name, scaled, World};
+use crate::world::{World, name, scaled};
 
 struct Site {
     cluster: Cluster,

@@ -6,7 +6,7 @@ use driftwood_sync::{
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-use super::cluster::{Cluster, Task, NOTE, RELAYS};
+use super::cluster::{Cluster, NOTE, RELAYS, Task};
 use crate::world::name;
 
 fn announce(cluster: &mut Cluster, client: usize, state: &str) {

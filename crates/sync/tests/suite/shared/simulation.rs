@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::deletion::{delete, is_deleted, restore};
-use driftwood_sync::{serial, DocumentName, ErrorCode, Keep, Level, LinkId};
+use driftwood_sync::{DocumentName, ErrorCode, Keep, Level, LinkId, serial};
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 

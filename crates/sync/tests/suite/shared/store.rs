@@ -6,7 +6,7 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 use driftwood_sync::deletion::is_deleted;
 use driftwood_sync::shared::{Append, Cursor, Exchange, Outcome, QuotaUsage};
-use driftwood_sync::{serial, DocumentName, Scope, Summary};
+use driftwood_sync::{DocumentName, Scope, Summary, serial};
 
 /// The records of one document.
 #[derive(Default)]

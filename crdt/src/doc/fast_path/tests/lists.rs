@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::{check_merges, flips, NOW};
+use super::{NOW, check_merges, flips};
 use crate::testing::test;
 use crate::{ChangeKind, Changes, Delta, Doc, Edit, EditError, Item, Kind, Path, ReplicaId};
 
@@ -63,7 +63,7 @@ fn write(edit: &mut Edit<'_>, (what, which, at): (u8, usize, usize)) -> Result<(
             return page
                 .insert_map(at.min(blocks))?
                 .text("text")
-                .insert(0, "new")
+                .insert(0, "new");
         }
         1 if blocks > 0 => return page.map(at % blocks)?.set(key, which as u32),
         2 if blocks > 0 => return page.map(at % blocks)?.text("text").insert(0, "é"),

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use axum::body::Body;
-use axum::http::{header, Response, StatusCode};
+use axum::http::{Response, StatusCode, header};
 use driftwood_sync::Right;
 use futures_util::TryStreamExt as _;
 

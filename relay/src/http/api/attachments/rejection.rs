@@ -1,9 +1,9 @@
 //! Error responses of the attachment routes, each with a stable code.
 
-use axum::http::{header, HeaderValue, StatusCode};
+use axum::http::{HeaderValue, StatusCode, header};
 use serde_json::json;
 
-use super::{json_response, Answer, Problem};
+use super::{Answer, Problem, json_response};
 use crate::attachments::AttachmentError;
 use crate::telemetry::metrics::Metrics;
 
@@ -19,7 +19,9 @@ pub(super) enum Rejection {
     IncompleteBody,
     #[error("the relay has not stored the upload yet; repeat the request")]
     NotStoredYet,
-    #[error("the document does not refer to this attachment; store its reference there, or use a token with `admin`")]
+    #[error(
+        "the document does not refer to this attachment; store its reference there, or use a token with `admin`"
+    )]
     Unreferenced,
     #[error("the range is outside the attachment's {size} bytes")]
     Range { size: u64 },

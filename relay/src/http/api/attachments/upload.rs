@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Call, Problem, Rejection};
 use crate::attachments::replication::OFFSET_HEADER;
-use crate::attachments::{AttachmentError, Status, Upload, PART_BYTES, POLL_TIMEOUT};
+use crate::attachments::{AttachmentError, PART_BYTES, POLL_TIMEOUT, Status, Upload};
 
 /// The longest pause within a body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::ControlFlow;
 
-use base64::prelude::{Engine as _, BASE64_STANDARD};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use driftwood_crdt::{
     Comparison, Doc, Dot, ItemRef, Kind, PathStep, TextRef, TimelineVersion, Unit,
 };
@@ -13,7 +13,7 @@ use driftwood_net::connection::Charge;
 use driftwood_sync::{AuthoredRange, Authors};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
-use serde_json::{json, Value as Json};
+use serde_json::{Value as Json, json};
 
 use super::page_marks::PageMarks;
 use super::{Problem, Rejection};

@@ -10,13 +10,13 @@ use driftwood_net::connection::Charge;
 use driftwood_sync::Credit;
 use futures_util::stream;
 use serde_json::json;
-use tokio::time::{sleep, Instant};
+use tokio::time::{Instant, sleep};
 
-use super::{document, json_response, request_body, Answer, Caller, Problem, Rejection};
+use super::{Answer, Caller, Problem, Rejection, document, json_response, request_body};
 use crate::expiry::content::outside_history;
 use crate::history::keeper::{Keeper, PeerReply, PeerRequest};
-use crate::http::api::BODY_BYTES_MAX;
 use crate::http::HttpState;
+use crate::http::api::BODY_BYTES_MAX;
 
 /// How long the keeper waits for changes that the asking relay has.
 const CATCH_UP_TIME: Duration = Duration::from_secs(10);

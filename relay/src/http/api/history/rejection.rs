@@ -1,12 +1,12 @@
 //! Error responses of the history routes, each with a stable code.
 
-use axum::http::{header, HeaderValue, StatusCode};
+use axum::http::{HeaderValue, StatusCode, header};
 use driftwood_crdt::JournalError;
 use driftwood_store::StoreError;
 use driftwood_sync::Right;
 use serde_json::json;
 
-use super::{json_response, Answer, Problem};
+use super::{Answer, Problem, json_response};
 use crate::history::error::HistoryError;
 
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +19,9 @@ pub(super) enum Rejection {
     Forbidden(Right),
     #[error("this relay keeps no history for the document; start it with --history PREFIX")]
     Unsupported,
-    #[error("a document whose name contains `.e2ee/` is encrypted, so it has no shared history; for an existing plain document, start the relay with --plain-prefix PREFIX")]
+    #[error(
+        "a document whose name contains `.e2ee/` is encrypted, so it has no shared history; for an existing plain document, start the relay with --plain-prefix PREFIX"
+    )]
     Encrypted,
     #[error("the differences exceed {} MiB of JSON; compare versions that are closer together", .0 >> 20)]
     DiffTooLarge(usize),

@@ -9,17 +9,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use driftwood_crdt::{Delta, Dot, Kind, Path, Timestamp, VersionVector};
 use driftwood_net::{clock, random};
-use driftwood_store::{empty_document, Store};
+use driftwood_store::{Store, empty_document};
 use driftwood_sync::restore::{self, Admission};
-use driftwood_sync::{serial, DocumentName, ErrorCode};
+use driftwood_sync::{DocumentName, ErrorCode, serial};
 use serde_json::json;
-use tokio::time::{sleep, Instant};
+use tokio::time::{Instant, sleep};
 
-use super::{json_response, open, Answer, Problem, Rejection};
-use crate::builds::{Builds, BUILD_FACTOR};
+use super::{Answer, Problem, Rejection, json_response, open};
+use crate::builds::{BUILD_FACTOR, Builds};
+use crate::http::HttpState;
 use crate::http::api::last_writes::LastWrites;
 use crate::http::api::{tag, written};
-use crate::http::HttpState;
 use crate::pipeline::handle::Commit;
 use crate::util::merge;
 

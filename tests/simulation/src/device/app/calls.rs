@@ -226,7 +226,7 @@ impl Shell {
     pub(crate) fn wait_until_synced(
         &mut self,
         host: &mut Host,
-    ) -> Option<impl Fn() -> Option<bool>> {
+    ) -> Option<impl Fn() -> Option<bool> + use<>> {
         let result = self.call(host, |shell| {
             let workspace = shell.workspace.clone()?;
             Some(shell.spawn(async move {

@@ -3,12 +3,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use driftwood_client_core::driver::io::{Content as _, Host as _};
 use driftwood_client_core::driver::State;
+use driftwood_client_core::driver::io::{Content as _, Host as _};
 use driftwood_sync::{DocumentName, Level};
 
-use crate::device::client::{Client, Content, Failure, Handle};
 use crate::device::Effect;
+use crate::device::client::{Client, Content, Failure, Handle};
 use crate::story::Profile;
 
 /// No wait for a silent relay ends sooner.

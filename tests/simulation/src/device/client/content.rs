@@ -5,17 +5,17 @@ use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use driftwood_client_core::driver::io::{self, Event, MakeChange, Stage, Write as DriverWrite};
 use driftwood_client_core::driver::Document;
-use driftwood_client_core::{journal, MergeRefusal};
+use driftwood_client_core::driver::io::{self, Event, MakeChange, Stage, Write as DriverWrite};
+use driftwood_client_core::{MergeRefusal, journal};
 use driftwood_crdt::{Delta, Doc, Dot, ImportError, Journal, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::deletion;
 use driftwood_sync::{ErrorCode, Level};
 
 use super::{Client, Failure, Handle};
 use crate::content::{Edit, Shown};
-use crate::device::disk::{StoredCopy, Write};
 use crate::device::Effect;
+use crate::device::disk::{StoredCopy, Write};
 use crate::secrets::Editor;
 use crate::story::{DiskFault, Profile, User};
 

@@ -11,8 +11,8 @@ use driftwood_sync::DocumentName;
 
 use super::{Client, Errors, Failure};
 use crate::content::Shown;
-use crate::device::disk::{try_lock, Lock, Write};
 use crate::device::Effect;
+use crate::device::disk::{Lock, Write, try_lock};
 use crate::story::Profile;
 
 pub(in crate::device) struct Index {

@@ -4,14 +4,14 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use driftwood_client_core::ComparisonState;
 use driftwood_client_core::driver::io::{self, Decoded, Found, OutboxRow, Record};
 use driftwood_client_core::driver::{Lease, Owner, StorageEvent};
-use driftwood_client_core::ComparisonState;
 use driftwood_crdt::ReplicaId;
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
 use super::{Client, Failure};
-use crate::device::disk::{try_lock, Lock, StoredCopy, Write};
+use crate::device::disk::{Lock, StoredCopy, Write, try_lock};
 use crate::story::{Profile, User};
 
 impl Client {

@@ -1,12 +1,12 @@
 //! Driftwood's protocol, using the message types of `driftwood-sync`.
 
 use super::{Dialect, Heard, Saved};
-use anyhow::{bail, Context, Result};
+use anyhow::{Context, Result, bail};
 use bytes::{Buf as _, Bytes};
 use driftwood_crdt::codec::{OpHeader, Reader};
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{
-    Control, DocumentName, Hello, Level, Message, NodeId, Role, PROTOCOL_VERSIONS,
+    Control, DocumentName, Hello, Level, Message, NodeId, PROTOCOL_VERSIONS, Role,
 };
 use std::cell::Cell;
 

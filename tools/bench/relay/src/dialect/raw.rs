@@ -1,7 +1,7 @@
 //! The baseline servers' protocol: a tag byte, followed by the payload.
 
 use super::{Dialect, Heard, Saved};
-use anyhow::{bail, Context, Result};
+use anyhow::{Context, Result, bail};
 use bytes::{Buf as _, Bytes};
 
 /// The tag of a message that carries a change, in either direction.

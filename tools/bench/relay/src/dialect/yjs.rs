@@ -1,7 +1,7 @@
 //! The Yjs sync protocol, in the variants of y-websocket, Hocuspocus and y-sweet.
 
 use super::{Dialect, Heard, Saved};
-use anyhow::{bail, ensure, Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::{Buf as _, Bytes};
 
 const SYNC: u64 = 0;

@@ -1,7 +1,7 @@
 //! The append-only log of the `raw-log` baseline server: one file and one writer thread. Messages that arrive during an
 //! fsync share the next fsync.
 
-use super::{saved, Queue};
+use super::{Queue, saved};
 use anyhow::{Context, Result};
 use bytes::{Buf as _, Bytes};
 use std::fs::{self, File};

@@ -1,10 +1,10 @@
 //! The performance goals, and whether a run meets them.
 
-use super::{shown, Report};
-use crate::contender::{Contender, ALL};
+use super::{Report, shown};
+use crate::contender::{ALL, Contender};
 use crate::rows::{
-    Row, Traffic, ACK_P99, BASE, CPU, CPU_S, EACH, EACH_OWN, JOIN, P50, P99, PER_CORE_SECOND,
-    ROWS_WRITTEN, TOTAL_CPU, WHOLE,
+    ACK_P99, BASE, CPU, CPU_S, EACH, EACH_OWN, JOIN, P50, P99, PER_CORE_SECOND, ROWS_WRITTEN, Row,
+    TOTAL_CPU, Traffic, WHOLE,
 };
 use std::fmt;
 

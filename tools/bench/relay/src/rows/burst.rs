@@ -1,7 +1,7 @@
 //! One writer whose rate is doubled until the server falls behind.
 
 use super::{
-    add_readers, moments, percentile, saves, send_when_due, Author, Values, P99, PER_CORE_SECOND,
+    Author, P99, PER_CORE_SECOND, Values, add_readers, moments, percentile, saves, send_when_due,
 };
 use crate::client::{Client, Crowd};
 use crate::contender::Contender;

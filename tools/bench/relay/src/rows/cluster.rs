@@ -2,8 +2,8 @@
 //! round-robin to the relays, starting with the relay after the writer's.
 
 use super::{
-    moments, percentile, send_when_due, Author, Values, ACK_P99, LATE_MAX, P50, P99, ROWS_WRITTEN,
-    TOTAL_CPU,
+    ACK_P99, Author, LATE_MAX, P50, P99, ROWS_WRITTEN, TOTAL_CPU, Values, moments, percentile,
+    send_when_due,
 };
 use crate::client::{Client, Crowd};
 use crate::contender::Contender;
@@ -11,7 +11,7 @@ use crate::marker;
 use crate::socket::Outgoing;
 use crate::stack::{Cpu, Stack};
 use crate::{Scale, Site};
-use anyhow::{bail, ensure, Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;

@@ -1,8 +1,8 @@
 //! Many documents, each with one writer and one reader.
 
 use super::{
-    moments, per_100k, percentile, saves, send_when_due, Author, Values, ACK_P99, CPU, LATE_MAX,
-    P50, P99,
+    ACK_P99, Author, CPU, LATE_MAX, P50, P99, Values, moments, per_100k, percentile, saves,
+    send_when_due,
 };
 use crate::client::{Client, Crowd};
 use crate::contender::Contender;

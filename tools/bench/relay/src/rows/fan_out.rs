@@ -1,8 +1,8 @@
 //! One writer, many readers.
 
 use super::{
-    add_readers, moments, per_100k, percentile, saves, send_when_due, Author, Values, CPU,
-    LATE_MAX, P50, P99,
+    Author, CPU, LATE_MAX, P50, P99, Values, add_readers, moments, per_100k, percentile, saves,
+    send_when_due,
 };
 use crate::client::{Client, Crowd};
 use crate::contender::Contender;

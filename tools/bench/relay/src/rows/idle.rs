@@ -1,6 +1,6 @@
 //! The memory and CPU cost of idle connections.
 
-use super::{Values, BASE, EACH, EACH_OWN};
+use super::{BASE, EACH, EACH_OWN, Values};
 use crate::client::{Client, Crowd};
 use crate::contender::Contender;
 use crate::server::Server;

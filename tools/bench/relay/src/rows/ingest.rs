@@ -1,13 +1,13 @@
 //! Uploads a long history keystroke by keystroke, then measures a join after a server restart.
 
-use super::{Values, CPU_S, JOIN};
-use crate::client::{check, Client, Crowd};
+use super::{CPU_S, JOIN, Values};
+use crate::client::{Client, Crowd, check};
 use crate::contender::Contender;
 use crate::dialect::Update;
 use crate::document::Copy;
 use crate::server::Server;
 use crate::{Scale, Site};
-use anyhow::{bail, ensure, Result};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};

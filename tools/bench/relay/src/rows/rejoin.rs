@@ -1,6 +1,6 @@
 //! Many clients reconnect at once, each with offline edits.
 
-use super::{Values, CPU_S, LATE_MAX, WHOLE};
+use super::{CPU_S, LATE_MAX, Values, WHOLE};
 use crate::client::{Client, Crowd};
 use crate::contender::Contender;
 use crate::document::Copy;

@@ -1,7 +1,7 @@
 //! One reader stops reading while the others continue.
 
 use super::{
-    add_readers, moments, percentile, saves, send_when_due, Author, Values, LATE_MAX, P50, P99,
+    Author, LATE_MAX, P50, P99, Values, add_readers, moments, percentile, saves, send_when_due,
 };
 use crate::client::{Client, Crowd};
 use crate::contender::Contender;

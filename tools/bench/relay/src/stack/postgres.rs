@@ -1,12 +1,12 @@
 //! A temporary PostgreSQL server with default settings, and its write counters.
 
 use super::service::Service;
-use crate::server::free_port;
 use crate::Site;
-use anyhow::{ensure, Context, Result};
+use crate::server::free_port;
+use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 use std::fs;
-use std::os::unix::fs::{chown, MetadataExt as _};
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,8 +1,8 @@
 //! Runs a service that the relays depend on (PostgreSQL or Redis), and measures the CPU time of its process tree.
 
 use crate::Site;
-use anyhow::{ensure, Context, Result};
-use nix::sys::signal::{kill, Signal};
+use anyhow::{Context, Result, ensure};
+use nix::sys::signal::{Signal, kill};
 use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 use std::fs::{self, File};

@@ -4,10 +4,10 @@
 //! The benchmark runs itself under callgrind, which dumps its count whenever [`timed`](crate::measure::timed) reads the
 //! clock.
 
-use super::{costs, crowd, in_turn, leaning_left, puts, scattered, Cost};
+use super::{Cost, costs, crowd, in_turn, leaning_left, puts, scattered};
 use crate::measure::CLOCK;
-use crate::table::{number_shown, Unit};
-use anyhow::{ensure, Context, Result};
+use crate::table::{Unit, number_shown};
+use anyhow::{Context, Result, ensure};
 use std::fmt::Write;
 use std::io::ErrorKind;
 use std::process::{self, Command};

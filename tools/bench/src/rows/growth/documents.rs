@@ -1,7 +1,7 @@
 //! Scaling benchmarks beyond plain text: rich-text formatting, lists, trees, counters and nested maps.
 
 use super::LIMIT;
-use crate::measure::{timed, Cap};
+use crate::measure::{Cap, timed};
 use driftwood_crdt::{DeltaOp, Doc, Edit, EditError, Expand, Marks, ReplicaId, Unit};
 
 /// Runs a case at a size and returns its milliseconds, or `None` if the time ran out.

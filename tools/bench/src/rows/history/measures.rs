@@ -5,12 +5,12 @@
     reason = "all rows are measured by functions of one type"
 )]
 
-use super::{bytes, play, Case, Done, TOO_SLOW};
+use super::{Case, Done, TOO_SLOW, bytes, play};
 use crate::contender::{Op, Replica};
-use crate::measure::{memory, timed, Cap, Memory};
+use crate::measure::{Cap, Memory, memory, timed};
 use crate::op::Shown;
-use crate::rows::{sample, Sample};
-use anyhow::{ensure, Result};
+use crate::rows::{Sample, sample};
+use anyhow::{Result, ensure};
 
 pub(super) fn replay<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
     if !case.edits() {

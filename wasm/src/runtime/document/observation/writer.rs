@@ -3,7 +3,7 @@
 //! A container's own changes precede those inside it, so every path is valid once the earlier changes are applied. A key or
 //! element that is written with its whole value gets no further changes.
 
-use driftwood_crdt::{ordered, ChangeKind, Doc, Dot, ItemRef, Key, Kind, ListRef, MapRef};
+use driftwood_crdt::{ChangeKind, Doc, Dot, ItemRef, Key, Kind, ListRef, MapRef, ordered};
 use driftwood_crdt::{NodeRef, Path, PathSegment, TextPatch, Touched, TreeRef};
 
 use super::splices::Splices;

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base64::prelude::{Engine as _, BASE64_STANDARD};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_sync::shared::Broadcast;
 use driftwood_sync::{DocumentName, NodeId};
