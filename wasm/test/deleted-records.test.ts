@@ -190,3 +190,17 @@ test("CodeMirror and ProseMirror report the deletion, and store nothing", async 
   await vi.waitFor(() => expect([code.state.doc.toString(), page.state.doc.textContent]).toEqual(["", ""]));
   expect([errors, todosOf(ben).toJSON()]).toEqual([["DELETED", "DELETED"], {}]);
 });
+
+test("a lookup by other code does not let a kept handle create a part of the record", async () => {
+  const { ben, remove, todo } = await shared();
+  const notes = todo.text("notes");
+  remove();
+  const again = todosOf(ben).map("a");
+  expect(again.get("title")).toBeUndefined();
+  expect(() => todo.set("done", true)).toThrow(DELETED);
+  expect(() => notes.insert(0, "Oat")).toThrow(DELETED);
+  expect(todosOf(ben).toJSON()).toEqual({});
+
+  again.text("notes").insert(0, "Eggs");
+  expect(todo.toJSON()).toEqual({ notes: "Eggs" });
+});

@@ -1,8 +1,8 @@
 import { Assignment, type Fields, isFields, own } from "./assign.js";
 import type { Handle, Mark, RawDocument } from "./core.js";
+import { Deletion } from "./deletion.js";
 import { DriftwoodError } from "./error.js";
 import { numberOf, putString, putValue, takeKeys } from "./hatch.js";
-import { microtask } from "./microtask.js";
 import { type AnyNode, ContainerNode, type Detail, kindNumber, KINDS } from "./node.js";
 import { patched } from "./patch.js";
 import { isSameValue } from "./same-value.js";
@@ -22,14 +22,11 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
   #keys: string[] | undefined;
   /** The module's `generation` at the last merge that changed this map's key. A deletion changes it, unlike an undone creation. */
   #generation = this.outer?.kind === "map" ? this.ask((raw) => raw.generation(this.handle)) : 0;
-  /**
-   * Set once another replica has deleted this map. All lookups of a key share one node, so a lookup permits writes only until the next
-   * microtask. Otherwise a render that only reads the key would let an open editor re-create the record.
-   */
-  #deletion: { isLookedUp: boolean } | undefined;
+  /** Set once another replica has deleted this map. */
+  #deletion: Deletion | undefined;
 
   override get isOrphaned(): boolean {
-    if (this.#deletion?.isLookedUp === false) {
+    if (this.#deletion?.permitsWrite === false) {
       if (!this.ask((raw) => raw.isInParent(this.handle))) return true;
       // A rollback could remove the new map again.
       if (!this.session.inTransaction) this.#deletion = undefined;
@@ -43,7 +40,7 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
       if (!(child instanceof MapNode)) continue;
       const generation = this.ask((raw) => raw.generation(child.handle));
       const wasDeleted = child.#deletion !== undefined || generation !== child.#generation;
-      child.#deletion = wasDeleted && !this.ask((raw) => raw.isInParent(child.handle)) ? { isLookedUp: false } : undefined;
+      child.#deletion = wasDeleted && !this.ask((raw) => raw.isInParent(child.handle)) ? new Deletion() : undefined;
       child.#generation = generation;
     }
   }
@@ -145,11 +142,7 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
       kind, this, key,
     );
     const deletion = child instanceof MapNode ? child.#deletion : undefined;
-    if (deletion?.isLookedUp === false) {
-      deletion.isLookedUp = true;
-      microtask(() => (deletion.isLookedUp = false));
-    }
-    return child;
+    return deletion?.lookUp(child) ?? child;
   }
 
   /** A plain value as the snapshot has it, so that it is the same object each time. */
