@@ -436,10 +436,13 @@ impl<S: DotStore> Replicated<S> {
             removed.insert_run(*run);
         }
         let plan = self.store.check(&delta.items, &self.version)?;
-        let listed = (delta.from.is_empty() && !delta.removals.is_empty()).then(|| removed.clone());
-        self.add_missing_from(delta, &mut removed);
+        let missing = self.missing_from(delta);
+        let is_listed = delta.from.is_empty()
+            && !delta.removals.is_empty()
+            && missing.difference(&removed).is_empty();
+        removed.extend(&missing);
         self.store.remove(&removed, effects);
-        Ok(Some((plan, listed.is_some_and(|it| it == removed))))
+        Ok(Some((plan, is_listed)))
     }
 
     /// Whether `replica` is remote and fits within the replica limit.
@@ -591,9 +594,9 @@ impl<S: DotStore> Replicated<S> {
         self.trim();
     }
 
-    /// Adds to `removed` the locally live dots that are in the delta's version range but not in its payload. The
+    /// Returns the locally live dots that are in the delta's version range but not in its payload. The
     /// sender has deleted them.
-    fn add_missing_from(&self, delta: &Delta<S::Items>, removed: &mut DotSet) {
+    fn missing_from(&self, delta: &Delta<S::Items>) -> DotSet {
         let overlap: VersionVector = delta
             .to
             .iter()
@@ -604,9 +607,9 @@ impl<S: DotStore> Replicated<S> {
             to: &overlap,
         };
         if overlap.spans().next().is_none() {
-            return;
+            return DotSet::new();
         }
         let alive_there = S::dots_of(&delta.items);
-        removed.extend(&self.store.live_in(overlap).difference(&alive_there));
+        self.store.live_in(overlap).difference(&alive_there)
     }
 }

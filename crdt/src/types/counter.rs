@@ -167,14 +167,18 @@ impl PnCounter {
         match self.place(tally.dot.replica) {
             Ok(place) => Some(std::mem::replace(&mut self.tallies[place], tally)),
             Err(place) => {
-                // Most counters are changed by only one replica, so allocate room for just one.
-                if self.tallies.is_empty() {
-                    self.tallies.reserve_exact(1);
-                }
-                self.tallies.insert(place, tally);
+                self.insert(place, tally);
                 None
             }
         }
+    }
+
+    fn insert(&mut self, place: usize, tally: Tally) {
+        // Most counters are changed by only one replica, so allocate room for just one.
+        if self.tallies.is_empty() {
+            self.tallies.reserve_exact(1);
+        }
+        self.tallies.insert(place, tally);
     }
 
     /// Returns the exact sum of all additions.
@@ -448,7 +452,7 @@ impl DotStore for PnCounter {
                 continue;
             }
             let place = self.place(tally.dot.replica).unwrap_or_else(|place| {
-                self.tallies.insert(place, *tally);
+                self.insert(place, *tally);
                 place
             });
             let newest = &mut self.tallies[place];
