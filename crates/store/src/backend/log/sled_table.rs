@@ -198,7 +198,7 @@ fn pack(entries: &[(Vec<u8>, Vec<u8>)]) -> impl Iterator<Item = Vec<u8>> + '_ {
             out.bytes(value);
             bytes += key.len() + value.len();
         }
-        Some(lz4_flex::compress_prepend_size(&out.into_vec()))
+        Some(lz4_flex::block::compress_prepend_size(&out.into_vec()))
     })
 }
 
@@ -206,7 +206,7 @@ fn pack(entries: &[(Vec<u8>, Vec<u8>)]) -> impl Iterator<Item = Vec<u8>> + '_ {
 fn unpack(batch: &[u8], entries: &mut Entries) -> Option<()> {
     let (length, packed) = lz4_flex::block::uncompressed_size(batch).ok()?;
     let length = Some(length).filter(|it| it / EXPANSION_MAX <= packed.len())?;
-    let bytes = lz4_flex::decompress(packed, length).ok()?;
+    let bytes = lz4_flex::block::decompress(packed, length).ok()?;
     let mut input = Reader::new(&bytes);
     while input.remaining() > 0 {
         entries.insert(input.bytes().ok()?.to_vec(), input.bytes().ok()?.to_vec());
