@@ -50,6 +50,26 @@ await test("a workspace's status counts a file as soon as it is attached", async
   assert.deepEqual([notes.status.unsent, notes.status.synced], [1, false]);
 });
 
+await test("a stalled upload does not delay the same file for another client of the process", async (t) => {
+  const [slow, fast, blob] = [await startRelay(t), await startRelay(t), file()];
+  const [{ fetch }, stalled, resumed] = [globalThis, Promise.withResolvers(), Promise.withResolvers()];
+  t.mock.method(globalThis, "fetch", async (url, options) => {
+    if (options?.method === "PUT" && new URL(url).port === new URL(slow.url).port) {
+      stalled.resolve();
+      await resumed.promise;
+    }
+    return fetch(url, options);
+  });
+  try {
+    await attach(await device(t, slow), "notes/a", blob);
+    await stalled.promise;
+    const { sha256 } = await attach(await device(t, fast), "notes/a", blob);
+    await until("the other relay has the file", async () => (await hashesOn(fast, "notes/a")).includes(sha256));
+  } finally {
+    resumed.resolve();
+  }
+});
+
 await test("prefetchAttachments reports a referenced file that is not uploaded yet, and waits for it on request", async (t) => {
   const relay = await startRelay(t);
   const [author, reader] = [await device(t, relay), await device(t, relay)];

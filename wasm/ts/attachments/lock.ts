@@ -10,7 +10,8 @@ const UNANSWERED_MAX = 2;
 
 export async function inOneTab(name: string, task: () => Promise<void>): Promise<void> {
   const locks = (globalThis.navigator as Navigator | undefined)?.locks;
-  if (!locks || typeof BroadcastChannel !== "function") return task();
+  // Node has Web Locks but no tabs. There, the lock would make unrelated clients of one process wait for each other.
+  if (!locks || !("indexedDB" in globalThis) || typeof BroadcastChannel !== "function") return task();
   const [channel, queued] = [new BroadcastChannel(name), new AbortController()];
   let result: Promise<void> | undefined;
   let unanswered = 0;
