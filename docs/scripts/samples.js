@@ -6,19 +6,17 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 
-import ts from "typescript";
-
 import { pages, report, root } from "./pages.js";
 
-/** @type {ts.CompilerOptions} */
-const options = {
+const compilerOptions = {
   strict: true,
   skipLibCheck: true,
-  target: ts.ScriptTarget.ES2023,
-  module: ts.ModuleKind.ESNext,
-  moduleResolution: ts.ModuleResolutionKind.Bundler,
-  moduleDetection: ts.ModuleDetectionKind.Force,
-  jsx: ts.JsxEmit.ReactJSX,
+  noEmit: true,
+  target: "es2023",
+  module: "esnext",
+  moduleResolution: "bundler",
+  moduleDetection: "force",
+  jsx: "react-jsx",
   types: ["node"],
 };
 
@@ -61,21 +59,26 @@ for (const { path, tokens } of pages) {
   }
 }
 
-const program = ts.createProgram(
-  [join(root, "docs/scripts/sample-globals.d.ts"), ...samples.map(({ file }) => file)],
-  options,
-);
-for (const { file, start, messageText } of ts.getPreEmitDiagnostics(program)) {
-  const sample = file && samples.find((candidate) => candidate.file === resolve(file.fileName));
-  const line = (sample?.line ?? 1) + (file?.getLineAndCharacterOfPosition(start ?? 0).line ?? 0);
-  problems.push(`${sample?.path ?? file?.fileName}:${line}: ${ts.flattenDiagnosticMessageText(messageText, "\n")}`);
+const files = [join(root, "docs/scripts/sample-globals.d.ts"), ...samples.map(({ file }) => file)];
+writeFileSync(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, files }));
+// This is the package's compiler. The older one in docs/ is for TypeDoc.
+const tsc = spawnSync(process.execPath, [join(root, "node_modules/typescript/bin/tsc"), "--pretty", "false"], {
+  cwd: folder,
+  encoding: "utf8",
+});
+if (tsc.status !== 0) {
+  const output = tsc.stdout.replace(/^(.+?)\((\d+),\d+\)/gm, (position, file, line) => {
+    const sample = samples.find((candidate) => candidate.file === resolve(folder, file));
+    return sample ? `${sample.path}:${sample.line + Number(line) - 1}` : position;
+  });
+  problems.push(...(output + tsc.stderr).trim().split(/\n(?! )/));
 }
 
 const runnable = samples.filter(({ runs }) => runs);
 for (const { file, path, line, code } of runnable) {
   const asserted = code.replace(/^(.+); +\/\/ => (.+)$/gm, "deepStrictEqual($1, $2);");
-  writeFileSync(`${file}.mjs`, PRELUDE + ts.transpile(asserted, options));
-  const { status, stderr, error } = spawnSync(process.execPath, [`${file}.mjs`], {
+  writeFileSync(`${file}.mts`, PRELUDE + asserted);
+  const { status, stderr, error } = spawnSync(process.execPath, [`${file}.mts`], {
     encoding: "utf8",
     timeout: 120_000,
   });
