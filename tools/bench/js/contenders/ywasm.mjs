@@ -8,7 +8,7 @@ class Copy {
     this.list = this.doc.getArray("list");
     this.map = this.doc.getMap("map");
     this.quiet = false;
-    if (onDelta) this.subscription = this.doc.onUpdate((update) => this.quiet || onDelta(update.slice()));
+    if (onDelta) this.doc.on("update", (update) => this.quiet || onDelta(update.slice()));
   }
   insert(at, text) { this.text.insert(at, text, undefined, undefined); }
   delete(at, count) { this.text.delete(at, count, undefined); }
