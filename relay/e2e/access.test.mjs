@@ -4,14 +4,12 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { rmSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
-import { WebSocket } from "ws";
 import { open } from "../../wasm/dist/index.node.js";
 import { EVERYTHING, run, scratch, service, signingKey, startRelay, until } from "./support.mjs";
 import { closeLosingEdits } from "./teardown.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 
-globalThis.WebSocket ??= WebSocket;
 const key = signingKey();
 
 /** @param {Test} t @param {import("./support.mjs").Relay} relay @param {string} name @param {string} token */

@@ -4,7 +4,6 @@ import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { WebSocket } from "ws";
 import { discardAttachment, evictAttachments, prefetchAttachments } from "../../wasm/dist/attachments.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { destroy, onSaving, open, unsent, workspace } from "../../wasm/dist/index.node.js";
@@ -14,7 +13,6 @@ import { closeLosingEdits } from "./teardown.mjs";
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
 
-globalThis.WebSocket ??= WebSocket;
 const key = signingKey();
 const QUOTA = ["--quota", "notes/:bytes=100KB"];
 const file = (size = 1_000) => new Blob([randomBytes(size)]);

@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { createHash, randomBytes, randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { test } from "node:test";
-import { WebSocket } from "ws";
 import { open } from "../../wasm/dist/index.node.js";
 import { Bucket } from "./bucket.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
@@ -12,7 +11,6 @@ import { closeLosingEdits } from "./teardown.mjs";
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
 
-globalThis.WebSocket ??= WebSocket;
 const PART = 1 << 20;
 
 /** @param {Buffer} bytes */

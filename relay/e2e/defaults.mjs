@@ -5,7 +5,6 @@ import { once } from "node:events";
 import { readdirSync, readFileSync } from "node:fs";
 import { get } from "node:http";
 import { join } from "node:path";
-import { WebSocket } from "ws";
 import "../../wasm/dist/attachments.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { open, workspace } from "../../wasm/dist/index.node.js";
@@ -14,7 +13,6 @@ import { scratch, signingKey, until } from "./support.mjs";
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
 
-globalThis.WebSocket ??= WebSocket;
 export const key = signingKey();
 const SECRET = "would go up to 95,000";
 

@@ -2,14 +2,11 @@
 import assert from "node:assert/strict";
 import { randomBytes, randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
-import { WebSocket } from "ws";
 import "../../wasm/dist/attachments.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { workspace } from "../../wasm/dist/index.node.js";
 import { run, scratch, until } from "./support.mjs";
 import { closeLosingEdits } from "./teardown.mjs";
-
-globalThis.WebSocket ??= WebSocket;
 
 export async function device(t, relay, storage = fileStorage(scratch()), token) {
   const notes = await workspace("notes/", { relay: relay.url, namespace: randomUUID(), storage, token });

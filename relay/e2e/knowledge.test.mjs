@@ -2,13 +2,11 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { describe, it } from "node:test";
-import { WebSocket } from "ws";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { list, open, wipe, workspace } from "../../wasm/dist/index.node.js";
 import { scratch, signingKey, startRelay, until } from "./support.mjs";
 import { closeLosingEdits } from "./teardown.mjs";
 
-globalThis.WebSocket ??= WebSocket;
 const key = signingKey();
 
 const stored = () => ({ namespace: randomUUID(), storage: fileStorage(scratch()) });

@@ -3,13 +3,11 @@ import assert from "node:assert/strict";
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { WebSocket } from "ws";
 import { open, unsent, workspace } from "../../wasm/dist/index.node.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { run, scratch, signingKey, startRelay, until } from "./support.mjs";
 import { closeLosingEdits } from "./teardown.mjs";
 
-globalThis.WebSocket ??= WebSocket;
 const MANY = process.env.DRIFTWOOD_FULL_SCALE ? 10_000 : 200;
 const namesOf = (count) => Array.from({ length: count }, (_, index) => `notes/${index}`);
 

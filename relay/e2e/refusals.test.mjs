@@ -2,13 +2,11 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
-import { WebSocket } from "ws";
 import { open, workspace } from "../../wasm/dist/index.node.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { scratch, startRelay, until } from "./support.mjs";
 import { closeLosingEdits } from "./teardown.mjs";
 
-globalThis.WebSocket ??= WebSocket;
 const DAY_MS = 86_400_000;
 
 /** @param {import("./support.mjs").Test} t @param {import("./support.mjs").Relay} relay */

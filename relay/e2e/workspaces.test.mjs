@@ -3,14 +3,12 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
-import { WebSocket } from "ws";
 import { workspace } from "../../wasm/dist/index.node.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { checkShares } from "./shares.mjs";
 import { run, scratch, service, signingKey, startRelay, until } from "./support.mjs";
 import { closeLosingEdits } from "./teardown.mjs";
 
-globalThis.WebSocket ??= WebSocket;
 const key = signingKey();
 
 /** @param {import("./support.mjs").Test} t @param {import("./support.mjs").Relay} relay @param {string} [token] */

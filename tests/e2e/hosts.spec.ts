@@ -37,12 +37,7 @@ const BUNDLERS: readonly Host[] = [
 ];
 
 const RUNTIMES: readonly Host[] = [
-  {
-    name: "Node",
-    packages: "ws@8",
-    command: "node main.js",
-    setup: 'import ws from "ws"; globalThis.WebSocket ??= ws;',
-  },
+  { name: "Node", packages: "", command: "node main.js" },
   { name: "Bun", packages: "bun@1", command: "DO_NOT_TRACK=1 npx bun main.js" },
   {
     name: "Deno",

@@ -8,11 +8,7 @@ import * as driftwood from "driftwood-sync";
 import { Vault } from "driftwood-sync/encryption";
 import { fileStorage } from "driftwood-sync/node";
 import { nodeOf } from "driftwood-sync/prosemirror";
-import { WebSocket } from "ws";
 import { RELAY_SOURCES, test, unpack, unpackFiles } from "./support/stored-data";
-
-// Node 20 has no WebSocket.
-Object.assign(globalThis, { WebSocket });
 
 interface Content {
   deleted: readonly string[];

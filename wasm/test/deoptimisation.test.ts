@@ -23,11 +23,6 @@ const SCRIPT = `
 `;
 
 test("Node survives a deoptimisation during a call that returns an object", () => {
-  // V8 has replaced the option that makes it optimise a function early.
-  const hasBudget = execFileSync(process.execPath, ["--v8-options"], { encoding: "utf8" }).includes(
-    "--interrupt-budget ",
-  );
-  const early = hasBudget ? "--interrupt-budget=1000" : "--invocation-count-for-turbofan=100";
-  const flags = ["--no-concurrent-recompilation", early, "--input-type=module"];
+  const flags = ["--no-concurrent-recompilation", "--invocation-count-for-turbofan=100", "--input-type=module"];
   expect(execFileSync(process.execPath, [...flags, "--eval", SCRIPT], { encoding: "utf8" }).trim()).toBe("survived");
 });

@@ -5,7 +5,6 @@ import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { WebSocket } from "ws";
 import * as Y from "yjs";
 
 import { type AttachmentRef, type Doc, open, unsent, workspace } from "driftwood-sync";
@@ -17,7 +16,6 @@ import { exportYjs, importYjs } from "driftwood-sync/yjs";
 import { dump, released, temporaryFolder } from "./folders.js";
 
 const { scratch, startRelay, until } = createRequire(import.meta.filename)("../../relay/e2e/support.mjs");
-Object.assign(globalThis, { WebSocket });
 
 const [PART, SEALED_PART, MIB] = [65_536, 65_552, 1 << 20];
 const [SCOPE, NOTE, SIBLING] = ["team.e2ee/", "team.e2ee/note", "team.e2ee/sibling"];

@@ -1,6 +1,5 @@
 /** Reserved names that are synced without encryption, with the option `plain`. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { WebSocket } from "ws";
 
 import { open } from "driftwood-sync";
 import { generateKey, Vault } from "driftwood-sync/encryption";

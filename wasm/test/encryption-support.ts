@@ -48,8 +48,6 @@ const support = createRequire(import.meta.filename)("../../relay/e2e/support.mjs
   startRelay(test: { after(stop: () => Promise<void>): void }, args: string[]): Promise<Relay>;
 };
 
-Object.assign(globalThis, { WebSocket });
-
 const stops: (() => Promise<void>)[] = [];
 afterAll(() => Promise.all(stops.map((stop) => stop())));
 

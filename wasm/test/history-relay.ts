@@ -4,7 +4,6 @@ import { createServer, type RequestListener } from "node:http";
 import { createRequire } from "node:module";
 import { type AddressInfo, connect } from "node:net";
 import { afterAll, onTestFinished } from "vitest";
-import { WebSocket } from "ws";
 
 import { type Doc, open } from "driftwood-sync";
 import { history } from "driftwood-sync/history";
@@ -13,8 +12,6 @@ import { closeLosingEdits } from "./teardown.js";
 
 // In a DOM environment, Vite would rewrite the module's own URL.
 const { signingKey, startRelay } = createRequire(import.meta.filename)("../../relay/e2e/support.mjs");
-
-Object.assign(globalThis, { WebSocket });
 
 const key = signingKey();
 const stops: (() => Promise<void>)[] = [];

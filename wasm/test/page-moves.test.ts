@@ -5,7 +5,6 @@ import { Schema, type Node } from "prosemirror-model";
 import { NodeSelection } from "prosemirror-state";
 import { Transform } from "prosemirror-transform";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { WebSocket } from "ws";
 
 import { open, type Doc } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
@@ -73,7 +72,6 @@ async function silentRelay(): Promise<string> {
   const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
   onTestFinished(() => void server.close());
   await once(server, "listening");
-  vi.stubGlobal("WebSocket", WebSocket);
   return `ws://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 

@@ -15,8 +15,6 @@ async function inNode(flags: string[], body: string): Promise<unknown> {
   const script = `
     import { list, open, workspace } from "driftwood-sync";
     import { fileStorage } from "driftwood-sync/node";
-    import { WebSocket } from "ws";
-    globalThis.WebSocket = WebSocket;
     const outcome = (call) => (async () => call())().then(() => "resolved", ({ code, message }) => code + ": " + message);
     const noise = () => Array.from({ length: 20_000 }, Math.random).join("");
     console.log(JSON.stringify(await (async () => { ${body} })()));`;

@@ -19,7 +19,7 @@ installVerification();
 // Read at once, as `import` does: by way of the threads it takes three times as long.
 const locate = () => WebAssembly.compile(readModule());
 
-/** Opens a document, in memory unless `storage` is an adapter. Relays need a global `WebSocket`; see the browser's entry. */
+/** Opens a document, in memory unless `storage` is an adapter. See the browser's entry. */
 export const open = <S = DocSnapshot, P = unknown>(name: string, options?: OpenOptions<NoInfer<P>> & SchemaOptions<S>): Promise<Doc<S, P>> =>
   openAt(locate, name, options) as Promise<Doc<any, any>>;
 

@@ -180,7 +180,7 @@ async function begin(holding: Holding, setup: Setup): Promise<DocumentFace> {
   const early: Parameters<Sink["tell"]>[] = [];
   // It would be offline for ever, and nobody knew why.
   if (setup.relays?.length && typeof WebSocket === "undefined") {
-    early.push(["error", "NO_WEBSOCKET", "globalThis.WebSocket is missing; use Node 22 or later, or assign the WebSocket of the ws package"]);
+    early.push(["error", "NO_WEBSOCKET", "globalThis.WebSocket is missing; assign an implementation to it, or omit the relay"]);
   }
   if (holding.identity !== undefined) holding.identity = setup.login?.identity ?? "";
   const { sink, faceOf } = sinkOf(holding, early);

@@ -50,8 +50,8 @@ type Export = (...args: unknown[]) => unknown;
 export function callExport(call: Export, ...args: unknown[]): unknown {
   checkSound();
   try {
-    // V8 11, which Node 20 has, aborts the process if it deoptimises a function during an inlined WebAssembly call that returns
-    // an object. A call through a proxy is never inlined.
+    // V8 11 (Chrome 110 to 119) can crash if it deoptimises a function during an inlined WebAssembly call that returns an
+    // object. A call through a proxy is never inlined.
     return new Proxy(call, {})(...args);
   } catch (error) {
     throw error instanceof WebAssembly.RuntimeError ? trapped(error) : error;

@@ -1,7 +1,6 @@
 import { open } from "driftwood-sync";
 import { seedPage } from "driftwood-sync/prosemirror";
 import { schema } from "prosemirror-schema-basic";
-import { WebSocket } from "ws";
 import { button, create, previewVersion, region, restoreVersion, saveVersion } from "./support/actions";
 import { expect, test } from "./support/test";
 
@@ -60,7 +59,6 @@ test("another writer's markup, script links and remote pictures stay inert", asy
   await notes.goOffline(true);
 
   const markup = "<img src=/tracker.png>";
-  Object.assign(globalThis, { WebSocket });
   const doc = await open(new URL(page.url()).hash.slice(1), { relay: relay.url });
   await doc.synced();
   const link = schema.text("click", [schema.mark("link", { href: "javascript:alert(1)" })]);

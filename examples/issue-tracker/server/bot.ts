@@ -1,16 +1,12 @@
 /** A bot is an ordinary client with its own token. This one labels the issues that mention a crash or an error. */
 import { workspace, type Workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
-import { WebSocket } from "ws";
 import { type Issue, PREFIX, type Summary, workspaceOptions } from "../shared/issue.ts";
 import { BOT } from "../shared/users.ts";
 import { DATA, RELAY_URL } from "./config.ts";
 import { signToken } from "./tokens.ts";
 
 export type Issues = Workspace<Issue, Summary | undefined>;
-
-// Node 20 has no WebSocket.
-if (!("WebSocket" in globalThis)) Object.assign(globalThis, { WebSocket });
 
 export async function startBot(): Promise<Issues> {
   const issues = await workspace(PREFIX, {

@@ -2,15 +2,11 @@
 import { type Doc, DriftwoodError, workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 import { type Review, type Suggestion, suggestions } from "driftwood-sync/suggestions";
-import { WebSocket } from "ws";
 import { PREFIX, schema, TEXT, titleOf } from "./model.ts";
 
 const RELAY_URL = process.env.RELAY_URL || "ws://127.0.0.1:4455";
 const RELAY_TIMEOUT_MS = Number(process.env.RELAY_TIMEOUT_MS) || 10_000;
 const AGENT_NAME = process.env.AGENT_NAME || "Agent";
-
-// Node 20 has no WebSocket.
-if (!("WebSocket" in globalThis)) Object.assign(globalThis, { WebSocket });
 
 const opening = workspace(PREFIX, {
   relay: RELAY_URL,

@@ -10,7 +10,6 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, describe, it } from "node:test";
 import { isDeepStrictEqual } from "node:util";
-import { WebSocket } from "ws";
 import { open } from "../../../wasm/dist/index.node.js";
 import { execute, installed, missing, run, startRelay, temporaryRoot, until } from "../support.mjs";
 import { closeLosingEdits } from "../teardown.mjs";
@@ -20,7 +19,6 @@ import { closeLosingEdits } from "../teardown.mjs";
 /** @typedef {Awaited<ReturnType<typeof startServer>>} Server */
 /** @typedef {ReturnType<typeof database>} Database */
 
-globalThis.WebSocket ??= WebSocket;
 const binaries = process.env.DRIFTWOOD_POSTGRES_BIN ?? "";
 const postgres = installed("--version", join(binaries, "initdb"));
 const pgbouncer = installed("--version", process.env.DRIFTWOOD_PGBOUNCER ?? "pgbouncer");

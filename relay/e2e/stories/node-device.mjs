@@ -1,13 +1,11 @@
 // Runs the app in Node, with one JSON request per line of standard input.
 import { createInterface } from "node:readline";
-import { WebSocket } from "ws";
 import * as attachments from "../../../wasm/dist/attachments.js";
 import * as encryption from "../../../wasm/dist/encryption.js";
 import { fileStorage } from "../../../wasm/dist/file-storage.js";
 import * as driftwood from "../../../wasm/dist/index.node.js";
 import { createApp } from "./app.mjs";
 
-globalThis.WebSocket ??= WebSocket;
 let storage;
 const run = createApp(
   { ...driftwood, ...attachments, ...encryption },

@@ -8,7 +8,6 @@ import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { chromium } from "playwright-core";
-import { WebSocket } from "ws";
 import { generateKey, Vault } from "../../../wasm/dist/encryption.js";
 import { open } from "../../../wasm/dist/index.node.js";
 import { forEachNote, textOf } from "./first-sync/notes.mjs";
@@ -34,7 +33,6 @@ const { values: options } = parseArgs({
 const [count, keystrokes, rounds] = [options.notes, options.keystrokes, options.rounds].map(Number);
 const MODES = ["plain", "encrypted"];
 const WARM_UP_KEYSTROKES = 100;
-globalThis.WebSocket ??= WebSocket;
 
 // The system's temporary folder may be in memory.
 const folder = join(import.meta.dirname, "../../../target/bench");

@@ -8,7 +8,6 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { chromium } from "playwright-core";
-import { WebSocket } from "ws";
 import { open } from "../../../wasm/dist/index.node.js";
 import { forEachNote, nameOf, textOf } from "./first-sync/notes.mjs";
 import { measureRefill } from "./first-sync/refill.mjs";
@@ -31,7 +30,6 @@ const { values: options } = parseArgs({
 const STACKS = ["driftwood", "yjs"];
 /** @param {string} file */
 const here = (file) => fileURLToPath(new URL(file, import.meta.url));
-globalThis.WebSocket ??= WebSocket;
 
 // The system's temporary folder may be in memory.
 mkdirSync(here("../../../target/bench"), { recursive: true });

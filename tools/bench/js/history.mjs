@@ -8,8 +8,6 @@ import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { setFlagsFromString } from "node:v8";
-import { WebSocket } from "ws";
 import { measureCost } from "./history/cost.mjs";
 import { automerge, driftwood, loro } from "./history/engines.mjs";
 import { stopServers } from "./servers.mjs";
@@ -31,9 +29,6 @@ const SAMPLES = 10;
 const versions = Number(options.versions);
 /** @param {string} file */
 const here = (file) => fileURLToPath(new URL(file, import.meta.url));
-globalThis.WebSocket ??= WebSocket;
-// Node 20 can abort when it deoptimises a function into which it has inlined a call to WebAssembly.
-setFlagsFromString("--no-turbo-inline-js-wasm-calls");
 
 // The system's temporary folder may be in memory.
 mkdirSync(here("../../../target/bench"), { recursive: true });

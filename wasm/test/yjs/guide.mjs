@@ -1,7 +1,7 @@
 /** The migration script of the manual, for its test and its benchmark. */
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import Database from "libsql";
+import { DatabaseSync } from "node:sqlite";
 
 const root = join(import.meta.dirname, "../../..");
 
@@ -18,12 +18,12 @@ export function prepareMigration(folder, pages) {
   writeFileSync(join(folder, "migrate.mjs"), script);
   writeFileSync(join(folder, "pages.mjs"), pages);
   symlinkSync(join(root, "node_modules"), join(folder, "node_modules"), "junction");
-  const database = new Database(join(folder, "hocuspocus.sqlite"));
+  const database = new DatabaseSync(join(folder, "hocuspocus.sqlite"));
   database.exec(
     "PRAGMA synchronous = OFF; CREATE TABLE documents (name varchar(255) NOT NULL UNIQUE, data blob NOT NULL)",
   );
   const store = database.prepare("INSERT OR REPLACE INTO documents VALUES (?, ?)");
-  return (name, data) => void store.run(name, Buffer.from(data));
+  return (name, data) => void store.run(name, data);
 }
 
 /** The arguments for Node in that folder. @param {string} relay @returns {string[]} */

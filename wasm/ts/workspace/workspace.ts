@@ -98,7 +98,7 @@ export async function workspaceAt<S, T>(
     errors.push(
       new DriftwoodError(
         "NO_WEBSOCKET",
-        "globalThis.WebSocket is missing; use Node 22 or later, or assign the WebSocket of the ws package",
+        "globalThis.WebSocket is missing; assign an implementation to it, or omit the relay",
       ),
     );
   }

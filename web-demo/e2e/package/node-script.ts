@@ -3,8 +3,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 
-const PRELUDE = `import * as dw from "driftwood-sync"; import { fileStorage } from "driftwood-sync/node"; import { WebSocket } from "ws";
-  globalThis.WebSocket ??= WebSocket;
+const PRELUDE = `import * as dw from "driftwood-sync"; import { fileStorage } from "driftwood-sync/node";
   const { folder, ...options } = JSON.parse(process.argv[1]);
   if (folder) options.storage = fileStorage(folder);
   const print = (value) => console.log(JSON.stringify(value));`;

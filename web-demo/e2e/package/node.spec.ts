@@ -4,8 +4,8 @@ import { expect, onRelay, test } from "./fixtures";
 
 /** Runs a script in a new Node process, which must exit by itself. */
 function run(relay, script) {
-  const start = `import { open, unsent } from "driftwood-sync"; import { WebSocket } from "ws";
-    globalThis.WebSocket ??= WebSocket; const relay = process.argv[1];`;
+  const start = `import { open, unsent } from "driftwood-sync";
+    const relay = process.argv[1];`;
   const options = { cwd: import.meta.dirname, env: { ...process.env, FORCE_COLOR: undefined } };
   return promisify(execFile)(process.execPath, ["--input-type=module", "--eval", start + script, relay.url], options);
 }

@@ -4,8 +4,7 @@ import { expect, test } from "./fixtures";
 
 /** Runs a script on the workspace `ws` in a new Node process, which must exit by itself. */
 async function run(relay, folder, script) {
-  const program = `import { workspace } from "driftwood-sync"; import { fileStorage } from "driftwood-sync/node"; import { WebSocket } from "ws";
-    globalThis.WebSocket ??= WebSocket;
+  const program = `import { workspace } from "driftwood-sync"; import { fileStorage } from "driftwood-sync/node";
     const ws = await workspace("notes/", { relay: process.argv[1], storage: fileStorage(process.argv[2]), summarize: ({ body }) => body });
     ws.on("error", console.log);
     ${script};

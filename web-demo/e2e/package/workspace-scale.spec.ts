@@ -1,12 +1,9 @@
 /** A large workspace on a new device. `DRIFTWOOD_FULL_SCALE=1` runs it with 10,000 notes. Times are printed, not asserted. */
 import { createHash } from "node:crypto";
 import { open } from "driftwood-sync";
-import { WebSocket } from "ws";
 import { FULL_SCALE } from "../support/scale";
 import { expect, test } from "./fixtures";
 import { call, openWorkspace, status, synced } from "./workspace-helpers";
-
-globalThis.WebSocket ??= WebSocket;
 
 // The module divides long work into tasks by its clock.
 test.use({ hasRealClock: true });
