@@ -25,6 +25,8 @@ export function stopClockWhenIdle(): void {
 
   function takeOver([module, imports]: unknown[]): unknown[] {
     const own = imports as WebAssembly.Imports;
+    // This is the HTTP parser of Node's `WebSocket` and `fetch`.
+    if ("env" in own) return [module, imports];
     nowMs = performance.now();
     replace(own, /\bperformance\.now\(\)/, () => () => nowMs);
     // Some tests move or stop the page's clocks. The module follows a jump of the date, and stays behind a stopped clock.
