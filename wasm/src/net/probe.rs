@@ -50,8 +50,13 @@ pub(super) async fn refusal(endpoints: &[Endpoint]) -> Option<Failure> {
     address::refusal(&statuses).map(Failure::from)
 }
 
-/// Classifies an error of Node by its code. Browsers hide these errors.
+/// Classifies an error of Node. Browsers hide these errors.
 pub(super) fn tls_fault(error: &JsValue) -> Option<TlsFault> {
+    // The HTTP parser of Node's `fetch` reports an answer that is not HTTP without a code.
+    let message = host::member(error, "message").as_string();
+    if message.is_some_and(|it| it.contains("Expected HTTP/")) {
+        return Some(TlsFault::ServerIsSecure);
+    }
     Some(match &*host::member(error, "code").as_string()? {
         "CERT_HAS_EXPIRED" | "CERT_NOT_YET_VALID" => TlsFault::OutOfDate,
         "ERR_TLS_CERT_ALTNAME_INVALID" => TlsFault::OtherHost,
