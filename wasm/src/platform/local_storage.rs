@@ -1,4 +1,4 @@
-//! `localStorage`, the only storage that a closing page can write in every browser. Workers and Node have none.
+//! `localStorage`, the only storage that a closing page can write in every browser. Workers have none, and Node's is not used.
 
 use js_sys::Object;
 use wasm_bindgen::prelude::*;
@@ -19,7 +19,16 @@ extern "C" {
 
 thread_local! {
     /// Taken once, because WebKit's `localStorage` is null in a window that a script is closing.
-    static STORAGE: Storage = host::global("localStorage").unchecked_into();
+    static STORAGE: Storage = find().unchecked_into();
+}
+
+/// Node has a `localStorage` too, and warns about any use of it. A host without IndexedDB has nothing to keep there.
+fn find() -> JsValue {
+    if host::global("indexedDB").is_object() {
+        host::global("localStorage")
+    } else {
+        JsValue::UNDEFINED
+    }
 }
 
 pub(crate) fn exists() -> bool {

@@ -88,7 +88,7 @@ pub(crate) enum LockResult {
     Held(Lock),
     /// Another holder has the lock.
     Busy,
-    /// This host has no Web Locks (an insecure origin, a sandboxed frame, Node).
+    /// This host has no Web Locks (an insecure origin, a sandboxed frame).
     Unsupported,
 }
 
