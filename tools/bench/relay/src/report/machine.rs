@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 pub(super) const NOTES: &str = "\
-Versions: @y/websocket-server 0.1.1 with y-leveldb, @hocuspocus/server 4.7.0 with its SQLite, y-sweet 0.9.1, tokio-tungstenite 0.29.
+Versions: @y/websocket-server 0.1.1 with y-leveldb, @hocuspocus/server 4.11.0 with its SQLite, y-sweet 0.9.1, tokio-tungstenite 0.29.
 
 The server runs on core 0 and the load generator on core 1, over loopback. Servers alternate within a round, and each scenario
 starts a new process. Figures are medians. CPU is the user and system time of all server threads. Latency is measured from an
@@ -92,7 +92,7 @@ pub(super) fn cluster_versions(site: &Site) -> String {
     let postgres = site.postgres.as_ref().map(|bin| bin.join("postgres"));
     let [postgres, redis] = [postgres, site.redis.clone()]
         .map(|program| version(program).unwrap_or_else(|| "unknown".to_owned()));
-    format!("Versions: PostgreSQL {postgres}, Redis {redis}, @hocuspocus/server 4.7.0.")
+    format!("Versions: PostgreSQL {postgres}, Redis {redis}, @hocuspocus/server 4.11.0.")
 }
 
 fn field(file: &str, name: &str, separator: char) -> String {
