@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 pub(super) const NOTES: &str = "\
-Versions: @y/websocket-server 0.1.1 with y-leveldb, @hocuspocus/server 4.11.0 with its SQLite, y-sweet 0.9.1, tokio-tungstenite 0.29.
+Versions: @y/websocket-server 0.1.1 with y-leveldb, @hocuspocus/server 4.11.0 with its SQLite, y-sweet 0.9.1, tokio-tungstenite 0.30.
 
 The server runs on core 0 and the load generator on core 1, over loopback. Servers alternate within a round, and each scenario
 starts a new process. Figures are medians. CPU is the user and system time of all server threads. Latency is measured from an
