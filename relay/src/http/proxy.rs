@@ -116,7 +116,8 @@ mod tests {
         ] {
             let mut headers = HeaderMap::new();
             for line in lines {
-                headers.append("x-forwarded-for", line.parse().expect("a header"));
+                let value = line.as_bytes().try_into().expect("a header");
+                headers.append("x-forwarded-for", value);
             }
             let remote = proxies.remote(peer.parse().expect("an address"), &headers);
             assert_eq!(remote.address.to_string(), client, "{lines:?}");
