@@ -7,6 +7,7 @@ import { createServer } from "node:http";
 import { join } from "node:path";
 import { test } from "node:test";
 import Provider from "oidc-provider";
+import { createMemoryAdapter } from "oidc-provider/lib/adapters/memory_adapter.js";
 import { chromium } from "playwright-core";
 import {
   certificate,
@@ -63,9 +64,11 @@ async function startNginx(t, upstream) {
 async function startProvider(t, origin) {
   const server = createServer();
   const issuer = `http://127.0.0.1:${await listen(t, server)}`;
-  /** Replaces the signing key. Sessions and refresh tokens survive in the provider's memory store. */
+  const adapter = createMemoryAdapter();
+  /** Replaces the signing key. Sessions and refresh tokens survive in the adapter. */
   const rotateKey = () => {
     const provider = new Provider(issuer, {
+      adapter,
       clients: [
         {
           client_id: "notes",
