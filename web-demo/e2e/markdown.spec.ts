@@ -23,6 +23,8 @@ for (const [name, doc] of Object.entries(texts)) {
       const known = new Set(blocksOf(before));
       const read = blocksOf(after).filter((block) => !known.has(block) && block.children.length > 0);
       expect(read.reduce((sum, block) => sum + block.length, 0), `at ${at}`).toBeLessThan(READ_MAX);
+      const fresh = EditorState.create({ doc: `${doc.slice(0, at)}x${doc.slice(at)}`, extensions: markdown() });
+      expect(String(after) === String(wholeTree(fresh)), `the tree at ${at} equals a fresh one`).toBe(true);
     }
   });
 }

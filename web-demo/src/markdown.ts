@@ -1,6 +1,7 @@
 /** Light Markdown for the editor: headings, emphasis, lists and links look like what they are; the text stays text. */
 import { HighlightStyle, Language, LanguageSupport, defineLanguageFacet, languageDataProp, syntaxHighlighting } from "@codemirror/language";
 import type { Extension } from "@codemirror/state";
+import { type Input, Parser, TreeFragment } from "@lezer/common";
 import { Strikethrough, TaskList, parser } from "@lezer/markdown";
 import type { MarkdownConfig } from "@lezer/markdown";
 import { tags } from "@lezer/highlight";
@@ -38,6 +39,22 @@ const markdownParser = parser.configure([
   { props: [languageDataProp.add((type) => (type.isTop ? data : undefined))] },
 ]);
 
+/**
+ * Before an edit, Lezer reuses only the blocks that a blank line separates from it. No edit affects a block that ends
+ * `PARAGRAPH_MAX` characters earlier, so this parser reuses those too.
+ */
+class ReusingParser extends Parser {
+  createParse(input: Input, fragments: readonly TreeFragment[], ranges: readonly { from: number; to: number }[]) {
+    const closed = fragments.map((fragment) => {
+      const { from, to, tree, offset, openStart, openEnd } = fragment;
+      const end = to - PARAGRAPH_MAX;
+      const isLong = openEnd && end > from && !input.read(end, to).includes("\n\n");
+      return isLong ? new TreeFragment(from, end, tree, offset, openStart, false) : fragment;
+    });
+    return markdownParser.createParse(input, closed, ranges);
+  }
+}
+
 const style = HighlightStyle.define([
   { tag: tags.heading1, class: "cm-heading cm-heading-1" },
   { tag: tags.heading2, class: "cm-heading cm-heading-2" },
@@ -53,5 +70,5 @@ const style = HighlightStyle.define([
 ]);
 
 export function markdown(): Extension {
-  return [new LanguageSupport(new Language(data, markdownParser, [], "markdown")), syntaxHighlighting(style)];
+  return [new LanguageSupport(new Language(data, new ReusingParser(), [], "markdown")), syntaxHighlighting(style)];
 }
