@@ -30,6 +30,7 @@ const chromiumOptions = (): LaunchOptions => ({
 
 const firefoxOptions = (): LaunchOptions => ({
   // Firefox as it is delivered, spoken to by WebDriver BiDi.
+  // Playwright stays at 1.64, because later versions need `emulation.setMediaFeaturesOverride`, which Firefox ESR 153 lacks.
   channel: "moz-firefox",
   executablePath: find("firefox-esr", "FIREFOX_PATH"),
   firefoxUserPrefs: {
