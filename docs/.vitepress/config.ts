@@ -5,7 +5,7 @@ import { pages } from "../scripts/pages.js";
 import { sidebar } from "./sidebar.js";
 
 /** The site has the manual, the top-level files and the benchmarks' pages. */
-const ON_SITE = /^(docs\/.+|[^/]+|bench\/(README|RESULTS)\.md)$/;
+const ON_SITE = /^(docs\/.+|[^/]+|tools\/bench\/(README|RESULTS)\.md)$/;
 
 /** Adapts Markdown that is written to be read in the repository. */
 function repositoryMarkdown(md: MarkdownRenderer): void {
