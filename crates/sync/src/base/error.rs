@@ -251,6 +251,7 @@ impl ProtocolError {
     }
 
     /// The explanation, with `#` in place of the value.
+    #[expect(clippy::too_many_lines, reason = "one arm for each code")]
     fn template(&self) -> &'static str {
         match self.denial() {
             Some(Denial::Expired) => return "the token has expired; sign in again",

@@ -152,12 +152,8 @@ impl Patched {
                     removed,
                 },
             ) => {
-                assert_eq!(
-                    entries
-                        .insert(key, Node::Value(value))
-                        .map(|it| it.to_value()),
-                    removed
-                );
+                let before = entries.insert(key, Node::Value(value));
+                assert_eq!(before.map(|it| it.to_value()), removed);
             }
             (Node::Map(entries), VersionOp::Delete { key, removed }) => {
                 assert_eq!(entries.remove(&key).unwrap().to_value(), removed);
