@@ -406,12 +406,6 @@ impl Core {
         self.session.report_references(name, deltas);
     }
 
-    /// Passes on a change that a sibling tab has not stored yet; see [`Node::receive_early`].
-    pub fn receive_early(&mut self, link: LinkId, name: &DocumentName, delta: Arc<[u8]>) {
-        self.session
-            .call(Call::ReceiveEarly(link, name.clone(), delta));
-    }
-
     /// Reports that the app waits until a relay has saved the whole document; see [`Node::request_ack`].
     pub fn request_ack(&mut self, name: &DocumentName) {
         self.session.call(Call::RequestAck(name.clone()));

@@ -278,7 +278,6 @@ impl<S: Shell> Driver<S> {
         self.is_pumping.set(false);
         shell.flush_links();
         self.review_burst(&shell);
-        let is_held = self.holds_writes(&shell);
         if self.is_suspended() {
             // A closing page may never run another task.
             self.commit_unless_failing();
@@ -286,7 +285,7 @@ impl<S: Shell> Driver<S> {
         } else if self.outdated().is_some() {
             shell.commit();
             shell.on(HostEvent::UnstorableChange);
-        } else if !is_held {
+        } else {
             shell.commit();
         }
         self.schedule_timer();
@@ -297,7 +296,7 @@ impl<S: Shell> Driver<S> {
 
     fn poll(&self, shell: &S, now: Time) -> Option<Command> {
         let bypasses =
-            self.sends_first(shell) || shell.write_failure().is_some() && self.may_send_unstored();
+            self.sends_first() || shell.write_failure().is_some() && self.may_send_unstored();
         let mut core = self.core_mut();
         core.set_bypasses_storage(bypasses);
         core.poll(now)

@@ -33,7 +33,6 @@ use crate::status::Status;
 #[derive(Debug)]
 pub(crate) enum Call {
     Input(Input),
-    ReceiveEarly(LinkId, DocumentName, Arc<[u8]>),
     RequestAck(DocumentName),
     OpenWorkspace(Arc<str>, Keep, Vec<WorkspaceEntry>),
     FetchUpdates(Arc<str>, bool),
@@ -183,9 +182,6 @@ impl Session {
         let mut keep = |new: &mut dyn Iterator<Item = Output>| outputs.extend(new);
         match call {
             Call::Input(input) => keep(&mut node.handle(now, input)),
-            Call::ReceiveEarly(link, name, delta) => {
-                keep(&mut node.receive_early(now, link, &name, delta));
-            }
             Call::RequestAck(name) => keep(&mut node.request_ack(now, &name)),
             Call::OpenWorkspace(prefix, kept, entries) => {
                 keep(&mut node.open_workspace(now, &prefix, kept, entries));

@@ -144,25 +144,6 @@ impl Node {
         self.finish_call()
     }
 
-    /// Accepts a change that another browser tab (the sibling) has written but not yet stored, before the change
-    /// arrives as a protocol message. The delta is ignored unless it applies without a gap and all its new changes
-    /// are the sibling's own.
-    ///
-    /// The I/O layer must keep the sibling's replica ID from being reused until it has stored the change itself.
-    pub fn receive_early(
-        &mut self,
-        now: Time,
-        link: LinkId,
-        document: &DocumentName,
-        delta: Arc<[u8]>,
-    ) -> impl Iterator<Item = Output> + '_ {
-        self.cx.start_call(now);
-        if let Some(channel) = self.early_channel(link, document, &delta) {
-            self.delta_arrived(link, channel, delta, Arrival::Early);
-        }
-        self.finish_call()
-    }
-
     /// On a client, asks the relays to acknowledge the changes that they have sent as soon as those are durable, instead of
     /// with their next batch. It has no effect without write access. Unless the client has made a change since the last
     /// request, it asks at most once per [`Limits::news_pause`](crate::Limits::news_pause).

@@ -145,7 +145,7 @@ impl RawClient {
     pub fn store_first(&self) {
         if let Some(client) = self.running() {
             client.stores_first.set(true);
-            client.store_now();
+            client.pump();
         }
     }
 

@@ -399,7 +399,7 @@ impl RawDocument {
         is_saved(level) && (!self.0.awaits_disk(level) || is_saved(Level::Local))
     }
 
-    /// Starts the writes that wait for a group or for a retry. Returns the argument of [`Self::check_save`].
+    /// Starts the writes that wait for a retry. Returns the argument of [`Self::check_save`].
     #[wasm_bindgen(js_name = storeNow)]
     pub fn store_now(&self) -> u32 {
         self.0.client.begin_storage_wait()

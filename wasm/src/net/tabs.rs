@@ -8,17 +8,12 @@
 //! Every message wakes every tab, so one `DATA` carries the frames for all of them: `[tab, bytes, tab, bytes, …]`.
 //! `STORED` needs no link. A closing tab sends it for each document with changes that it has stored but not sent.
 //!
-//! `EARLY` carries a change before it is stored, as `[lease, document, delta]`. Before a tab accepts one, it sends the writer
-//! `CHALLENGE` with `[lease, nonce]`, which `CONFIRM` echoes.
-//! An encrypted document uses `EARLY_ENCRYPTED`. A tab that has the name open as plain must not merge it, because it would upload the change.
-//!
 //! Each namespace has its own channel. The tabs of a signed-in user send `"3@user"` as the version, so that they link only
 //! with each other. A [`Notice`] is `["notice", tab, content]` and is for all users.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use driftwood_crdt::ReplicaId;
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::prelude::*;
 use web_sys::{BroadcastChannel, MessageEvent};
@@ -26,7 +21,6 @@ use web_sys::{BroadcastChannel, MessageEvent};
 use crate::platform::convert;
 use crate::platform::fields::{FromJs, field};
 use crate::platform::host::{self, Listener};
-use crate::storage::record::Format;
 use crate::storage::removal::Removal;
 use crate::util::sorted_map::SortedMap;
 
@@ -36,10 +30,6 @@ const WELCOME: f64 = 1.0;
 const DATA: f64 = 2.0;
 const BYE: f64 = 3.0;
 const STORED: f64 = 4.0;
-const EARLY: f64 = 5.0;
-const CHALLENGE: f64 = 6.0;
-const CONFIRM: f64 = 7.0;
-const EARLY_ENCRYPTED: f64 = 8.0;
 const NOTICE: &str = "notice";
 
 thread_local! {
@@ -122,22 +112,6 @@ impl FromJs for Notice {
     }
 }
 
-/// A change that a tab broadcasts before storing it, so that other tabs can show it sooner.
-pub(crate) struct EarlyChange {
-    /// The replica ID that the writing tab has leased from the shared pool.
-    pub(crate) lease: ReplicaId,
-    pub(crate) document: String,
-    pub(crate) format: Format,
-    pub(crate) delta: Vec<u8>,
-}
-
-/// Asks a tab whether it still holds the lock on a leased replica ID.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) struct Challenge {
-    pub(crate) lease: ReplicaId,
-    pub(crate) nonce: u64,
-}
-
 /// An event on the channel between tabs. A first `String` field is the other tab's name, unless stated otherwise.
 pub(crate) enum Event {
     /// A link to the named tab was established.
@@ -146,12 +120,6 @@ pub(crate) enum Event {
     Left(String),
     /// A protocol frame arrived from the named tab.
     Message(String, Vec<u8>),
-    /// The named tab sent a change before storing it.
-    Early(String, EarlyChange),
-    /// The named tab asks whether this tab still holds the lease on a replica ID.
-    Challenged(String, Challenge),
-    /// Another tab has confirmed that it still holds the lease on its replica ID.
-    Confirmed(Challenge),
     /// A closing tab stored changes to the named document without sending them.
     Stored(String),
     /// A message to all tabs arrived.
@@ -216,35 +184,6 @@ impl Tabs {
         !self.linked.borrow().is_empty()
     }
 
-    /// Sends an unstored change to all tabs.
-    pub(crate) fn send_early(
-        &self,
-        lease: ReplicaId,
-        document: &str,
-        format: Format,
-        delta: &[u8],
-    ) {
-        let (lease, delta) = (lease.get().into(), Uint8Array::from(delta));
-        let kind = match format {
-            Format::Plain => EARLY,
-            Format::Encrypted => EARLY_ENCRYPTED,
-        };
-        self.post_with(kind, None, &Array::of3(&lease, &document.into(), &delta));
-    }
-
-    pub(crate) fn challenge(&self, tab: &str, challenge: Challenge) {
-        self.post_challenge(CHALLENGE, tab, challenge);
-    }
-
-    pub(crate) fn confirm(&self, tab: &str, challenge: Challenge) {
-        self.post_challenge(CONFIRM, tab, challenge);
-    }
-
-    fn post_challenge(&self, kind: f64, tab: &str, Challenge { lease, nonce }: Challenge) {
-        let content = Array::of2(&lease.get().into(), &nonce.into());
-        self.post_with(kind, Some(tab), &content);
-    }
-
     /// Posts the queued frames as one message.
     pub(crate) fn flush(&self) {
         if let Some(unsent) = self.unsent.take() {
@@ -284,12 +223,15 @@ impl Tabs {
     }
 
     fn post(&self, kind: f64, to: Option<&str>) {
-        self.post_with(kind, to, &JsValue::NULL);
-    }
-
-    fn post_with(&self, kind: f64, to: Option<&str>, content: &JsValue) {
         self.flush();
-        post(&self.channel, &self.version, kind, &self.me, to, content);
+        post(
+            &self.channel,
+            &self.version,
+            kind,
+            &self.me,
+            to,
+            &JsValue::NULL,
+        );
     }
 
     fn receive(&self, data: &JsValue) {
@@ -342,40 +284,12 @@ impl Tabs {
                 events.extend(message.get(4).as_string().map(Event::Stored));
             } else if kind == BYE && linked.remove(&from).is_some() {
                 events.push(Event::Left(from));
-            } else if kind >= EARLY {
-                events.extend(early_event(kind, from, &message.get(4)));
             }
         }
         for event in events {
             (self.emit)(event);
         }
     }
-}
-
-/// Decodes `EARLY`, `EARLY_ENCRYPTED`, `CHALLENGE` or `CONFIRM`.
-#[allow(clippy::float_cmp, reason = "kinds are small integers")]
-fn early_event(kind: f64, from: String, content: &JsValue) -> Option<Event> {
-    let content: &Array = content.dyn_ref()?;
-    let lease = ReplicaId::new(content.get(0).try_into().ok()?);
-    if kind == EARLY || kind == EARLY_ENCRYPTED {
-        let change = EarlyChange {
-            lease,
-            document: content.get(1).as_string()?,
-            format: if kind == EARLY {
-                Format::Plain
-            } else {
-                Format::Encrypted
-            },
-            delta: content.get(2).dyn_ref::<Uint8Array>()?.to_vec(),
-        };
-        return Some(Event::Early(from, change));
-    }
-    let nonce = content.get(1).try_into().ok()?;
-    let challenge = Challenge { lease, nonce };
-    if kind == CHALLENGE {
-        return Some(Event::Challenged(from, challenge));
-    }
-    (kind == CONFIRM).then_some(Event::Confirmed(challenge))
 }
 
 /// Asks all tabs to reread a document from storage. Leaves no channel open.

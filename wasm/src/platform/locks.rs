@@ -16,13 +16,6 @@ extern "C" {
         options: &Object,
         callback: &JsValue,
     ) -> Result<Promise, JsValue>;
-
-    #[derive(Debug)]
-    type AbortController;
-    #[wasm_bindgen(constructor)]
-    fn new() -> AbortController;
-    #[wasm_bindgen(method)]
-    fn abort(this: &AbortController);
 }
 
 /// A lock that is held until this is dropped.
@@ -35,44 +28,6 @@ impl Drop for Lock {
     fn drop(&mut self) {
         // Resolving a promise cannot fail.
         let _ = self.release.call0(&JsValue::UNDEFINED);
-    }
-}
-
-/// A queued or granted request for a lock in shared mode. Dropping it withdraws the request or releases the lock.
-#[derive(Debug)]
-pub(crate) struct SharedLock {
-    controller: AbortController,
-    _lock: Lock,
-}
-
-impl SharedLock {
-    /// Queues for the lock `name`, and calls `settled` when it is granted or the request fails. Returns `None` without
-    /// Web Locks.
-    pub(crate) fn request(name: &str, settled: impl Fn() + 'static) -> Option<Self> {
-        let manager = host::member(&host::global("navigator"), "locks");
-        let manager: LockManager = manager.is_object().then(|| manager.unchecked_into())?;
-        let (controller, options) = (AbortController::new(), Object::new());
-        let signal = host::member(&controller, "signal");
-        Reflect::set(&options, &"mode".into(), &"shared".into()).ok()?;
-        Reflect::set(&options, &"signal".into(), &signal).ok()?;
-        let mut lock = None;
-        let held = Promise::new(&mut |release, _| lock = Some(Lock { release }));
-        let callback: Closure<dyn FnMut(JsValue) -> JsValue> = Closure::wrap(Box::new(move |_| {
-            settled();
-            held.clone().into()
-        }));
-        let callback = callback.into_js_value();
-        on_rejection(&manager.request(name, &options, &callback).ok()?, &callback);
-        Some(Self {
-            controller,
-            _lock: lock?,
-        })
-    }
-}
-
-impl Drop for SharedLock {
-    fn drop(&mut self) {
-        self.controller.abort();
     }
 }
 

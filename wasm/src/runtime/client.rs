@@ -5,9 +5,7 @@
 //! [`Setup`]: crate::setup::Setup
 
 pub(crate) mod connections;
-pub(crate) mod early_changes;
 pub(crate) mod encryption;
-mod guards;
 pub(crate) mod inbox;
 pub(crate) mod key_history;
 pub(crate) mod links;
@@ -32,7 +30,6 @@ use driftwood_sync::encryption::Cipher;
 use js_sys::{Array, Function, Promise, WeakSet};
 use wasm_bindgen::JsValue;
 
-use self::guards::Guards;
 use self::inbox::Inbox;
 use self::links::Links;
 use crate::net::tabs::Tabs;
@@ -80,7 +77,6 @@ pub(crate) struct Client {
     inbox: Inbox,
     /// The channel between the tabs, while this client has joined it.
     tabs: RefCell<Option<Rc<Tabs>>>,
-    pub(super) guards: Guards,
     /// The stored documents that the other tabs have yet to hear of, and the timer that tells them.
     written: (RefCell<BTreeSet<DocumentName>>, Timer),
     /// The function that supplies a new token. It returns a promise of a `Login`.

@@ -37,7 +37,7 @@ use crate::net::tabs;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::platform::memory;
-use crate::runtime::client::{Client, early_changes};
+use crate::runtime::client::Client;
 use crate::runtime::document::collector::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
 use crate::runtime::document::observation::Observation;
@@ -488,9 +488,6 @@ impl Document {
         if has_hashes {
             // The transaction that queues a file must come before the one that stores its reference.
             self.tell(Event::Hashes);
-        }
-        if !self.is_draft() {
-            early_changes::send_early(&self.client, &self.name, self.format, &delta);
         }
         self.submit_local(delta);
         if self.client.is_suspended() {

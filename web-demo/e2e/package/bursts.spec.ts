@@ -100,14 +100,44 @@ for (const [name, end] of Object.entries({
   });
 }
 
-test("a wait for an edit of the same task does not wait for the group", async ({ tab, relay }) => {
+test("a burst is stored although no timer runs", async ({ tab, relay }) => {
   await beginBurst(tab, { relay: relay.url });
+  await tab.run(() => {
+    Object.assign(window, { setTimeout: () => 0 });
+    const now = performance.now();
+    performance.now = () => now;
+    doc.text("body").insert(3, "d");
+  });
+  await expect.poll(() => onRelay(relay, "note")).toBe("abcd");
+  await expect.poll(tab.status).toMatchObject({ saved: { local: true } });
+});
+
+test("without a relay, typing reaches a sibling while the disk is busy, and survives a crash", async ({ tab, newTab }) => {
+  test.skip(inFirefox, "it stops tabs through Chromium's DevTools protocol");
+  const sibling = await newTab(tab);
+  for (const each of [tab, sibling]) await each.open("note");
+  await expect.poll(tab.status).toMatchObject({ peers: 1 });
+  const crashed = await replica(tab);
   await tab.run(() => {
     const now = performance.now();
     performance.now = () => now;
   });
-  await tab.write("d", "local");
-  expect(await tab.status()).toMatchObject({ saved: { local: true } });
+  await type(tab, "abc");
+  await expect.poll(async () => (await tab.dump()).split('["id",').length - 1).toBe(1);
+  await tab.run(() => doc.saved("local"));
+  const next = await newTab(tab);
+  const release = await blockWrites(tab, next);
+  await tab.run(() => void (IDBTransaction.prototype.commit = IDBObjectStore.prototype.put = () => ({})));
+  await type(tab, "d");
+  await expect.poll(sibling.text).toBe("abcd");
+  await crash(tab.page);
+  await release();
+
+  await next.open("note");
+  expect(await replica(next)).not.toBe(crashed);
+  await next.write("e");
+  await expect.poll(sibling.text).toMatch(/^abc(de|ed)$/);
+  await expect.poll(next.text).toBe(await sibling.text());
 });
 
 test("a burst is stored although the relay does not answer", async ({ tab, relay }) => {

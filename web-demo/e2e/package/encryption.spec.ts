@@ -62,7 +62,7 @@ test("a tab that has an encrypted name open as plain gets no content of the encr
   const plain = await newTab(tab);
   await plain.open(NAME, { plain: true });
   await openEncrypted(tab, [relay.url]);
-  // Other tabs accept early changes only after a handshake, which the first edit starts.
+  // The third edit begins a burst, whose changes are sent before they are stored.
   for (let edit = 0; edit < 3; edit++) await tab.write(SECRET, "relay");
   await tab.run(() => doc.discardUnsent());
   await tab.write("last", "relay");

@@ -1,8 +1,6 @@
 //! Executes the commands of the core.
 
-use driftwood_sync::{
-    DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, ProtocolError, deletion,
-};
+use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, ProtocolError};
 
 use super::io::{Content as _, Event, HostEvent, Record, Shell, Stage, Write};
 use super::{Driver, Error};
@@ -59,12 +57,9 @@ impl<S: Shell> Driver<S> {
                 if is_unsent {
                     document.store_outbox_entry();
                 }
-                if document.persistent.get() && self.sends_first(shell) {
+                if document.persistent.get() && self.sends_first() {
                     // Other tabs hear of the change when it is stored.
                     self.mark_dirty(&document.name);
-                    if document.is_background() || deletion::removes_stored_content(&delta) {
-                        self.expire_hold();
-                    }
                 } else if self.core().sends_unstored(&document.name) {
                     self.note_written(&document.name);
                 }

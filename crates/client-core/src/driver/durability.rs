@@ -159,8 +159,8 @@ impl<S: Shell> Driver<S> {
         if !self.options.outlives_storage {
             return;
         }
-        // Changes may be sent unstored once no later session can use their replica IDs.
-        for replica in shell.guarded_ids().into_iter().chain(self.leased_id()) {
+        // Changes may be sent unstored once no later session can use their replica ID.
+        if let Some(replica) = self.leased_id() {
             if self.has_links() {
                 self.retire_id(replica);
             }

@@ -76,7 +76,6 @@ impl<S: Shell> Driver<S> {
     pub(super) fn may_send_unstored(&self) -> bool {
         self.options.outlives_storage
             && (self.current_lease().as_ref()).is_some_and(Lease::is_for_session)
-            && self.shell().guarded_ids().is_empty()
     }
 
     /// Removes an ID from the pool, because another writer has used it or storage is failing.
@@ -96,9 +95,8 @@ impl<S: Shell> Driver<S> {
     }
 
     pub(super) fn on_retired(&self, replica: ReplicaId) {
-        match &mut *self.storage.lease.borrow_mut() {
-            Some(lease) if lease.replica == replica => lease.is_retired = true,
-            _ => self.shell().on_guarded_id_retired(replica),
+        if let Some(lease) = &mut *self.storage.lease.borrow_mut() {
+            lease.is_retired |= lease.replica == replica;
         }
         self.pump();
     }

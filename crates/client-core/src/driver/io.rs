@@ -464,14 +464,6 @@ pub trait Storage: Host {
     fn retire_without_storage(&self, replica: ReplicaId, failure: &Self::Error) -> bool {
         false
     }
-
-    /// Returns the pooled IDs of other tabs under which this one holds unstored changes.
-    fn guarded_ids(&self) -> Vec<ReplicaId> {
-        Vec::new()
-    }
-
-    /// Called when one of those IDs has left the pool.
-    fn on_guarded_id_retired(&self, replica: ReplicaId) {}
 }
 
 /// A write to the stored copy of an open document.

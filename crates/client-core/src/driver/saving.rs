@@ -18,7 +18,6 @@ impl<S: Shell> Driver<S> {
         if shell.write_failure().is_some() {
             shell.commit_now();
         }
-        self.store_now();
         failures
     }
 

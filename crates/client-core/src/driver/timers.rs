@@ -15,7 +15,7 @@ pub(super) type Deadline = Cell<Option<Time>>;
 pub(super) struct Timers {
     /// When the collected acknowledgements are stored.
     pub(super) acks: Deadline,
-    /// When a burst stores its changes, or ends.
+    /// When a burst ends.
     pub(super) burst: Deadline,
     /// When storage is opened again.
     pub(super) recovery: Deadline,

@@ -17,7 +17,6 @@ use crate::base::memory::{Growth, counted_bytes};
 use crate::base::rights::Right;
 use crate::node::Node;
 use crate::protocol::event::Event;
-use crate::protocol::input::LinkKind;
 use crate::protocol::message::{Message, Part};
 use crate::protocol::output::{Level, Output};
 use crate::relay::admission::{Arrival, HeldDelta};
@@ -228,25 +227,6 @@ impl Node {
             }
         }
         incoming::resume_waiting(&mut self.cx, &mut self.reassembly);
-    }
-
-    /// The channel under which the other tab has opened the document; `None` unless [`Node::receive_early`] may
-    /// accept this delta.
-    pub(super) fn early_channel(
-        &self,
-        link: LinkId,
-        name: &DocumentName,
-        delta: &[u8],
-    ) -> Option<Channel> {
-        let document = self.cx.documents.by_name(name)?;
-        let peer = document.peers.get(&link)?;
-        let (from, to) = Delta::span(delta).ok()?;
-        let is_own_or_known =
-            |(replica, seq)| Some(replica) == peer.own || seq <= document.version.get(replica);
-        let applies = self.cx.links.get(&link)?.kind == LinkKind::Tab
-            && document.version.includes(&from)
-            && to.iter().all(is_own_or_known);
-        peer.their_channel.filter(|_| applies)
     }
 
     /// Advances the document's version by a validated delta, and passes the delta to storage.

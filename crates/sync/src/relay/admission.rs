@@ -63,8 +63,6 @@ pub(crate) enum Arrival {
     Sealed,
     /// The delta arrived earlier, and was held back until the I/O layer had found all of its anchors.
     Checked,
-    /// The delta came from another tab through `Node::receive_early`, outside the link's message order.
-    Early,
     /// The delta arrived earlier, and was held back until the I/O layer had measured how much it grows the document.
     Measured(Growth),
 }

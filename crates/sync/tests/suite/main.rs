@@ -6,7 +6,6 @@ mod convergence;
 mod deletions;
 mod delivery;
 mod devices;
-mod early_changes;
 mod encryption;
 mod flows;
 mod greed;

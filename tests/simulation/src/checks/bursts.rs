@@ -8,9 +8,8 @@ use crate::story::{Profile, User};
 use crate::violation::Kind;
 use crate::world::World;
 
-/// The promised times, plus an eighth for a slow clock and 100 ms for two transactions.
-const SAVED_ANYWHERE_MS: u64 = 400;
-const STORED_MS: u64 = 1_250;
+/// The time for two transactions: the running one, and the one with the edit.
+const STORED_MS: u64 = 100;
 
 /// An edit that is not on its device's disk yet.
 pub(super) struct Unstored {
@@ -49,14 +48,9 @@ impl World {
             let is_stored = disk.version(edit.user, &edit.name).contains(edit.dot);
             let is_published = self.published(&edit.name).contains(edit.dot);
             self.monitor.tally.early_sends += usize::from(is_published && !is_stored);
-            let limit = if is_published {
-                STORED_MS
-            } else {
-                SAVED_ANYWHERE_MS
-            };
             if is_published && !is_stored && disk.has_pooled(edit.user, &edit.name, edit.dot) {
                 self.report_on(Kind::DotReusable, index, &edit.name);
-            } else if self.now > edit.made_at + limit {
+            } else if self.now > edit.made_at + STORED_MS {
                 self.report_on(Kind::StoredLate, index, &edit.name);
             } else if !is_stored {
                 self.monitor.watches[index].unstored.push(edit);

@@ -3,9 +3,9 @@
 use driftwood_sync::{Input, LinkId};
 
 use crate::net::socket;
+use crate::runtime::client::Client;
 use crate::runtime::client::inbox::Message;
 use crate::runtime::client::links::Endpoint;
-use crate::runtime::client::{Client, early_changes};
 
 /// Registers a new link.
 pub(super) fn connected(client: &Client, endpoint: Endpoint) {
@@ -45,20 +45,15 @@ pub(super) fn on_socket_event(client: &Client, index: usize, event: socket::Even
 
 /// Passes a dequeued message to the node.
 pub(super) fn received(client: &Client, from: &Endpoint, message: Message) {
-    match (message, from) {
-        (Message::Binary(mut bytes), _) => {
+    match message {
+        Message::Binary(mut bytes) => {
             client.links.count(from.relay().is_some(), 0, bytes.len());
             on_link(client, from, &mut |link| Input::Received {
                 link,
                 bytes: std::mem::take(&mut bytes),
             });
         }
-        (Message::Text, _) => on_link(client, from, &mut |link| Input::ReceivedText { link }),
-        (Message::Early(change), Endpoint::Tab(tab)) => {
-            client.links.count(false, 0, change.delta.len());
-            early_changes::receive_early(client, tab, &change);
-        }
-        (Message::Early(_), Endpoint::Relay(_)) => {}
+        Message::Text => on_link(client, from, &mut |link| Input::ReceivedText { link }),
     }
     client.run_overdue_timer();
 }

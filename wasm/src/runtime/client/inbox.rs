@@ -4,7 +4,6 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
-use crate::net::tabs::EarlyChange;
 use crate::platform::host::{self, Timer};
 use crate::runtime::client::links::Endpoint;
 
@@ -19,7 +18,6 @@ pub(crate) enum Message {
     Binary(Vec<u8>),
     /// The protocol forbids text messages.
     Text,
-    Early(EarlyChange),
 }
 
 impl Message {

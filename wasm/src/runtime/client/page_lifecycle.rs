@@ -53,7 +53,8 @@ fn stash_if_hidden(client: &Client) {
     client.is_in_view.set(is_in_view());
     if is_hidden && !client.is_suspended() {
         client.documents().iter().for_each(|it| it.commit());
-        client.store_now();
+        // This ends a burst.
+        client.pump();
         client.commit_unless_failing();
         stashing::save(client);
         stashing::resume(client);

@@ -14,7 +14,6 @@ use wasm_bindgen_futures::JsFuture;
 use crate::net::socket::Socket;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Clock, Timer};
-use crate::runtime::client::guards::Guards;
 use crate::runtime::client::inbox::Inbox;
 use crate::runtime::client::links::Links;
 use crate::runtime::client::{
@@ -77,7 +76,6 @@ fn create(setup: &Setup) -> Rc<Client> {
             links: Links::new(sockets.collect()),
             inbox: Inbox::new(timer(|client| client.inbox.turn()), Box::new(deliver)),
             tabs: RefCell::default(),
-            guards: Guards::default(),
             written: (RefCell::default(), timer(siblings::announce_written)),
             token_source: RefCell::default(),
             known_providers: WeakSet::new(),

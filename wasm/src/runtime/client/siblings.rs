@@ -8,7 +8,7 @@ use crate::net::tabs::{self, Notice, Tabs};
 use crate::platform::host;
 use crate::runtime::client::inbox::Message;
 use crate::runtime::client::links::Endpoint;
-use crate::runtime::client::{Client, connections, early_changes, encryption, key_history};
+use crate::runtime::client::{Client, connections, encryption, key_history};
 use crate::storage::record::Format;
 use crate::storage::removal::Removal;
 
@@ -36,10 +36,9 @@ pub(super) fn join(client: &Client) {
     );
 }
 
-/// Sends the pending notices, closes the guards and leaves the channel.
+/// Sends the pending notices and leaves the channel.
 pub(crate) fn leave(client: &Client) {
     announce_written(client);
-    early_changes::close_guards(client, &|_| true);
     if let Some(tabs) = client.tabs.take() {
         tabs.leave();
     }
@@ -101,13 +100,6 @@ fn tab_event(client: &Client, event: tabs::Event) {
         tabs::Event::Message(tab, bytes) => client
             .inbox
             .push(Endpoint::Tab(tab), Message::Binary(bytes)),
-        tabs::Event::Early(tab, change) => client
-            .inbox
-            .push(Endpoint::Tab(tab), Message::Early(change)),
-        tabs::Event::Challenged(tab, challenge) => {
-            early_changes::answer_challenge(client, &tab, challenge);
-        }
-        tabs::Event::Confirmed(challenge) => client.guards.confirm(challenge),
         tabs::Event::Notice(notice) => on_notice(client, notice),
         tabs::Event::Stored(name) => {
             if let Ok(name) = DocumentName::new(&name) {

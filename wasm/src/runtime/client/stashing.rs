@@ -2,8 +2,7 @@
 
 use std::rc::Rc;
 
-use driftwood_client_core::driver::io::{Content as _, Storage as _};
-use driftwood_crdt::ReplicaId;
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_sync::Level;
 use wasm_bindgen::{JsCast as _, JsValue};
 
@@ -93,13 +92,6 @@ fn unstored(document: &Document) -> Changes {
     }
 }
 
-/// The pooled replica IDs under which this tab may hold unstored changes.
-fn replicas(client: &Client) -> Vec<ReplicaId> {
-    let mut replicas = client.guarded_ids();
-    replicas.extend(client.locked_id());
-    replicas
-}
-
 /// Brings the client's entry up to date. Call it after every change while the page is hidden, or the client is outdated.
 pub(crate) fn save(client: &Client) {
     if !has_stash(client) {
@@ -113,8 +105,7 @@ pub(crate) fn save(client: &Client) {
         .collect();
     let entry = &mut *client.stashed.borrow_mut();
     if entry.documents != documents {
-        let mut new = replicas(client);
-        new.retain(|it| !entry.replicas.contains(it));
+        let new = client.locked_id().filter(|it| !entry.replicas.contains(it));
         entry.replicas.extend(new);
         let written = stash::write(&client.database(), &entry.key, &documents, &entry.replicas);
         entry.key = written.key;
@@ -133,7 +124,8 @@ fn guard_unload() -> Option<Listener> {
 /// Writes an entry for one document.
 fn save_alone(document: &Document) {
     let (client, database) = (&document.client, document.client.database());
-    stash::write(&database, "", &[unstored(document)], &replicas(client));
+    let replica = client.locked_id();
+    stash::write(&database, "", &[unstored(document)], replica.as_slice());
 }
 
 /// Stashes the changes of a document that closes while storage is failing.

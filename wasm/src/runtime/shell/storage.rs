@@ -56,7 +56,6 @@ fn store_before_upgrade(client: &Client) {
         document.commit();
         document.store_journal();
     }
-    client.store_now();
     client.commit_now();
 }
 
@@ -422,13 +421,5 @@ impl Storage for Client {
     fn retire_without_storage(&self, replica: ReplicaId, failure: &Failure) -> bool {
         failure.code != "STORAGE_FULL"
             && replica_pool::retire_without_database(&self.setup.borrow(), replica)
-    }
-
-    fn guarded_ids(&self) -> Vec<ReplicaId> {
-        self.guards.needed_ids(self.store().as_deref())
-    }
-
-    fn on_guarded_id_retired(&self, replica: ReplicaId) {
-        self.guards.retire(replica);
     }
 }

@@ -81,7 +81,6 @@ impl<S: Shell> Workspace<S> {
         waiters.set(waiters.get() + 1);
         // The relay delays the news of changes, and sends it before it answers.
         let probe = self.client.ask_relays();
-        self.client.store_now();
         self.hurry();
         if self.is_stored()
             && self.client.options.has_outbox()
