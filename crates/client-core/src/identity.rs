@@ -3,6 +3,7 @@
 //! A shell leases an ID from a stored pool, so that documents do not gain an ID in every session. A leased ID may have been
 //! used elsewhere, if the storage was copied or restored from a backup, and two changes would then share a dot. Unless the
 //! shell can rule that out, edits use a new *private* ID until a relay confirms the leased ID's sequence number.
+//! Without a relay, each session that edits a document therefore adds an ID to it, up to [a bound](Trust::AtHalfOfLimit).
 //!
 //! An app that reads the ID may record it as the author of later edits. Reading therefore [pins](Identity::pin) the ID: it
 //! then changes only if continuing under it would be unsafe.
@@ -12,11 +13,13 @@
 //!
 //! A document may salt the pool's IDs, so that an app can merge one document into another.
 
-use driftwood_crdt::{Dot, ReplicaId, VersionVector};
+use driftwood_crdt::{Dot, ReplicaId, VersionVector, limits};
 use driftwood_sync::family;
 
 /// See [`Trust::WithManyIds`]. Each ID adds up to 16 bytes to the version vector.
 const MANY_IDS: usize = 128;
+/// See [`Trust::AtHalfOfLimit`].
+const HALF_OF_LIMIT: usize = limits::REPLICAS_MAX / 2;
 
 /// Returns a new random ID.
 pub type Fresh<'a> = &'a dyn Fn() -> ReplicaId;
@@ -29,12 +32,29 @@ pub fn salted(replica: ReplicaId, salt: u64) -> ReplicaId {
 /// When a leased ID may write without a relay's confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// Always: the ID is new, the storage detects copies, or there is no relay to ask.
+    /// Always: the ID is new, or the storage detects copies.
     Always,
     /// In a document that has more than 128 IDs, where further private IDs would cost too much.
     WithManyIds,
+    /// In a document that has more than half of the IDs that it may have. The other half is kept for new writers.
+    AtHalfOfLimit,
     /// Never.
     Never,
+}
+
+impl Trust {
+    /// Adapts a shell's trust to a stored copy. `has_synced` is whether a relay has acknowledged any of its changes.
+    ///
+    /// Only a relay can reveal a second writer, so a copy that none checks takes private IDs for as long as it can afford them.
+    #[must_use]
+    pub fn for_copy(self, has_relay: bool, has_synced: bool) -> Self {
+        match self {
+            Self::WithManyIds if !(has_relay && has_synced) => Self::AtHalfOfLimit,
+            // No confirmation would ever end the use of private IDs.
+            Self::Never if !has_relay => Self::AtHalfOfLimit,
+            other => other,
+        }
+    }
 }
 
 /// What the shell knows about a document that it is opening.
@@ -61,7 +81,7 @@ pub struct PreviousIds {
     wrote: VersionVector,
     /// See [`Identity::missing`].
     missing: VersionVector,
-    /// The leased ID, if a relay confirmed it.
+    /// The leased ID, if it was trusted or a relay confirmed it.
     verified: Option<ReplicaId>,
     private: Option<ReplicaId>,
 }
@@ -164,6 +184,7 @@ impl Identity {
         let is_trusted = match opening.trust {
             Trust::Always => true,
             Trust::WithManyIds => opening.version.len() > MANY_IDS,
+            Trust::AtHalfOfLimit => opening.version.len() > HALF_OF_LIMIT,
             Trust::Never => false,
         };
         let written = previous
@@ -348,10 +369,8 @@ impl Identity {
     }
 
     /// Returns what the next [`Self::open`] in this process needs to know.
-    pub fn close(&self, version: &VersionVector, has_relay: bool) -> PreviousIds {
-        // Without a relay, the leased ID is trusted but not confirmed.
-        let verified =
-            (has_relay && !self.is_private && self.is_lease_trusted).then_some(self.current);
+    pub fn close(&self, version: &VersionVector) -> PreviousIds {
+        let verified = (!self.is_private && self.is_lease_trusted).then_some(self.current);
         // If the earlier ID can still be resumed, nothing was written this time.
         if let Some(last) = self.resumable {
             let wrote = [(last.replica, last.seq)].into_iter().collect();
@@ -533,11 +552,11 @@ mod tests {
             is_volatile: true,
             ..opening(&empty)
         };
-        let previous = first_edit(&volatile).close(&downloaded, true);
+        let previous = first_edit(&volatile).close(&downloaded);
         // Reading the ID without an edit must not forget the earlier one.
         let mut reader = Identity::open(&volatile, &previous, &|| OTHER);
         reader.pin(None, &empty, &|| OTHER);
-        let previous = reader.close(&empty, true);
+        let previous = reader.close(&empty);
         for (when_pinned, expected) in [(&downloaded, PRIVATE), (&empty, OTHER)] {
             let mut identity = Identity::open(&volatile, &previous, &|| OTHER);
             identity.pin(None, when_pinned, &|| OTHER);
@@ -565,10 +584,11 @@ mod tests {
     }
 
     #[test]
-    fn a_confirmed_lease_stays_trusted_after_reopening_only_if_there_was_a_relay() {
+    fn a_lease_is_trusted_after_reopening_only_if_it_was_before() {
         let stored = version(&[(LEASE, 5)]);
-        for (has_relay, expected) in [(true, LEASE), (false, PRIVATE)] {
-            let previous = Identity::trusted(LEASE).close(&stored, has_relay);
+        let unconfirmed = Identity::open(&opening(&stored), &PreviousIds::default(), &|| OTHER);
+        for (identity, expected) in [(Identity::trusted(LEASE), LEASE), (unconfirmed, PRIVATE)] {
+            let previous = identity.close(&stored);
             assert_eq!(
                 edited(&opening(&stored), &previous, PRIVATE).current(),
                 expected
@@ -577,9 +597,48 @@ mod tests {
     }
 
     #[test]
+    fn two_copies_of_a_storage_that_no_relay_checks_write_under_different_ids() {
+        let stored = (0..1_000)
+            .map(|id| (ReplicaId::new(1_000 + id), 1))
+            .collect();
+        for (has_relay, has_synced) in [(false, false), (false, true), (true, false)] {
+            let copy = Opening {
+                trust: Trust::WithManyIds.for_copy(has_relay, has_synced),
+                ..opening(&stored)
+            };
+            for fresh in [PRIVATE, OTHER] {
+                assert_eq!(
+                    edited(&copy, &PreviousIds::default(), fresh).current(),
+                    fresh
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn sessions_without_a_relay_leave_half_of_a_documents_ids_unused() {
+        for trust in [Trust::WithManyIds, Trust::Never] {
+            for (ids, expected) in [(16_384, PRIVATE), (16_385, LEASE)] {
+                let stored = (0..ids).map(|id| (ReplicaId::new(1_000 + id), 1)).collect();
+                let identity = first_edit(&Opening {
+                    trust: trust.for_copy(false, false),
+                    ..opening(&stored)
+                });
+                assert_eq!(identity.current(), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn a_copy_that_a_relay_checks_keeps_the_shells_trust() {
+        assert_eq!(Trust::WithManyIds.for_copy(true, true), Trust::WithManyIds);
+        assert_eq!(Trust::Never.for_copy(true, false), Trust::Never);
+    }
+
+    #[test]
     fn a_reopened_document_reuses_its_private_id() {
         let stored = version(&[(PRIVATE, 3)]);
-        let previous = first_edit(&opening(&version(&[]))).close(&stored, true);
+        let previous = first_edit(&opening(&version(&[]))).close(&stored);
         assert_eq!(
             edited(&opening(&stored), &previous, OTHER).current(),
             PRIVATE
@@ -588,7 +647,7 @@ mod tests {
 
     #[test]
     fn a_document_reopened_without_its_last_changes_uses_none_of_its_earlier_ids() {
-        let previous = first_edit(&opening(&version(&[]))).close(&version(&[(PRIVATE, 3)]), true);
+        let previous = first_edit(&opening(&version(&[]))).close(&version(&[(PRIVATE, 3)]));
         let stored = version(&[(PRIVATE, 2)]);
         let trusted = Opening {
             trust: Trust::Always,
@@ -604,12 +663,12 @@ mod tests {
             trust: Trust::Always,
             ..opening(version)
         };
-        let mut previous = Identity::trusted(LEASE).close(&repaired, true);
+        let mut previous = Identity::trusted(LEASE).close(&repaired);
         for _ in 0..3 {
             let mut identity = edited(&trusted(&stored), &previous, PRIVATE);
             identity.use_lease(LEASE);
             assert_eq!(identity.used(), [PRIVATE]);
-            previous = identity.close(&stored, true);
+            previous = identity.close(&stored);
         }
         assert_eq!(
             edited(&trusted(&repaired), &previous, OTHER).used(),
@@ -624,9 +683,9 @@ mod tests {
             is_volatile: true,
             ..opening(&empty)
         };
-        let previous = first_edit(&volatile).close(&version(&[(PRIVATE, 3)]), true);
+        let previous = first_edit(&volatile).close(&version(&[(PRIVATE, 3)]));
         // Opening and closing without an edit must not forget the ID.
-        let previous = Identity::open(&volatile, &previous, &|| OTHER).close(&empty, true);
+        let previous = Identity::open(&volatile, &previous, &|| OTHER).close(&empty);
         for (downloaded, expected) in [(3, PRIVATE), (2, OTHER)] {
             let mut identity = Identity::open(&volatile, &previous, &|| OTHER);
             identity.before_edit(None, &version(&[(PRIVATE, downloaded)]), &|| OTHER);

@@ -65,6 +65,7 @@ test("after a crash in a burst, the next tab takes a new ID and gets the unstore
   await crash(tab.page);
   await release();
 
+  expect(await isPooled(next)).toBe(false);
   await next.open("note");
   expect([await next.text(), (await replica(next)) === crashed]).toEqual(["abc", false]);
   await next.write("e");
@@ -96,7 +97,12 @@ for (const [name, end] of Object.entries({
     await tab.page.close();
     await expect.poll(() => next.run(async () => (await navigator.locks.query()).held.length)).toBe(0);
     await next.open("note");
-    expect([await next.text(), await replica(next)]).toEqual(["abcd", id]);
+    expect(await next.text()).toBe("abcd");
+    await next.close();
+    // A tab writes under a pooled ID once a relay has confirmed it.
+    await next.open("note", { relay: relay.url });
+    await next.synced();
+    expect(await replica(next)).toBe(id);
   });
 }
 
@@ -112,7 +118,10 @@ test("a burst is stored although no timer runs", async ({ tab, relay }) => {
   await expect.poll(tab.status).toMatchObject({ saved: { local: true } });
 });
 
-test("without a relay, typing reaches a sibling while the disk is busy, and survives a crash", async ({ tab, newTab }) => {
+test("without a relay, typing reaches a sibling while the disk is busy, and survives a crash", async ({
+  tab,
+  newTab,
+}) => {
   test.skip(inFirefox, "it stops tabs through Chromium's DevTools protocol");
   const sibling = await newTab(tab);
   for (const each of [tab, sibling]) await each.open("note");

@@ -281,7 +281,7 @@ impl<S: Shell> Document<S> {
             return;
         }
         let (setup, ids, version) = (client.setup.borrow(), self.ids.borrow(), content.version());
-        let previous = ids.close(&version, !setup.relays.is_empty());
+        let previous = ids.close(&version);
         let owner = self.owner.borrow();
         let lacks_changes = self.persistent.get() && self.unsaved(Level::Local) > 0
             || client.locked_id().is_some() && previous.has_missing_changes();

@@ -105,14 +105,15 @@ impl<S: Shell> Driver<S> {
         // A copy without metadata gets a new salt, so its salted replica ID cannot have been used before.
         let is_unique =
             !has_metadata || self.current_lease().as_ref().is_none_or(|it| it.is_unique);
-        let is_trusted = is_unique || setup.relays.is_empty();
+        let has_relay = !setup.relays.is_empty();
         drop(setup);
+        let acks = copy.acks(&decoded.version);
         let opening = Opening {
             lease,
-            trust: if is_trusted {
+            trust: if is_unique {
                 Trust::Always
             } else {
-                shell.trust()
+                shell.trust().for_copy(has_relay, !acks.relay.is_empty())
             },
             salt,
             version: &decoded.version,
@@ -134,7 +135,6 @@ impl<S: Shell> Driver<S> {
         document.has_metadata.set(has_metadata);
         let mark = copy.origin.take_if(|it| marks_empty_copy(it));
         document.has_synced_empty.set(mark.is_some());
-        let acks = copy.acks(&decoded.version);
         let is_unchanged_download = !self.options.has_outbox()
             && (self.core()).has_closed_unreadable(&document.name, &decoded.version);
         let draft = Draft {
