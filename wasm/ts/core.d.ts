@@ -251,9 +251,10 @@ export interface WorkspaceSink {
 export type RawHiddenEdit = [document: string, path: (string | number)[], kind: RawKind, content: import("./types.js").Value, isOwn: boolean];
 
 export type WorkspaceAction = "store" | "read" | "edit" | "create" | "delete" | "discard" | "restore" | "recover";
-export type StorageWrite = [key: unknown, value: unknown];
-/** A local copy. It has no `indexKey` if it is open and not stored. */
-export type CopyInfo = [name: string, indexKey: unknown, marker: string, version: Uint8Array, bytes: number, content: unknown, hasRemovals: boolean];
+/** A local copy. Its owner is `null` for a guest, and `undefined` if the copy is open and not stored. */
+export type CopyInfo = [name: string, owner: string | null | undefined, version: Uint8Array, bytes: number, content: unknown];
+/** The index row of a copy at a version. */
+export type IndexWrite = [name: string, owner: string | null, version: Uint8Array, row: string];
 
 export interface RawWorkspaceStatus extends Pick<Status, "state" | "refusal" | "persistent"> {
   /** Whether a relay is connected and its listing is current. */
@@ -290,20 +291,22 @@ export class RawWorkspace {
   owner(): string | undefined;
   references(name: string): Promise<[sha256: string, size: number, key?: string][]>;
   storedNames(): Promise<string[]>;
-  readIndex(bounds: string[]): Promise<[key: [section: string, name: string, prefix?: string], value: Uint8Array | string][]>;
+  readIndex(names: string[]): Promise<[name: string, version: Uint8Array, row: string][]>;
   isOpen(name: string): boolean;
   covers(name: string): boolean;
   isStoring(): boolean;
   isFollowing(): boolean;
   isReadOnly(name: string): boolean;
   inspect(name: string, withContent: boolean): Promise<CopyInfo | undefined>;
-  takeFetched(withContent: boolean, writes: StorageWrite[]): CopyInfo | undefined;
-  storeUpdates(max: number, withContent: boolean): Promise<CopyInfo[]> | undefined;
+  readOutdated(max: number): Promise<void> | undefined;
+  takeDownload(withContent: boolean): CopyInfo | undefined;
+  writeDownloads(rows: IndexWrite[]): Promise<void>;
   markDirty(name: string): void;
   isDirty(name: string): boolean;
   call(names: string[], isWrite: boolean): RawCall;
-  fence(): unknown;
-  write(writes: StorageWrite[], fence: unknown): Promise<void>;
+  removals(): number;
+  queueRows(rows: IndexWrite[], removals: number): void;
+  storeHiddenNames(row: unknown): Promise<void>;
   setStored(name: string, version: Uint8Array, isNew: boolean): void;
   downloadEnded(name: string, version: Uint8Array, failure: string | undefined): void;
   run(name: string, action: WorkspaceAction): Promise<boolean>;

@@ -1,9 +1,10 @@
 /**
  * `driftwood-sync/preview`: the content for the first render, before the WebAssembly module has loaded.
  *
- * This entry point is bundled by itself and must stay under 2 KB gzipped, so it imports only the smallest modules.
+ * This entry point is bundled by itself and must stay under 3 KB gzipped, so it imports only the smallest modules.
  */
-import { begin, markerText, owners, result } from "./preview/database.js";
+import { begin, owners, result, rowKey } from "./preview/database.js";
+import { type Head, readHeads } from "./preview/heads.js";
 import type {
   CommonPreviewOptions,
   Preview,
@@ -15,15 +16,13 @@ import { apiUrl, relayKey } from "./relay-url.js";
 import { isReserved } from "./reserved-names.js";
 import type { DocSnapshot } from "./types.js";
 import type { HiddenRow } from "./workspace/hidden-names.js";
-import type { Row } from "./workspace/local-index.js";
+import type { StoredRow } from "./workspace/local-index.js";
 
 export type * from "./preview/types.js";
 
 interface Sources {
-  /** A transaction on the database, unless there is none. It ends with the current task if it has no request. */
-  readonly store: IDBObjectStore | undefined;
-  /** See {@link owners}. */
-  readonly suffixes: readonly string[];
+  /** Reads a row of each of the {@link owners}, and the heads of their copies under the same name or prefix. */
+  readonly read: <T>(section: string, name: string, isExact: boolean) => Promise<[T | undefined, Map<string, Head>][]>;
   readonly relays: readonly string[];
   readonly getToken: () => Promise<string | undefined>;
   readonly signal: AbortSignal;
@@ -43,16 +42,11 @@ export function preview<V = DocSnapshot>(
   name: string,
   options: PreviewOptions<V> = {},
 ): Promise<Preview<V> | undefined> {
-  return attempt<Preview<V>>(options, async ({ store, suffixes, relays, getToken, signal }) => {
-    for (const suffix of suffixes) {
-      const [metadata, marker, view] = await Promise.all(
-        ["doc", "rev", "view"].map((kind) => result(store!.get([kind + suffix, name]))),
-      );
-      if (metadata && view?.[0] === markerText(marker)) return { value: view[1], source: "device" };
-      // A tab of an earlier release may have erased or destroyed the content of an outdated view.
-      if (view) store!.delete([`view${suffix}`, name]);
+  return attempt<Preview<V>>(options, async ({ read, relays, getToken, signal }) => {
+    for (const [view, heads] of await read<[Uint8Array, V]>("view", name, true)) {
+      const head = heads.get(name);
       // The relay may lack this copy's latest changes.
-      if (metadata) return undefined;
+      if (head) return view && head.isAt(view[0]) ? { value: view[1], source: "device" } : undefined;
     }
     // A relay could forge the content of an encrypted document.
     if (options.vault || (isReserved(name) && options.plain !== true)) return undefined;
@@ -91,31 +85,15 @@ export function previewWorkspace<T = unknown>(
   prefix: string,
   options: WorkspacePreviewOptions = {},
 ): Promise<WorkspacePreview<T> | undefined> {
-  return attempt<WorkspacePreview<T>>(options, async ({ store, suffixes }) => {
-    const list: HiddenRow | undefined = store && (await result(store.get([`hidden${suffixes[0]}`, prefix])));
+  return attempt<WorkspacePreview<T>>(options, async ({ read }) => {
+    const owned = await read<HiddenRow>("hidden", prefix, false);
+    const list = owned[0]?.[0];
     if (!list || list[0] !== options.summaryVersion) return undefined;
     const [hidden, found] = [new Set(list[2]), new Map<string, unknown>()];
-    for (const suffix of suffixes) {
-      const [copies, markers, rows] = await Promise.all(
-        ["doc", "rev", "idx"].map(async (kind) => {
-          const range = IDBKeyRange.bound([kind + suffix, prefix], [kind + suffix, `${prefix}\uffff`]);
-          const [keys, values] = await Promise.all([result(store!.getAllKeys(range)), result(store!.getAll(range))]);
-          // Only the keys of index rows have a third part, which is their workspace's prefix.
-          return new Map(
-            (keys as string[][]).flatMap(([, name, of = prefix], index) =>
-              of === prefix ? [[name!, values[index]]] : [],
-            ),
-          );
-        }),
-      );
-      for (const [name, text] of rows!) {
-        if (!copies!.has(name) || hidden.has(name) || found.has(name)) continue;
-        const [format, marker, , , summarizer, summary] = JSON.parse(text) as Row;
-        found.set(
-          name,
-          format === 1 && marker === markerText(markers!.get(name)) && summarizer === list[1] ? summary : undefined,
-        );
-      }
+    for (const [name, head] of owned.flatMap(([, heads]) => [...heads])) {
+      if (hidden.has(name) || found.has(name)) continue;
+      const [, summarizer, summary] = JSON.parse(head.row(prefix) ?? "[]") as StoredRow;
+      found.set(name, summarizer === list[1] ? summary : undefined);
     }
     const names = [...new Set([...found.keys(), ...(list[3] ?? [])])]
       .filter((name) => options.plain || isReserved(prefix) || !isReserved(name))
@@ -147,14 +125,16 @@ async function attempt<R>(
       (pending ??= Promise.resolve(typeof token === "function" ? token() : token));
     // In a namespace, the copies do not depend on the token.
     const ownerToken = namespace === undefined ? await getToken() : undefined;
-    const store = storage === "memory" ? undefined : await begin(namespace).catch(() => undefined);
-    return read({
-      store,
-      suffixes: store ? owners(ownerToken) : [],
-      relays,
-      getToken,
-      signal: controller.signal,
-    });
+    const readStored: Sources["read"] = async (section, name, isExact) => {
+      const [stores, all] = [storage === "memory" ? undefined : await begin(namespace), owners(ownerToken)];
+      if (!stores) return [];
+      const [rows, heads] = await Promise.all([
+        Promise.all(all.map((owner) => result(stores.rows.get(rowKey(section, owner, name))))),
+        readHeads(stores, () => begin(namespace), all, name, isExact),
+      ]);
+      return heads.map((own, index) => [rows[index], own]);
+    };
+    return read({ read: readStored, relays, getToken, signal: controller.signal });
   };
   try {
     return await Promise.race([

@@ -9,7 +9,7 @@ const SIZE_MAX = 1 << 20;
 
 export class ViewWriter {
   #timer: ReturnType<typeof setTimeout> | undefined;
-  /** The owner and revision marker for which this tab has stored the view, or has left that to another tab. */
+  /** The owner and the revision for which this tab has stored the view. */
   #done: string | undefined;
   readonly #listening = new AbortController();
 
@@ -28,8 +28,10 @@ export class ViewWriter {
   /** Call it when the document may have been written. */
   schedule(): void {
     clearTimeout(this.#timer);
-    // The document's own events report a failure of storage.
-    this.#timer = setTimeout(() => void this.#storeIfLatest().catch(() => undefined), IDLE_MS);
+    this.#timer = setTimeout(() => {
+      // The save of any later change schedules this again.
+      if (!this.session.closed && this.session.status.ofChanges.saved.local) this.store();
+    }, IDLE_MS);
   }
 
   stop(): void {
@@ -37,12 +39,12 @@ export class ViewWriter {
     this.#listening.abort();
   }
 
-  /** Stores the view at once, unless it is current. A closing page has no time to read the stored marker first. */
+  /** Stores the view at once, unless it is current. */
   store(): void {
     try {
       const state = this.#pending();
       if (state === undefined) return;
-      this.#done = state.join();
+      this.#done = state;
       const value = this.compute();
       // The copy throws for a promise or a function, which IndexedDB would refuse too.
       this.session.raw.storeView(sizeOf(value) > SIZE_MAX ? undefined : structuredClone(value));
@@ -57,21 +59,11 @@ export class ViewWriter {
     }
   }
 
-  /** Tabs can store the same changes as different records. Only the view of the tab that wrote last is valid, and no other may replace it. */
-  async #storeIfLatest(): Promise<void> {
-    const state = this.#pending();
-    if (state === undefined || !this.session.status.ofChanges.saved.local) return;
-    const [row] = await this.session.raw.client().read([[state[0], this.name]]);
-    if (this.#listening.signal.aborted || this.#pending()?.join() !== state.join()) return;
-    if (new TextDecoder().decode(row?.[1] as Uint8Array | undefined) === state[1]) this.store();
-    else this.#done = state.join();
-  }
-
-  /** The marker's section and this tab's marker, if a view for them is still to be stored. */
-  #pending(): [section: string, marker: string] | undefined {
-    const [owner, marker] = this.session.closed ? [] : this.session.ask((raw) => [raw.owner(), raw.revision()]);
-    const section = owner === undefined ? "rev" : `rev@${owner}`;
-    return marker === undefined || this.#done === `${section},${marker}` ? undefined : [section, marker];
+  /** The owner and the revision, if a view for them is still to be stored. */
+  #pending(): string | undefined {
+    const [owner, revision] = this.session.closed ? [] : this.session.ask((raw) => [raw.owner(), raw.revision()]);
+    const state = `${revision} ${owner}`;
+    return revision === undefined || this.#done === state ? undefined : state;
   }
 }
 

@@ -80,14 +80,15 @@ use self::provenance::Provenance;
 pub use self::removal::{Removal, RemovalKind};
 pub use self::restart::Restart;
 pub use self::retained::Process;
+pub(crate) use self::setup::hash_of;
 pub use self::setup::{Login, Owner, Setup, fingerprint};
-use self::tasks::Activity;
 pub use self::tasks::Tasks;
 use self::timers::Timers;
 pub use self::verification::Verdict;
 pub use self::workspace::{
     Backlog, Download, DownloadResult, Editor, LoadDraft, SyncState, SyncWait, Task, Workspace,
 };
+use crate::activity::Activity;
 use crate::client::Core;
 use crate::command::Command;
 

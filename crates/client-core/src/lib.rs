@@ -30,6 +30,7 @@
 //! The policies that work on a document's content are separate modules, which a shell calls while it holds the document.
 
 pub mod account;
+mod activity;
 pub mod address;
 pub mod attachments;
 mod client;
@@ -50,6 +51,8 @@ mod scheduler;
 mod session;
 mod settings;
 mod status;
+#[doc(hidden)]
+pub mod storage;
 mod token;
 pub mod transfers;
 pub mod undo;

@@ -6,10 +6,16 @@ use std::rc::{Rc, Weak};
 use driftwood_client_core::attachments::{hides_removed_files, references};
 use driftwood_client_core::driver::State;
 use driftwood_client_core::driver::io::Storage as _;
+use driftwood_client_core::storage::backend::{Range, Row, Write};
+use driftwood_client_core::storage::changes::Changes;
+use driftwood_client_core::storage::comparison;
+use driftwood_client_core::storage::database::Freshness;
+use driftwood_client_core::storage::removal;
+use driftwood_client_core::storage::store::Store;
+use driftwood_client_core::storage::view::View;
 use driftwood_crdt::{Doc, ReplicaId};
 use js_sys::{Array, Function, Promise};
 use wasm_bindgen::prelude::*;
-use web_sys::IdbKeyRange;
 
 use crate::bindings::document::{RawDocument, document_name};
 use crate::bindings::workspace::RawWorkspace;
@@ -22,10 +28,9 @@ use crate::runtime::client::{Client, registry};
 use crate::runtime::shell::host::UPLOAD_LISTENER;
 use crate::runtime::status;
 use crate::setup::{Selection, has_adapter};
-use crate::storage::adapter::{self, rows_from_js};
-use crate::storage::comparison;
-use crate::storage::database::{Operation, Rows, has_backend, starting_with};
-use crate::storage::store::Store;
+use crate::storage::adapter;
+use crate::storage::opening::has_backend;
+use crate::storage::rows::{key_from_js, key_to_js, value_from_js, value_to_js};
 
 /// Registers the function that connects to storage adapters.
 #[wasm_bindgen(js_name = setAdapterOpener)]
@@ -216,16 +221,17 @@ impl RawClient {
     /// As [`Self::read`].
     #[wasm_bindgen(js_name = syncedDocuments)]
     pub fn synced_documents(&self) -> Result<Promise, Failure> {
-        let database = self.store()?.database();
+        let database = self.store()?.database().clone();
         let client = self.running();
         Ok(host::promise(async move {
             let names = Array::new();
             if let Some(client) = client {
                 let setup = client.setup.borrow().clone();
                 let (owner, connection) = (setup.owner(), setup.destination());
-                for name in
-                    comparison::copies(&database, owner.as_deref(), &connection, false).await?
-                {
+                let query = |view: &View<'_>| {
+                    comparison::copies(view, owner.as_deref(), &connection, false)
+                };
+                for name in database.read(query).await? {
                     if !client.core().is_listed_as_purged(&name) {
                         names.push(&name.as_str().into());
                     }
@@ -261,9 +267,10 @@ impl RawClient {
     /// # Errors
     /// `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`.
     pub fn read(&self, prefixes: &Array) -> Result<Promise, Failure> {
-        let (store, ranges) = (self.store()?, ranges(prefixes)?);
+        let (store, ranges) = (self.store()?, ranges(prefixes));
         Ok(host::promise(async move {
-            Ok(rows_to_js(&store.read_rows(ranges).await?))
+            let rows = store.read(Freshness::Latest, |view| rows_in(view, &ranges));
+            Ok(rows_to_js(&rows.await?))
         }))
     }
 
@@ -274,15 +281,25 @@ impl RawClient {
     /// # Errors
     /// As [`Self::read`], or `STORAGE_FULL`.
     pub fn update(&self, prefixes: &Array, change: Function) -> Result<Promise, Failure> {
-        let (store, mut ranges) = (self.store()?, ranges(prefixes)?);
-        ranges.push(store.unapplied_removals()?);
-        let queued = store.database().update(&ranges, move |rows| {
-            let changed = change.call1(&JsValue::UNDEFINED, &rows_to_js(&rows));
-            let changed = changed.map_or_default(|rows| rows_from_js(&rows));
-            changed.into_iter().map(operation).collect()
+        let (store, mut ranges) = (self.store()?, ranges(prefixes));
+        ranges.push(Range::numbered_from(
+            removal::SECTION,
+            store.removals_seen() as u64,
+        ));
+        let queued = store.database().update(move |view| {
+            let (rows, mut changes) = (rows_in(view, &ranges), Changes::default());
+            if view.is_complete()
+                && let Ok(changed) = change.call1(&JsValue::UNDEFINED, &rows_to_js(&rows))
+            {
+                for row in changed.unchecked_ref::<Array>().iter() {
+                    changes.push(write_of(row.unchecked_ref()));
+                }
+            }
+            Ok(changes)
         });
         Ok(host::promise(async move {
-            queued.complete().await.map(JsValue::from)
+            queued.await?;
+            Ok(JsValue::UNDEFINED)
         }))
     }
 }
@@ -300,7 +317,7 @@ impl RawDocument {
         self.0.owner.borrow().as_deref().map(str::to_owned)
     }
 
-    /// The revision marker that this tab last read or wrote, unless the document is not stored.
+    /// A text that changes when the view must be stored again, unless the document is not stored.
     pub fn revision(&self) -> Option<String> {
         self.0.revision()
     }
@@ -325,25 +342,24 @@ impl RawWorkspace {
     }
 }
 
-fn ranges(prefixes: &Array) -> Result<Vec<IdbKeyRange>, Failure> {
-    prefixes
-        .iter()
-        .map(|parts| starting_with(parts.unchecked_ref()))
-        .collect()
+fn ranges(prefixes: &Array) -> Vec<Range> {
+    (prefixes.iter().map(|it| Range::under(key_from_js(&it)))).collect()
 }
 
-fn rows_to_js(rows: &Rows) -> JsValue {
-    let pairs = rows.iter().map(|(key, value)| Array::of2(key, value));
-    pairs.collect::<Array>().into()
+fn rows_in(view: &View<'_>, ranges: &[Range]) -> Vec<Row> {
+    (ranges.iter().flat_map(|it| view.rows(it.clone())).cloned()).collect()
 }
 
-fn operation((key, value): (JsValue, JsValue)) -> Operation {
+fn rows_to_js(rows: &[Row]) -> JsValue {
+    let pair = |(key, value): &Row| Array::of2(&key_to_js(key), &value_to_js(value));
+    rows.iter().map(pair).collect::<Array>().into()
+}
+
+fn write_of(row: &Array) -> Write {
+    let (key, value) = (key_from_js(&row.get(0)), row.get(1));
     if value.is_undefined() {
-        (
-            starting_with(key.unchecked_ref()).map_or(key, JsValue::from),
-            None,
-        )
+        Write::Delete(Range::under(key))
     } else {
-        (key, Some(value))
+        Write::Put(key, value_from_js(value))
     }
 }

@@ -1,31 +1,37 @@
 //! `list`, `unsent`, `destroy` and `wipe`: the calls that work on a device's storage without an open document.
 
+use std::rc::Rc;
+use std::time::Duration;
+
 use driftwood_client_core::Core;
 use driftwood_client_core::driver::io::Content as _;
+use driftwood_client_core::storage::database::Database;
+use driftwood_client_core::storage::inventory;
+use driftwood_client_core::storage::layout::{self, ATTACHMENTS};
+use driftwood_client_core::storage::removal::Removal;
+use driftwood_client_core::storage::view::View;
 use driftwood_sync::DocumentName;
-use js_sys::Promise;
+use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::document::document_name;
-use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::registry;
 use crate::runtime::client::removal::announce;
-use crate::setup::{Owner, Selection, Setup};
-use crate::storage::database::{Database, has_backend};
-use crate::storage::namespace_move::Source;
-use crate::storage::removal::{self, Removal};
-use crate::storage::{comparison, first_release, layout, stash};
+use crate::setup::{Owner, Selection, Setup, default_database};
+use crate::storage::opening::{self, has_backend, move_source};
+use crate::storage::rows::value_to_js;
+use crate::storage::stash;
 
 /// Opens the database that `setup` selects. Also returns the token's user or, without a token, the user who signed in last, because
 /// an app signs out after its token has gone.
-async fn connect(setup: &Setup) -> Result<(Database, Owner), Failure> {
-    let database = Database::open(&setup.database).await?;
+async fn connect(setup: &Setup) -> Result<(Rc<Database>, Owner), Failure> {
+    let database = opening::open(&setup.database).await?;
     // After a failure, the changes stay in the stash.
     let _ = stash::replay(&database, &setup.database).await;
     let user = match setup.owner() {
-        None => layout::last_user(&database).await?,
+        None => database.read(inventory::last_user).await?,
         user => user,
     };
     Ok((database, user))
@@ -36,25 +42,28 @@ pub(crate) async fn remove(
     name: Option<&DocumentName>,
     setup: &Setup,
     keeps_unsent: bool,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<DocumentName>, Failure> {
     let (database, user) = if name.is_none() && !keeps_unsent {
-        (Database::open(&setup.database).await?, None)
+        // A wipe must work even if a full disk prevents the migration.
+        (
+            opening::connect(&setup.database, Duration::ZERO).await?,
+            None,
+        )
     } else {
         connect(setup).await?
     };
     // A wipe deletes the record of the move, so the copies that have yet to move go first.
-    if let Some(source) = Source::find(&database, setup).await?
-        && let Some((removal, ranges)) = source.removal(name)?
+    if let Some(source) = move_source(&database, setup).await?
+        && let Some((removal, unsent)) = source.remove(name, keeps_unsent).await?
     {
-        let unsent = (removal.delete(&source.database, ranges, keeps_unsent)).await?;
         if !unsent.is_empty() {
             return Ok(unsent);
         }
-        announce(&source.name, &removal);
+        announce(&default_database(setup), &removal);
     }
     let copy = name.map(|it| (it, user.as_deref()));
     let removal = copy.map_or_else(Removal::everything, |it| Removal::of(it.0, it.1, false));
-    let unsent = (removal.delete(&database, removal::ranges(copy)?, keeps_unsent)).await?;
+    let unsent = removal.execute(&database, copy, keeps_unsent).await?;
     if unsent.is_empty() {
         announce(&setup.database, &removal);
     }
@@ -67,11 +76,13 @@ pub fn list_stored(setup: JsValue) -> Promise {
     host::promise(async move {
         let setup = Selection::read(&setup)?.setup;
         let ((database, _), user) = (connect(&setup).await?, setup.owner());
-        let mut names = layout::list(&database, user.as_deref()).await?;
-        if let Some(mut source) = Source::find(&database, &setup).await? {
+        let mut names = database
+            .read(|view| inventory::documents(view, user.as_deref()))
+            .await?;
+        if let Some(mut source) = move_source(&database, &setup).await? {
             names.append(&mut source.documents);
         }
-        Ok(serialize(&names))
+        Ok(names_to_js(&names))
     })
 }
 
@@ -87,7 +98,9 @@ pub fn destroy_stored(name: String, setup: JsValue, keeps_unsent: bool) -> Promi
         if !keeps_unsent {
             stash::remove(&setup.database, &in_memory);
         }
-        Ok(serialize(&remove(Some(&name), &setup, keeps_unsent).await?))
+        Ok(names_to_js(
+            &remove(Some(&name), &setup, keeps_unsent).await?,
+        ))
     })
 }
 
@@ -105,7 +118,7 @@ pub fn wipe_stored(setup: JsValue, keeps_unsent: bool) -> Promise {
         } else {
             announce(&setup.database, &Removal::everything());
         }
-        Ok(serialize(&unsent))
+        Ok(names_to_js(&unsent))
     })
 }
 
@@ -134,37 +147,38 @@ pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
             (database, user) = connect(&setup).await?;
             unsent = stored_unsent(&setup, &database, user.as_deref()).await?;
             if of_all_users {
-                for other in layout::owners(&database).await? {
-                    if user.as_deref() != Some(&other) {
-                        unsent.append(&mut stored_unsent(&setup, &database, Some(&other)).await?);
+                for other in database.read(inventory::owners).await? {
+                    if user != other {
+                        unsent
+                            .append(&mut stored_unsent(&setup, &database, other.as_deref()).await?);
                     }
                 }
             }
-            let source = Source::find(&database, &setup).await?;
+            let source = move_source(&database, &setup).await?;
             if let Some(source) = source.filter(|it| !it.documents.is_empty()) {
-                let names = stored_unsent(&setup, &source.database, Some(source.user)).await?;
+                let names = stored_unsent(&setup, &source.database, Some(&source.user)).await?;
                 unsent.extend(names.into_iter().filter(|it| source.documents.contains(it)));
             }
         }
-        unsent.extend(pending.iter().map(|name| name.as_str().to_owned()));
+        unsent.append(&mut pending);
         let is_visible = |owner: Option<&str>| {
             of_all_users || owner.zip(user.as_deref()).is_none_or(|(a, b)| a == b)
         };
         for (name, _) in registry::process().unsent_in(&setup.database, &is_visible) {
-            unsent.push(name.as_str().to_owned());
+            unsent.push(name);
         }
         for changes in stash::documents(&setup.database) {
             if !changes.outbox.is_empty() && is_visible(changes.owner.as_deref()) {
-                unsent.push(changes.name.as_str().to_owned());
+                unsent.push(changes.name);
             }
         }
         for document in clients().iter().flat_map(|it| it.documents()) {
             document.commit();
             if document.has_unsent() && is_visible(document.owner.borrow().as_deref()) {
-                unsent.push(document.name.as_str().to_owned());
+                unsent.push(document.name.clone());
             }
         }
-        Ok(serialize(&unsent))
+        Ok(names_to_js(&unsent))
     })
 }
 
@@ -194,25 +208,21 @@ async fn stored_unsent(
     setup: &Setup,
     database: &Database,
     user: Option<&str>,
-) -> Result<Vec<String>, Failure> {
-    let rows = layout::outbox(database, user).await?;
-    let mut names = layout::unsent_attachments(database, user).await?;
-    let unconfirmed = unconfirmed(setup, database, user).await?;
-    let all = rows.iter().map(|it| &it.name).chain(&unconfirmed);
-    names.extend(all.map(|name| name.as_str().to_owned()));
-    Ok(names)
-}
-
-/// The stored documents whose changes a relay may lack, although they have no outbox entry.
-async fn unconfirmed(
-    setup: &Setup,
-    database: &Database,
-    user: Option<&str>,
 ) -> Result<Vec<DocumentName>, Failure> {
-    let mut names = comparison::pending(database, user).await?;
-    names.append(&mut comparison::local_changes(database, user).await?);
-    let old = first_release::unsent(database, user).await?;
-    names.extend(old.into_iter().map(|copy| copy.name));
+    let query = |view: &View<'_>| {
+        let mut names = inventory::unsent(view, user);
+        // A file that was attached without a relay has no outbox entry.
+        for owner in layout::visible_to(user) {
+            for (key, file) in view.rows(layout::section_range(ATTACHMENTS, owner)) {
+                let member = |name| host::member(&value_to_js(file), name);
+                if member("state") == "local" || member("isWanted").is_truthy() {
+                    names.extend(DocumentName::new(key.text(1)));
+                }
+            }
+        }
+        names
+    };
+    let mut names = database.read(query).await?;
     // While storage fails, only the running clients know what a relay has lost.
     for client in registry::clients_of(&setup.database) {
         let store = client.store();
@@ -223,4 +233,12 @@ async fn unconfirmed(
         }
     }
     Ok(names)
+}
+
+fn names_to_js(names: &[DocumentName]) -> JsValue {
+    (names
+        .iter()
+        .map(|it| JsValue::from(it.as_str()))
+        .collect::<Array>())
+    .into()
 }

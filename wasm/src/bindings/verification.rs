@@ -3,16 +3,18 @@
 use std::time::Duration;
 
 use driftwood_client_core::driver::Verdict;
+use driftwood_client_core::storage::backend::{Key, Part, Range, Write};
+use driftwood_client_core::storage::changes::Changes;
+use driftwood_client_core::storage::{grants, provenance};
 use driftwood_sync::Time;
-use js_sys::{Array, Promise, Uint8Array};
+use js_sys::Promise;
 use wasm_bindgen::prelude::*;
 
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::registry;
 use crate::setup::{Login, Selection, Setup, has_adapter};
-use crate::storage::database::{Database, Operation, between, only};
-use crate::storage::{grants, provenance};
+use crate::storage::opening;
 
 /// The section of the tokens that a relay has accepted. A key has the token's expiry and its digest.
 const ACCEPTED: &str = "login";
@@ -43,11 +45,14 @@ pub fn check_stored_login(setup: JsValue, token_hash: String) -> Promise {
         let setup = Selection::read(&setup)?.setup;
         let expires = setup.login.as_ref().and_then(|it| it.expires);
         let expires = expires.map_or(u64::MAX, Time::as_millis);
-        let database = Database::open(&setup.database).await?;
+        let database = opening::open(&setup.database).await?;
         let end = key(expires, &format!("{token_hash}!"));
-        let rows = between(&key(expires, &token_hash), &end)?;
-        let is_accepted = expires > host::now_ms() && !database.keys(&rows).await?.is_empty();
-        if is_accepted || !provenance::has_had_relay(&database, setup.owner().as_deref()).await? {
+        let (rows, owner) = (Range::new(key(expires, &token_hash), end), setup.owner());
+        let is_allowed = database.read(|view| {
+            let is_accepted = expires > host::now_ms() && view.keys(rows.clone()).count() > 0;
+            is_accepted || view.is_complete() && !provenance::has_had_relay(view, owner.as_deref())
+        });
+        if is_allowed.await? {
             return Ok(JsValue::UNDEFINED);
         }
         let message = "the token has expired or no relay has accepted it, so it cannot select a user's stored documents; pass relay to verify it, or a namespace to work offline";
@@ -75,8 +80,8 @@ async fn verify(
     let own = key(expires.unwrap_or(u64::MAX), digest);
     let (mut database, mut is_stored) = (None, false);
     if selects_copies && has_adapter(&setup) {
-        let opened = database.insert(Database::open(&setup.database).await?);
-        is_stored = (opened.read(&[only(&own)]).await).is_ok_and(|it| !it.is_empty());
+        let opened = database.insert(opening::open(&setup.database).await?);
+        is_stored = opened.read(|view| view.row(own.clone()).is_some()).await == Ok(true);
         was_accepted |= is_stored;
     }
     let passes_offline = !selects_copies || was_accepted && expires.is_none_or(|it| it > now);
@@ -93,9 +98,9 @@ async fn verify(
         Verdict::Accepted => {
             if let Some(database) = &database {
                 // On a full disk the token stores no copy either.
-                let _ = grants::record(database, &caller).await;
+                let _ = grants::record(database, &caller.destination()).await;
             }
-            let row = Uint8Array::new_with_length(0).into();
+            let row = [][..].into();
             (Ok(true), (!is_stored).then_some(Some(row)))
         }
         Verdict::Refused(refusal) if refusal.code == "UNAUTHENTICATED" => {
@@ -109,17 +114,16 @@ async fn verify(
         }
     };
     if let Some((database, value)) = database.zip(change) {
-        let outdated = between(&key(0, ""), &key(now, ""))?;
-        let writes: [Operation; 2] = [(outdated.into(), None), (own, value)];
+        let mut changes = Changes::default();
+        changes.push(Write::Delete(Range::new(key(0, ""), key(now, ""))));
+        changes.set_row(own, value);
         // The relay's answer stands even if the disk is full.
-        if let Ok(queued) = database.write(&writes, &[]) {
-            let _ = queued.complete().await;
-        }
+        let _ = database.write(&changes, None, Duration::ZERO).await;
     }
     result
 }
 
-fn key(expires_ms: u64, digest: &str) -> JsValue {
-    let expires = (expires_ms as f64).into();
-    Array::of3(&ACCEPTED.into(), &expires, &digest.into()).into()
+fn key(expires_ms: u64, digest: &str) -> Key {
+    let key = Key::new(&[ACCEPTED]).with(Part::Number(expires_ms));
+    key.with(Part::Text(digest.into()))
 }

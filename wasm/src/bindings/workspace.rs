@@ -4,6 +4,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use driftwood_client_core::driver::{self, Call, DownloadResult, State, SyncState, Task};
+use driftwood_client_core::storage::backend::{FENCED, Key};
+use driftwood_client_core::storage::changes::Changes;
+use driftwood_client_core::storage::layout::{self, HIDDEN_NAMES};
 use driftwood_client_core::{Action, Purpose};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::deletion::Content;
@@ -20,7 +23,7 @@ use crate::runtime::status;
 use crate::runtime::workspace::editor::{BulkEditor, RawEditor};
 use crate::runtime::workspace::{Index, Workspace, WorkspaceSink};
 use crate::setup::Selection;
-use crate::storage::database::FENCED;
+use crate::storage::rows::value_from_js;
 
 #[derive(serde::Serialize)]
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
@@ -78,19 +81,15 @@ impl RawWorkspace {
         host::promise(async move { Ok(workspace.stored_names().await?.into()) })
     }
 
-    /// Resolves to the stored index entries of some documents, and the revision markers that show whether those entries are
-    /// current. `bounds` holds pairs of a first and a last document name.
+    /// Resolves to the current index rows of some documents.
     #[wasm_bindgen(js_name = readIndex)]
-    pub fn read_index(&self, bounds: Vec<String>) -> Promise {
+    pub fn read_index(&self, names: Vec<String>) -> Promise {
         let workspace = self.0.clone();
-        host::promise(async move {
-            let rows = workspace.read_index(&bounds).await?;
-            Ok(rows
-                .iter()
-                .map(|(key, value)| Array::of2(key, value))
-                .collect::<Array>()
-                .into())
-        })
+        let names: Vec<_> = names
+            .into_iter()
+            .flat_map(|it| document_name(&it))
+            .collect();
+        host::promise(async move { Ok(workspace.read_index(&names).await?.into()) })
     }
 
     /// Whether a document is open. If so, its state in memory is newer than its stored entry in the workspace index.
@@ -123,18 +122,27 @@ impl RawWorkspace {
         })
     }
 
-    /// Describes the next downloaded document, and appends its records to `writes`.
-    #[wasm_bindgen(js_name = takeFetched)]
-    pub fn take_fetched(&self, with_content: bool, writes: &Array) -> Option<Array> {
-        self.0.take_fetched(with_content, writes)
+    /// Reads the next closed copies for which changes have arrived. Returns `undefined` if there are none.
+    #[wasm_bindgen(js_name = readOutdated)]
+    pub fn read_outdated(&self, max: usize) -> Option<Promise> {
+        let read = self.0.read_outdated(max)?;
+        Some(host::promise(async move {
+            read.await;
+            Ok(JsValue::UNDEFINED)
+        }))
     }
 
-    /// Merges the next batch of downloads into their closed copies, and resolves to descriptions of those. Returns `undefined` if
-    /// no download waits.
-    #[wasm_bindgen(js_name = storeUpdates)]
-    pub fn store_updates(&self, max: usize, with_content: bool) -> Option<Promise> {
-        let batch = self.0.store_updates(max, with_content)?;
-        Some(host::promise(async move { Ok(batch.await.into()) }))
+    /// Adds the next download to the batch, and describes its copy. Those of [`Self::read_outdated`] come first.
+    #[wasm_bindgen(js_name = takeDownload)]
+    pub fn take_download(&self, with_content: bool) -> Option<Array> {
+        self.0.take_into_batch(with_content)
+    }
+
+    /// Stores the copies of the batch that have one of these index rows. Rejects with `FENCED` if a copy was removed meanwhile.
+    #[wasm_bindgen(js_name = writeDownloads)]
+    pub fn write_downloads(&self, rows: &Array) -> Promise {
+        let written = self.0.write_batch(rows);
+        host::promise(async move { written.await.map(|()| JsValue::UNDEFINED) })
     }
 
     /// Records that a local copy may differ from its index row.
@@ -158,21 +166,34 @@ impl RawWorkspace {
         RawCall(RefCell::new(Some(Rc::new(call))))
     }
 
-    /// The current position in the log of deleted local copies. Pass it to [`Self::write`], which fails if the log has grown
-    /// since.
-    pub fn fence(&self) -> JsValue {
-        self.0.store().map_or_default(|store| store.fence())
+    /// The number of removals of local copies that this tab has applied.
+    pub fn removals(&self) -> usize {
+        self.0.store().map_or(0, |it| it.removals_seen())
     }
 
-    /// Stores `[key, value]` pairs atomically. Rejects with `FENCED` if a copy was removed since `fence` was taken.
-    pub fn write(&self, writes: Array, fence: JsValue) -> Promise {
-        let workspace = self.0.clone();
+    /// Queues index rows that were made after so many removals. The next transaction writes them.
+    #[wasm_bindgen(js_name = queueRows)]
+    pub fn queue_rows(&self, rows: &Array, removals: usize) {
+        let mut changes = Changes::default();
+        self.0.add_rows(&mut changes, rows);
+        if let Some(store) = self.0.store() {
+            store.queue_summaries(changes, removals);
+        }
+    }
+
+    /// Stores the row that tells a preview which names to skip.
+    #[wasm_bindgen(js_name = storeHiddenNames)]
+    pub fn store_hidden_names(&self, row: JsValue) -> Promise {
+        let section = layout::section(HIDDEN_NAMES, self.0.user.borrow().as_deref());
+        let mut changes = Changes::default();
+        changes.set_row(
+            Key::new(&[&section, &self.0.prefix]),
+            Some(value_from_js(row)),
+        );
+        let written = (self.0.store()).map(|it| it.write_unqueued(changes, it.removals_seen()));
         host::promise(async move {
-            if let Some(store) = workspace.store().filter(|_| !fence.is_undefined()) {
-                let pairs = writes.iter().map(JsCast::unchecked_into::<Array>);
-                let operations: Vec<_> =
-                    pairs.map(|pair| (pair.get(0), Some(pair.get(1)))).collect();
-                store.write_unqueued(&operations, &fence).await?;
+            if let Some(written) = written {
+                written.await?;
             }
             Ok(JsValue::UNDEFINED)
         })
@@ -192,7 +213,7 @@ impl RawWorkspace {
         Ok(())
     }
 
-    /// Reports the result of writing a document from [`Self::take_fetched`] or [`Self::store_updates`]: its encoded version, or the code of the failure.
+    /// Reports the result of writing a document from [`Self::take_download`]: its encoded version, or the code of the failure.
     ///
     /// # Errors
     /// `LIMIT_NAME`, `BAD_BYTES`.

@@ -21,7 +21,6 @@ use web_sys::{BroadcastChannel, MessageEvent};
 use crate::platform::convert;
 use crate::platform::fields::{FromJs, field};
 use crate::platform::host::{self, Listener};
-use crate::storage::removal::Removal;
 use crate::util::sorted_map::SortedMap;
 
 const VERSION: f64 = 3.0;
@@ -40,8 +39,8 @@ thread_local! {
 /// A message to all tabs of a namespace.
 #[derive(serde::Serialize)]
 pub(crate) enum Notice {
-    /// Stored copies were removed.
-    Removed(Removal),
+    /// Stored copies were removed. The text is an encoded entry of the removal log.
+    Removed(String),
     /// The stored copies of the named documents have changed.
     Written(Vec<String>),
     /// A tab has changed a journal. Each tab stores its whole journal, so all must repeat the change.

@@ -1,5 +1,6 @@
 //! The crate's error type. JavaScript receives it as a `DriftwoodError` with a stable `code`.
 
+use driftwood_client_core::storage::backend;
 use driftwood_client_core::{MergeRefusal, driver};
 use driftwood_crdt::{
     DecodeError, DeltaError, EditError, ImportError, MergeError, SeedError, limits::Limit,
@@ -60,6 +61,18 @@ impl Failure {
     /// Wraps a JavaScript exception in a failure with the given code.
     pub(crate) fn thrown(code: &'static str, error: &JsValue) -> Self {
         Self::new(code, describe(error))
+    }
+}
+
+impl From<backend::Error> for Failure {
+    fn from(error: backend::Error) -> Self {
+        Self::new(error.code, error.message)
+    }
+}
+
+impl From<Failure> for backend::Error {
+    fn from(failure: Failure) -> Self {
+        Self::new(failure.code, failure.message)
     }
 }
 

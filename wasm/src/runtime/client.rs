@@ -23,6 +23,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use driftwood_client_core::driver::Driver;
+use driftwood_client_core::storage::copy::StoredCopy;
+use driftwood_client_core::storage::record::Format;
+use driftwood_client_core::storage::store::Store;
 use driftwood_crdt::ReplicaId;
 use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::DocumentName;
@@ -34,10 +37,7 @@ use self::inbox::Inbox;
 use self::links::Links;
 use crate::net::tabs::Tabs;
 use crate::platform::host::{Clock, Listener, Timer};
-use crate::storage::layout::StoredCopy;
-use crate::storage::record::Format;
 use crate::storage::stash::Changes;
-use crate::storage::store::Store;
 use crate::util::sorted_map::SortedMap;
 
 /// Copies of closed documents that are not stored.

@@ -27,9 +27,13 @@ use driftwood_client_core::attachments::Written;
 use driftwood_client_core::driver;
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::restore::Restore;
+use driftwood_client_core::storage::compaction::KnownRecords;
+use driftwood_client_core::storage::loading::{self, Loaded};
+use driftwood_client_core::storage::record::Format;
+use driftwood_client_core::storage::store::Store;
 use driftwood_client_core::undo::UndoManagers;
 use driftwood_crdt::{Delta, Doc, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId};
-use driftwood_sync::{DocumentName, Level};
+use driftwood_sync::Level;
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
 
@@ -42,10 +46,6 @@ use crate::runtime::document::collector::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
 use crate::runtime::document::observation::Observation;
 use crate::runtime::document::sink::{Event, Sink};
-use crate::storage::loading::{self, Loaded};
-use crate::storage::record::Format;
-use crate::storage::store::Store;
-use crate::util::sorted_map::SortedMap;
 
 /// Each edit returns a *receipt*, a number with which JavaScript can ask whether the edit is saved. It holds the sequence number
 /// in its low 42 bits, and an index into the document's replica IDs above them.
@@ -75,45 +75,11 @@ thread_local! {
     }));
 }
 
-/// The state of a document's stored records.
-#[derive(Clone, Default)]
-#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
-pub(crate) struct Stored {
-    /// The records that the document in memory contains, and their sizes.
-    pub(crate) records: SortedMap<Rc<str>, usize>,
-    /// The random value that this tab last read or wrote as the stored copy's revision. Every write replaces it.
-    pub(crate) revision: String,
-    /// Whether that value comes from a local edit. A sibling writes the same value when it stores the same remote change.
-    pub(crate) is_revision_local: bool,
-    /// Records that could not be read.
-    pub(crate) damaged: Vec<Rc<str>>,
-    /// Whether the document has fully synced with a relay since the damaged records were found.
-    pub(crate) repaired: bool,
-    /// Whether the stored records may still contain content that was erased.
-    pub(crate) has_erased: bool,
-    /// The store's count of queued records after the last snapshot that does not build on stored records.
-    pub(crate) whole_at: u64,
-    /// The record count at the last compaction if it failed, otherwise 0.
-    pub(crate) refused_at: usize,
-}
-
-/// The content of a stored copy, before it is decoded.
-#[derive(Default)]
-#[allow(clippy::struct_field_names, reason = "the driver names the whole")]
-pub(crate) struct Records {
-    /// `None` if storage could not be read.
-    pub(crate) name: Option<DocumentName>,
-    pub(crate) records: loading::Records,
-    /// See [`Stored::revision`].
-    pub(crate) revision: String,
-    pub(crate) journal: Option<Vec<u8>>,
-}
-
 /// The content with which a document opens, or which it merges.
 pub(crate) struct Decoded {
     pub(crate) loaded: Loaded,
     /// What `loaded` does not tell about the stored records.
-    pub(crate) stored: Stored,
+    pub(crate) stored: KnownRecords,
     /// See [`Collector::verified_ms`].
     pub(crate) verified_ms: Option<u64>,
     pub(crate) journal: Option<Vec<u8>>,
@@ -139,7 +105,7 @@ pub(crate) struct Document {
     pub(crate) format: Format,
     pub(crate) handles: RefCell<Handles>,
     pub(crate) observation: RefCell<Observation>,
-    pub(crate) stored: RefCell<Stored>,
+    pub(crate) stored: RefCell<KnownRecords>,
     /// The status that was last reported to JavaScript.
     pub(crate) reported: RefCell<Option<driver::DocumentStatus<Failure>>>,
     commit_due: Cell<bool>,
@@ -220,7 +186,7 @@ impl Document {
             format,
             handles: RefCell::default(),
             observation: RefCell::default(),
-            stored: RefCell::new(Stored {
+            stored: RefCell::new(KnownRecords {
                 records,
                 damaged,
                 has_erased,

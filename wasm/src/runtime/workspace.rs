@@ -1,8 +1,8 @@
 //! Connects the driver's workspaces to `ts/workspace/`, which derives the summaries and publishes the changes.
 
 pub(crate) mod copies;
+mod downloads;
 pub(crate) mod editor;
-mod updates;
 
 use std::cell::{Cell, RefCell};
 use std::ops::Deref;
@@ -10,15 +10,16 @@ use std::rc::{Rc, Weak};
 
 use driftwood_client_core::driver;
 use driftwood_client_core::driver::io::{self, Candidacy, WorkspaceEvent};
+use driftwood_client_core::storage::changes::Changes;
+use driftwood_client_core::storage::listing;
+use driftwood_client_core::storage::store::Store;
 use driftwood_sync::{ChangeKind, DocumentName};
-use js_sys::{Array, Promise, Uint8Array};
+use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 
 use crate::platform::error::Failure;
 use crate::runtime::client::Client;
-use crate::storage::store::Store;
-use crate::storage::{layout, listing};
 
 #[wasm_bindgen]
 extern "C" {
@@ -61,6 +62,7 @@ pub(crate) struct Index {
     client: Weak<Client>,
     /// Whether the app has been told that a later release has upgraded the database.
     is_outdated: Cell<bool>,
+    downloads: RefCell<downloads::Downloads>,
 }
 
 impl Index {
@@ -69,6 +71,7 @@ impl Index {
             sink: RefCell::new(Some(sink)),
             client: client.weak(),
             is_outdated: Cell::new(false),
+            downloads: RefCell::default(),
         }
     }
 
@@ -144,12 +147,12 @@ impl io::Index<Client> for Index {
         let Some(store) = workspace.client.store().filter(|_| workspace.is_stored()) else {
             return false;
         };
-        let mut is_stored = false;
+        let (summaries, mut is_stored) = (store.store_summaries(), false);
         if with_listing {
-            let (key, bytes) = listing_record(workspace);
-            let write = [(key, Some(Uint8Array::from(&*bytes).into()))];
-            is_stored = store.write_unqueued(&write, &store.fence()).await.is_ok();
+            let changes = listing_changes(workspace);
+            is_stored = (store.write_unqueued(changes, store.removals_seen()).await).is_ok();
         }
+        let _only_a_cache = summaries.await;
         let _only_caches = result_of(self.with(|it| it.store_caches(with_listing))).await;
         is_stored
     }
@@ -163,14 +166,14 @@ impl io::Index<Client> for Index {
     }
 }
 
-/// The database key and value that store a workspace's current list of documents.
-fn listing_record(workspace: &driver::Workspace<Client>) -> (JsValue, Vec<u8>) {
-    let (client, prefix) = (&workspace.client, &workspace.prefix);
+/// The write that stores a workspace's current list of documents.
+fn listing_changes(workspace: &driver::Workspace<Client>) -> Changes {
+    let (client, prefix, mut changes) = (&workspace.client, &workspace.prefix, Changes::default());
     let (user, setup) = (workspace.user.borrow(), client.setup.borrow());
-    (
-        layout::listing_key(user.as_deref(), prefix, &setup.relays),
-        listing::encode(client.node().workspace_entries(prefix)),
-    )
+    let row = listing::encode(client.node().workspace_entries(prefix));
+    let key = listing::key(user.as_deref(), prefix, &setup.relays);
+    changes.set_row(key, Some((*row).into()));
+    changes
 }
 
 /// The state of one `workspace()` call.

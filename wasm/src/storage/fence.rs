@@ -1,4 +1,4 @@
-//! Aborts an IndexedDB transaction if a key exists; see [`crate::storage::removal`].
+//! Aborts an IndexedDB transaction if a key exists; see [`driftwood_client_core::storage::removal`].
 //!
 //! Chromium aborts a transaction when a request fails, even after `commit()`. There the fence adds and deletes the key, and
 //! the transaction commits without waiting for the page. Firefox ignores a failure after `commit()`, so all other browsers

@@ -1,8 +1,7 @@
-//! One IndexedDB database as a key-value store.
+//! One IndexedDB database as a backend.
 //!
-//! All requests of a transaction are queued synchronously (in `update`, from one callback), and only its `complete`
-//! event is awaited. Records carry their own format version. When a later release raises the database's version, the
-//! connection closes permanently, so that it does not block the upgrade.
+//! The requests of a read or a write are queued synchronously, and only the transaction's `complete` event is awaited. When a
+//! later release raises the database's version, the connection closes permanently, so that it does not block the upgrade.
 //!
 //! A browser may close a connection at any time. Reads and updates then reconnect and run again. Writes fail instead, because
 //! only their caller knows in which order to repeat them.
@@ -10,28 +9,35 @@
 mod connection;
 mod opening;
 pub(crate) mod page_cache;
-mod rows;
+mod requests;
 pub(crate) mod timeout;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
+use driftwood_client_core::storage::backend::{
+    self, Backend, Decide, FENCED, Fetched, Key, LockResult, Loss, Pending, Range, Step, Write,
+};
 use js_sys::Promise;
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
-use web_sys::{IdbKeyRange, IdbObjectStore, IdbTransaction};
 
-use self::connection::Connection;
-pub(crate) use self::connection::Transaction;
+use self::connection::{Connection, Transaction};
 pub(crate) use self::opening::{exists, is_denial};
 use self::page_cache::{abort_on_hiding, commit};
-use self::rows::{request_rows, result, rows};
+use self::requests::{Reading, Stores, collect};
 use crate::platform::error::{Failure, describe};
-use crate::platform::host;
-use crate::storage::database::{Change, FENCED, Loss, Operation, Rows};
+use crate::platform::{host, locks};
 use crate::storage::fence::Fence;
+use crate::storage::rows::{key_to_js, lock_result, value_to_js};
 
-const STORE: &str = "records";
+/// The names of the object stores.
+const ROWS: &str = "records";
+const COMMITS: &str = "commits";
+
+/// The backend.
+pub(crate) struct Handle(Rc<IndexedDb>);
 
 /// A database, and the current connection to it.
 pub(crate) struct IndexedDb {
@@ -44,21 +50,17 @@ pub(crate) struct IndexedDb {
 }
 
 impl IndexedDb {
-    /// Opens or creates the database, with a timeout that is `extra_ms` longer.
-    pub(crate) async fn open(name: &str, extra_ms: f64) -> Result<Rc<Self>, Failure> {
+    /// Opens or creates the database. It may take `extra_time` longer than usual.
+    pub(crate) async fn open(name: &str, extra_time: Duration) -> Result<Handle, Failure> {
         page_cache::watch();
-        let db = opening::open(name, extra_ms).await?;
-        Ok(Rc::new_cyclic(|me| Self {
+        let db = opening::open(name, extra_time.as_millis() as f64).await?;
+        Ok(Handle(Rc::new_cyclic(|me| Self {
             name: name.to_owned(),
             connection: RefCell::new(Connection::new(db, on_lost(me.clone()))),
             reconnecting: RefCell::default(),
             is_outdated: Cell::new(false),
             observer: OnceCell::new(),
-        }))
-    }
-
-    pub(crate) fn observe(&self, observer: Box<dyn Fn(Loss)>) {
-        let _ = self.observer.set(observer);
+        })))
     }
 
     fn report(&self, loss: Loss) {
@@ -69,7 +71,7 @@ impl IndexedDb {
     }
 
     /// Fails with `FORMAT_TOO_NEW` once a later release has begun to upgrade the database.
-    pub(crate) fn check_version(&self) -> Result<(), Failure> {
+    fn check_version(&self) -> Result<(), Failure> {
         if self.is_outdated.get() {
             return Err(opening::outdated());
         }
@@ -81,12 +83,12 @@ impl IndexedDb {
     }
 
     /// Whether the connection is open, as far as the browser has reported.
-    pub(crate) fn is_open(&self) -> bool {
+    fn is_open(&self) -> bool {
         self.connection().is_open()
     }
 
     /// Replaces a closed connection. Concurrent callers share one attempt.
-    pub(crate) async fn reconnect(self: &Rc<Self>, extra_ms: f64) -> Result<(), Failure> {
+    async fn reconnect(self: &Rc<Self>, extra_ms: f64) -> Result<(), Failure> {
         self.check_version()?;
         if self.is_open() {
             return Ok(());
@@ -111,89 +113,44 @@ impl IndexedDb {
         result.map(drop).map_err(|error| Failure::from_js(&error))
     }
 
-    /// Queues the operations in a transaction that aborts with [`FENCED`] if the key `fence` exists.
-    pub(crate) fn write(
+    fn begin_write(
         &self,
-        operations: &[Operation],
-        required: &[JsValue],
-        fence: Option<&JsValue>,
-    ) -> Result<Transaction, Failure> {
+        writes: &[Write],
+        fence: Option<&Key>,
+        then_read: Range,
+    ) -> Result<(Transaction, Vec<Reading>), Failure> {
         self.check_version()?;
-        let (mut transaction, store) = self.connection().begin()?;
-        let fence = fence.map(|key| Fence::new(&transaction.raw, &store, key));
+        let (mut transaction, stores) = self.connection().begin()?;
+        let fence = fence.map(|key| Fence::new(&transaction.raw, &stores.rows, &key_to_js(key)));
         transaction.fence = fence.transpose().map_err(|error| failure(&error))?;
-        transaction.required = required.iter().flat_map(|key| store.get(key)).collect();
-        apply(&transaction.raw, &store, operations)?;
+        stores.write(writes)?;
+        let readings = stores.read(&[then_read]).unwrap_or_default();
         if matches!(transaction.fence, Some(Fence::Read(_))) {
             abort_on_hiding(&transaction.raw);
         } else {
             commit(&transaction.raw);
         }
-        Ok(transaction)
+        Ok((transaction, readings))
     }
 
-    /// Reads some ranges and applies the operations that `change` derives from their rows, in one transaction.
-    pub(crate) fn update(self: &Rc<Self>, ranges: &[IdbKeyRange], change: Change) -> Update {
-        let connection = self.connection();
-        Update {
-            attempt: begin_update(&connection, ranges, change.clone()),
-            connection,
-            database: self.clone(),
-            ranges: ranges.to_vec(),
-            change,
-        }
-    }
-
-    /// All records in some ranges, by key in each. They are read in a *readwrite* transaction, which queues behind
-    /// the earlier writes of all tabs, including a closing tab's last one.
-    ///
-    /// # Errors
-    /// `STORAGE_FAILED`, also for a timeout, or as [`Self::open`].
-    pub(crate) async fn read(self: &Rc<Self>, ranges: &[IdbKeyRange]) -> Result<Rows, Failure> {
-        self.query(&|store| {
-            let requests = request_rows(store, ranges)?;
-            Ok(Box::new(move || rows(&requests)))
-        })
-        .await
-    }
-
-    /// The keys in a range, as rows without values.
-    ///
-    /// # Errors
-    /// As [`Self::read`].
-    pub(crate) async fn keys(self: &Rc<Self>, range: &IdbKeyRange) -> Result<Rows, Failure> {
-        self.query(&|store| {
-            let keys = store.get_all_keys_with_key(range);
-            let keys = keys.map_err(|error| failure(&error))?;
-            let row = |key| (key, JsValue::UNDEFINED);
-            Ok(Box::new(move || {
-                Ok(result(&keys)?.iter().map(row).collect())
-            }))
-        })
-        .await
-    }
-
-    /// Runs the requests that `start` makes, and collects their results.
+    /// Reads in a *readwrite* transaction, which queues behind the earlier writes of all tabs, including a closing tab's last one.
     ///
     /// Chromium can complete an explicitly committed transaction before it has delivered a large result. The requests are then
     /// repeated in a transaction that commits by itself, which waits for them.
-    async fn query(
-        self: &Rc<Self>,
-        start: &dyn Fn(&IdbObjectStore) -> Result<Collect, Failure>,
-    ) -> Result<Rows, Failure> {
+    async fn read(self: Rc<Self>, ranges: Vec<Range>) -> Result<Fetched, Failure> {
         let (mut commits, mut may_reconnect) = (true, true);
         loop {
             let connection = self.connection();
             let attempt = async {
-                let (transaction, store) = connection.begin()?;
-                let collect = start(&store)?;
+                let (transaction, stores) = connection.begin()?;
+                let readings = stores.read(&ranges)?;
                 if commits {
                     commit(&transaction.raw);
                 } else {
                     abort_on_hiding(&transaction.raw);
                 }
                 transaction.complete(0.0).await?;
-                Ok(collect())
+                Ok(collect(&readings))
             };
             match attempt.await {
                 Ok(Err(_)) if commits => commits = false,
@@ -202,6 +159,34 @@ impl IndexedDb {
                     self.recover(failure, &connection, &mut may_reconnect)
                         .await?;
                 }
+            }
+        }
+    }
+
+    /// Begins an update, and repeats it if it is interrupted.
+    fn update(
+        self: Rc<Self>,
+        ranges: Vec<Range>,
+        decide: Decide,
+    ) -> impl Future<Output = Result<Fetched, Failure>> {
+        let begin = move |connection: Rc<Connection>| {
+            let transaction = connection.begin().and_then(|(transaction, stores)| {
+                read_and_decide(stores, &ranges, Fetched::new(), decide.clone())?;
+                abort_on_hiding(&transaction.raw);
+                Ok(transaction)
+            });
+            (connection, transaction)
+        };
+        let (mut attempt, mut may_reconnect) = (begin(self.connection()), true);
+        async move {
+            loop {
+                let (connection, transaction) = attempt;
+                let Err(failure) = async { transaction?.complete(0.0).await }.await else {
+                    return Ok(Fetched::new());
+                };
+                self.recover(failure, &connection, &mut may_reconnect)
+                    .await?;
+                attempt = begin(self.connection());
             }
         }
     }
@@ -223,60 +208,101 @@ impl IndexedDb {
     }
 }
 
-/// Collects the results of a completed transaction's requests.
-type Collect = Box<dyn Fn() -> Result<Rows, Failure>>;
-
-/// A queued [`IndexedDb::update`].
-pub(crate) struct Update {
-    database: Rc<IndexedDb>,
-    ranges: Vec<IdbKeyRange>,
-    change: Change,
-    connection: Rc<Connection>,
-    attempt: Result<Transaction, Failure>,
-}
-
-impl Update {
-    /// Waits for the commit, and repeats the transaction if it was interrupted.
-    pub(crate) async fn complete(mut self) -> Result<bool, Failure> {
-        let mut may_reconnect = true;
-        loop {
-            let Err(failure) = async { self.attempt?.complete(0.0).await }.await else {
-                return Ok(true);
-            };
-            let database = self.database;
-            let recovery = database.recover(failure, &self.connection, &mut may_reconnect);
-            recovery.await?;
-            self = database.update(&self.ranges, self.change);
+impl Backend for Handle {
+    fn transact(&self, transaction: backend::Transaction) -> Pending<backend::Result<Fetched>> {
+        let database = self.0.clone();
+        match transaction {
+            backend::Transaction::Read(ranges) => {
+                Box::pin(async { Ok(database.read(ranges).await?) })
+            }
+            backend::Transaction::Write {
+                writes,
+                fence,
+                then_read,
+                extra_time,
+            } => {
+                let begun = database.begin_write(&writes, fence.as_ref(), then_read);
+                Box::pin(async move {
+                    let (transaction, readings) = begun?;
+                    transaction.complete(extra_time.as_millis() as f64).await?;
+                    Ok(collect(&readings).unwrap_or_default())
+                })
+            }
+            backend::Transaction::Update(ranges, decide) => {
+                let update = database.update(ranges, decide);
+                Box::pin(async { Ok(update.await?) })
+            }
         }
+    }
+
+    fn try_lock(&self, name: &str) -> Pending<LockResult> {
+        let name = name.to_owned();
+        Box::pin(async move { lock_result(locks::try_lock(&name).await) })
+    }
+
+    fn connection(&self) -> Option<&dyn backend::Connection> {
+        Some(self)
     }
 }
 
-fn begin_update(
-    connection: &Rc<Connection>,
-    ranges: &[IdbKeyRange],
-    change: Change,
-) -> Result<Transaction, Failure> {
-    let (transaction, store) = connection.begin()?;
-    let requests = request_rows(&store, ranges)?;
-    let (_, last) = requests.last().cloned().expect("there is a range to read");
-    let raw = transaction.raw.clone();
-    last.set_onsuccess(Some(&host::once(move |_| {
-        let operations = rows(&requests).map(&*change);
-        match operations.and_then(|it| apply(&raw, &store, &it).map(|()| it)) {
-            // WebKit needs the page to store a Blob, and would commit the other operations if that failed.
-            Ok(operations) if operations.iter().any(is_blob) => {}
-            Ok(_) => commit(&raw),
-            Err(_) => drop(raw.abort()),
-        }
-    })));
-    abort_on_hiding(&transaction.raw);
-    Ok(transaction)
+impl backend::Connection for Handle {
+    fn is_open(&self) -> bool {
+        self.0.is_open()
+    }
+
+    fn check_version(&self) -> backend::Result<()> {
+        Ok(self.0.check_version()?)
+    }
+
+    fn reconnect(&self, extra_time: Duration) -> Pending<backend::Result<()>> {
+        let database = self.0.clone();
+        Box::pin(async move { Ok(database.reconnect(extra_time.as_millis() as f64).await?) })
+    }
+
+    fn observe(&self, observer: Box<dyn Fn(Loss)>) {
+        let _ = self.0.observer.set(observer);
+    }
 }
 
-fn is_blob((_, value): &Operation) -> bool {
-    value
-        .as_ref()
-        .is_some_and(|value| host::member(value, "stream").is_function())
+/// Runs the next step of an update once its requests have their results.
+fn read_and_decide(
+    stores: Stores,
+    ranges: &[Range],
+    mut fetched: Fetched,
+    decide: Decide,
+) -> Result<(), Failure> {
+    let readings = stores.read(ranges)?;
+    let last = readings.last().expect("there is a range to read");
+    last.request
+        .clone()
+        .set_onsuccess(Some(&host::once(move |_| {
+            let transaction = stores.rows.transaction();
+            let step = || {
+                fetched.append(&mut collect(&readings)?);
+                match decide(&fetched) {
+                    Step::Read(ranges) => read_and_decide(stores, &ranges, fetched, decide)?,
+                    Step::Commit(writes) => {
+                        stores.write(&writes)?;
+                        // WebKit needs the page to store a Blob, and would commit the other writes if that failed.
+                        if !writes.iter().any(puts_blob) {
+                            commit(&transaction);
+                        }
+                    }
+                }
+                Ok::<_, Failure>(())
+            };
+            if step().is_err() {
+                let _ = transaction.abort();
+            }
+        })));
+    Ok(())
+}
+
+fn puts_blob(write: &Write) -> bool {
+    let Write::Put(_, value @ backend::Value::Host(_)) = write else {
+        return false;
+    };
+    host::member(&value_to_js(value), "stream").is_function()
 }
 
 fn on_lost(database: Weak<IndexedDb>) -> Rc<dyn Fn(Loss)> {
@@ -285,25 +311,6 @@ fn on_lost(database: Weak<IndexedDb>) -> Rc<dyn Fn(Loss)> {
             database.report(loss);
         }
     })
-}
-
-/// Queues operations, and aborts the transaction if one is refused.
-fn apply(
-    transaction: &IdbTransaction,
-    store: &IdbObjectStore,
-    operations: &[Operation],
-) -> Result<(), Failure> {
-    for (key, value) in operations {
-        let request = match value {
-            Some(value) => store.put_with_key(value, key),
-            None => store.delete(key),
-        };
-        if let Err(error) = request {
-            let _ = transaction.abort();
-            return Err(failure(&error));
-        }
-    }
-    Ok(())
 }
 
 fn failure(error: &JsValue) -> Failure {

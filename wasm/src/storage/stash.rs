@@ -12,20 +12,21 @@ use std::rc::Rc;
 
 use driftwood_client_core::Acks;
 use driftwood_client_core::driver::Removal as _;
+use driftwood_client_core::storage::copy::Head;
+use driftwood_client_core::storage::database::Database;
+use driftwood_client_core::storage::layout::CopyId;
+use driftwood_client_core::storage::record::{self, Format, Kind, Unreadable};
+use driftwood_client_core::storage::removal::{self, Removal};
+use driftwood_client_core::storage::view::View;
+use driftwood_client_core::storage::{self, destination};
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, deletion};
-use js_sys::Uint8Array;
 
 use crate::platform::error::Failure;
 use crate::platform::{host, local_storage};
 use crate::setup::Owner;
-use crate::storage::database::{Database, Operation, Rows, only};
-use crate::storage::layout::{Key, bytes_of, part};
-use crate::storage::loading::Metadata;
-use crate::storage::record::{self, Format, Kind, Unreadable};
-use crate::storage::removal::{self, Removal};
-use crate::storage::{indexeddb, replica_pool};
+use crate::storage::{indexeddb, retired_ids};
 
 const PREFIX: &str = "driftwood-stash:";
 /// The limit for all entries of a site. Browsers give `localStorage` about 5 MiB, which the app needs too.
@@ -44,8 +45,8 @@ pub(crate) struct Changes {
     pub(crate) owner: Owner,
     /// How much of the removal log the tab had applied. A later removal of the document covers these changes.
     pub(crate) removals_seen: u64,
-    /// The revision marker of the tab's last write, or empty. If the database has it, that write has committed after all.
-    pub(crate) revision: Vec<u8>,
+    /// Whether the stored copy has everything before these changes. If it reaches their version, the tab's write has committed after all.
+    pub(crate) extends_copy: bool,
     /// The encoded outbox entry. It is empty without a relay.
     pub(crate) outbox: Vec<u8>,
     pub(crate) delta: Vec<u8>,
@@ -61,7 +62,8 @@ impl Changes {
         out.str(self.name.as_str());
         out.str(self.owner.as_deref().unwrap_or_default());
         out.u64_le(self.removals_seen);
-        for field in [&self.revision, &self.outbox, &self.delta] {
+        let extends_copy = &[1][..self.extends_copy.into()];
+        for field in [extends_copy, &self.outbox, &self.delta] {
             out.bytes(field);
         }
         self.version.write(out);
@@ -75,7 +77,8 @@ impl Changes {
             name: DocumentName::new(name).ok()?,
             owner: (!owner.is_empty()).then(|| owner.into()),
             removals_seen: input.u64_le().ok()?,
-            revision: input.bytes().ok()?.to_vec(),
+            // Version 0.1 wrote a marker here, which is longer.
+            extends_copy: input.bytes().ok()? == [1],
             outbox: input.bytes().ok()?.to_vec(),
             delta: input.bytes().ok()?.to_vec(),
             version: VersionVector::read(input).ok()?,
@@ -95,8 +98,8 @@ impl Changes {
         self.owner.is_none() || self.owner.as_deref() == user
     }
 
-    /// The key and the bytes of the record that stores the changes, unless there are none.
-    pub(crate) fn record(&self) -> Option<(Rc<str>, Vec<u8>)> {
+    /// The key and the bytes of the record that stores the changes, and the version entries that it raises, unless there are none.
+    pub(crate) fn record(&self) -> Option<(Rc<str>, Vec<u8>, VersionVector)> {
         let delta = Delta::decode(&self.delta)
             .ok()
             .filter(|it| !it.is_empty())?;
@@ -104,7 +107,8 @@ impl Changes {
         if self.needs_relay {
             key.replace_range(..1, record::AWAITS_RELAY);
         }
-        Some((key.into(), self.format.encode(Kind::Delta, &self.delta)))
+        let record = self.format.encode(Kind::Delta, &self.delta);
+        Some((key.into(), record, delta.to().clone()))
     }
 
     fn replaces(&self, older: &Self) -> bool {
@@ -114,51 +118,32 @@ impl Changes {
             && self.version.includes(&older.version)
     }
 
-    /// The keys of the metadata and of the revision marker.
-    fn keys(&self) -> [wasm_bindgen::JsValue; 2] {
-        [Key::Document, Key::Revision]
-            .map(|key| key(self.name.clone()).to_js(self.owner.as_deref()))
-    }
-
-    /// Appends the operations that store the changes. `rows` holds the removal log and the rows of [`Self::keys`].
-    fn store(&self, rows: &Rows, operations: &mut Vec<Operation>) -> Option<()> {
-        let (name, owner) = (|| self.name.clone(), self.owner.as_deref());
-        let [metadata, revision] = self.keys().map(|key| {
-            let is_same =
-                |other| part(other, 0) == part(&key, 0) && part(other, 1) == part(&key, 1);
-            bytes_of(&rows.iter().find(|(other, _)| is_same(other))?.1)
+    /// Adds the changes to a transaction, unless their copy has them or was removed.
+    fn store(&self, view: &View<'_>, changes: &mut storage::changes::Changes, random: [u64; 2]) {
+        let id = CopyId::new(self.owner.as_deref(), &self.name);
+        let (head, mut log) = (
+            Head::read(view, &id),
+            removal::read_log(view, 0).into_iter(),
+        );
+        let is_removed = log.any(|(index, removal)| {
+            index as u64 >= self.removals_seen && removal.covers(&self.name, self.owner.as_deref())
         });
-        let is_removed = rows
-            .iter()
-            .filter_map(Removal::from_row)
-            .any(|(index, removal)| {
-                index as u64 >= self.removals_seen && removal.covers(&self.name, owner)
-            });
-        if is_removed || revision.as_ref() == Some(&self.revision) {
-            return None;
-        }
-        let (key, record) = self.record()?;
-        let mut put = |key: Key, bytes: Option<&[u8]>| {
-            operations.push((
-                key.to_js(owner),
-                bytes.map(|it| Uint8Array::from(it).into()),
-            ));
+        let is_stored = self.extends_copy && head.version.includes(&self.version);
+        let Some((key, record, to)) = self.record().filter(|_| !is_removed && !is_stored) else {
+            return;
         };
-        put(Key::View(name()), None);
-        put(Key::Revision(name()), Some(key.as_bytes()));
-        put(Key::Record(name(), key), Some(&record));
+        let copy = changes.copy(&id);
+        copy.delete_view();
+        copy.put_record(&key, &record, &to);
         if deletion::removes_stored_content(&self.delta) {
-            put(Key::Erased(name()), Some(&[]));
+            copy.set_erased(true);
         }
-        if !self.outbox.is_empty() {
-            let key = host::random_u64().to_string().into();
-            put(Key::Outbox(name(), key), Some(&self.outbox));
+        if let Some(entry) = destination::decode(&self.outbox) {
+            copy.set_outbox_entry(&random[0].to_string().into(), Some(&entry));
         }
-        if metadata.is_none() {
-            let metadata = Metadata::encode(&Acks::default(), host::random_u64());
-            put(Key::Document(name()), Some(&metadata));
+        if head.metadata.is_none() {
+            copy.set_metadata(&Acks::default(), random[1]);
         }
-        Some(())
     }
 }
 
@@ -255,9 +240,9 @@ pub(crate) fn write(
         left_out = documents.first();
         kept.clear();
     }
-    replica_pool::retire_until_replay(database, replicas);
+    retired_ids::retire_until_replay(database, replicas);
     if let Some(Changes { name, .. }) = left_out {
-        replica_pool::end_replay(database, false);
+        retired_ids::end_replay(database, false);
         host::warn(&format!(
             "driftwood-sync: the unsaved edits of \"{name}\" do not fit into localStorage; wait for saved(\"local\") before leaving the page"
         ));
@@ -289,22 +274,18 @@ pub(crate) fn replay(
         }
     }
     let queued = (!documents.is_empty()).then(|| {
-        let mut ranges = vec![removal::range_from(0)?];
-        for key in documents.iter().flat_map(Changes::keys) {
-            ranges.push(only(&key));
-        }
-        Ok::<_, Failure>(database.update(&ranges, move |rows| {
-            let mut operations = Vec::new();
+        database.update(move |view| {
+            let mut all = storage::changes::Changes::default();
             for changes in &documents {
-                changes.store(&rows, &mut operations);
+                changes.store(view, &mut all, [host::random_u64(), host::random_u64()]);
             }
-            operations
-        }))
+            Ok(all)
+        })
     });
     let name = name.to_owned();
     async move {
         if let Some(queued) = queued {
-            queued?.complete().await?;
+            queued.await?;
         }
         for key in keys {
             local_storage::remove(&key);
@@ -342,6 +323,6 @@ fn remove_where(database: &str, except: &str, is_obsolete: &dyn Fn(&Changes) -> 
 
 fn release_ids(database: &str) {
     if indexeddb::exists() && entries(database).is_empty() {
-        replica_pool::end_replay(database, true);
+        retired_ids::end_replay(database, true);
     }
 }

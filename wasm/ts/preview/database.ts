@@ -1,4 +1,4 @@
-/** Reads IndexedDB without the WebAssembly module. `src/storage/layout.rs` describes the keys. */
+/** Reads IndexedDB without the WebAssembly module. `docs/internals/storage.md` describes the layout. */
 import { claimsOf } from "../claims.js";
 
 /** The result of a request. Awaiting it keeps the transaction active. */
@@ -13,17 +13,26 @@ export function result<T>(request: IDBRequest<T>): Promise<T> {
   });
 }
 
-/** The text of a revision marker, which is empty for a copy that has none. */
-export const markerText = (bytes: Uint8Array | undefined): string => new TextDecoder().decode(bytes);
+/** The object stores of a transaction. It ends with the current task if it has no request. */
+export interface Stores {
+  readonly rows: IDBObjectStore;
+  readonly commits: IDBObjectStore;
+}
 
-/** Starts a transaction on a namespace's database. Rejects if the database does not exist, and does not create it. */
-export async function begin(namespace: string | undefined): Promise<IDBObjectStore> {
-  const request = indexedDB.open(namespace === undefined ? "driftwood" : `driftwood:${namespace}`, 1);
-  request.onupgradeneeded = () => request.transaction?.abort();
-  const database = await result(request);
+/** Starts a transaction on a namespace's database, unless that does not exist. Rejects if another release's layout is stored. */
+export async function begin(namespace: string | undefined): Promise<Stores | undefined> {
+  let database: IDBDatabase;
   try {
+    const request = indexedDB.open(namespace === undefined ? "driftwood" : `driftwood:${namespace}`);
+    request.onupgradeneeded = () => request.transaction?.abort();
+    database = await result(request);
+  } catch {
+    return undefined;
+  }
+  try {
+    if (database.version !== 2) throw new RangeError("unknown layout");
     // A read-write transaction queues behind the earlier writes of all tabs, including the last one of a closing page.
-    const transaction = database.transaction("records", "readwrite");
+    const transaction = database.transaction(["records", "commits"], "readwrite");
     // In WebKit's back/forward cache it would stay open, and block every tab.
     const listening = new AbortController();
     globalThis.addEventListener?.(
@@ -38,14 +47,20 @@ export async function begin(namespace: string | undefined): Promise<IDBObjectSto
       listening,
     );
     transaction.oncomplete = transaction.onabort = () => listening.abort();
-    return transaction.objectStore("records");
+    return { rows: transaction.objectStore("records"), commits: transaction.objectStore("commits") };
   } finally {
     database.close();
   }
 }
 
-/** The key suffixes of the owners whose copies `open` would use: the user's, if there is a user, and then the guest's. */
+/** The owners whose copies `open` would use: the user, if there is one, and then the guest, who is the empty string. */
 export function owners(token: string | undefined): string[] {
   const { sub } = claimsOf(token ?? "");
-  return typeof sub === "string" && sub !== "" ? [`@${sub}`, ""] : [""];
+  return typeof sub === "string" && sub !== "" ? [sub, ""] : [""];
 }
+
+/** The key of an owner's row in a section. */
+export const rowKey = (section: string, owner: string, name: string): string[] => [
+  owner ? `${section}@${owner}` : section,
+  name,
+];

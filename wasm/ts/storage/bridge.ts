@@ -3,15 +3,14 @@ import { DriftwoodError, reportUncaught } from "../error.js";
 import { decodeKey, decodeValue, encodeKey, encodeValue, type Key } from "./encoding.js";
 import type { StorageAdapter, StorageChanges, StorageConnection, StorageReader } from "./types.js";
 
-interface KeyRange {
-  readonly lower: Key;
-  readonly upper: Key;
-}
-
+type KeyRange = readonly [lower: Key, upper: Key, withValues: boolean];
 type Row = readonly [Key, unknown];
-/** The value `undefined` deletes the key or the range. */
-type Operation = readonly [Key | KeyRange, unknown];
+type Write = readonly ["put", Key, unknown] | readonly ["delete", KeyRange] | readonly ["append", Uint8Array];
+/** The ranges that an update reads next, or else its writes. */
+type Step = readonly [ranges: readonly KeyRange[], writes?: readonly Write[]];
 
+/** Holds the number of the last appended commit. It sorts after all encoded keys, so no range deletes it. */
+const LAST_COMMIT = "~~commits";
 const NO_CHANGES: StorageChanges = new Map();
 
 /**
@@ -45,30 +44,34 @@ export class Bridge {
     }).catch(reportUncaught);
   }
 
-  async read(ranges: readonly KeyRange[], withValues: boolean): Promise<Row[]> {
-    let rows: Row[] = [];
+  /** Resolves to the rows of each range. */
+  async read(ranges: readonly KeyRange[]): Promise<Row[][]> {
+    let rows: Row[][] = [];
     await this.#transact(async (reader) => {
-      rows = await readRows(reader, ranges, withValues);
+      rows = await readRows(reader, ranges);
       return NO_CHANGES;
     });
     return rows;
   }
 
-  /** Resolves with whether all `expected` keys existed. If the key `fence` exists, it writes nothing and rejects with `FENCED`. */
-  async write(operations: readonly Operation[], expected: readonly Key[], fence: Key | undefined): Promise<boolean> {
-    let allExisted = true;
+  /** Resolves to the commits in `tail`, including a new one. If the key `fence` exists, it writes nothing and rejects with `FENCED`. */
+  async write(writes: readonly Write[], fence: Key | undefined, tail: KeyRange): Promise<Row[][]> {
+    let rows: Row[][] = [];
     await this.#transact(async (reader) => {
-      const exists = async (key: Key): Promise<boolean> => (await reader.get(encodeKey(key))) !== undefined;
-      if (fence !== undefined && (await exists(fence)))
+      if (fence !== undefined && (await reader.get(encodeKey(fence))) !== undefined)
         throw new DriftwoodError("FENCED", "another process removed a document");
-      for (const key of expected) allExisted &&= await exists(key);
-      return encodeChanges(reader, operations);
+      rows = await readRows(reader, [tail]);
+      return encodeChanges(reader, writes, rows[0]);
     });
-    return allExisted;
+    return rows;
   }
 
-  update(ranges: readonly KeyRange[], change: (rows: Row[]) => readonly Operation[]): Promise<void> {
-    return this.#transact(async (reader) => encodeChanges(reader, change(await readRows(reader, ranges, true))));
+  update(first: readonly KeyRange[], decide: (rows: Row[][]) => Step): Promise<void> {
+    return this.#transact(async (reader) => {
+      let step: Step = [first];
+      while (step[1] === undefined) step = decide(await readRows(reader, step[0]));
+      return encodeChanges(reader, step[1]);
+    });
   }
 
   /** As `navigator.locks.request` with `ifAvailable`. */
@@ -106,28 +109,45 @@ export class Bridge {
   }
 }
 
-function keysIn(reader: StorageReader, { lower, upper }: KeyRange): Promise<readonly string[]> {
+function keysIn(reader: StorageReader, [lower, upper]: KeyRange): Promise<readonly string[]> {
   return reader.keys(encodeKey(lower), encodeKey(upper));
 }
 
-async function readRows(reader: StorageReader, ranges: readonly KeyRange[], withValues: boolean): Promise<Row[]> {
-  const rows: Row[] = [];
+async function readRows(reader: StorageReader, ranges: readonly KeyRange[]): Promise<Row[][]> {
+  const results: Row[][] = [];
   for (const range of ranges) {
+    const rows: Row[] = [];
     for (const key of await keysIn(reader, range))
-      rows.push([decodeKey(key), withValues ? decodeValue(await reader.get(key)) : undefined]);
+      rows.push([decodeKey(key), range[2] ? decodeValue(await reader.get(key)) : undefined]);
+    results.push(rows);
   }
-  return rows;
+  return results;
 }
 
-async function encodeChanges(reader: StorageReader, operations: readonly Operation[]): Promise<StorageChanges> {
+async function nextCommit(reader: StorageReader): Promise<number> {
+  const stored = decodeValue(await reader.get(LAST_COMMIT));
+  const last = typeof stored === "number" ? stored : 0;
+  // There are later commits only if that number was damaged.
+  const later = (await keysIn(reader, [["commit", last + 1], ["commit", []], false])).at(-1);
+  return (later === undefined ? last : Number(decodeKey(later)[1])) + 1;
+}
+
+async function encodeChanges(
+  reader: StorageReader,
+  writes: readonly Write[],
+  appended: Row[] = [],
+): Promise<StorageChanges> {
   const changes = new Map<string, Uint8Array | undefined>();
-  for (const [target, value] of operations) {
-    if ("lower" in target) {
-      const [first, last] = [encodeKey(target.lower), encodeKey(target.upper)];
+  for (const write of writes) {
+    if (write[0] === "put") changes.set(encodeKey(write[1]), encodeValue(write[2]));
+    else if (write[0] === "append") {
+      const number = await nextCommit(reader);
+      changes.set(LAST_COMMIT, encodeValue(number)).set(encodeKey(["commit", number]), encodeValue(write[1]));
+      appended.push([["commit", number], write[1]]);
+    } else {
+      const [first, last] = [encodeKey(write[1][0]), encodeKey(write[1][1])];
       for (const key of changes.keys()) if (first <= key && key <= last) changes.set(key, undefined);
       for (const key of await reader.keys(first, last)) changes.set(key, undefined);
-    } else {
-      changes.set(encodeKey(target), value === undefined ? undefined : encodeValue(value));
     }
   }
   return changes;

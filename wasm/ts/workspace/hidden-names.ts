@@ -43,10 +43,8 @@ export class HiddenNames {
     const [{ raw }, owner] = [this, this.raw.owner()];
     [this.#names, this.#owner] = [[...copies.keys()].filter((name) => !live.has(name)), owner];
     const row: HiddenRow = [...this.summaries, this.#names, [...live].filter((name) => !copies.has(name))];
-    return raw
-      .write([[[owner === undefined ? "hidden" : `hidden@${owner}`, this.prefix], row]], raw.fence())
-      .catch(() => {
-        this.#names = undefined;
-      });
+    return raw.storeHiddenNames(row).catch(() => {
+      this.#names = undefined;
+    });
   }
 }

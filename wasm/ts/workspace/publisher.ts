@@ -238,8 +238,7 @@ export class Publisher implements WorkspaceSink {
   }
 
   async storeCaches(withListing: boolean): Promise<void> {
-    if (!this.#work.signal.aborted)
-      await Promise.all([withListing && this.#hidden?.write(this.catalog), this.#index?.packs.store()]);
+    if (withListing && !this.#work.signal.aborted) await this.#hidden?.write(this.catalog);
   }
 
   get hasTransfers(): boolean {

@@ -45,9 +45,9 @@ impl<S: Shell> Driver<S> {
         });
     }
 
-    /// Reads the outbox, which other tabs change too, for the status of the workspaces. It starts no upload.
-    pub async fn observe_outbox(&self) {
-        let entries = self.outbox_entries(false).await;
+    /// Reads the outbox for the status of the workspaces. It starts no upload. With `is_exact`, it finds other tabs' latest changes too.
+    pub(super) async fn observe_outbox(&self, is_exact: bool) {
+        let entries = self.outbox_entries(is_exact).await;
         self.core_mut().outbox_observed(entries);
     }
 
@@ -59,7 +59,7 @@ impl<S: Shell> Driver<S> {
         // This deletes the entries of this client's acknowledged changes.
         self.store_acks();
         let mut counts = BTreeMap::<_, usize>::new();
-        for entry in self.outbox_entries(false).await {
+        for entry in self.outbox_entries(true).await {
             *counts.entry(entry.document).or_default() += 1;
         }
         for (name, count) in &counts {
@@ -88,18 +88,15 @@ impl<S: Shell> Driver<S> {
         names
     }
 
-    /// Reads the outbox entries that this client may upload. A round takes over the batches of other clients.
-    async fn outbox_entries(&self, is_round: bool) -> Vec<OutboxEntry> {
+    /// Reads the outbox entries that this client may upload. See [`Storage::read_outbox`](super::io::Storage::read_outbox).
+    async fn outbox_entries(&self, is_exact: bool) -> Vec<OutboxEntry> {
         let (shell, owner) = (self.shell(), self.setup.borrow().owner());
         let mut entries = Vec::new();
         if shell.is_connected() && self.options.has_outbox() {
             self.commit_unless_failing();
-            match shell.read_outbox(owner.clone()).await {
+            match shell.read_outbox(owner.clone(), is_exact).await {
                 Ok(mut rows) => {
-                    rows.retain(|it| !self.batches.is_own(it));
-                    if is_round && owner == self.setup.borrow().owner() {
-                        self.split_batches(&rows);
-                    }
+                    rows.retain(|it| !self.batches.is_uploading_edit(&it.name));
                     entries.extend(rows.into_iter().map(|it| (it.name, it.destination)));
                     if self.storage.hides_unsent.take() {
                         self.update(Core::storage_readable);

@@ -1,7 +1,7 @@
 //! Stores and uploads [drafts](super::drafts) in batches.
 //!
-//! A batch of edits is one transaction with one outbox entry, and then one message. A document that the relay declines, or does not
-//! acknowledge in time, is opened in the background and gets an entry of its own.
+//! A batch of edits is one transaction, and then one message. A document that the relay declines, or does not acknowledge in time,
+//! is opened in the background.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -12,17 +12,17 @@ use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{DocumentName, DocumentUpload};
 
 use super::drafts::DRAFT_BYTES_MAX;
-use super::io::{Content as _, HostEvent, OutboxRow, Record, Shell, Stage};
-use super::{Driver, Error, Owner, Removal};
+use super::io::{Content as _, HostEvent, Shell, Stage};
+use super::{Driver, Error, Removal};
 use crate::status::Goal;
 
 /// The most drafts in memory. Further edits are left to the outbox.
 const DRAFTS_MAX: usize = 512;
 /// The most documents in one message.
 const UPLOAD_DOCUMENTS_MAX: usize = 64;
-/// How long a batch of edits waits for the relay. Meanwhile released versions do not see it in the outbox.
+/// How long a batch of edits waits for the relay.
 const EDITS_PATIENCE: Duration = Duration::from_secs(1);
-/// How long documents with outbox entries of their own wait.
+/// How long documents from the outbox wait.
 const OUTBOX_PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +54,6 @@ pub(super) struct Batches<S: Shell> {
     collected: RefCell<Members<S>>,
     answers: RefCell<BTreeMap<u64, Answer>>,
     last_ticket: Cell<u64>,
-    /// The start of the keys of this client's batches.
-    key_prefix: RefCell<Option<String>>,
 }
 
 impl<S: Shell> Default for Batches<S> {
@@ -65,7 +63,6 @@ impl<S: Shell> Default for Batches<S> {
             collected: RefCell::default(),
             answers: RefCell::default(),
             last_ticket: Cell::default(),
-            key_prefix: RefCell::default(),
         }
     }
 }
@@ -73,6 +70,12 @@ impl<S: Shell> Default for Batches<S> {
 impl<S: Shell> Batches<S> {
     pub(super) fn has(&self, name: &DocumentName) -> bool {
         self.members.borrow().contains_key(name)
+    }
+
+    /// Returns whether a running batch answers for a document's outbox entry.
+    pub(super) fn is_uploading_edit(&self, name: &DocumentName) -> bool {
+        (self.get(name))
+            .is_some_and(|it| it.is_edited && it.upload.is_some() && it.document.is_draft())
     }
 
     /// Returns the closed documents whose edits are being stored or uploaded.
@@ -92,11 +95,6 @@ impl<S: Shell> Batches<S> {
     ) -> bool {
         let is_busy = |it: &Member<S>| or_uploaded || it.phase.get() == Phase::Storing;
         (self.members.borrow().iter()).any(|(name, it)| is_busy(it) && selects(name))
-    }
-
-    pub(super) fn is_own(&self, row: &OutboxRow) -> bool {
-        let prefix = self.key_prefix.borrow();
-        (row.batch.as_ref().zip(prefix.as_ref())).is_some_and(|((_, key), it)| key.starts_with(it))
     }
 
     pub(super) fn on_answer(&self, ticket: u64, documents: &[(DocumentName, u64)]) {
@@ -184,37 +182,22 @@ impl<S: Shell> Driver<S> {
     /// Stores the edits of some drafts in one transaction, and then uploads them.
     pub(super) fn store_batch(&self, members: Members<S>, on_stored: OnStored<S>) {
         let (client, has_relay) = (self.retain(), self.options.settings.has_relay);
-        let mut listed = Vec::new();
         for member in members.iter().filter(|it| it.document.is_draft()) {
             member.document.store_draft();
-            if member.upload.is_some() {
-                listed.push(member.document.name.clone());
-            } else if has_relay {
+            if has_relay {
                 member.document.store_outbox_entry();
             }
         }
-        let entry = (!listed.is_empty()).then(|| self.store_batch_entry(&listed));
+        let has_uploads = (members.iter()).any(|it| it.document.is_draft() && it.upload.is_some());
         client.commit();
         let failures = self.storage.failures.get();
         self.spawn(async move {
             client.wait_for_batch(&members, failures, &on_stored).await;
-            if let Some((owner, key)) = entry {
+            if has_uploads {
                 client.upload_batch(members, EDITS_PATIENCE).await;
-                client.store_record(owner, Record::Batch(&key, None));
-                client.commit_unless_failing();
             }
             client.release();
         });
-    }
-
-    fn store_batch_entry(&self, names: &[DocumentName]) -> (Owner, Rc<str>) {
-        let (shell, setup) = (self.shell(), self.setup.borrow());
-        let mut prefix = self.batches.key_prefix.borrow_mut();
-        let prefix = prefix.get_or_insert_with(|| shell.random().to_string() + " ");
-        let key = (prefix.clone() + &self.batches.next_ticket().to_string()).into();
-        let record = Record::Batch(&key, Some((names, &setup.destination())));
-        shell.store_record(setup.owner(), record);
-        (setup.owner(), key)
     }
 
     async fn wait_for_batch(&self, members: &Members<S>, failures: u32, on_stored: &OnStored<S>) {
@@ -297,7 +280,7 @@ impl<S: Shell> Driver<S> {
             let is_enough =
                 |digest| digest == member.version.digest() || !self.core().is_refreshing(name);
             if is_waiting(member) && digest.is_some_and(|it| is_enough(it.1)) {
-                member.document.on_draft_uploaded(member.is_edited);
+                member.document.on_draft_uploaded();
                 self.batches.end(member, Phase::Ended);
             } else if is_waiting(member) {
                 self.open_member(member);
@@ -395,21 +378,6 @@ impl<S: Shell> Driver<S> {
                     self.core_mut().uploaded_closed(&document.name);
                 }
                 self.batches.end(&member, Phase::Removed);
-            }
-        }
-    }
-
-    /// Gives each document of other clients' batches an entry of its own, because those clients may have ended.
-    pub(super) fn split_batches(&self, rows: &[OutboxRow]) {
-        let (shell, owner) = (self.shell(), self.setup.borrow().owner());
-        for row in rows {
-            if let Some((batch_owner, key)) = &row.batch {
-                // A guest's copy passes to the user before it is uploaded.
-                shell.store_record(
-                    owner.clone(),
-                    Record::Outbox(&row.name, key, &row.destination),
-                );
-                shell.store_record(batch_owner.clone(), Record::Batch(key, None));
             }
         }
     }

@@ -34,8 +34,6 @@ pub(super) struct Draft {
     pub(super) is_plain: bool,
     /// See [`Driver::has_old_acks`](super::Driver::has_old_acks).
     pub(super) has_old_acks: bool,
-    /// Whether some acknowledgements follow from a [`Write::Receipt`].
-    pub(super) has_receipt: bool,
 }
 
 /// Returns whether a delta neither erases nor deletes, and has no reference to an attachment.
@@ -131,11 +129,6 @@ impl<S: Shell> Document<S> {
             let (from, to) = &Delta::span(delta).expect("the delta was encoded here");
             self.store_record(Write::Delta { delta, from, to });
         }
-        if self.client.options.settings.has_relay {
-            let content = self.content();
-            let digest = content.version().digest();
-            content.store(Write::Receipt(digest));
-        }
     }
 
     /// Records that a draft's edits are durable.
@@ -149,26 +142,19 @@ impl<S: Shell> Document<S> {
         }
     }
 
-    /// Records that a relay has all of a draft. With `has_receipt`, the end of its batch says that already.
-    pub(super) fn on_draft_uploaded(&self, has_receipt: bool) {
+    /// Records that a relay has all of a draft.
+    pub(super) fn on_draft_uploaded(&self) {
         let (client, version) = (&self.client, self.content().version().clone());
         let is_doubted = client.core().doubts(&self.name);
         let mut progress = self.last_progress.borrow_mut();
-        // A downloaded copy has no origin. Its acknowledgements stand in for one.
-        let needs_origin = progress.acks.relay.is_empty() || self.origin.borrow().is_some();
         if is_doubted {
             progress.acks = Acks::default();
         }
         progress.acks.relay.merge(&version);
         drop(progress);
-        let needs_acks = !has_receipt || is_doubted || self.has_any_entry();
-        if needs_acks {
-            self.store_metadata();
-            self.delete_outbox_entries();
-        }
-        if needs_acks || needs_origin {
-            self.set_origin(client.origin());
-        }
+        self.store_metadata();
+        self.delete_outbox_entries();
+        self.set_origin(client.origin());
         client.core_mut().uploaded_closed(&self.name);
     }
 }

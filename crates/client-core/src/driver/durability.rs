@@ -257,7 +257,7 @@ impl<S: Shell> Document<S> {
                 self.has_metadata.set(true);
             }
             if copy.metadata.is_some() {
-                let acks = &copy.acks(&decoded.version);
+                let acks = &copy.acks();
                 client.core_mut().adopt_acks_if_purged(&self.name, acks);
                 if !copy.outbox.is_empty() {
                     self.follow_withdrawal(acks, &decoded.version);

@@ -157,11 +157,9 @@ pub struct StoredCopy<R> {
     pub exists: bool,
     /// The acknowledgements and the salt, unless they are missing or damaged.
     pub metadata: Option<(Acks, u64)>,
-    /// The digest in the last write, if that was a [`Write::Receipt`].
-    pub receipt: Option<u64>,
     /// The size of the records.
     pub bytes: usize,
-    /// The outbox entries with their keys, including the [batches](Record::Batch) that list the document.
+    /// The outbox entries with their keys.
     pub outbox: Vec<(Rc<str>, Destination)>,
     /// The relays that the copy was last synced with.
     pub origin: Option<Destination>,
@@ -170,13 +168,9 @@ pub struct StoredCopy<R> {
 }
 
 impl<R> StoredCopy<R> {
-    /// Returns the acknowledgements of a copy that has this version.
-    pub fn acks(&self, version: &VersionVector) -> Acks {
-        let mut acks = self.metadata.clone().unwrap_or_default().0;
-        if self.outbox.is_empty() && self.receipt.is_some_and(|it| it == version.digest()) {
-            acks.relay.merge(version);
-        }
-        acks
+    /// Returns the acknowledgements.
+    pub fn acks(&self) -> Acks {
+        self.metadata.clone().unwrap_or_default().0
     }
 
     /// Returns whether every unacknowledged change has come from a relay. Once a copy has an origin, each other change is stored with
@@ -193,8 +187,6 @@ pub struct OutboxRow {
     pub name: DocumentName,
     /// Where its changes go.
     pub destination: Destination,
-    /// The owner and the key of the [batch](Record::Batch) that lists it, unless it has an entry of its own.
-    pub batch: Option<(Owner, Rc<str>)>,
 }
 
 /// A write that needs no open document.
@@ -205,9 +197,6 @@ pub enum Record<'a> {
     Related(&'a str),
     /// An outbox entry with its key.
     Outbox(&'a DocumentName, &'a Rc<str>, &'a Destination),
-    /// One outbox entry for many documents, or with `None` its deletion. Released versions do not see it, so it should last only as long
-    /// as an upload.
-    Batch(&'a Rc<str>, Option<(&'a [DocumentName], &'a Destination)>),
 }
 
 /// The result of [`Storage::find`].
@@ -331,10 +320,10 @@ pub trait Storage: Host {
         Ok(self.find(name, owner).await?.own)
     }
 
-    /// Reads many copies of an owner in one transaction, after the queued writes. Few other copies lie between those of one run.
+    /// Reads many copies of an owner after the queued writes. They may lack another client's latest changes.
     async fn read_all(
         &self,
-        runs: &[Vec<DocumentName>],
+        names: &[DocumentName],
         owner: Owner,
     ) -> Result<Vec<(DocumentName, StoredCopy<Self::Records>)>, Self::Error> {
         Ok(Vec::new())
@@ -386,8 +375,12 @@ pub trait Storage: Host {
         async { true }
     }
 
-    /// Reads the outbox entries of a user and of the guest.
-    async fn read_outbox(&self, user: Owner) -> Result<Vec<OutboxRow>, Self::Error> {
+    /// Reads the outbox entries of a user and of the guest. Unless `is_exact`, they may lack another client's latest changes.
+    async fn read_outbox(
+        &self,
+        user: Owner,
+        is_exact: bool,
+    ) -> Result<Vec<OutboxRow>, Self::Error> {
         Ok(Vec::new())
     }
 
@@ -489,9 +482,6 @@ pub enum Write<'a> {
     },
     /// Writes the outbox entry with this key, or with `None` deletes it.
     Outbox(&'a Rc<str>, Option<&'a Destination>),
-    /// Follows the deltas of a copy that has just been read. A relay has the version with this digest once the outbox no longer lists
-    /// the document, so the acknowledgement needs no write of its own.
-    Receipt(u64),
     /// Writes [`StoredCopy::origin`].
     Origin(&'a Destination),
     /// Directs all further writes to the copy of the document's current owner.

@@ -107,7 +107,7 @@ impl<S: Shell> Driver<S> {
             !has_metadata || self.current_lease().as_ref().is_none_or(|it| it.is_unique);
         let has_relay = !setup.relays.is_empty();
         drop(setup);
-        let acks = copy.acks(&decoded.version);
+        let acks = copy.acks();
         let opening = Opening {
             lease,
             trust: if is_unique {
@@ -138,7 +138,6 @@ impl<S: Shell> Driver<S> {
         let is_unchanged_download = !self.options.has_outbox()
             && (self.core()).has_closed_unreadable(&document.name, &decoded.version);
         let draft = Draft {
-            has_receipt: (copy.metadata.as_ref()).is_some_and(|it| it.0 != acks),
             is_received: copy.is_received() || is_unchanged_download,
             is_plain: decoded.is_plain && !is_foreign && !has_old_acks,
             has_old_acks,
@@ -232,10 +231,6 @@ impl<S: Shell> Document<S> {
         }
         if draft.has_old_acks {
             client.core_mut().withdraw_acks(&self.name);
-        }
-        if draft.has_receipt {
-            // The next write replaces the receipt, so these acknowledgements cannot wait.
-            self.store_metadata();
         }
         client.follow_if_selected(&self.name, &draft.copy);
         content.on(Stage::Syncing);

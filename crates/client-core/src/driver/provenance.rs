@@ -380,15 +380,11 @@ impl<S: Shell> Driver<S> {
                 acknowledged.push((name.clone(), listed.clone()));
                 continue;
             }
-            // A receipt acknowledges a version that only the content shows.
-            let mut copy = shell.read(name, owner.clone()).await.ok()?;
-            let records = std::mem::take(&mut copy.records);
-            if let Ok(Decoded { version, .. }) = shell.decode(ReplicaId::new(0), records) {
-                match copy.acks(&version).relay {
-                    _ if version.is_empty() => {}
-                    acks if acks.is_empty() => stored.push((name.clone(), version)),
-                    acks => acknowledged.push((name.clone(), acks)),
-                }
+            let copy = shell.read(name, owner.clone()).await.ok()?;
+            if let Ok(Decoded { version, .. }) = shell.decode(ReplicaId::new(0), copy.records)
+                && !version.is_empty()
+            {
+                stored.push((name.clone(), version));
             }
         }
         Some(if acknowledged.is_empty() {

@@ -109,7 +109,7 @@ impl<S: Shell> Document<S> {
         let replica = self.ids.borrow().current();
         let decoded = client.decode(replica, std::mem::take(&mut copy.records))?;
         content.merge_decoded(decoded.content)?;
-        let acks = copy.acks(&decoded.version);
+        let acks = copy.acks();
         let salt = copy.metadata.map_or_else(|| client.random(), |it| it.1);
         let local = LocalCopy {
             version: decoded.version,

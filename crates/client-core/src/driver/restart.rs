@@ -28,7 +28,7 @@ impl<S: Shell> Driver<S> {
 
     /// Starts an upload round if anything is unsent. For a setup with a [`Restart`], call it after [`Self::start`], and then release the client.
     pub async fn upload_outbox(&self) {
-        self.observe_outbox().await;
+        self.observe_outbox(true).await;
         if self.has_uploads() {
             self.dial_relays();
             self.update(Core::upload);
@@ -47,7 +47,7 @@ impl<S: Shell> Driver<S> {
             self.spawn(async move {
                 client.started().await;
                 if !client.has_ended() {
-                    client.retain().observe_outbox().await;
+                    client.retain().observe_outbox(true).await;
                     client.release();
                 }
             });

@@ -131,10 +131,14 @@ impl Setup {
 
 /// Returns the 64-bit FNV-1a hash of some strings. It is stored, so it must not change.
 pub fn fingerprint(parts: &[&str]) -> String {
+    hash_of(parts).to_string()
+}
+
+/// As [`fingerprint`], as a number.
+pub(crate) fn hash_of(parts: &[&str]) -> u64 {
     // 0xff separates the strings, because it does not occur in UTF-8.
     let bytes = parts.iter().flat_map(|part| part.bytes().chain([0xff]));
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+    bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
-    hash.to_string()
+    })
 }

@@ -1,38 +1,11 @@
-//! Lets futures wait for the driver's next event, and runs them in a shell that has no executor.
+//! Runs the driver's futures in a shell that has no executor.
 
-use std::cell::{Cell, RefCell};
-use std::future::{Future, poll_fn};
+use std::cell::RefCell;
+use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
-
-/// The futures that wait for the next storage or protocol event.
-#[derive(Default)]
-pub(super) struct Activity {
-    events: Cell<u32>,
-    waiting: RefCell<Vec<Waker>>,
-}
-
-impl Activity {
-    pub(super) fn next(&self) -> impl Future<Output = ()> + '_ {
-        let seen = self.events.get();
-        poll_fn(move |context| {
-            if self.events.get() != seen {
-                return Poll::Ready(());
-            }
-            self.waiting.borrow_mut().push(context.waker().clone());
-            Poll::Pending
-        })
-    }
-
-    pub(super) fn wake(&self) {
-        self.events.set(self.events.get().wrapping_add(1));
-        for waker in self.waiting.take() {
-            waker.wake();
-        }
-    }
-}
+use std::task::{Context, Wake, Waker};
 
 struct IsDue(AtomicBool);
 

@@ -33,8 +33,8 @@ use self::listing::StoredListing;
 pub use self::status::{Backlog, SyncState};
 pub use self::waiting::SyncWait;
 use super::io::{Event, HostEvent, Index as _, Shell, WorkspaceEvent};
-use super::tasks::Activity;
 use super::{Driver, Error, Owner, RemovalKind};
+use crate::activity::Activity;
 use crate::client::Core;
 use crate::workspace::Knowledge;
 

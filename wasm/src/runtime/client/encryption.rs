@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use driftwood_client_core::driver::io::Content as _;
+use driftwood_client_core::storage::record::Format;
 use driftwood_sync::encryption::Cipher;
 use driftwood_sync::{DocumentName, Scope};
 use js_sys::Set;
@@ -17,7 +18,6 @@ use crate::platform::host;
 use crate::runtime::client::{Client, key_history};
 use crate::runtime::document::Document;
 use crate::runtime::document::sink::Event;
-use crate::storage::record::Format;
 
 thread_local! {
     /// The [`key`] of each document that is known to be encrypted.

@@ -2,28 +2,20 @@
 
 use std::cell::RefCell;
 
-use driftwood_sync::{DocumentName, KeyUse};
+use driftwood_client_core::storage::removal::Removal;
+use driftwood_sync::KeyUse;
 
 use crate::net::tabs::Notice;
 use crate::runtime::client::Client;
-use crate::storage::database::Rows;
-use crate::storage::layout::{KEY_HISTORY, Key, part};
-use crate::storage::removal::Removal;
 
 thread_local! {
     /// The entries of clients without storage, by database. Their copies stay in the page's memory too.
     static UNSTORED: RefCell<Vec<(String, KeyUse)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Merges a read that includes [`KEY_HISTORY`], and stores the entries that it lacks.
-pub(crate) fn on_read(client: &Client, rows: &Rows) {
-    let mut stored = Vec::new();
-    for (key, _) in rows {
-        if part(key, 0) == KEY_HISTORY {
-            stored.extend(KeyUse::parse(&part(key, 1)));
-        }
-    }
-    let mut all = stored.clone();
+/// Merges the stored entries, and stores those that they lack.
+pub(crate) fn on_read(client: &Client, stored: &[KeyUse]) {
+    let mut all = stored.to_vec();
     UNSTORED.with_borrow(|unstored| {
         for (database, entry) in unstored {
             if *database == client.setup.borrow().database {
@@ -32,7 +24,7 @@ pub(crate) fn on_read(client: &Client, rows: &Rows) {
         }
     });
     client.merge_key_history(&all, true);
-    publish(client, &stored);
+    publish(client, stored);
 }
 
 /// Queues and announces all entries but the `known` ones, ahead of any later change.
@@ -41,9 +33,8 @@ pub(crate) fn publish(client: &Client, known: &[KeyUse]) {
     entries.retain(|it| !known.contains(it));
     for entry in &entries {
         let text = entry.to_string();
-        if let (Some(store), Ok(name)) = (client.store(), DocumentName::new(&text)) {
-            store.set_owner(&name, None);
-            store.put(Key::History(name), Vec::new());
+        if let Some(store) = client.store() {
+            store.queue_key_use(entry);
             store.commit();
         } else {
             let item = (client.setup.borrow().database.clone(), *entry);

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use driftwood_client_core::Core;
 use driftwood_client_core::driver::{Driver, Options, Process, Verdict};
-use driftwood_sync::{Config, DocumentName, NodeId, Role};
+use driftwood_client_core::storage::database::Freshness;
+use driftwood_client_core::storage::inventory;
+use driftwood_sync::{Config, NodeId, Role};
 use js_sys::WeakSet;
 use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;
@@ -20,7 +22,6 @@ use crate::runtime::client::{
     Client, connections, page_lifecycle, restarts, siblings, stashing, tokens,
 };
 use crate::setup::{Login, Selection, Setup, has_adapter};
-use crate::storage::layout;
 
 thread_local! {
     static CLIENTS: RefCell<Vec<Rc<Client>>> = const { RefCell::new(Vec::new()) };
@@ -181,9 +182,13 @@ async fn finish_erasures(client: Rc<Client>) {
     let (Some(store), owner) = (client.store(), client.setup.borrow().owner()) else {
         return;
     };
-    let names = layout::erased(&store.database(), owner.as_deref()).await;
+    let names = store
+        .read(Freshness::Own, |view| {
+            inventory::erased(view, owner.as_deref())
+        })
+        .await;
     drop(store);
-    for name in names.iter().flatten().flat_map(|it| DocumentName::new(it)) {
+    for name in names.into_iter().flatten() {
         if !client.has_ended() && client.document(&name).is_none() {
             client.maintain(&name, &|it| it.note_erasure()).await;
         }

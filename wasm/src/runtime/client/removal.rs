@@ -1,6 +1,8 @@
 //! Removes a document's unsent changes, and tells all clients of a database about removed copies.
 
 use driftwood_client_core::driver::State;
+use driftwood_client_core::storage::record::Format;
+use driftwood_client_core::storage::removal::Removal;
 use js_sys::Uint8Array;
 
 use crate::net::tabs::{self, Notice};
@@ -8,8 +10,6 @@ use crate::platform::error::Failure;
 use crate::runtime::client::{encryption, key_history, registry, restarts, siblings};
 use crate::runtime::document::Document;
 use crate::setup::Setup;
-use crate::storage::record::Format;
-use crate::storage::removal::Removal;
 use crate::storage::stash;
 
 /// Downloads the relay's state of a document over a connection of its own.
@@ -72,11 +72,11 @@ async fn replace(document: &Document) -> Result<(), Failure> {
     let store = document.own_store();
     if let Some(store) = &store {
         let copy = Some((&document.name, owner.as_deref()));
-        removal.execute(&store.database(), copy).await?;
+        removal.execute(store.database(), copy, false).await?;
     }
     announce(&document.client.database(), &removal);
     match store {
-        Some(store) => store.read_rows(Vec::new()).await.map(drop),
+        Some(store) => Ok(store.apply_removals().await?),
         None => Ok(()),
     }
 }
@@ -89,7 +89,7 @@ pub(crate) fn announce(database: &str, removal: &Removal) {
         restarts::cancel(&|it| it.database == database);
     }
     key_history::on_removal(database, removal);
-    tabs::broadcast(database, &Notice::Removed(removal.clone()));
+    tabs::broadcast(database, &Notice::Removed(removal.encode()));
     for client in registry::clients_of(database) {
         siblings::on_removal(&client, removal);
     }

@@ -1,6 +1,8 @@
 //! Joins and leaves the channel between the tabs that share a database, and handles its events.
 
 use driftwood_client_core::driver::Removal as _;
+use driftwood_client_core::storage::record::Format;
+use driftwood_client_core::storage::removal::Removal;
 use driftwood_sync::{DocumentName, KeyUse};
 use js_sys::Uint8Array;
 
@@ -9,8 +11,6 @@ use crate::platform::host;
 use crate::runtime::client::inbox::Message;
 use crate::runtime::client::links::Endpoint;
 use crate::runtime::client::{Client, connections, encryption, key_history};
-use crate::storage::record::Format;
-use crate::storage::removal::Removal;
 
 /// How long the names of written documents are collected before other tabs are notified.
 const NOTICE_DELAY_MS: f64 = 100.0;
@@ -53,7 +53,8 @@ pub(crate) fn rejoin(client: &Client) {
     let client = client.shell();
     host::spawn(async move {
         if let Some(store) = client.store() {
-            store.check_removals().await;
+            // Every write checks for removals too.
+            let _ = store.apply_removals().await;
         }
         if !client.is_suspended() && client.tabs().is_none() {
             join(&client);
@@ -138,6 +139,6 @@ fn on_notice(client: &Client, notice: Notice) {
                 it.set_replacement(Uint8Array::new(&state).to_vec());
             }
         }
-        Notice::Removed(removal) => on_removal(client, &removal),
+        Notice::Removed(removal) => on_removal(client, &Removal::decode(&removal)),
     }
 }

@@ -3,6 +3,8 @@
 use std::rc::Rc;
 
 use driftwood_client_core::driver::io::Content as _;
+use driftwood_client_core::storage::destination;
+use driftwood_client_core::storage::store::Store;
 use driftwood_sync::Level;
 use wasm_bindgen::{JsCast as _, JsValue};
 
@@ -10,10 +12,8 @@ use crate::platform::host::{self, Listener};
 use crate::runtime::client::Client;
 use crate::runtime::document::Document;
 use crate::setup::has_adapter;
-use crate::storage::fence::Fence;
+use crate::storage::indexeddb;
 use crate::storage::stash::{self, ALL_REMOVALS, BYTES_MAX, Changes};
-use crate::storage::store::Store;
-use crate::storage::{indexeddb, outbox_entry};
 
 fn has_stash(client: &Client) -> bool {
     let setup = client.setup.borrow();
@@ -74,16 +74,12 @@ fn unstored(document: &Document) -> Changes {
         destination.user = owner.to_string();
     }
     let store = client.store().filter(|_| document.persistent.get());
-    let outbox = (!destination.is_local()).then(|| outbox_entry::encode(&destination));
-    // Only Chromium completes the write of an unloading page, and with it a view that a needless replay would invalidate.
-    let stored = document.stored.borrow();
-    let revision =
-        (stored.is_revision_local && !Fence::delays_commit()).then_some(&*stored.revision);
+    let outbox = (!destination.is_local()).then(|| destination::encode(&destination));
     Changes {
         name: document.name.clone(),
         owner,
         removals_seen: store.map_or(ALL_REMOVALS, |it| it.removals_seen() as u64),
-        revision: revision.unwrap_or_default().into(),
+        extends_copy: !may_lack_records(document),
         outbox: outbox.unwrap_or_default(),
         delta,
         version: doc.version().clone(),
@@ -187,7 +183,7 @@ pub(super) fn on_storage_event(client: &Client, event: &JsValue) {
 
 /// Replays the stash, and rereads its documents and `documents`. After a failure, the entries stay for the next replay.
 pub(crate) fn take_over(client: &Client, mut documents: Vec<Changes>) {
-    let Some(database) = client.store().map(|it| it.database()) else {
+    let Some(database) = client.store().map(|it| it.database().clone()) else {
         return;
     };
     let name = client.database();

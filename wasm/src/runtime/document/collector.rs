@@ -3,10 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use driftwood_client_core::storage::loading::Backups;
 use js_sys::Promise;
 
 use crate::platform::host::{self, Timer};
-use crate::storage::loading::Backups;
 
 /// How long a tab may rely on the store holding its tombstones.
 pub(super) const VERIFIED_MS: u64 = 7 * 24 * 60 * 60 * 1_000;

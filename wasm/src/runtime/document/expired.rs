@@ -1,13 +1,14 @@
 //! Keeps the snapshots from which [expired](driftwood_sync::expiry) documents can be recovered.
 
 use driftwood_client_core::driver::io::Content as _;
+use driftwood_client_core::storage::copy::StoredCopy;
+use driftwood_client_core::storage::layout::EXPIRED;
+use driftwood_client_core::storage::record::{Format, Kind};
 use driftwood_crdt::{Doc, VersionVector};
 use driftwood_sync::expiry::{self, Precaution};
 
 use crate::platform::error::Failure;
 use crate::runtime::document::Document;
-use crate::storage::layout::{Key, StoredCopy};
-use crate::storage::record::{Format, Kind};
 
 impl Document {
     /// Queues or removes the snapshot, before the document merges a delta that raises the entries in `to`. It is stored in the same
@@ -33,7 +34,7 @@ impl Document {
             snapshot = self.format.encode(Kind::Snapshot, &snapshot);
         }
         if let Some(store) = store {
-            store.put(Key::Expired(name.clone()), snapshot);
+            store.queue(name, |it| it.set_row(EXPIRED, Some((*snapshot).into())));
         } else {
             let copy = StoredCopy {
                 owner: self.owner.borrow().clone(),
@@ -54,7 +55,7 @@ impl Document {
         let (client, name) = (&self.client, &self.name);
         client.expired.borrow_mut().remove(name);
         if let Some(store) = self.own_store() {
-            store.delete(Key::Expired(name.clone()));
+            store.queue(name, |it| it.set_row(EXPIRED, None));
         }
     }
 
@@ -66,7 +67,7 @@ impl Document {
         let store = self.own_store();
         if let Some(store) = store.filter(|_| snapshot.is_none()) {
             client.commit_unless_failing();
-            snapshot = store.get(&Key::Expired(name.clone())).await?;
+            snapshot = store.read_row(&store.copy_of(name), EXPIRED).await?;
         }
         let Some(snapshot) = snapshot else {
             return Ok(None);

@@ -12,6 +12,10 @@
 
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::gc::{self, Peers, Scan};
+use driftwood_client_core::storage::changes::Rewrite;
+use driftwood_client_core::storage::layout::TOMBSTONES;
+use driftwood_client_core::storage::loading::Loaded;
+use driftwood_client_core::storage::record::{self, Format, Kind};
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Doc, VersionVector};
 use wasm_bindgen::JsValue;
@@ -20,9 +24,6 @@ use wasm_bindgen_futures::{JsFuture, future_to_promise};
 use crate::platform::host;
 use crate::runtime::document::Document;
 use crate::runtime::document::collector::VERIFIED_MS;
-use crate::storage::layout::Key;
-use crate::storage::loading::Loaded;
-use crate::storage::record::{self, Format, Kind};
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 const BACKUP_MS: u64 = 2 * VERIFIED_MS;
@@ -143,14 +144,18 @@ impl Document {
             .store()
             .filter(|store| store.failure().is_none())?;
         let has_backup = !self.collector.backups.borrow().is_empty();
-        let size: usize = self.stored.borrow().records.values().sum();
+        let size = self.stored.borrow().bytes();
         if size < gc::STORED_BYTES_MIN && !has_backup || !self.is_open() {
             return None;
         }
-        let key = Key::Tombstones(self.name.clone());
+        let id = store.copy_of(&self.name);
         // The stored state must not get ahead of the records that it describes.
         store.commit_now();
-        let before = store.get(&key).await.ok()?.unwrap_or_default();
+        let before = store
+            .read_row(&id, TOMBSTONES)
+            .await
+            .ok()?
+            .unwrap_or_default();
         let now_ms = host::now_ms();
         let mut progress = Progress::decode(&before).unwrap_or_default();
         progress.has_custom_transport |= self.collector.has_custom_transport.get();
@@ -176,7 +181,9 @@ impl Document {
         let after = progress.encode();
         if after != before && self.is_open() {
             store
-                .write_best_effort(vec![(key, Some(after))])
+                .write_best_effort(&self.name, Rewrite::Later, |it| {
+                    it.set_row(TOMBSTONES, Some((*after).into()))
+                })
                 .await
                 .ok()?;
         }

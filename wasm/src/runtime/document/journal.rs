@@ -6,7 +6,14 @@
 
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::journal::{self, RevertError};
-use driftwood_crdt::{Delta, Doc, Journal, JournalError, ReplicaId, VersionVector};
+use driftwood_client_core::storage::backend::Range;
+use driftwood_client_core::storage::compaction::deltas;
+use driftwood_client_core::storage::copy::StoredCopy;
+use driftwood_client_core::storage::layout::JOURNALS;
+use driftwood_client_core::storage::loading::Records;
+use driftwood_client_core::storage::record::{Kind, Unreadable};
+use driftwood_client_core::storage::view::View;
+use driftwood_crdt::{Delta, Doc, Journal, JournalError, VersionVector};
 use js_sys::Uint8Array;
 
 use crate::net::tabs::{JournalChange, Notice};
@@ -14,10 +21,6 @@ use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::document::Document;
 use crate::runtime::document::sink::Event;
-use crate::storage::database::{Queued, only};
-use crate::storage::layout::{self, Key};
-use crate::storage::loading::{self, Records};
-use crate::storage::record::{Format, Kind, Unreadable};
 
 impl Document {
     /// Enables the journal. If one is stored, it is continued.
@@ -33,10 +36,12 @@ impl Document {
             if store.failure().is_none() {
                 store.commit_now();
             }
-            let owner = store.owner(&self.name);
-            let ranges = layout::journal_ranges(owner.as_deref(), &self.name)?;
-            let rows = store.database().read(&ranges).await?;
-            (stored, records) = layout::journal_and_records(owner, &rows);
+            let id = store.copy_of(&self.name);
+            let query = |view: &View<'_>| {
+                let journal = view.row(id.row(JOURNALS)).map(|it| it.bytes().into_owned());
+                (journal, StoredCopy::read(view, &id).records)
+            };
+            (stored, records) = store.database().read(query).await?;
         }
         if self.has_journal() {
             return Ok(());
@@ -58,28 +63,11 @@ impl Document {
         let read = async {
             let store = self.client.store();
             let store = store.filter(|_| !self.has_journal())?;
-            let key = Key::Journal(self.name.clone()).to_js(store.owner(&self.name).as_deref());
-            let range = only(&key);
-            store.database().keys(&range).await.ok()?.pop()
+            let range = Range::only(store.copy_of(&self.name).row(JOURNALS));
+            let query = |view: &View<'_>| view.keys(range.clone()).next().map(drop);
+            store.database().read(query).await.ok()?
         };
         read.await.is_some()
-    }
-
-    /// Starts a transaction that adds the stored deltas to the stored journal. It reads and writes atomically, so it keeps the
-    /// versions that other tabs have named. A journal that cannot be read is left for [`Self::open_journal`] to report.
-    pub(crate) fn extend_closed_journal(&self) -> Option<Queued> {
-        let store = self.client.store()?;
-        store.commit_now();
-        let owner = store.owner(&self.name);
-        let key = Key::Journal(self.name.clone()).to_js(owner.as_deref());
-        let ranges = layout::journal_ranges(owner.as_deref(), &self.name).ok()?;
-        let format = self.format;
-        let update = store.database().update(&ranges, move |rows| {
-            let (stored, records) = layout::journal_and_records(owner.clone(), &rows);
-            let bytes = stored.and_then(|stored| extended(format, &stored, &records));
-            Vec::from_iter(bytes.map(|it| (key.clone(), Some(Uint8Array::from(&*it).into()))))
-        });
-        Some(update)
     }
 
     /// Continues a stored journal with the deltas among the document's `records`, or starts a new one. It keeps the
@@ -162,7 +150,7 @@ impl Document {
     fn put_journal_of(&self, journal: &Journal) {
         if let Some(store) = self.own_store() {
             let bytes = self.format.encode(Kind::Journal, &journal.to_bytes());
-            store.put(Key::Journal(self.name.clone()), bytes);
+            store.queue(&self.name, |it| it.set_row(JOURNALS, Some((*bytes).into())));
             store.commit();
         }
     }
@@ -183,29 +171,6 @@ impl Document {
         let version = VersionVector::decode(version)?;
         Ok(self.with_journal(|journal| journal.at(&version))??)
     }
-}
-
-/// The encoded deltas among a document's records.
-fn deltas(format: Format, records: &Records) -> Vec<&[u8]> {
-    let mut deltas = Vec::new();
-    for (_, bytes) in records {
-        if let Ok((Kind::Delta, payload)) = format.decode(bytes) {
-            deltas.push(payload);
-        }
-    }
-    deltas
-}
-
-/// A journal's record, with all changes of the document's records added.
-fn extended(format: Format, stored: &[u8], records: &Records) -> Option<Vec<u8>> {
-    let (Kind::Journal, payload) = format.decode(stored).ok()? else {
-        return None;
-    };
-    let loaded = loading::load(ReplicaId::new(0), records)
-        .ok()
-        .filter(|it| it.format.is_none_or(|it| it == format))?;
-    let journal = journal::load(payload, &deltas(format, records), &loaded.doc).ok()?;
-    Some(format.encode(Kind::Journal, &journal.to_bytes()))
 }
 
 fn too_new() -> Failure {

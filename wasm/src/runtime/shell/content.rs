@@ -7,6 +7,8 @@ use std::sync::Arc;
 use driftwood_client_core::MergeRefusal;
 use driftwood_client_core::attachments::Written;
 use driftwood_client_core::driver::io::{Content, Event as DriverEvent, MakeChange, Stage, Write};
+use driftwood_client_core::storage::loading::{Backups, Loaded, Records, corrupt};
+use driftwood_client_core::storage::record;
 use driftwood_crdt::{Doc, Dot, Journal, ReplicaId, VersionVector};
 
 use crate::platform::error::Failure;
@@ -14,9 +16,6 @@ use crate::runtime::client::{Client, encryption, stashing};
 use crate::runtime::document::sink::Event;
 use crate::runtime::document::{Decoded, Document};
 use crate::runtime::workspace::copies;
-use crate::storage::layout::{Key, RECEIPT};
-use crate::storage::loading::{Backups, Loaded, Records, corrupt};
-use crate::storage::{outbox_entry, record};
 
 /// A larger document is closed and loaded again for its upload, because hundreds of continued uploads can be in memory.
 const CONTINUED_UPLOAD_BYTES_MAX: usize = 32 << 10;
@@ -124,8 +123,7 @@ impl Content<Client> for Document {
 
     fn copy_for_upload(&self) -> Option<Box<Decoded>> {
         let mut stored = self.stored.borrow().clone();
-        let bytes: usize = stored.records.values().sum();
-        if bytes > CONTINUED_UPLOAD_BYTES_MAX || self.compacting.get() {
+        if stored.bytes() > CONTINUED_UPLOAD_BYTES_MAX || self.compacting.get() {
             return None;
         }
         let loaded = Loaded {
@@ -158,24 +156,14 @@ impl Content<Client> for Document {
                 self.put(&store, record::Kind::Delta, (from, to), delta);
             }
             Write::Snapshot => self.put_snapshot(&store),
-            Write::Metadata { is_first, .. } => {
+            Write::Metadata { is_first, .. } => store.queue(&name, |changes| {
                 if is_first {
-                    store.note_whole(&name);
+                    changes.note_whole();
                 }
-                store.put(Key::Document(name), self.metadata());
-            }
-            Write::Outbox(key, Some(entry)) => {
-                store.put(Key::Outbox(name, key.clone()), outbox_entry::encode(entry));
-            }
-            Write::Outbox(key, None) => store.delete(Key::Outbox(name, key.clone())),
-            Write::Receipt(digest) => {
-                let marker = RECEIPT.to_owned() + &digest.to_string();
-                // The copy has just been read, so the transaction need not check that it exists.
-                store.note_whole(&name);
-                store.put(Key::Revision(name), marker.clone().into_bytes());
-                self.stored.borrow_mut().revision = marker;
-            }
-            Write::Origin(origin) => store.put(Key::Origin(name), outbox_entry::encode(origin)),
+                changes.set_metadata(&self.progress().acks, self.ids.borrow().salt());
+            }),
+            Write::Outbox(key, entry) => store.queue(&name, |it| it.set_outbox_entry(key, entry)),
+            Write::Origin(origin) => store.queue(&name, |it| it.set_origin(origin)),
             Write::Owner => store.set_owner(&name, self.owner.borrow().clone()),
         }
     }
@@ -187,8 +175,8 @@ impl Content<Client> for Document {
     }
 
     fn is_entry_queued(&self, key: &Rc<str>) -> bool {
-        let key = Key::Outbox(self.name.clone(), key.clone());
-        self.own_store().is_some_and(|store| store.is_queued(key))
+        self.own_store()
+            .is_some_and(|it| it.is_entry_queued(&self.name, key))
     }
 
     fn has_unmerged_changes(&self) -> bool {
@@ -255,8 +243,8 @@ impl Document {
         self.collector.start();
         stashing::restore(self);
         let damage = corrupt(&self.stored.borrow().damaged);
-        if let Some(failure) = damage {
-            self.tell(Event::Storage(failure));
+        if let Some(error) = damage.or_else(|| self.own_store()?.database().damage()) {
+            self.tell(Event::Storage(error.into()));
         }
         if std::mem::take(&mut self.stored.borrow_mut().has_erased) {
             self.note_erasure();

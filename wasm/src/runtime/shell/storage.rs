@@ -9,46 +9,32 @@ use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::StorageEvent;
 use driftwood_client_core::driver::io::{self, Content as _, Found, OutboxRow, Record, Storage};
 use driftwood_client_core::identity::Trust;
+use driftwood_client_core::storage::backend::Lock;
+use driftwood_client_core::storage::compaction::{KnownRecords, is_plain};
+use driftwood_client_core::storage::copy::StoredCopy;
+use driftwood_client_core::storage::database::Freshness;
+use driftwood_client_core::storage::layout::{CopyId, JOURNALS};
+use driftwood_client_core::storage::queries::{self, Content as Records};
+use driftwood_client_core::storage::replica_pool::{self, Lease};
+use driftwood_client_core::storage::store::{Store, StoreEvent};
+use driftwood_client_core::storage::view::View;
+use driftwood_client_core::storage::{
+    adoption, comparison, destination, grants, inventory, listing, loading, provenance,
+};
 use driftwood_crdt::ReplicaId;
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
 use crate::platform::error::Failure;
-use crate::platform::locks::Lock;
-use crate::platform::{host, local_storage};
+use crate::platform::{host, local_storage, memory};
 use crate::runtime::client::{Client, encryption, key_history, stashing};
-use crate::runtime::document::compaction::is_plain;
-use crate::runtime::document::{Decoded, Records, Stored};
+use crate::runtime::document::Decoded;
+use crate::runtime::document::sink::Event;
 use crate::setup::Owner;
-use crate::storage::database::{Database, has_backend};
-use crate::storage::layout::{self, Key, RECEIPT, StoredCopy};
-use crate::storage::loading::{self, Metadata};
-use crate::storage::replica_pool::{self, Lease};
-use crate::storage::store::{Store, StoreEvent};
-use crate::storage::{
-    comparison, copy_reads, grants, indexeddb, listing, namespace_move, outbox_entry, provenance,
-    stash,
-};
+use crate::storage::indexeddb::{self, page_cache};
+use crate::storage::{opening, retired_ids, stash};
 
 type Copy = io::StoredCopy<Records>;
-
-fn for_driver(name: &DocumentName, copy: StoredCopy) -> Copy {
-    Copy {
-        exists: copy.exists(),
-        metadata: Metadata::decode(copy.metadata.as_deref()),
-        receipt: (copy.revision.strip_prefix(RECEIPT)).and_then(|it| it.parse().ok()),
-        bytes: copy.records.iter().map(|(_, bytes)| bytes.len()).sum(),
-        owner: copy.owner,
-        outbox: copy.outbox,
-        origin: copy.origin,
-        records: Records {
-            name: Some(name.clone()),
-            records: copy.records,
-            revision: copy.revision,
-            journal: None,
-        },
-    }
-}
 
 /// Starts to write all edits. The stash could take them too, but it is small, and a worker has none.
 fn store_before_upgrade(client: &Client) {
@@ -67,12 +53,18 @@ fn on_store_event(client: &Client, event: StoreEvent) {
     }
     let removal;
     client.on_storage_event(match event {
-        StoreEvent::Flushed(versions) => StorageEvent::Flushed(versions.into_iter().collect()),
-        StoreEvent::Failed(failure) => StorageEvent::Failed(failure),
+        StoreEvent::Flushed(versions) => StorageEvent::Flushed(versions),
+        StoreEvent::Failed(error) => StorageEvent::Failed(error.into()),
         StoreEvent::Recovered => StorageEvent::Recovered,
         StoreEvent::Disconnected => StorageEvent::Disconnected,
         StoreEvent::Upgrading => return store_before_upgrade(client),
-        StoreEvent::Cleared(failure) => StorageEvent::Cleared(failure),
+        StoreEvent::Cleared(error) => StorageEvent::Cleared(error.into()),
+        StoreEvent::Damaged(error) => {
+            for document in client.documents() {
+                document.tell(Event::Storage(error.clone().into()));
+            }
+            return;
+        }
         StoreEvent::Emptied => StorageEvent::Emptied,
         StoreEvent::Removed(it) => {
             removal = it;
@@ -85,7 +77,7 @@ impl Client {
     /// Fails with `FORMAT_TOO_NEW` from the start of an upgrade. The driver learns of it only when the last writes have ended.
     pub(crate) fn check_version(&self) -> Result<(), Failure> {
         match self.store() {
-            Some(store) => store.database().check_version(),
+            Some(store) => Ok(store.database().check_version()?),
             None => self.outdated().map_or(Ok(()), Err),
         }
     }
@@ -96,8 +88,15 @@ impl Client {
         self.store().ok_or_else(unavailable)
     }
 
-    fn connected_database(&self) -> Result<Rc<Database>, Failure> {
-        Ok(self.connected_store()?.database())
+    /// Runs a query on the latest stored state.
+    pub(crate) async fn query<T>(&self, query: impl Fn(&View<'_>) -> T) -> Result<T, Failure> {
+        Ok(self.connected_store()?.database().read(query).await?)
+    }
+
+    /// The current user, and the destination of their changes.
+    fn account(&self) -> (Owner, Destination) {
+        let setup = self.setup.borrow();
+        (setup.owner(), setup.destination())
     }
 }
 
@@ -111,24 +110,29 @@ impl Storage for Client {
     }
 
     fn may_connect(&self) -> bool {
-        has_backend(&self.setup.borrow())
+        opening::has_backend(&self.setup.borrow())
     }
 
     async fn open_storage(&self, extra: Duration) -> Result<(), Failure> {
         if self.is_connected() {
             return Ok(());
         }
-        let database =
-            Database::open_with_extra_time(&self.database(), extra.as_millis() as f64).await?;
+        let database = opening::connect(&self.database(), extra).await?;
+        database.migrate().await?;
         let setup = self.setup.borrow().clone();
-        // The copies stay where they are, and the next start tries again.
-        let _ = namespace_move::run(&database, &setup).await;
+        // A client without a relay leaves the move to a later one. After a failure, the next start tries again.
+        if !setup.relays.is_empty()
+            && let Ok(Some(source)) = opening::move_source(&database, &setup).await
+        {
+            let _ = source.move_to(&database).await;
+        }
         let weak = self.weak();
-        let store = Store::new(database, move |event| {
+        let emit = move |event| {
             if let Some(client) = weak.upgrade() {
                 on_store_event(&client, event);
             }
-        });
+        };
+        let store = Store::new(database, Box::new(emit));
         self.store.borrow_mut().get_or_insert(store);
         stashing::take_over(self, Vec::new());
         Ok(())
@@ -150,15 +154,15 @@ impl Storage for Client {
     }
 
     fn commit(&self) {
-        self.store().iter().for_each(Store::commit);
+        self.store().inspect(|it| it.commit());
     }
 
     fn commit_now(&self) {
-        self.store().iter().for_each(Store::commit_now);
+        self.store().inspect(|it| it.commit_now());
     }
 
     fn write_failure(&self) -> Option<Failure> {
-        self.store.borrow().as_ref()?.failure()
+        self.store.borrow().as_ref()?.failure().map(Failure::from)
     }
 
     fn is_idle(&self) -> bool {
@@ -174,47 +178,37 @@ impl Storage for Client {
     }
 
     async fn find(&self, name: &DocumentName, owner: Owner) -> Result<Found<Records>, Failure> {
-        let rows = copy_reads::read(&self.connected_store()?, name, owner.clone()).await?;
-        if is_reserved(name.as_str()) {
-            key_history::on_read(self, &rows);
-        }
-        Ok(Found {
-            has_guest_copy: owner.is_some() && StoredCopy::from_rows(None, &rows).exists(),
-            own: for_driver(
-                name,
-                StoredCopy::from_rows(owner, &rows).with_batches(name, &layout::batches(&rows)),
-            ),
-        })
+        let id = CopyId::new(owner.as_deref(), name);
+        let (found, history) = self.connected_store()?.find(&id).await?;
+        history.inspect(|it| key_history::on_read(self, it));
+        Ok(found)
     }
 
     async fn read(&self, name: &DocumentName, owner: Owner) -> Result<Copy, Failure> {
-        Ok(for_driver(
-            name,
-            self.connected_store()?.read_copy(name, owner).await?,
-        ))
+        let (store, id) = (self.connected_store()?, CopyId::new(owner.as_deref(), name));
+        let copy = store.read(Freshness::Latest, |view| StoredCopy::read(view, &id));
+        Ok(copy.await?.for_driver(name))
     }
 
     async fn read_all(
         &self,
-        runs: &[Vec<DocumentName>],
+        names: &[DocumentName],
         owner: Owner,
     ) -> Result<Vec<(DocumentName, Copy)>, Failure> {
-        let copies = copy_reads::read_all(&self.connected_store()?, runs, owner.clone()).await?;
+        let copies = (self.connected_store()?.read_all(names, owner.as_deref())).await?;
         // Only opening a document merges its stashed changes.
         let stashed = stashing::visible(self, owner.as_deref());
         let whole =
-            (copies.into_iter()).filter(|(name, _)| stashed.iter().all(|it| it.name != *name));
-        Ok(whole
-            .map(|(name, copy)| (name.clone(), for_driver(&name, copy)))
-            .collect())
+            (names.iter().zip(copies)).filter(|it| stashed.iter().all(|other| other.name != *it.0));
+        Ok((whole.map(|(name, copy)| (name.clone(), copy.for_driver(name)))).collect())
     }
 
     fn read_memory(&self, name: &DocumentName) -> Copy {
         if is_reserved(name.as_str()) {
-            key_history::on_read(self, &Vec::new());
+            key_history::on_read(self, &[]);
         }
         let copy = self.memory_copies.borrow().get(name).cloned();
-        for_driver(name, *copy.unwrap_or_default())
+        copy.unwrap_or_default().for_driver(name)
     }
 
     fn forget_memory(&self, is_new_user: bool) {
@@ -225,20 +219,22 @@ impl Storage for Client {
     }
 
     async fn read_journal(&self, name: &DocumentName, copy: &mut Copy) -> Result<(), Failure> {
-        let (store, key) = (self.connected_store()?, Key::Journal(name.clone()));
-        copy.records.journal = store.get_of(&key, copy.owner.as_deref()).await?;
+        let id = CopyId::new(copy.owner.as_deref(), name);
+        copy.records.journal = self.connected_store()?.read_row(&id, JOURNALS).await?;
         Ok(())
     }
 
     async fn complete_copies(&self) -> bool {
-        match self.connected_database() {
-            Ok(database) => stash::replay(&database, &self.database()).await.is_ok(),
-            Err(_) => false,
+        match self.store() {
+            Some(store) => stash::replay(store.database(), &self.database())
+                .await
+                .is_ok(),
+            None => false,
         }
     }
 
     fn combine(records: &mut Records, other: Records) {
-        records.records.extend(other.records);
+        records.combine(other);
     }
 
     fn decode(
@@ -248,7 +244,8 @@ impl Storage for Client {
     ) -> Result<io::Decoded<Box<Decoded>>, Failure> {
         // The driver opens a copy that it cannot read as an empty one, and waits for the storage. That wait would never end.
         self.check_version()?;
-        let loaded = loading::load(replica, &copy.records)?;
+        memory::reserve_for(copy.records.iter().map(|it| it.1.len()).sum());
+        let loaded = loading::load(replica, &copy.records, &copy.version)?;
         if let Some(name) = &copy.name {
             encryption::check(self, name, loaded.format)?;
         }
@@ -258,10 +255,7 @@ impl Storage for Client {
             is_plain: is_plain(&loaded),
             content: Box::new(Decoded {
                 loaded,
-                stored: Stored {
-                    revision: copy.revision,
-                    ..Stored::default()
-                },
+                stored: KnownRecords::default(),
                 verified_ms: None,
                 journal: copy.journal,
                 records: copy.records,
@@ -274,58 +268,44 @@ impl Storage for Client {
         name: &DocumentName,
         user: Rc<str>,
     ) -> impl Future<Output = Result<(), Failure>> + 'static {
-        let queued = (self.connected_database()).and_then(|it| layout::adopt(&it, name, user));
-        async { queued?.complete().await.map(drop) }
+        let queued = (self.connected_store()).map(|it| adoption::adopt(it.database(), name, &user));
+        async { Ok(queued?.await?) }
     }
 
     fn remember_user(&self, user: &str) -> impl Future<Output = bool> + 'static {
-        let writes = layout::set_last_user(user);
-        let queued = writes.and_then(|it| self.connected_database()?.write(&it, &[]));
+        let queued = (self.store()).map(|it| inventory::set_last_user(it.database(), user));
         async {
             match queued {
-                Ok(queued) => queued.complete().await.is_ok(),
-                Err(_) => false,
+                Some(queued) => queued.await.is_ok(),
+                None => false,
             }
         }
     }
 
-    async fn read_outbox(&self, user: Owner) -> Result<Vec<OutboxRow>, Failure> {
-        layout::outbox(&*self.connected_database()?, user.as_deref()).await
+    async fn read_outbox(&self, user: Owner, is_exact: bool) -> Result<Vec<OutboxRow>, Failure> {
+        let freshness = if is_exact {
+            Freshness::Latest
+        } else {
+            Freshness::Own
+        };
+        let query = |view: &View<'_>| inventory::outbox(view, user.as_deref());
+        Ok((self.connected_store()?.database().read_as(freshness, query)).await?)
     }
 
     fn unstored_outbox(&self, user: Option<&str>) -> Vec<(DocumentName, Destination)> {
         let stashed = stashing::visible(self, user).into_iter();
-        let entry = |it: stash::Changes| Some((it.name, outbox_entry::from_bytes(&it.outbox)?));
+        let entry = |it: stash::Changes| Some((it.name, destination::decode(&it.outbox)?));
         stashed.filter_map(entry).collect()
     }
 
     async fn read_comparison(&self) -> Result<Option<ComparisonState>, Failure> {
-        let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
-        comparison::read(&database, setup.owner().as_deref(), &setup.destination()).await
+        let (owner, connection) = self.account();
+        (self.query(|view| comparison::read(view, owner.as_deref(), &connection))).await
     }
 
     fn store_record(&self, owner: Owner, record: Record<'_>) {
-        let Some(store) = self.store() else {
-            return;
-        };
-        match record {
-            Record::Comparison(state) => {
-                comparison::put(&store, owner, &self.setup.borrow().destination(), &state);
-            }
-            Record::Related(home) => {
-                provenance::put_related(&store, &self.setup.borrow().destination().relays, home);
-            }
-            Record::Outbox(name, key, entry) => {
-                let bytes = outbox_entry::encode(entry);
-                store.queue_for(owner, Key::Outbox(name.clone(), key.clone()), Some(bytes));
-            }
-            Record::Batch(key, entry) => {
-                let bytes = entry.map(|(names, it)| outbox_entry::encode_batch(names, it));
-                let user = host::fingerprint(&[owner.as_deref().unwrap_or_default()]);
-                if let Ok(user) = DocumentName::new(&user) {
-                    store.queue_for(owner, Key::Batch(user, key.clone()), bytes);
-                }
-            }
+        if let Some(store) = self.store() {
+            store.queue_record(owner.as_deref(), &self.account().1, &record);
         }
     }
 
@@ -334,39 +314,31 @@ impl Storage for Client {
         _: &ComparisonState,
         is_first: bool,
     ) -> Result<Vec<DocumentName>, Failure> {
-        let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
-        comparison::copies(
-            &database,
-            setup.owner().as_deref(),
-            &setup.destination(),
-            is_first,
-        )
-        .await
+        let (owner, connection) = self.account();
+        (self.query(|view| comparison::copies(view, owner.as_deref(), &connection, is_first))).await
     }
 
     async fn read_known_relays(&self) -> Result<io::KnownRelays, Failure> {
-        let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
-        let relays = setup.destination().relays;
-        provenance::known_relays(&database, setup.owner().as_deref(), &relays).await
+        let (owner, Destination { relays, .. }) = self.account();
+        (self.query(|view| provenance::known_relays(view, owner.as_deref(), &relays))).await
     }
 
     async fn record_grants(&self) -> Result<(), Failure> {
-        let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
-        grants::record(&database, &setup).await
+        Ok(grants::record(self.connected_store()?.database(), &self.account().1).await?)
     }
 
     async fn has_other_grants(&self) -> Result<bool, Failure> {
-        let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
-        grants::has_others(&database, &setup).await
+        let connection = self.account().1;
+        (self.query(|view| grants::has_others(view, &connection))).await
     }
 
     async fn list_origins(&self, prefix: &str) -> Result<Vec<io::CopyOrigin>, Failure> {
-        let (user, database) = (self.setup.borrow().owner(), self.connected_database()?);
-        provenance::origins(&database, user.as_deref(), prefix).await
+        let owner = self.account().0;
+        (self.query(|view| provenance::origins(view, owner.as_deref(), prefix))).await
     }
 
     async fn apply_removals(&self) -> Result<(), Failure> {
-        (self.connected_store()?.read_rows(Vec::new()).await).map(drop)
+        Ok(self.connected_store()?.apply_removals().await?)
     }
 
     async fn read_listing(
@@ -375,17 +347,27 @@ impl Storage for Client {
         user: Owner,
     ) -> Result<Option<Vec<WorkspaceEntry>>, Failure> {
         if is_reserved(prefix) {
-            let range = layout::key_history_range()?;
-            key_history::on_read(self, &self.connected_store()?.read_rows(vec![range]).await?);
+            let store = self.connected_store()?;
+            key_history::on_read(
+                self,
+                &store.read(Freshness::Latest, queries::key_history).await?,
+            );
         }
-        let key = layout::listing_key(user.as_deref(), prefix, &self.setup.borrow().relays);
-        listing::read(&*self.connected_store()?, &key).await
+        let key = listing::key(user.as_deref(), prefix, &self.setup.borrow().relays);
+        self.query(|view| listing::read(view, &key)).await
     }
 
     async fn lease(&self, wanted: Option<ReplicaId>) -> Lease {
-        match self.connected_database() {
-            Ok(database) => replica_pool::lease(&database, wanted).await,
-            Err(_) => Lease::for_session(replica_pool::random_id()),
+        let Some(store) = self.store() else {
+            return Lease::for_session(ReplicaId::new(host::random_u64()));
+        };
+        loop {
+            // A page that was hidden meanwhile may have lost the lock.
+            let hidings = page_cache::hidings();
+            let lease = replica_pool::lease(store.database(), wanted).await;
+            if lease.lock.is_none() || hidings == page_cache::hidings() {
+                return lease;
+            }
         }
     }
 
@@ -402,10 +384,7 @@ impl Storage for Client {
         let Some(store) = self.store() else {
             return false;
         };
-        store.keep_id(replica);
-        replica_pool::retire(&store.database(), replica)
-            .await
-            .is_ok()
+        store.retire(replica).await
     }
 
     fn may_send_first(&self) -> bool {
@@ -419,7 +398,6 @@ impl Storage for Client {
     }
 
     fn retire_without_storage(&self, replica: ReplicaId, failure: &Failure) -> bool {
-        failure.code != "STORAGE_FULL"
-            && replica_pool::retire_without_database(&self.setup.borrow(), replica)
+        failure.code != "STORAGE_FULL" && retired_ids::retire(&self.setup.borrow(), replica)
     }
 }

@@ -1,13 +1,19 @@
-//! Lists, reads and creates the local copies of a workspace's documents without opening them.
+//! Lists, reads and describes the local copies of a workspace's documents without opening them.
 
 use driftwood_client_core::Acks;
-use driftwood_client_core::driver::Download;
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::driver::io::Storage as _;
+use driftwood_client_core::storage::changes::Changes;
+use driftwood_client_core::storage::copy::{self, Head, StoredCopy};
+use driftwood_client_core::storage::inventory;
+use driftwood_client_core::storage::layout::{self, CopyId, EXPIRED};
+use driftwood_client_core::storage::loading::{self, Loaded, corrupt};
+use driftwood_client_core::storage::record::{self, Format, Kind};
+use driftwood_client_core::storage::view::View;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, Level, deletion};
+use driftwood_sync::{DocumentName, Level};
 use js_sys::{Array, Uint8Array};
-use wasm_bindgen::JsValue;
+use wasm_bindgen::{JsCast as _, JsValue};
 
 use super::Workspace;
 use crate::platform::error::Failure;
@@ -16,11 +22,6 @@ use crate::runtime::client::{encryption, stashing};
 use crate::runtime::document::Document;
 use crate::runtime::document::snapshot::write_document;
 use crate::setup::Owner;
-use crate::storage::database::Rows;
-use crate::storage::layout::{self, Key, StoredCopy};
-use crate::storage::loading::{self, Metadata, corrupt};
-use crate::storage::record::{self, Format, Kind};
-use crate::storage::stash::Changes;
 
 /// The replica ID of documents that are only read.
 pub(super) const READER: ReplicaId = ReplicaId::new(0);
@@ -35,11 +36,10 @@ impl Workspace {
         if let Some(document) = self.client.document(name) {
             return Ok(read(&document.doc.borrow()));
         }
-        let copy = self.read_copy(name).await?;
-        Ok(read(&loading::load(READER, &copy.records)?.doc))
+        Ok(read(&self.load_copy(name).await?.1.doc))
     }
 
-    async fn read_copy(&self, name: &DocumentName) -> Result<StoredCopy, Failure> {
+    async fn load_copy(&self, name: &DocumentName) -> Result<(Owner, Loaded), Failure> {
         let client = &self.client;
         let (owner, mut copy) = if self.is_stored() {
             let (copy, _) = client.read_own_copy(name).await?;
@@ -49,22 +49,18 @@ impl Workspace {
         };
         let stashed = stashing::visible(client, self.user.borrow().as_deref());
         let own = stashed.iter().filter(|it| it.name == *name);
-        copy.records.extend(own.filter_map(Changes::record));
-        Ok(StoredCopy {
-            owner,
-            revision: copy.revision,
-            records: copy.records,
-            ..StoredCopy::default()
-        })
+        (copy.records).extend(own.filter_map(|it| it.record()).map(|it| (it.0, it.1)));
+        Ok((owner, loading::load(READER, &copy.records, &copy.version)?))
     }
 
     /// The names of all documents that have a snapshot from before their expiry, also outside the prefix. Names may repeat.
     pub(crate) async fn expired_names(&self) -> Result<Array, Failure> {
         let (user, names) = (self.user.borrow().clone(), Array::new());
         self.client.commit_unless_failing();
-        if let Some(store) = self.store() {
-            for name in layout::expired(&store.database(), user.as_deref()).await? {
-                names.push(&name.into());
+        if self.store().is_some() {
+            let query = |view: &View<'_>| inventory::with_row(view, EXPIRED, user.as_deref());
+            for name in self.client.query(query).await? {
+                names.push(&name.as_str().into());
             }
         }
         for (name, _) in self.client.expired.borrow().iter() {
@@ -78,12 +74,18 @@ impl Workspace {
         let user = self.user.borrow().clone();
         let names = Array::new();
         if let Some(store) = self.store() {
-            let database = store.database();
             let takes_guest_copies = self.client.setup.borrow().takes_guest_copies();
-            let owners = layout::visible_to(user.as_deref());
-            let owners = owners.filter(|it| it.is_some() || takes_guest_copies);
-            for name in layout::names_of(layout::DOCUMENTS, &database, owners.collect()).await? {
-                names.push(&name.into());
+            let query = |view: &View<'_>| {
+                let owners = layout::visible_to(user.as_deref());
+                let owners = owners.filter(|it| it.is_some() || takes_guest_copies);
+                (owners.flat_map(|owner| copy::names(view, owner, ""))).collect::<Vec<_>>()
+            };
+            for name in self.client.query(query).await? {
+                names.push(&name.as_str().into());
+            }
+            if let Some(damage) = store.database().damage() {
+                self.index
+                    .with(|it| it.error(Failure::from(damage).into(), false));
             }
         }
         for (name, _) in self.client.memory_copies.borrow().iter() {
@@ -98,14 +100,51 @@ impl Workspace {
         Ok(names)
     }
 
-    /// Reads the stored index entries of some documents, and the revision markers that show whether those entries are current.
-    /// `bounds` holds pairs of a first and a last document name.
-    pub(crate) async fn read_index(&self, bounds: &[String]) -> Result<Rows, Failure> {
-        let Some(store) = self.store() else {
-            return Ok(Rows::new());
+    /// Reads the current index rows of some documents, each as `[name, version, row]`.
+    pub(crate) async fn read_index(&self, names: &[DocumentName]) -> Result<Array, Failure> {
+        let (user, rows) = (self.user.borrow().clone(), Array::new());
+        let query = |view: &View<'_>| {
+            let row = |name| {
+                let (own, guest) = (CopyId::new(user.as_deref(), name), CopyId::new(None, name));
+                let exists = |id| Head::read(view, id).metadata.is_some();
+                // No row describes two copies, which are merged when the document opens.
+                let id = match user.is_some() && exists(&guest) {
+                    true if exists(&own) => return None,
+                    true => &guest,
+                    false => &own,
+                };
+                copy::summary(view, id, &self.prefix)
+            };
+            names.iter().map(row).collect::<Vec<_>>()
         };
-        let ranges = layout::index_ranges(self.user.borrow().as_deref(), &self.prefix, bounds)?;
-        store.database().read(&ranges).await
+        if self.store().is_some() {
+            for (name, found) in names.iter().zip(self.client.query(query).await?) {
+                if let Some((version, row)) = found {
+                    let (version, row) =
+                        (version.encode(), str::from_utf8(&row).unwrap_or_default());
+                    rows.push(&Array::of3(
+                        &name.as_str().into(),
+                        &Uint8Array::from(&*version),
+                        &row.into(),
+                    ));
+                }
+            }
+        }
+        Ok(rows)
+    }
+
+    /// Adds index rows to some changes; see `IndexWrite` in `ts/core.d.ts`. Returns their copies.
+    pub(crate) fn add_rows(&self, changes: &mut Changes, writes: &Array) -> Vec<CopyId> {
+        let add = |write: JsValue| {
+            let write: Array = write.unchecked_into();
+            let name = DocumentName::new(&write.get(0).as_string()?).ok()?;
+            let id = CopyId::new(write.get(1).as_string().as_deref(), &name);
+            let version = VersionVector::decode(&Uint8Array::new(&write.get(2)).to_vec()).ok()?;
+            let row = write.get(3).as_string()?;
+            (self.store()?).add_summary(changes, (&id, &version), (&self.prefix, row.as_bytes()));
+            Some(id)
+        };
+        writes.iter().filter_map(add).collect()
     }
 
     /// Describes the local copy of a document, if there is one; see `CopyInfo` in `ts/core.d.ts`.
@@ -118,37 +157,24 @@ impl Workspace {
             document.commit();
             return Ok(self.describe_open(&document, with_content));
         }
-        let copy = self.read_copy(name).await?;
-        let loaded = loading::load(READER, &copy.records)?;
+        let (owner, loaded) = self.load_copy(name).await?;
         encryption::check(&self.client, name, loaded.format)?;
-        if let Some(mut failure) = corrupt(&loaded.damaged) {
+        if let Some(mut failure) = corrupt(&loaded.damaged).map(Failure::from) {
             failure.message = format!("\"{name}\": {}", failure.message);
             self.index.with(|it| it.error(failure.into(), false));
         }
-        Ok(self.describe(
-            name,
-            &copy,
+        let (id, bytes) = (
+            CopyId::new(owner.as_deref(), name),
             loaded.merged.values().sum(),
-            &loaded.doc,
-            with_content,
-        ))
+        );
+        Ok(self.describe(&id, bytes, &loaded.doc, with_content))
     }
 
     fn describe_open(&self, document: &Document, with_content: bool) -> Option<Array> {
-        let stored = document.stored.borrow();
-        let copy = StoredCopy {
-            owner: document.owner.borrow().clone(),
-            revision: stored.revision.clone(),
-            ..StoredCopy::default()
-        };
-        let info = self.describe(
-            &document.name,
-            &copy,
-            stored.records.values().sum(),
-            &document.doc.borrow(),
-            with_content,
-        );
-        // The workspace index describes only stored copies, so a document that exists only in memory gets no revision.
+        let id = CopyId::new(document.owner.borrow().as_deref(), &document.name);
+        let bytes = document.stored.borrow().bytes();
+        let info = self.describe(&id, bytes, &document.doc.borrow(), with_content);
+        // The workspace index describes only stored copies.
         if let Some(info) = info.as_ref().filter(|_| !document.persistent.get()) {
             info.set(1, JsValue::UNDEFINED);
         }
@@ -157,8 +183,7 @@ impl Workspace {
 
     pub(super) fn describe(
         &self,
-        name: &DocumentName,
-        copy: &StoredCopy,
+        id: &CopyId,
         bytes: usize,
         doc: &Doc,
         with_content: bool,
@@ -167,46 +192,13 @@ impl Workspace {
             return None;
         }
         let content = with_content.then(|| self.index.with(|it| it.content(write_document(doc))));
-        let fields: [JsValue; 7] = [
-            name.as_str().into(),
-            layout::index_key(copy.owner.as_deref(), name, &self.prefix),
-            copy.revision.as_str().into(),
-            Uint8Array::from(&*doc.version().encode()).into(),
-            bytes.into(),
-            content.flatten().unwrap_or_default(),
-            (doc.has_erasures() || deletion::is_deleted(doc.version())).into(),
-        ];
-        Some(fields.iter().collect())
-    }
-
-    /// Describes the next downloaded document, and appends the `[key, value]` pairs that store it to `writes`.
-    pub(crate) fn take_fetched(&self, with_content: bool, writes: &Array) -> Option<Array> {
-        let Download {
-            name, doc, acks, ..
-        } = self.take_download()?;
-        let copy = snapshot_copy(
-            self.client.format_of(&name),
-            &doc,
-            &acks,
-            self.client.setup.borrow().owner(),
-        );
-        let (key, snapshot) = copy.records.first()?;
-        let info = self.describe(&name, &copy, snapshot.len(), &doc, with_content);
-        if self.is_persistent() {
-            for (key, bytes) in [
-                (Key::Document(name.clone()), copy.metadata.as_ref()?),
-                (Key::Record(name, key.clone()), snapshot),
-            ] {
-                writes.push(&Array::of2(
-                    &key.to_js(copy.owner.as_deref()),
-                    &Uint8Array::from(&**bytes),
-                ));
-            }
-        } else {
-            let mut copies = self.client.memory_copies.borrow_mut();
-            copies.insert(name, Box::new(copy));
-        }
-        info
+        Some(Array::of5(
+            &id.name.as_str().into(),
+            &id.owner.as_deref().map_or(JsValue::NULL, JsValue::from),
+            &Uint8Array::from(&*doc.version().encode()),
+            &bytes.into(),
+            &content.flatten().unwrap_or_default(),
+        ))
     }
 }
 
@@ -245,18 +237,17 @@ pub(crate) fn describe_to_workspaces(document: &Document) {
     }
 }
 
-fn snapshot_copy(format: Format, doc: &Doc, acks: &Acks, owner: Owner) -> StoredCopy {
-    let snapshot = doc.save_for(&acks.relay);
+/// A copy that stays in memory.
+pub(super) fn snapshot_copy(format: Format, doc: &Doc, acks: &Acks, owner: Owner) -> StoredCopy {
+    let (snapshot, mut copy) = (doc.save_for(&acks.relay), StoredCopy::default());
     let key = record::key(
         Kind::Snapshot,
         &VersionVector::new(),
         doc.version(),
         &snapshot,
     );
-    StoredCopy {
-        owner,
-        metadata: Some(Metadata::encode(acks, host::random_u64())),
-        records: vec![(key.into(), format.encode(Kind::Snapshot, &snapshot))],
-        ..StoredCopy::default()
-    }
+    copy.owner = owner;
+    copy.head.metadata = Some((acks.clone(), host::random_u64()));
+    (copy.records).push((key.into(), format.encode(Kind::Snapshot, &snapshot)));
+    copy
 }

@@ -3,17 +3,17 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use js_sys::{Object, Promise, Reflect};
+use driftwood_client_core::storage::backend::{FENCED, Loss};
+use js_sys::{Array, Object, Promise, Reflect};
 use wasm_bindgen::prelude::*;
-use web_sys::{IdbDatabase, IdbObjectStore, IdbRequest, IdbTransaction};
+use web_sys::{IdbDatabase, IdbTransaction};
 
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Listener};
-use crate::storage::database::{FENCED, Loss};
 use crate::storage::fence::Fence;
-use crate::storage::indexeddb::rows::result;
+use crate::storage::indexeddb::requests::Stores;
 use crate::storage::indexeddb::timeout::while_busy;
-use crate::storage::indexeddb::{STORE, failure, opening, page_cache};
+use crate::storage::indexeddb::{COMMITS, ROWS, failure, opening, page_cache};
 
 /// A transaction times out when no transaction of its connection has completed for this long.
 const TRANSACTION_MS: f64 = 10_000.0;
@@ -26,7 +26,7 @@ extern "C" {
     #[wasm_bindgen(method, catch)]
     fn transaction(
         this: &DurableDatabase,
-        store: &str,
+        stores: &Array,
         mode: &str,
         options: &Object,
     ) -> Result<IdbTransaction, JsValue>;
@@ -85,13 +85,20 @@ impl Connection {
 
     /// Begins a transaction. The caller queues its requests, and then commits it or passes it to
     /// [`page_cache::abort_on_hiding`].
-    pub(super) fn begin(self: &Rc<Self>) -> Result<(Transaction, IdbObjectStore), Failure> {
+    pub(super) fn begin(self: &Rc<Self>) -> Result<(Transaction, Stores), Failure> {
         let options = Object::new();
         let _ = Reflect::set(&options, &"durability".into(), &"strict".into());
         let db = self.db.unchecked_ref::<DurableDatabase>();
-        let begun = db.transaction(STORE, "readwrite", &options);
-        let begun = begun.and_then(|raw| Ok((raw.object_store(STORE)?, raw)));
-        let (store, raw) = begun.map_err(|error| {
+        let begun = db.transaction(
+            &Array::of2(&ROWS.into(), &COMMITS.into()),
+            "readwrite",
+            &options,
+        );
+        let begun = begun.and_then(|raw| {
+            let (rows, commits) = (raw.object_store(ROWS)?, raw.object_store(COMMITS)?);
+            Ok((Stores { rows, commits }, raw))
+        });
+        let (stores, raw) = begun.map_err(|error| {
             // The browser throws if the connection is closing. Its `close` event may arrive later or never.
             self.lose();
             failure(&error)
@@ -105,10 +112,9 @@ impl Connection {
             raw,
             done,
             connection: self.clone(),
-            required: Vec::new(),
             fence: None,
         };
-        Ok((transaction, store))
+        Ok((transaction, stores))
     }
 }
 
@@ -120,19 +126,17 @@ impl Drop for Connection {
 }
 
 /// A transaction that has begun.
-pub(crate) struct Transaction {
+pub(super) struct Transaction {
     pub(super) raw: IdbTransaction,
     /// Resolves to the `complete` or `abort` event.
     done: Promise,
     connection: Rc<Connection>,
-    /// The requests that check whether the records on which this write depends still exist.
-    pub(super) required: Vec<IdbRequest>,
     pub(super) fence: Option<Fence>,
 }
 
 impl Transaction {
     /// Waits for the commit, with a timeout that is `extra_ms` longer. A transaction that timed out may still commit.
-    pub(crate) async fn complete(self, extra_ms: f64) -> Result<bool, Failure> {
+    pub(super) async fn complete(self, extra_ms: f64) -> Result<(), Failure> {
         let committed = &self.connection.committed;
         let event = while_busy(TRANSACTION_MS + extra_ms, &self.done, committed).await;
         let Ok(event) = event else {
@@ -145,7 +149,7 @@ impl Transaction {
         }
         if host::member(&event, "type") == "abort" {
             // A closing connection aborts its transactions before its `close` event. Beginning another one finds that out.
-            if self.connection.db.transaction_with_str(STORE).is_err() {
+            if self.connection.db.transaction_with_str(ROWS).is_err() {
                 self.connection.lose();
             }
             return Err(self.raw.error().map_or_else(
@@ -154,7 +158,6 @@ impl Transaction {
             ));
         }
         committed.set(committed.get().wrapping_add(1));
-        let is_there = |request| result(request).is_ok_and(|found| !found.is_undefined());
-        Ok(self.required.iter().all(is_there))
+        Ok(())
     }
 }

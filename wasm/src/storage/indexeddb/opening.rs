@@ -6,13 +6,15 @@ use std::cell::RefCell;
 
 use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
-use web_sys::{IdbDatabase, IdbFactory, IdbOpenDbRequest};
+use web_sys::{IdbDatabase, IdbFactory, IdbObjectStoreParameters, IdbOpenDbRequest};
 
 use crate::platform::error::{Failure, describe};
 use crate::platform::host;
-use crate::storage::indexeddb::STORE;
 use crate::storage::indexeddb::timeout::within;
+use crate::storage::indexeddb::{COMMITS, ROWS};
 
+/// The version of the database. `ts/preview/database.ts` has it too.
+const VERSION: u32 = 2;
 /// The timeout of an open request, which another tab can block indefinitely.
 const OPEN_MS: f64 = 4_000.0;
 const MISSING: &str = "this environment has no IndexedDB";
@@ -70,7 +72,7 @@ pub(super) async fn open(name: &str, extra_ms: f64) -> Result<IdbDatabase, Failu
         let factory = host::member(&window.unwrap_or(js_sys::global().into()), "indexedDB");
         let request = factory
             .unchecked_ref::<IdbFactory>()
-            .open_with_u32(name, 1)
+            .open_with_u32(name, VERSION)
             .map_err(|error| Failure::thrown("STORAGE_UNAVAILABLE", &error))?;
         match opened(&request, OPEN_MS + extra_ms).await {
             Err(failure) if may_retry && failure.message.contains(SERVER_LOST) => {
@@ -105,8 +107,11 @@ async fn opened(request: &IdbOpenDbRequest, ms: f64) -> Result<IdbDatabase, Fail
         let request = request.clone();
         move |_| {
             if let Some(db) = result(&request) {
-                // These can fail only if the object store exists already. The second one is the `identity`.
-                let _ = db.create_object_store(STORE);
+                let numbered = IdbObjectStoreParameters::new();
+                numbered.set_auto_increment(true);
+                // These fail if the object store exists already. The last one is the `identity`.
+                let _ = db.create_object_store_with_optional_parameters(COMMITS, &numbered);
+                let _ = db.create_object_store(ROWS);
                 let _ = db.create_object_store(&format!("~{}", host::random_u64()));
             }
         }

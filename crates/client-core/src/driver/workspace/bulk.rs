@@ -25,8 +25,6 @@ const BATCH_DOCUMENTS: usize = RUNNING_MAX / 2;
 /// The most copies that are read at once, and their size.
 const READ_DOCUMENTS_MAX: usize = 512;
 const READ_BYTES_MAX: u64 = 1 << 20;
-/// Reading this many small, unwanted copies costs less than the requests for another run.
-const GAP_MAX: usize = 4;
 
 /// Loads a draft for the app.
 pub type LoadDraft<'a, S> =
@@ -245,7 +243,8 @@ impl<S: Shell> Workspace<S> {
         }
         if !wanted.is_empty() {
             let owner = self.client.setup.borrow().owner();
-            let read = self.client.read_all(&self.runs(&wanted), owner).await;
+            let wanted: Vec<_> = wanted.into_iter().collect();
+            let read = self.client.read_all(&wanted, owner).await;
             for (name, copy) in read.into_iter().flatten() {
                 if self.client.prepare_check(&copy).await.is_ok() {
                     copies.insert(name, Box::new(copy));
@@ -253,25 +252,6 @@ impl<S: Shell> Workspace<S> {
             }
         }
         copies
-    }
-
-    /// Divides names into runs with few other copies between them.
-    fn runs(&self, names: &BTreeSet<DocumentName>) -> Vec<Vec<DocumentName>> {
-        let (node, mut runs) = (self.client.node(), Vec::<Vec<DocumentName>>::new());
-        let is_near = |last: &DocumentName, next: &DocumentName| {
-            let between = node.workspace_entries_after(&self.prefix, last);
-            let mut between = between.take_while(|it| it.name() < next).enumerate();
-            between.all(|(index, it)| index < GAP_MAX && it.bytes() <= DRAFT_BYTES_MAX as u64 / 8)
-        };
-        for name in names {
-            match runs.last_mut() {
-                Some(run) if run.last().is_some_and(|it| is_near(it, name)) => {
-                    run.push(name.clone());
-                }
-                _ => runs.push(vec![name.clone()]),
-            }
-        }
-        runs
     }
 
     /// Lets the app edit a copy as a draft. Returns the draft, unless the app must open the document or has done so.

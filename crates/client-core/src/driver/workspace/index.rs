@@ -203,7 +203,7 @@ impl<S: Shell> Workspace<S> {
         }
         // Attaching applies the removals of earlier sessions, and this scan covers them.
         indexing.needs_scan.set(false);
-        self.observe_outbox().await;
+        self.observe_outbox(true).await;
         if client.connectivity().0 == State::Local && self.is_stored() {
             // These documents were closed before storage became available.
             for name in client.unsent(&self.prefix) {
@@ -220,6 +220,8 @@ impl<S: Shell> Workspace<S> {
     async fn update_index(&self) -> Result<(), S::Error> {
         let indexing = &self.indexing;
         let mut names: Vec<_> = indexing.dirty.borrow().iter().cloned().collect();
+        // The index reads a copy that another tab has written, and that read finds its outbox entry too.
+        let is_poll = names.is_empty();
         loop {
             let rest = names.split_off(names.len().min(DOCUMENTS_PER_UPDATE));
             for name in &names {
@@ -232,7 +234,7 @@ impl<S: Shell> Workspace<S> {
             names = rest;
             self.on_progress();
         }
-        self.observe_outbox().await;
+        self.observe_outbox(is_poll).await;
         indexing.updates.set(indexing.updates.get() + 1);
         let is_awaited = indexing.waiters.get() > 0 && !indexing.has_unsent.get();
         let pause = if is_awaited {
@@ -244,8 +246,8 @@ impl<S: Shell> Workspace<S> {
         Ok(())
     }
 
-    pub(super) async fn observe_outbox(&self) {
-        self.client.observe_outbox().await;
+    pub(super) async fn observe_outbox(&self, is_exact: bool) {
+        self.client.observe_outbox(is_exact).await;
         let unsent = self.client.core().unsent(&self.prefix);
         self.indexing.has_unsent.set(!unsent.is_empty());
     }

@@ -89,7 +89,7 @@ impl<S: Shell> Workspace<S> {
             // The notice of a sibling tab's write may still be on its way, or may never come.
             let client = self.client.retain();
             client.merge_unsent_of_others(&self.prefix).await;
-            self.observe_outbox().await;
+            self.observe_outbox(true).await;
             self.hurry();
             client.release();
         }

@@ -147,11 +147,7 @@ impl io::Content<Shell> for Content {
             } => cache.replace_acks(name, self.progress().acks.clone()),
             Write::Metadata { .. } => cache.add_acks(name, &self.progress().acks),
             // A folder has one owner and no outbox, and the cache rewrites a copy that another process has removed.
-            Write::Snapshot
-            | Write::Outbox(..)
-            | Write::Receipt(_)
-            | Write::Origin(_)
-            | Write::Owner => {}
+            Write::Snapshot | Write::Outbox(..) | Write::Origin(_) | Write::Owner => {}
         }
     }
 

@@ -2,92 +2,69 @@
 
 use std::rc::Rc;
 
-use driftwood_client_core::Acks;
-use driftwood_crdt::codec::{Reader, Writer};
+use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{Delta, Doc, LoadError, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::deletion;
 
-use crate::platform::error::Failure;
-use crate::platform::memory;
-use crate::storage::record::{self, Format, Kind, Unreadable};
-use crate::util::sorted_map::SortedMap;
-
-/// A stored document's metadata: its acknowledgements, and the [salt](driftwood_client_core::identity::salted) of its replica IDs.
-pub(crate) struct Metadata;
-
-impl Metadata {
-    /// Encodes a document's metadata record.
-    pub(crate) fn encode(acks: &Acks, salt: u64) -> Vec<u8> {
-        let mut out = Writer::new();
-        acks.relay.write(&mut out);
-        acks.replicated.write(&mut out);
-        out.u64_le(salt);
-        record::encode(Kind::Metadata, &out.into_vec())
-    }
-
-    /// Decodes the record, unless it is missing or damaged.
-    pub(crate) fn decode(stored: Option<&[u8]>) -> Option<(Acks, u64)> {
-        let (Kind::Metadata, payload) = record::decode(stored?).ok()? else {
-            return None;
-        };
-        let mut input = Reader::new(payload);
-        let relay = VersionVector::read(&mut input).ok()?;
-        let replicated = VersionVector::read(&mut input).ok()?;
-        let salt = input.u64_le().ok()?;
-        input
-            .finish()
-            .ok()
-            .map(|()| (Acks { relay, replicated }, salt))
-    }
-}
+use super::backend::{Error, Result};
+use super::record::{self, Format, Kind, Unreadable, too_new};
 
 /// The stored records of a document, as pairs of key and bytes.
-pub(crate) type Records = Vec<(Rc<str>, Vec<u8>)>;
+pub type Records = Vec<(Rc<str>, Vec<u8>)>;
 
 /// The result of loading a document's records.
 #[derive(Debug)]
-pub(crate) struct Loaded {
+pub struct Loaded {
     /// The document.
-    pub(crate) doc: Doc,
+    pub doc: Doc,
     /// The format of the records, unless none could be merged.
-    pub(crate) format: Option<Format>,
+    pub format: Option<Format>,
     /// The keys and sizes of the records that were merged into `doc`.
-    pub(crate) merged: SortedMap<Rc<str>, usize>,
+    pub merged: BTreeMap<Rc<str>, usize>,
     /// The keys of the records that are damaged, or that depend on a damaged record.
-    pub(crate) damaged: Vec<Rc<str>>,
+    pub damaged: Vec<Rc<str>>,
     /// Whether the records may still contain content that one of them erases.
-    pub(crate) has_erased: bool,
-    pub(crate) backups: Backups,
+    pub has_erased: bool,
+    /// The backups.
+    pub backups: Backups,
 }
 
 /// The backups that loading found. A backup is the snapshot from before a garbage collection.
 #[derive(Debug)]
-pub(crate) struct Backups {
-    pub(crate) keys: Vec<Rc<str>>,
+pub struct Backups {
+    /// Their keys.
+    pub keys: Vec<Rc<str>>,
     /// Whether the backups were merged into the document, or a record references tombstones that the other records lack.
-    pub(crate) are_needed: bool,
+    pub are_needed: bool,
 }
 
-/// Builds a document from its records, which may be in any order.
+/// Builds a document from its records, which may be in any order. If they lack some of the `stored` changes, the copy is damaged.
 ///
 /// # Errors
 /// `FORMAT_TOO_NEW` if a later version wrote one of the records. The stored document must then not be changed.
-pub(crate) fn load(replica: ReplicaId, records: &Records) -> Result<Loaded, Failure> {
-    let loaded = load_records(replica, records, false)?;
+pub fn load(replica: ReplicaId, records: &Records, stored: &VersionVector) -> Result<Loaded> {
+    let mut loaded = load_records(replica, records, false)?;
     // The compaction that follows an erasure deletes the backups, so it must take over their tombstones.
     let wants_backups = loaded.backups.are_needed || loaded.has_erased;
     if wants_backups && !loaded.backups.keys.is_empty() {
         drop(loaded);
-        return load_records(replica, records, true);
+        loaded = load_records(replica, records, true)?;
+    }
+    let lacks = |&(replica, seq): &(_, u64)| loaded.doc.version().get(replica) < seq;
+    if let Some(lost) = stored
+        .iter()
+        .find(lacks)
+        .filter(|_| loaded.damaged.is_empty())
+    {
+        // This key stands for the lost records, until the document has their changes again.
+        let to = [lost].into_iter().collect();
+        let key = record::key(Kind::Delta, &VersionVector::new(), &to, &[]);
+        loaded.damaged.push(key.into());
     }
     Ok(loaded)
 }
 
-fn load_records(
-    replica: ReplicaId,
-    records: &Records,
-    with_backups: bool,
-) -> Result<Loaded, Failure> {
+fn load_records(replica: ReplicaId, records: &Records, with_backups: bool) -> Result<Loaded> {
     // An earlier release may have added plain records to an encrypted copy. They are skipped, because a relay can have forged them.
     let is_encrypted = records
         .iter()
@@ -101,7 +78,7 @@ fn load_records(
     let mut doc = Doc::new(replica);
     // A later record may reference elements that an earlier one erased.
     doc.keep_tombstones(true);
-    let mut merged = SortedMap::new();
+    let mut merged = BTreeMap::new();
     let mut damaged = Vec::new();
     let mut deltas = Vec::new();
     for (key, bytes) in records {
@@ -111,7 +88,6 @@ fn load_records(
                 continue;
             }
         }
-        memory::reserve_for(bytes.len());
         // The first record takes the fast path for an empty document.
         let begins = doc.version().is_empty();
         let delta = match format.decode(bytes) {
@@ -224,18 +200,13 @@ fn merge_all(doc: &mut Doc, deltas: &[(&Rc<str>, usize, Delta)]) -> bool {
     }
 }
 
-fn too_new() -> Failure {
-    let what = "this document was stored by a newer version of driftwood-sync; reload or upgrade";
-    Failure::new("FORMAT_TOO_NEW", what)
-}
-
 /// The failure that reports the records which could not be loaded, unless they only wait for a relay.
-pub(crate) fn corrupt(keys: &[Rc<str>]) -> Option<Failure> {
+pub fn corrupt(keys: &[Rc<str>]) -> Option<Error> {
     let damaged = keys
         .iter()
         .filter(|it| !it.starts_with(record::AWAITS_RELAY));
     let count = damaged.count();
     let mut message = count.to_string();
     message.push_str(" stored records of this document are damaged and were skipped");
-    (count > 0).then(|| Failure::new("STORE_CORRUPT", message))
+    (count > 0).then(|| Error::new("STORE_CORRUPT", message))
 }

@@ -12,17 +12,20 @@ use std::rc::Rc;
 use driftwood_crdt::checksum::crc32;
 use driftwood_crdt::{ReplicaId, VersionVector};
 
+use super::backend::Error;
+
 const HEADER: usize = 6;
 /// The key prefix of snapshots. They sort before deltas, so they are loaded first.
-pub(crate) const SNAPSHOT: char = 'a';
-/// The key prefix of a delta that cannot be merged until a relay has supplied earlier changes; see [`crate::storage::stash`].
-pub(crate) const AWAITS_RELAY: &str = "e";
-/// The key prefix of backup snapshots; see [`crate::runtime::document::gc`]. They sort first, so version 0.1.0 loads their tombstones.
+pub const SNAPSHOT: char = 'a';
+/// The key prefix of a delta that cannot be merged until a relay has supplied earlier changes.
+pub const AWAITS_RELAY: &str = "e";
+/// The key prefix of backup snapshots, which keep the tombstones from before a garbage collection. They sort first.
 const BACKUP: char = '0';
 
 /// The variant of a record. Both have the same layout, and neither encrypts its payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
+pub enum Format {
+    /// Any other content.
     Plain = 1,
     /// Content of an end-to-end encrypted document, which must not be uploaded as it is.
     Encrypted = 2,
@@ -33,7 +36,7 @@ const WITH_MARKERS: u8 = 2;
 
 impl Format {
     /// Encodes a record: a header with the format, kind and checksum, followed by the payload.
-    pub(crate) fn encode(self, kind: Kind, payload: &[u8]) -> Vec<u8> {
+    pub fn encode(self, kind: Kind, payload: &[u8]) -> Vec<u8> {
         let mut record = Vec::with_capacity(HEADER + payload.len());
         let has_deltas = matches!(
             kind,
@@ -48,7 +51,10 @@ impl Format {
     }
 
     /// As [`decode`], but a record of the other format counts as damaged.
-    pub(crate) fn decode(self, record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
+    ///
+    /// # Errors
+    /// If the record cannot be used.
+    pub fn decode(self, record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
         let decoded = decode(record)?;
         self.matches(record)
             .then_some(decoded)
@@ -56,19 +62,19 @@ impl Format {
     }
 
     /// Whether a record claims this format. Its checksum is not verified.
-    pub(crate) fn matches(self, record: &[u8]) -> bool {
+    pub fn matches(self, record: &[u8]) -> bool {
         (record.first()).is_some_and(|&it| it == self as u8 || it == self as u8 + WITH_MARKERS)
     }
 }
 
 /// The type of a record's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// An encoded delta.
     Delta = 1,
     /// A whole document, as `Doc::save` writes it.
     Snapshot = 2,
-    /// A document's metadata.
+    /// A document's metadata, in the layouts before the table.
     Metadata = 3,
     /// An entry of the replica pool.
     Replica = 4,
@@ -76,32 +82,47 @@ pub(crate) enum Kind {
     Journal = 5,
     /// The progress of garbage collection.
     Tombstones = 6,
-    /// A workspace's listing.
-    Listing = 7,
+    /// A workspace's listing, without compression.
+    PlainListing = 7,
     /// The state of a comparison with a relay.
     Comparison = 8,
     /// The unstored changes of a closed page.
     Stash = 9,
-    /// The outbox entry of many documents.
+    /// The outbox entry of many documents, in the layout before the table.
     Batch = 10,
+    /// A commit of the table.
+    Commit = 11,
+    /// A bucket of the table.
+    Bucket = 12,
+    /// A workspace's listing.
+    Listing = 13,
 }
 
 /// Why a record cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unreadable {
+pub enum Unreadable {
     /// The checksum does not match, or the header is invalid.
     Damaged,
     /// A later version of this package wrote the record.
     TooNew,
 }
 
+/// Returns the error for [`Unreadable::TooNew`].
+pub(super) fn too_new() -> Error {
+    let what = "this document was stored by a newer version of driftwood-sync; reload or upgrade";
+    Error::new("FORMAT_TOO_NEW", what)
+}
+
 /// Encodes a record that holds no content of an encrypted document.
-pub(crate) fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
+pub fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
     Format::Plain.encode(kind, payload)
 }
 
 /// Verifies a record's checksum and format, and returns its kind and payload.
-pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
+///
+/// # Errors
+/// If the record cannot be used.
+pub fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
     // Every future format must keep this header. The checksum is verified first, so that a flipped bit is not mistaken for a
     // newer format.
     let (&format, rest) = record.split_first().ok_or(Unreadable::Damaged)?;
@@ -118,10 +139,13 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
         4 => Kind::Replica,
         5 => Kind::Journal,
         6 => Kind::Tombstones,
-        7 => Kind::Listing,
+        7 => Kind::PlainListing,
         8 => Kind::Comparison,
         9 => Kind::Stash,
         10 => Kind::Batch,
+        11 => Kind::Commit,
+        12 => Kind::Bucket,
+        13 => Kind::Listing,
         _ => return Err(Unreadable::Damaged),
     };
     Ok((kind, &record[HEADER..]))
@@ -129,7 +153,7 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
 
 /// The key of a record within its document. It starts with a replica ID and sequence number, so that one replica's records are
 /// read in order. It ends with hashes of the versions and the payload, which make it unique.
-pub(crate) fn key(kind: Kind, from: &VersionVector, to: &VersionVector, payload: &[u8]) -> String {
+pub fn key(kind: Kind, from: &VersionVector, to: &VersionVector, payload: &[u8]) -> String {
     let (replica, seq) = to
         .iter()
         .next()
@@ -146,15 +170,8 @@ pub(crate) fn key(kind: Kind, from: &VersionVector, to: &VersionVector, payload:
     key
 }
 
-/// Whether this is the key of a snapshot at exactly this version.
-pub(crate) fn is_snapshot_at(record_key: &str, version: &VersionVector) -> bool {
-    let expected = key(Kind::Snapshot, &VersionVector::new(), version, &[]);
-    // The last eight digits depend on the payload.
-    record_key.starts_with(&expected[..expected.len() - 8])
-}
-
 /// The key of a backup snapshot that may be deleted after `expiry_ms`.
-pub(crate) fn backup_key(expiry_ms: u64, snapshot: &[u8]) -> Rc<str> {
+pub fn backup_key(expiry_ms: u64, snapshot: &[u8]) -> Rc<str> {
     let mut key = String::from(BACKUP);
     push_hex(&mut key, expiry_ms, 16);
     push_hex(&mut key, u64::from(crc32(&[snapshot])), 8);
@@ -162,19 +179,19 @@ pub(crate) fn backup_key(expiry_ms: u64, snapshot: &[u8]) -> Rc<str> {
 }
 
 /// When the backup with this key expires; `None` for any other record.
-pub(crate) fn backup_expiry_ms(key: &str) -> Option<u64> {
+pub fn backup_expiry_ms(key: &str) -> Option<u64> {
     u64::from_str_radix(key.strip_prefix(BACKUP)?.get(..16)?, 16).ok()
 }
 
 /// Extracts from a record's key a replica ID, and the last sequence number of that replica in the record.
-pub(crate) fn last_of(key: &str) -> Option<(ReplicaId, u64)> {
+pub fn last_of(key: &str) -> Option<(ReplicaId, u64)> {
     let replica = u64::from_str_radix(key.get(1..17)?, 16).ok()?;
     let seq = u64::from_str_radix(key.get(17..31)?, 16).ok()?;
     Some((ReplicaId::new(replica), seq))
 }
 
 /// Appends the lowest `digits` hexadecimal digits of `number`, in lower case.
-pub(crate) fn push_hex(to: &mut String, number: u64, digits: u32) {
+fn push_hex(to: &mut String, number: u64, digits: u32) {
     for place in (0..digits).rev() {
         let digit = number.checked_shr(place * 4).unwrap_or(0) as u32 & 15;
         to.push(char::from_digit(digit, 16).expect("four bits are a hexadecimal digit"));
