@@ -339,7 +339,7 @@ function facade<S, T>(
         if (copy !== undefined) await guardedAsync(async () => raw.checkCopy(name));
         publisher.checkAccount();
         if (copy === undefined && unreadable) throw unreadableError();
-        return copy?.[5] as Partial<S> | undefined;
+        return copy?.[4] as Partial<S> | undefined;
       }),
     open: <D, P>(name: string, options?: OpenOptions<P>) =>
       inTurn(name, "open", async () => {
