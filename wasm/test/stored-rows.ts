@@ -36,6 +36,10 @@ export interface StoredCopy {
   readonly summaries: Map<string, string>;
   /** Whether an erasure awaits its compaction. */
   hasErased: boolean;
+  /** The stored view, if it was made from the stored version. */
+  view?: unknown;
+  /** The copy's entries in the table, which still include the fields that later ones override. */
+  readonly entries: Buffer[];
 }
 
 const HEADER_BYTES = 6;
@@ -212,12 +216,14 @@ export function storedCopies(rows: Iterable<Row>): StoredCopy[] {
         outbox: new Map(),
         summaries: new Map(),
         hasErased: false,
+        entries: [],
       });
     return copies.get(id)!;
   };
   for (const [key, value] of [...buckets, ...log].flatMap((it) => it.entries)) {
     const end = key.indexOf(0xff);
     const copy = copyOf(key.toString("utf8", 1, end), key.toString("utf8", end + 1));
+    copy.entries.push(value);
     for (const input = new Reader(value); input.rest.length > 0;) {
       const [tag, field] = [input.number(), input.bytes()];
       if (tag === TAG.summary) summaries.push([copy, new Reader(field)]);
@@ -230,8 +236,13 @@ export function storedCopies(rows: Iterable<Row>): StoredCopy[] {
       copy.summaries.set(prefix, input.rest.toString());
   }
   for (const [[section, name, key], value] of all) {
-    const match = /^rec(?:@(.*))?$/s.exec(String(section));
-    if (match) copyOf(match[1] ?? "", String(name)).records.push(recordOf(String(key), bytesOf(value), true));
+    const [, kind, owner = ""] = /^(rec|view)(?:@(.*))?$/s.exec(String(section)) ?? [];
+    if (kind === "rec") copyOf(owner, String(name)).records.push(recordOf(String(key), bytesOf(value), true));
+    const copy = copies.get(JSON.stringify([owner, name]));
+    if (kind === "view" && copy) {
+      const [version, view] = value as [Uint8Array, unknown];
+      if (isSameVersion(new Reader(bytesOf(version)).version(), copy.version)) copy.view = view;
+    }
   }
   return [...copies.values()];
 }

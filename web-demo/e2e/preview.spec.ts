@@ -1,5 +1,6 @@
 /** The page renders its stored views while the WebAssembly module is held back, and the live documents then take over. */
 import type { Page } from "@playwright/test";
+import { readIndexedDb, storedCopy } from "../../wasm/test/stored-rows";
 import { inFirefox } from "./support/browser";
 import { NotesPage } from "./support/notes-page";
 import { expect, test } from "./support/test";
@@ -22,28 +23,11 @@ async function reloadWithoutModule(
 async function waitForViews({ page, badge }: NotesPage): Promise<void> {
   await expect(badge).toHaveText(/^Saved/);
   await expect
-    .poll(() =>
-      page.evaluate(async () => {
-        const done = <T>(request: IDBRequest<T>): Promise<T> =>
-          new Promise((resolve) => {
-            request.onsuccess = () => resolve(request.result);
-          });
-        const database = await done(indexedDB.open("driftwood"));
-        const store = database.transaction("records").objectStore("records");
-        database.close();
-        const id = location.hash.slice(1);
-        const keys = [
-          ["rev", id],
-          ["view", id],
-          ["idx", id, ""],
-          ["rev", "notebook"],
-          ["view", "notebook"],
-        ];
-        const [marker, view, row, listMarker, listView] = await Promise.all(keys.map((key) => done(store.get(key))));
-        const [text, listText] = [marker, listMarker].map((bytes) => new TextDecoder().decode(bytes));
-        return view?.[0] === text && JSON.parse(row ?? "[]")[1] === text && listView?.[0] === listText;
-      }),
-    )
+    .poll(async () => {
+      const rows = await page.evaluate(readIndexedDb, "driftwood");
+      const [note, list] = [new URL(page.url()).hash.slice(1), "notebook"].map((name) => storedCopy(rows, name));
+      return note?.view !== undefined && note.summaries.has("") && list?.view !== undefined;
+    })
     .toBe(true);
 }
 

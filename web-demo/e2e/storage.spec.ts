@@ -1,5 +1,7 @@
 import type { BrowserContext } from "@playwright/test";
+import { inflated, readIndexedDb } from "../../wasm/test/stored-rows";
 import { inFirefox } from "./support/browser";
+import { damageRows } from "./support/database";
 import { expect, pageAddress, test } from "./support/test";
 
 test.use({ serviceWorkers: "allow" });
@@ -106,6 +108,7 @@ test("a damaged record is left out and told; the rest is there", async ({ openNo
   const before = await openNotes({ context });
   await before.newNote("Sound");
   await before.type("every word of it");
+  await expect(before.badge).toHaveText("Saved on this device");
   await before.newNote("Damaged");
   await expect(before.badge).toHaveText("Saved on this device");
   const note = new URL(before.page.url()).hash.slice(1);
@@ -113,7 +116,10 @@ test("a damaged record is left out and told; the rest is there", async ({ openNo
 
   const plain = await context.newPage();
   await plain.goto(`${process.env["DRIFTWOOD_PAGE_URL"]}icon.svg`);
-  expect(await plain.evaluate(damage, note), "some records were damaged").toBeGreaterThan(0);
+  const rows = await plain.evaluate(readIndexedDb, "driftwood");
+  const commits = rows.filter((row) => row[0][0] === "commit" && inflated(row).includes(note)).map(([key]) => key);
+  expect(commits, "the note's commits").not.toEqual([]);
+  await plain.evaluate(damageRows, commits);
   await plain.close();
 
   const after = await openNotes({ context });
@@ -123,38 +129,6 @@ test("a damaged record is left out and told; the rest is there", async ({ openNo
   await after.page.getByRole("button", { name: "Dismiss" }).click();
   await expect(after.page.getByRole("alert")).toBeHidden();
 });
-
-/** Changes the last byte of every stored record of a document. */
-async function damage(document: string): Promise<number> {
-  const database = await new Promise<IDBDatabase>((resolve, reject) => {
-    const request = indexedDB.open("driftwood");
-    request.onsuccess = () => resolve(request.result);
-    request.onerror = () => reject(request.error);
-  });
-  let damaged = 0;
-  await new Promise<void>((resolve, reject) => {
-    const transaction = database.transaction([...database.objectStoreNames], "readwrite");
-    transaction.oncomplete = () => resolve();
-    transaction.onabort = () => reject(transaction.error);
-    for (const name of database.objectStoreNames) {
-      const records = transaction.objectStore(name);
-      records.openCursor().onsuccess = ({ target }) => {
-        const cursor = (target as IDBRequest<IDBCursorWithValue | null>).result;
-        if (!cursor) return;
-        const bytes: unknown = cursor.value;
-        const ofDocument = JSON.stringify(cursor.key).includes(document);
-        if (ofDocument && bytes instanceof Uint8Array && bytes.length > 0) {
-          bytes[bytes.length - 1]! ^= 0xff;
-          cursor.update(bytes);
-          damaged += 1;
-        }
-        cursor.continue();
-      };
-    }
-  });
-  database.close();
-  return damaged;
-}
 
 /** Uses up what room this site has left, down to the last few bytes. */
 async function fillStorage(most: number): Promise<void> {

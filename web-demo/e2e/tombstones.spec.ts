@@ -4,12 +4,16 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { BrowserContext, Page } from "@playwright/test";
 import type * as Driftwood from "driftwood-sync";
+import { readIndexedDb, storedCopy } from "../../wasm/test/stored-rows";
 import { FULL_SCALE } from "./support/scale";
 import { expect, test as base } from "./support/test";
 
 /** The globals of the test page. */
 declare const dw: typeof Driftwood;
 declare const tab: { doc: Driftwood.Doc; day: number; problems: string[] };
+
+/** Deleted records stay in the commit log until it exceeds this size. */
+const LOG_BYTES_MAX = 96 << 10;
 
 const dist = new URL("../../wasm/dist/", import.meta.url);
 /** The calendar starts in the past, because a relay rejects future timestamps. */
@@ -89,22 +93,15 @@ function scatter(page: Page, thenDelete: boolean): Promise<void> {
   }, thenDelete);
 }
 
-/** The size of the database and its number of backup snapshots. */
-function stored(page: Page): Promise<{ bytes: number; backups: number }> {
-  return page.evaluate(async () => {
-    const done = <T>(request: IDBRequest<T>): Promise<T> =>
-      new Promise((resolve) => {
-        request.addEventListener("success", () => resolve(request.result));
-      });
-    const database = await done(indexedDB.open("driftwood"));
-    const store = database.transaction("records", "readwrite").objectStore("records");
-    const [keys, values] = await Promise.all([done(store.getAllKeys()), done<unknown[]>(store.getAll())]);
-    database.close();
-    return {
-      bytes: values.reduce<number>((sum, value) => sum + (value instanceof Uint8Array ? value.length : 0), 0),
-      backups: (keys as string[][]).filter(([section, , key]) => section === "rec" && key?.startsWith("0")).length,
-    };
-  });
+/** The size of the note's records, the size of all rows, and the number of backup snapshots. */
+async function stored(page: Page): Promise<{ bytes: number; rowBytes: number; backups: number }> {
+  const rows = await page.evaluate(readIndexedDb, "driftwood");
+  const { records } = storedCopy(rows, "note")!;
+  return {
+    bytes: records.reduce((sum, { payload }) => sum + payload.length, 0),
+    rowBytes: rows.reduce((sum, [, value]) => sum + (value instanceof Uint8Array ? value.length : 0), 0),
+    backups: records.filter(({ kind }) => kind === "backup").length,
+  };
 }
 
 async function visit(page: Page, days: number[], action?: () => Promise<unknown>): Promise<void> {
@@ -121,7 +118,9 @@ test("the store stays bounded over many loads, and shrinks when the deletions st
   for (let day = 0; day < 200; day += 10) {
     await page.reload();
     await visit(page, [day], () => scatter(page, true));
-    sizes.push((await stored(page)).bytes);
+    const { bytes, rowBytes } = await stored(page);
+    sizes.push(bytes);
+    expect(rowBytes).toBeLessThan(bytes + LOG_BYTES_MAX);
   }
   expect(Math.max(...sizes)).toBeLessThan(8 * Math.min(...sizes));
   await visit(page, [200, 210, 220, 230, 240]);

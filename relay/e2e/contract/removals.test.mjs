@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
+import { inflated, storedCopies } from "../../../wasm/test/stored-rows.ts";
 import { chromiumPath, FULL_SCALE, missing, until } from "../support.mjs";
 import {
   ANY,
@@ -287,22 +288,25 @@ class Scenario {
       // An eviction deletes the workspace's preview, and nothing promises its return.
       const inPreview = (/** @type {unknown} */ reading) =>
         this.removal === "eviction" && this.isRemoved ? [] : inBrowser(reading);
-      const hasRow = (/** @type {RegExp} */ section, /** @type {string} */ name) =>
-        stores.rows?.some((row) => section.test(row[0]) && row[1] === name && row[2].includes(SECRET));
+      const rows = stores.rows ?? [];
+      const hasView = (/** @type {string} */ name) =>
+        rows.some((row) => row[0][0].startsWith("view") && row[0][1] === name && inflated(row).includes(SECRET));
       // The previous user's copies stay on the device, with their summaries.
-      const ownIndex =
-        this.removal === "change of account" && this.isRemoved && !this.hasReturned ? /^idx(@bob)?$/ : /^idx/;
+      const isHidden = this.removal === "change of account" && this.isRemoved && !this.hasReturned;
+      const copies = storedCopies(rows).filter(({ owner }) => !isHidden || ["", "bob"].includes(owner));
+      const isInTable = (/** @type {string} */ name) =>
+        copies.some((copy) => copy.name === name && copy.entries.some((entry) => entry.includes(SECRET)));
       return Object.fromEntries(
         this.names.map((name) => [
           name,
           {
-            copy: [stores.copies[name].includes(SECRET), ...inBrowser(hasRow(ownIndex, name))],
+            copy: [stores.copies[name].includes(SECRET), ...inBrowser(isInTable(name))],
             listing: [status.listed.includes(name), ...inPreview(name in (stores.previewed ?? {}))],
             trash: stores.trash?.includes(name),
             summary: [status.summaries?.[name], ...inPreview(stores.previewed?.[name])].map((summary = "") =>
               summary.includes(SECRET),
             ),
-            view: hasRow(/^view/, name),
+            view: hasView(name),
             recovery: stores.recoverable.includes(name),
           },
         ]),

@@ -33,29 +33,11 @@
  * @property {string[]} unsent The notes with unsent edits or files.
  * @property {string[]} [trash]
  * @property {Record<string, string>} [previewed] In a browser, the names and summaries of the workspace's preview.
- * @property {[section: string, name: string, json: string][]} [rows] In a browser, the stored views and summaries of all users.
+ * @property {import("../../../wasm/test/stored-rows.ts").Row[]} [rows] In a browser, all rows of the database. A preview hides outdated views and summaries.
  */
 /** @typedef {{ code: string, message: string }} Failure */
 /** @typedef {{ id?: number, value?: unknown, error?: Failure }} Reply Without `id`, it reports an error event. */
 /** @typedef {typeof import("../../../wasm/dist/index.js") & typeof import("../../../wasm/dist/attachments.js") & typeof import("../../../wasm/dist/encryption.js")} Package */
-
-/** Reads the stored views and summaries directly, because a preview hides and deletes outdated ones. @param {string} [namespace] */
-async function cachedRows(namespace) {
-  const result = (/** @type {IDBRequest} */ request) =>
-    new Promise((resolve, reject) => {
-      request.addEventListener("success", () => resolve(request.result));
-      request.addEventListener("error", () => reject(request.error));
-    });
-  const name = namespace === undefined ? "driftwood" : `driftwood:${namespace}`;
-  if (!(await indexedDB.databases()).some((database) => database.name === name)) return [];
-  const database = await result(indexedDB.open(name));
-  const store = database.transaction("records").objectStore("records");
-  database.close();
-  const [keys, values] = await Promise.all([result(store.getAllKeys()), result(store.getAll())]);
-  return keys.flatMap(([section, note], index) =>
-    /^(view|idx)/.test(section) ? [[section, note, JSON.stringify(values[index])]] : [],
-  );
-}
 
 /** Throws the first failure of a bulk edit. @param {Error & Failure} error @returns {never} */
 function throwCause(error) {
@@ -292,7 +274,7 @@ export function createApp(driftwood, storageIn, send) {
         unsent: await driftwood.unsent(account),
         trash: notes.deletedNames(),
         previewed: Object.fromEntries(preview?.names.map((name) => [name, preview.summaries.get(name) ?? ""]) ?? []),
-        rows: globalThis.indexedDB ? await cachedRows(account.namespace) : [],
+        rows: (await globalThis.readIndexedDb?.(account.namespace && `driftwood:${account.namespace}`)) ?? [],
       };
     },
     wrap: ({ passphrase }) => vault.wrap(passphrase),

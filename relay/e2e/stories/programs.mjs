@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
+import { readIndexedDb } from "../../../wasm/test/stored-rows.ts";
 import { chromiumPath, program, until } from "../support.mjs";
 
 /** @typedef {import("./app.mjs").Reply} Reply */
@@ -87,6 +88,7 @@ async function inChromium({ folder, origin, onReply }) {
   page.on("pageerror", ({ message }) => onReply({ error: { code: "CRASH", message } }));
   await page.exposeFunction("reply", onReply);
   await page.goto(`${origin}/settings`);
+  await page.evaluate(`void (globalThis.readIndexedDb = ${readIndexedDb.toString()})`);
   await page.evaluate(async () => {
     const [{ createApp }, ...entries] = await Promise.all(
       ["/app.mjs", "/dist/index.js", "/dist/attachments.js", "/dist/preview.js"].map((path) => import(path)),

@@ -1,19 +1,12 @@
 /** Edits that IndexedDB refuses for lack of space must outlast their page. */
+import { refuseWrites } from "../support/database";
 import type { Tab } from "./harness/tab";
 import { expect, test } from "./harness/test";
-
-/** Makes the page's writes fail as on a full disk. Only Chromium lets a test set the real quota. */
-const fillDisk = (tab: Tab): Promise<void> =>
-  tab.run(() => {
-    IDBObjectStore.prototype.put = () => {
-      throw new DOMException("the quota is used up", "QuotaExceededError");
-    };
-  });
 
 async function editOnFullDisk(tab: Tab): Promise<void> {
   await tab.read("note");
   await tab.write("stored");
-  await fillDisk(tab);
+  await tab.run(refuseWrites);
   await tab.run(({ append }) => void append(", refused"));
   await expect.poll(tab.codes).toContain("STORAGE_FULL");
 }
@@ -28,7 +21,7 @@ test("a document that is closed on a full disk keeps its edit for the next visit
 test("an edit is shown, and not reported as saved, while the disk stays full", async ({ tab }) => {
   await editOnFullDisk(tab);
   await tab.reload();
-  await fillDisk(tab);
+  await tab.run(refuseWrites);
   await tab.open("note");
   await expect.poll(tab.text).toBe("stored, refused");
   expect((await tab.status()).saved.local).toBe(false);

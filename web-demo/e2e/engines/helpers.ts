@@ -1,5 +1,6 @@
 /** Actions that several of the storage tests share. */
 import type { AttachmentRef, OpenOptions } from "driftwood-sync";
+import { readIndexedDb, type Row } from "../../../wasm/test/stored-rows";
 import { CLEAR_PATH } from "./harness/site";
 import type { Tab } from "./harness/tab";
 
@@ -36,6 +37,15 @@ export const attachedEnd = (tab: Tab, key: string): Promise<[number, string]> =>
 
 /** Has the browser delete the site's storage. */
 export const evict = (tab: Tab): Promise<string> => tab.run(async (_, path) => (await fetch(path)).text(), CLEAR_PATH);
+
+/** The rows of the default database. */
+export async function storedRows(tab: Tab): Promise<Row[]> {
+  // A tab's results travel as JSON.
+  const toJson = `([key, value]) => (value instanceof Uint8Array ? { key, bytes: [...value] } : { key, value })`;
+  const source = `async () => (await (${readIndexedDb.toString()})()).map(${toJson})`;
+  const rows = await tab.run<{ key: unknown[]; bytes?: number[]; value?: unknown }[]>(source as never);
+  return rows.map(({ key, bytes, value }) => [key, bytes ? Uint8Array.from(bytes) : value]);
+}
 
 /** Stores a document with this text, and closes it. */
 export async function store(tab: Tab, name: string, text: string, options: OpenOptions = {}): Promise<void> {

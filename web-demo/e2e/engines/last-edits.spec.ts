@@ -1,8 +1,10 @@
 /** Edits that IndexedDB has no time to store before the page unloads, and their copy in `localStorage`. */
 import { randomBytes } from "node:crypto";
 import type { OpenOptions } from "driftwood-sync";
+import { searchable } from "../../../wasm/test/stored-rows";
 import type { Action, Tab } from "./harness/tab";
 import { expect, test } from "./harness/test";
+import { storedRows } from "./helpers";
 
 const SECRET = "a private sentence";
 const LIMIT_CHARACTERS = 1 << 20;
@@ -142,7 +144,7 @@ test("a large download that is not stored yet does not crowd an edit out of the 
   await tab.reload(async (app, options) => {
     const note = await (await app.package()).open("note", options);
     // From here on, no write of this page commits.
-    IDBObjectStore.prototype.put = () => {
+    IDBObjectStore.prototype.add = IDBObjectStore.prototype.put = () => {
       throw new DOMException("the disk is busy", "UnknownError");
     };
     await note.synced();
@@ -189,24 +191,7 @@ for (const [name, remove] of Object.entries(removals)) {
 }
 
 test("text that is erased just before a reload leaves IndexedDB on the next visit", async ({ tab }) => {
-  const isInDatabase = (): Promise<boolean> =>
-    tab.run(
-      (_, text) =>
-        new Promise<boolean>((resolve) => {
-          const opening = indexedDB.open("driftwood");
-          opening.onsuccess = () => {
-            const values = opening.result.transaction("records").objectStore("records").getAll();
-            values.onsuccess = () =>
-              resolve(
-                values.result.some(
-                  (value) => value instanceof Uint8Array && new TextDecoder().decode(value).includes(text),
-                ),
-              );
-            opening.result.close();
-          };
-        }),
-      SECRET,
-    );
+  const isInDatabase = async (): Promise<boolean> => searchable(await storedRows(tab)).includes(SECRET);
   await tab.read("notes/diary");
   await tab.write(SECRET);
   expect(await isInDatabase()).toBe(true);

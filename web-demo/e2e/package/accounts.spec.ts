@@ -12,6 +12,7 @@ test("namespaces have their own documents, tab links and replica IDs", async ({ 
   const author = () => doc.text("body").blame(0, 1)[0].replica;
   expect(await other.run(author)).not.toBe(await tab.run(author));
 
+  expect(await tab.dump("driftwood:a")).toContain("in a");
   await tab.call("wipe", { namespace: "a", discardUnsent: true });
   await expect.poll(sibling.codes).toEqual(["DESTROYED"]);
   expect(await tab.dump("driftwood:a")).not.toMatch(/note|in a/);
@@ -104,6 +105,7 @@ for (const removal of [["destroy", "diary"], ["wipe"]]) {
     });
     await tab.open("diary");
     await tab.write("private");
+    expect(await tab.dump()).toContain("private");
     await (await newTab(tab)).call(...removal, { discardUnsent: true });
     await expect(tab.write("private too")).rejects.toThrow(/closed/);
     expect(await tab.codes()).toEqual(["DESTROYED"]);

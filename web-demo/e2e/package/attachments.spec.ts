@@ -136,6 +136,7 @@ for (const storage of ["indexeddb", "memory"]) {
     const options = { relay: relay.url, namespace: "account", storage };
     await relay.kill();
     for (const name of ["first", "second"]) await attach(await open(tab, name, options), "secret");
+    expect((await tab.dump("driftwood:account")).includes("secret")).toBe(storage === "indexeddb");
     await tab.call("destroy", "first", { ...options, discardUnsent: true });
     expect(await tab.call("unsent", options)).toEqual(["second"]);
     await tab.call("wipe", { ...options, discardUnsent: true });

@@ -4,7 +4,7 @@ import { Line } from "../support/line";
 import { blockDatabase, crash, expect, onRelay, replaceDelay, type Tab, test, TRANSACTION_TIMER_MS } from "./fixtures";
 
 const replica = (tab: Tab) => tab.run(() => String(doc.replica));
-const isPooled = async (tab: Tab) => (await tab.dump()).includes('["id",');
+const isPooled = async (tab: Tab) => (await tab.dump()).includes('["ids",');
 
 /** Inserts each letter in a task of its own. */
 const type = (tab: Tab, letters: string) =>
@@ -35,6 +35,11 @@ async function blockWrites(tab: Tab, blocker: Tab) {
   return () => blocker.run(() => void (window.released = true));
 }
 
+/** Chromium would otherwise commit the waiting transactions of a crashed page. */
+function dropWrites() {
+  IDBTransaction.prototype.commit = IDBObjectStore.prototype.add = IDBObjectStore.prototype.put = () => ({});
+}
+
 test("typing reaches the relay while the disk is busy, and a wait for the relay includes the disk", async ({
   tab,
   newTab,
@@ -59,7 +64,7 @@ test("after a crash in a burst, the next tab takes a new ID and gets the unstore
   await beginBurst(tab, { relay: relay.url });
   const [crashed, next] = [await replica(tab), await newTab(tab)];
   const release = await blockWrites(tab, next);
-  await tab.run(() => void (IDBTransaction.prototype.commit = IDBObjectStore.prototype.put = () => ({})));
+  await tab.run(dropWrites);
   await type(tab, "d");
   await expect.poll(() => onRelay(relay, "note")).toBe("abcd");
   await crash(tab.page);
@@ -132,11 +137,11 @@ test("without a relay, typing reaches a sibling while the disk is busy, and surv
     performance.now = () => now;
   });
   await type(tab, "abc");
-  await expect.poll(async () => (await tab.dump()).split('["id",').length - 1).toBe(1);
+  await expect.poll(async () => (await tab.dump()).split('["ids",').length - 1).toBe(1);
   await tab.run(() => doc.saved("local"));
   const next = await newTab(tab);
   const release = await blockWrites(tab, next);
-  await tab.run(() => void (IDBTransaction.prototype.commit = IDBObjectStore.prototype.put = () => ({})));
+  await tab.run(dropWrites);
   await type(tab, "d");
   await expect.poll(sibling.text).toBe("abcd");
   await crash(tab.page);

@@ -1,6 +1,7 @@
 /** Encrypted documents in several tabs of one profile. */
 import type * as Driftwood from "driftwood-sync";
 import type * as Encryption from "driftwood-sync/encryption";
+import { refuseWrites } from "../support/database";
 import { expect, type Tab, test } from "./fixtures";
 
 /** The globals of the test page. */
@@ -36,12 +37,8 @@ test("two tabs share an encrypted document across a reload, including an edit th
   }
   for (const it of [tab, sibling]) await expect.poll(it.text).toBe(SECRET + SECRET);
   await sibling.reload();
-  await tab.run(() => {
-    IDBObjectStore.prototype.put = () => {
-      throw new DOMException("full", "QuotaExceededError");
-    };
-    doc.text("body").insert(0, "stashed ");
-  });
+  await tab.run(refuseWrites);
+  await tab.run(() => void doc.text("body").insert(0, "stashed "));
   await tab.reload();
   expect(await tab.run(() => Object.keys(localStorage).join())).toContain("driftwood-stash");
 

@@ -3,6 +3,7 @@ import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import type { Page } from "@playwright/test";
 import { stopClockWhenIdle } from "../../../wasm/test/idle-clock";
+import { readIndexedDb, searchable, storedCopies } from "../../../wasm/test/stored-rows";
 import { expect, test as base } from "../support/test";
 
 export { expect };
@@ -59,22 +60,10 @@ export class Tab {
     await this.close();
   }
 
-  /** All keys and values in a database, as one string. */
-  dump = (name = "driftwood") =>
-    this.run(async (name) => {
-      const done = (request) =>
-        new Promise((resolve) => {
-          request.onsuccess = () => resolve(request.result);
-        });
-      const database = await done(indexedDB.open(name));
-      const store = database.transaction("records", "readwrite").objectStore("records");
-      const [keys, values] = await Promise.all([done(store.getAllKeys()), done(store.getAll())]);
-      database.close();
-      return JSON.stringify([
-        keys,
-        values.map((value) => (value instanceof Uint8Array ? new TextDecoder().decode(value) : value)),
-      ]);
-    }, name);
+  rows = (name = "driftwood") => this.run(readIndexedDb, name);
+  /** All keys and inflated values in a database, as one string. */
+  dump = async (name = "driftwood") => searchable(await this.rows(name));
+  copies = async () => storedCopies(await this.rows());
 }
 
 export async function crash(page: Page): Promise<void> {

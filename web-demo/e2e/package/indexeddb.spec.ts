@@ -116,6 +116,13 @@ test("a resumed page that cannot reread a document does not write under its old 
     tab.run(async () => (await navigator.locks.query()).held.filter(({ name }) => /^dw:[\da-f]+$/.test(name)).length);
   await tab.open("note");
   await tab.write("a");
+  // A large record has a row of its own, so the document's read can fail while that of the pool succeeds.
+  await tab.run(() =>
+    doc
+      .map("data")
+      .set("noise", crypto.getRandomValues(new Uint8Array(10_000)))
+      .saved("local"),
+  );
   await tab.run(() => {
     dispatchEvent(new PageTransitionEvent("pagehide", { persisted: true }));
   });

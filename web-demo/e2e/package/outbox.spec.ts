@@ -1,5 +1,7 @@
+import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { gunzipSync } from "node:zlib";
+import { crc32, gunzipSync } from "node:zlib";
+import type { StoredCopy, Version } from "../../../wasm/test/stored-rows";
 import { largeTrace, smallTrace } from "../support/paths";
 import { FULL_SCALE } from "../support/scale";
 import { expect, onRelay, test } from "./fixtures";
@@ -159,33 +161,54 @@ test("many open documents sync over one socket", async ({ tab, relay }) => {
   expect(await tab.call("unsent")).toEqual([]);
 });
 
+/** The rows in which version 0.1.0 stores a copy of a few edits. It has no outbox and no origins. */
+function firstReleaseRows({ name, metadata, records }: StoredCopy) {
+  const [DELTA, METADATA] = [1, 3];
+  const record = (kind: number, payload: Uint8Array) => {
+    const bytes = Buffer.from([1, kind, 0, 0, 0, 0, ...payload]);
+    bytes.writeUint32LE(crc32(payload, crc32(bytes.subarray(0, 2))), 2);
+    return Uint8Array.from(bytes);
+  };
+  const encode = (version: Version) => {
+    const entries = Object.entries(version).toSorted(([a], [b]) => a.localeCompare(b));
+    return [entries.length, ...entries.flatMap(([id, seq]) => [...Buffer.from(id, "hex").toReversed(), seq])];
+  };
+  const acknowledgements = [...encode(metadata.acknowledged), ...encode(metadata.replicated)];
+  return [
+    [["doc", name], record(METADATA, Uint8Array.from([...acknowledgements, ...randomBytes(8)]))],
+    ...records.map(({ payload }, index) => [["rec", name, `d${index}`], record(DELTA, payload)]),
+  ];
+}
+
 test("offline edits that version 0.1.0 stored are listed, and uploaded unless their document may be local", async ({
   tab,
+  newTab,
   relay,
 }) => {
+  const source = await newTab();
   const options = { relay: relay.url };
   for (const name of ["sent", "note"]) {
-    await tab.open(name, options);
-    await tab.write("a", "relay");
-    await tab.close();
+    await source.open(name, options);
+    await source.write("a", "relay");
+    await source.close();
   }
   await relay.kill();
-  await tab.edit("note", options, "b");
-  await tab.edit("draft", {}, "private");
-  await tab.reload();
-  // Delete the records that version 0.1.0 does not write.
-  await tab.run(async () => {
-    const database = await new Promise((resolve) => {
-      indexedDB.open("driftwood").onsuccess = ({ target }) => resolve(target.result);
-    });
-    const transaction = database.transaction("records", "readwrite");
-    for (const section of ["out", "rev", "rel", "cmp", "gc"])
-      transaction.objectStore("records").delete(IDBKeyRange.bound([section], [section, []]));
-    await new Promise((resolve) => {
-      transaction.oncomplete = resolve;
-    });
-    database.close();
-  });
+  await source.edit("note", options, "b");
+  await source.edit("draft", {}, "private");
+  const rows = (await source.copies()).flatMap(firstReleaseRows);
+  await source.page.close();
+  await tab.run(
+    (rows) =>
+      new Promise((resolve) => {
+        const request = indexedDB.open("driftwood", 1);
+        request.onupgradeneeded = () => {
+          const store = request.result.createObjectStore("records");
+          for (const [key, value] of rows) store.put(value, key);
+        };
+        request.onsuccess = () => resolve(request.result.close());
+      }),
+    rows,
+  );
   expect(await tab.call("unsent")).toEqual(["draft", "note"]);
 
   await relay.restart();

@@ -22,7 +22,8 @@ const list = (tab, options = {}) =>
     { timeoutMs, ...options },
   );
 const storedViews = async (tab) =>
-  JSON.parse(await tab.dump())[0]
+  (await tab.rows())
+    .map(([key]) => key)
     .filter(([section]) => section.startsWith("view"))
     .map((key) => key.join(" "));
 
@@ -74,26 +75,19 @@ test("the view is stored when the document is idle, closes or is reloaded, and a
   expect(await storedViews(tab)).toEqual([]);
 });
 
-test("a tab does not replace the view of a tab that has written after it", async ({ tab }) => {
+test("the view of a tab that has missed another tab's edit is never returned", async ({ tab, newTab }) => {
+  await tab.run(() => {
+    delete window.BroadcastChannel;
+  });
   await tab.page.clock.install();
   await tab.open("note", { view });
+  await tab.page.clock.pauseAt(Date.now() + 60_000);
   await tab.write("Ebb");
-  // These are the rows of a tab that has stored the same change as another record.
-  await tab.run(
-    () =>
-      new Promise((resolve) => {
-        indexedDB.open("driftwood").onsuccess = ({ target }) => {
-          const store = target.result.transaction("records", "readwrite").objectStore("records");
-          store.put(new TextEncoder().encode("later"), ["rev", "note"]);
-          store.put(["later", { body: "Ebb" }], ["view", "note"]).onsuccess = () => resolve();
-        };
-      }),
-  );
+  const later = await newTab(tab);
+  await later.edit("note", { view }, " and flow");
+  expect(await bodyOf(later, "note")).toBe("Ebb and flow");
   await tab.page.clock.runFor(1_000);
-  // This read queues behind the one with which the tab checks the marker.
-  await tab.dump();
-  await tab.close();
-  expect(await bodyOf(tab, "note")).toBe("Ebb");
+  expect(["Ebb and flow", undefined]).toContain(await bodyOf(later, "note"));
 });
 
 test("a view function chooses the value, a view over 1 MiB is skipped, and a failing function is reported", async ({

@@ -15,6 +15,7 @@ test("content that is erased just before a reload leaves the database during its
   await tab.open("note", { relay: relay.url });
   await tab.run(() => doc.offline(true));
   await tab.write("Secret");
+  expect(await tab.dump()).toContain("Secret");
   await tab.run(() => doc.text("body").erase(0, 6).saved("local"));
   await tab.reload();
   await tab.open("other", { relay: relay.url });

@@ -12,7 +12,7 @@ const upgrade = (page: Page): Promise<void> =>
   page.evaluate(
     () =>
       new Promise<void>((resolve) => {
-        const request = indexedDB.open("driftwood", 2);
+        const request = indexedDB.open("driftwood", 1_000);
         request.addEventListener("success", () => resolve(request.result.close()));
       }),
   );
@@ -21,7 +21,7 @@ const upgrade = (page: Page): Promise<void> =>
 async function reloadAsLater(page: Page): Promise<void> {
   await page.addInitScript(() => {
     const open = indexedDB.open.bind(indexedDB);
-    indexedDB.open = (name) => open(name, 2);
+    indexedDB.open = (name) => open(name, 1_000);
   });
   await page.reload();
 }

@@ -14,17 +14,8 @@ const appendToAll = (tab, names, text) =>
     [names, text],
   );
 
-/** Collects in `opened` the documents that the tab opens. Only opening one reads its origin. */
-const watchOpens = (tab) =>
-  tab.run(() => {
-    window.opened = new Set();
-    const { value: get } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "get");
-    IDBObjectStore.prototype.get = function (key) {
-      if (key[0] === "rel") opened.add(key[1]);
-      return get.call(this, key);
-    };
-  });
-const opened = (tab) => tab.run(() => [...window.opened].sort((a, b) => a.localeCompare(b)));
+/** The documents that a device has opened with a relay. Only those have an origin. */
+const opened = async (tab) => (await tab.copies()).filter(({ origin }) => origin).map(({ name }) => name);
 
 /** Two devices that both store these notes. */
 async function twoDevices(newTab, relay, names) {
@@ -33,7 +24,6 @@ async function twoDevices(newTab, relay, names) {
   await appendToAll(writer, names, "Old");
   await openWorkspace(reader, { relay: relay.url });
   await synced(reader);
-  await watchOpens(reader);
   return [writer, reader];
 }
 
@@ -76,7 +66,6 @@ test("a device that was away catches up in batches, and opens only the documents
   for (let round = 0; round < 10; round++) await appendToAll(writer, NAMES.slice(0, 3), "!");
   await appendToAll(writer, NAMES, "?");
   await reader.reload();
-  await watchOpens(reader);
   await openWorkspace(reader, { relay: relay.url });
   await synced(reader);
   const often = `Old${"!".repeat(10)}?`;
@@ -90,7 +79,6 @@ test("a tab that is elected after the listing has arrived still catches up in ba
   const [writer, reader] = await twoDevices(newTab, relay, NAMES);
   await reader.reload();
   await appendToAll(writer, NAMES, "?");
-  await watchOpens(reader);
   await reader.run(() => {
     const election = new Promise((resolve) => (window.elect = resolve));
     const request = navigator.locks.request.bind(navigator.locks);
@@ -155,5 +143,5 @@ test("synced() ends inside a bulk edit, and after one the outbox is empty", asyn
     [NAMES, relay.url],
   );
   expect(result).toEqual([[], []]);
-  expect(await tab.dump()).not.toContain('["out",');
+  expect((await tab.copies()).map(({ outbox }) => outbox.size)).toEqual(NAMES.map(() => 0));
 });

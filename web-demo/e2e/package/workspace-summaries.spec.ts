@@ -1,17 +1,17 @@
 import type { WebSocketRoute } from "@playwright/test";
 import { expect, onRelay, test } from "./fixtures";
-import { expectTitles, openWorkspace, synced } from "./workspace-helpers";
+import { call, expectTitles, openWorkspace, synced } from "./workspace-helpers";
 
-/** Keeps transactions that write a document's content open until `released` is set. */
-function holdContentWrites(): void {
+/** Keeps transactions that store a short text open until `released` is set. */
+function holdWritesOf(text: string): void {
   IDBTransaction.prototype.commit = () => {};
-  const put = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "put").value;
-  IDBObjectStore.prototype.put = function (value, key) {
+  const add = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "add").value;
+  IDBObjectStore.prototype.add = function (...args) {
     const spin = () => {
       this.get(0).onsuccess = () => window.released || spin();
     };
-    if (key[0] === "rec") spin();
-    return put.call(this, value, key);
+    if (this.name === "commits" && new TextDecoder().decode(args[0]).includes(text)) spin();
+    return add.apply(this, args);
   };
 }
 
@@ -54,7 +54,7 @@ test("a summary follows a change that is stored after a background upload has cl
   const uploader = await newTab(tab);
   await uploader.page.routeWebSocket(/./, (socket) => downloadFirst(socket, "notes/a", "My "));
   await uploader.reload();
-  await uploader.run(holdContentWrites);
+  await uploader.run(holdWritesOf, "My ");
   await uploader.open("other", options);
   await expect.poll(remote.text).toBe("My Trip!");
   // The relay answers in order, so the upload has been acknowledged after this round trip.
@@ -82,6 +82,49 @@ test("a summary follows the edit of a tab that ended before it announced the wri
   await sibling.edit("notes/a", options, "!");
   await expect.poll(() => onRelay(relay, "notes/a")).toBe("Trip!");
   await expectTitles(tab, { "notes/a": "Trip!" });
+});
+
+test("two offline tabs that bulk-edit the same records at once both show both edits", async ({
+  tab,
+  newTab,
+  relay,
+}) => {
+  const [names, tabs] = [Array.from({ length: 20 }, (_, index) => `notes/${index}`), [tab, await newTab(tab)]];
+  const start = (each) =>
+    each.run(async (relay) => {
+      const summarize = ({ meta }) => `${meta.state} in sprint ${meta.sprint}`;
+      window.ws = await dw.workspace("notes/", { relay, summarize });
+    }, relay.url);
+  const expectAll = (each, summary) => expectTitles(each, Object.fromEntries(names.map((name) => [name, summary])));
+  for (const each of tabs) await start(each);
+  await tab.run((names) => ws.update(names, (note) => note.map("meta").assign({ state: "open", sprint: 1 })), names);
+  for (const each of tabs) {
+    await expectAll(each, "open in sprint 1");
+    await synced(each);
+  }
+  await relay.kill();
+
+  // Neither tab edits before both have read the records.
+  const [waiting, bothHaveRead] = [new Set(), Promise.withResolvers()];
+  await tab.page.context().exposeBinding("meet", ({ page }) => {
+    if (waiting.add(page).size === tabs.length) bothHaveRead.resolve();
+    return bothHaveRead.promise;
+  });
+  const assign = (each, fields) =>
+    each.run(
+      ([names, fields]) =>
+        ws.update(names, async (note) => {
+          await meet();
+          note.map("meta").assign(fields);
+        }),
+      [names, fields],
+    );
+  await Promise.all([assign(tabs[0], { sprint: 2 }), assign(tabs[1], { state: "done" })]);
+  for (const each of tabs) await expectAll(each, "done in sprint 2");
+  await call(tabs[1], "close");
+  await tab.reload();
+  await start(tab);
+  await expectAll(tab, "done in sprint 2");
 });
 
 test("each local edit is announced with its summary before the next frame", async ({ tab }) => {

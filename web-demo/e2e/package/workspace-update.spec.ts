@@ -16,23 +16,23 @@ const update = (tab, names, text) =>
     [names, text],
   );
 
-/** Counts the reads of each document's records in `reads`, the transactions that have such a read in `transactions`, and the `sentFrames`. */
+/** Counts the `reads` of IndexedDB, the `transactions` that have one, and the `sentFrames`. */
 const countWork = (tab) =>
   tab.run(() => {
-    Object.assign(window, { reads: [], transactions: new Set(), sentFrames: 0 });
+    Object.assign(window, { reads: 0, transactions: new Set(), sentFrames: 0 });
     const { value: send } = Object.getOwnPropertyDescriptor(WebSocket.prototype, "send");
     WebSocket.prototype.send = function (frame) {
       sentFrames += 1;
       send.call(this, frame);
     };
-    const { value: getAllRecords } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "getAllRecords");
-    IDBObjectStore.prototype.getAllRecords = function ({ query }) {
-      if (query.lower[0] === "rec") {
-        reads.push(query.lower[1]);
+    for (const method of ["get", "getAll", "getAllKeys", "getAllRecords"]) {
+      const { value: read } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, method);
+      IDBObjectStore.prototype[method] = function (query) {
+        reads += 1;
         transactions.add(this.transaction);
-      }
-      return getAllRecords.call(this, { query });
-    };
+        return read.call(this, query);
+      };
+    }
   });
 
 test("a bulk edit reaches another device, with few transactions and frames", async ({ newTab, relay }) => {
@@ -49,15 +49,10 @@ test("a bulk edit reaches another device, with few transactions and frames", asy
   await synced(first);
   await expectTitles(second, titled("Old and new"));
   for (const tab of [first, second]) {
-    const [readCount, transactionCount, frameCount] = await tab.run(() => [
-      reads.length,
-      transactions.size,
-      sentFrames,
-    ]);
+    const [readCount, transactionCount, frameCount] = await tab.run(() => [reads, transactions.size, sentFrames]);
     // Without batches, each document takes at least three frames.
     expect(frameCount).toBeLessThan(2 * NAMES.length);
-    // A document that closes while the outbox is being read is loaded once more.
-    expect(readCount).toBeLessThan(1.5 * NAMES.length);
+    expect(readCount).toBeLessThan(NAMES.length);
     expect(transactionCount).toBeLessThan(NAMES.length / 2);
     expect(await tab.codes()).toEqual([]);
   }

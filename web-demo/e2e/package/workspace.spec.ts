@@ -1,3 +1,4 @@
+import { refuseWrites } from "../support/database";
 import { expect, onRelay, test } from "./fixtures";
 import { append, call, expectTitles, openWorkspace, status, synced, titles } from "./workspace-helpers";
 
@@ -78,6 +79,7 @@ test("summaries follow edits that were made without a workspace or a relay", asy
   await openWorkspace(tab, { summaryVersion: 2 });
   await synced(tab);
   expect(await tab.run(() => summarized)).toBe(2);
+  expect(await tab.dump()).toContain("notes/a");
   await tab.call("destroy", "notes/a", { discardUnsent: true });
   await expect.poll(() => call(tab, "names")).toEqual(["notes/b"]);
   expect(await tab.dump()).not.toContain("notes/a");
@@ -132,11 +134,7 @@ test("a tab takes over from a leader that makes no progress", async ({ newTab, r
 
 test("a full disk is reported and does not count as stored", async ({ newTab, relay }) => {
   const [writer, tab] = await twoDevices(newTab, { relay: relay.url });
-  await tab.run(() => {
-    IDBObjectStore.prototype.put = () => {
-      throw new DOMException("full", "QuotaExceededError");
-    };
-  });
+  await tab.run(refuseWrites);
   await append(writer, "notes/b", "New");
   await expect.poll(tab.codes).toContain("STORAGE_FULL");
   expect(await call(tab, "synced")).toBe("STORAGE_FULL");
@@ -166,6 +164,7 @@ test("a destroyed copy is downloaded again, and wipe closes the workspace in eve
   await openWorkspace(sibling, options);
   await sibling.call("destroy", "notes/a", options);
   await expect.poll(() => tab.call("list", options)).toEqual(["notes/a"]);
+  expect(await tab.dump("driftwood:account")).toContain("notes/");
   await sibling.call("wipe", options);
   for (const each of [tab, sibling]) {
     await expect.poll(each.codes).toEqual(["DESTROYED"]);
