@@ -1,0 +1,5 @@
+//! Holds the storage's table against a naive model, on rows in memory.
+
+mod damage;
+mod model;
+mod support;
