@@ -8,6 +8,7 @@ import { join } from "node:path";
 import "../../wasm/dist/attachments.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { open, workspace } from "../../wasm/dist/index.node.js";
+import { withInflatedRows } from "../../wasm/test/stored-rows.ts";
 import { scratch, signingKey, until } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
@@ -71,7 +72,7 @@ export async function sendsNewReadersNoDeletedContent(t, relay) {
       const options = { storage: fileStorage(folder), namespace: "reader" };
       assert.deepEqual(await ways[way](name, options), writer.toJSON(), `${way} of ${name}`);
       const files = readdirSync(folder, { recursive: true, withFileTypes: true }).filter((it) => it.isFile());
-      const stored = Buffer.concat(files.map((it) => readFileSync(join(it.parentPath, it.name))));
+      const stored = Buffer.concat(files.map((it) => withInflatedRows(readFileSync(join(it.parentPath, it.name)))));
       assert.ok(stored.length > 0 && !stored.includes(SECRET), `${way} of ${name} stores deleted content`);
     }
   }

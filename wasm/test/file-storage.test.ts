@@ -165,7 +165,7 @@ test.each<[string, string, (log: Buffer) => Buffer]>([
     "was written by a newer",
     "FORMAT_TOO_NEW",
     (log) => {
-      log.writeUInt32LE(crc32(log.fill(2, 8, 9).subarray(0, 24)), 24);
+      log.writeUInt32LE(crc32(log.fill(3, 8, 9).subarray(0, 24)), 24);
       return log;
     },
   ],

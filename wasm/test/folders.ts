@@ -3,6 +3,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished, vi } from "vitest";
 
+import { withInflatedRows } from "./stored-rows.js";
+
 /** A folder that is deleted after the current test. */
 export function temporaryFolder(): string {
   const folder = mkdtempSync(join(tmpdir(), "driftwood-"));
@@ -19,10 +21,10 @@ export function filesUnder(folder: string): string[] {
     .map((entry) => join(entry.parentPath, entry.name));
 }
 
-/** The bytes of all files, as one string. */
+/** The bytes of all files and of their compressed rows, as one string. */
 export function dump(folder: string): string {
   return filesUnder(folder)
-    .map((file) => readFileSync(file, "latin1"))
+    .map((file) => withInflatedRows(readFileSync(file)).toString("latin1"))
     .join();
 }
 

@@ -45,7 +45,7 @@ async function photoOn(name, options) {
 function inspected(storage, inspect) {
   const checked = (run) => async (reader) => {
     const changes = await run(reader);
-    if (changes.size > 0) inspect([...changes.keys()].join("\n"));
+    if (changes.size > 0) inspect([...changes.keys()].join("\n"), changes);
     return changes;
   };
   const connect = async (namespace) => {
@@ -114,7 +114,11 @@ test("an acknowledgement under a new address ends what was unsent under the old 
 
 test("the file of a copied reference is queued before the reference is stored", async () => {
   const writes = [];
-  const options = online({ storage: inspected(newStorage(), (keys) => writes.push(keys)) });
+  const options = online({
+    storage: inspected(newStorage(), (keys, changes) =>
+      writes.push(keys + Buffer.concat([...changes.values()].filter(Boolean))),
+    ),
+  });
   const ref = await visit("copy/from", options, async (doc) => (await attach(doc), doc.map("files").get("photo")));
   const notes = await join("copy/", options);
   await notes.synced();
@@ -122,9 +126,10 @@ test("the file of a copied reference is queued before the reference is stored", 
   await visit("copy/opened", options, copy);
   await notes.update(["copy/updated"], copy);
   for (const name of ["opened", "updated"]) {
-    const first = (kind) => writes.findIndex((keys) => new RegExp(`${kind}.*${name}`).test(keys));
-    expect(first("att-out")).toBeGreaterThan(-1);
-    expect(first("att-out")).toBeLessThan(first("rec"));
+    const queued = writes.findIndex((it) => new RegExp(`att-out.*${name}`).test(it));
+    const stored = writes.findIndex((it) => it.includes("$commit") && it.includes(name) && it.includes(ref.sha256));
+    expect(queued).toBeGreaterThan(-1);
+    expect(queued).toBeLessThan(stored);
   }
 });
 

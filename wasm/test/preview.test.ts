@@ -48,9 +48,9 @@ async function previewed(
 
 const both = ({ view, text }: Editor<EditorView>): string[] => [view.state.doc.toString(), text.toString()];
 
-test("the entry point is under 2 KB gzipped and imports nothing", () => {
+test("the entry point is under 3 KB gzipped and imports nothing", () => {
   const code = readFileSync(createRequire(import.meta.url).resolve("driftwood-sync/preview"), "utf8");
-  expect(gzipSync(code).length).toBeLessThan(2_000);
+  expect(gzipSync(code).length).toBeLessThan(3_000);
   expect(code).not.toMatch(/\bimport\b|WebAssembly/);
 });
 

@@ -285,3 +285,17 @@ export async function readIndexedDb(name = "driftwood"): Promise<Row[]> {
   }
   return rows;
 }
+
+/** The bytes of a file or of some adapter values, followed by the inflated content of each compressed row among them. */
+export function withInflatedRows(bytes: Buffer): Buffer {
+  const parts = [bytes];
+  for (let at = 0; at + HEADER_BYTES < bytes.length; at++) {
+    if (bytes[at] !== 1 || !PACKED_KINDS.has(bytes[at + 1] ?? 0) || bytes[at + HEADER_BYTES] !== 1) continue;
+    try {
+      parts.push(inflateRawSync(bytes.subarray(at + HEADER_BYTES + 1)));
+    } catch {
+      // These bytes only look like the start of a row.
+    }
+  }
+  return Buffer.concat(parts);
+}

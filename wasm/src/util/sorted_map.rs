@@ -21,16 +21,8 @@ impl<K, V> SortedMap<K, V> {
         self.0.is_empty()
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
-    }
-
     pub(crate) fn iter(&self) -> std::slice::Iter<'_, (K, V)> {
         self.0.iter()
-    }
-
-    pub(crate) fn values(&self) -> impl DoubleEndedIterator<Item = &V> {
-        self.0.iter().map(|(_, value)| value)
     }
 
     /// Keeps only the entries for which `keep` returns `true`.
@@ -50,11 +42,6 @@ impl<K: Ord, V> SortedMap<K, V> {
 
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
         Some(&self.0[self.find(key).ok()?].1)
-    }
-
-    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let index = self.find(key).ok()?;
-        Some(&mut self.0[index].1)
     }
 
     pub(crate) fn contains(&self, key: &K) -> bool {
@@ -77,15 +64,6 @@ impl<K: Ord, V> SortedMap<K, V> {
                 true
             }
         }
-    }
-
-    /// Returns the value of a key. If the key is absent, first inserts the result of `make`.
-    pub(crate) fn or_insert_with(&mut self, key: K, make: impl FnOnce() -> V) -> &mut V {
-        let place = self.find(&key).unwrap_or_else(|place| {
-            self.0.insert(place, (key, make()));
-            place
-        });
-        &mut self.0[place].1
     }
 
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {

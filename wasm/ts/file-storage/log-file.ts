@@ -18,7 +18,8 @@ import { FILE_MODE } from "./files.js";
 import type { Seal } from "./witness.js";
 
 const MAGIC = "\x89DWL\r\n\x1a\n";
-const FORMAT = 1;
+/** Format 1 has the same frames, and the keys of version 0.1. */
+const FORMAT = 2;
 export const HEADER_BYTES = 28;
 const FRAME_PREFIX_BYTES = 8;
 

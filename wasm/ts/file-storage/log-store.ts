@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 
 import { DriftwoodError } from "../error.js";
-import { encodeKey } from "../storage/encoding.js";
+import { encodeKey, LAST_COMMIT } from "../storage/encoding.js";
 import type { StorageChanges, StorageReader } from "../storage/types.js";
 import { createFolder, syncFolder } from "./files.js";
 import { KeyIndex, logBytes } from "./key-index.js";
@@ -19,11 +19,11 @@ import { Witnesses } from "./witness.js";
 /** The log is compacted when it exceeds twice its live size by this much. */
 const SLACK_BYTES = 256 << 10;
 const COMPACTED_FRAME_BYTES = 1 << 20;
-/** The keys of the removal log, which outlives a wipe. */
-const REMOVALS = encodeKey(["removed"]);
+/** A wipe leaves the removal log, and the commit that starts the new table. No such key has a document's name. */
+const NAMELESS = [encodeKey(["removed"]), encodeKey(["commit"]), LAST_COMMIT];
 
-function hasOnlyRemovals(index: KeyIndex): boolean {
-  for (const key of index.locations.keys()) if (!key.startsWith(REMOVALS)) return false;
+function hasNoNames(index: KeyIndex): boolean {
+  for (const key of index.locations.keys()) if (!NAMELESS.some((start) => key.startsWith(start))) return false;
   return true;
 }
 
@@ -63,7 +63,7 @@ export class LogStore {
       const keysBefore = index.locations.size;
       await this.#append(log, this.epoch, await this.#values.extract(changes));
       // Compacting after a wipe removes the names of the documents from the log.
-      const isWiped = index.locations.size < keysBefore && hasOnlyRemovals(index);
+      const isWiped = [...changes.values()].includes(undefined) && hasNoNames(index);
       return isWiped || index.end > 2 * index.liveBytes + this.#slackBytes || index.locations.size < keysBefore / 2;
     });
     if (needsCompaction) await this.#compact();

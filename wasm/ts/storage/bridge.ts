@@ -1,6 +1,6 @@
 /** Runs the WebAssembly module's database operations on a storage adapter. The Rust side is `adapter.rs`. */
 import { DriftwoodError, reportUncaught } from "../error.js";
-import { decodeKey, decodeValue, encodeKey, encodeValue, type Key } from "./encoding.js";
+import { decodeKey, decodeValue, encodeKey, encodeValue, type Key, LAST_COMMIT } from "./encoding.js";
 import type { StorageAdapter, StorageChanges, StorageConnection, StorageReader } from "./types.js";
 
 type KeyRange = readonly [lower: Key, upper: Key, withValues: boolean];
@@ -9,8 +9,6 @@ type Write = readonly ["put", Key, unknown] | readonly ["delete", KeyRange] | re
 /** The ranges that an update reads next, or else its writes. */
 type Step = readonly [ranges: readonly KeyRange[], writes?: readonly Write[]];
 
-/** Holds the number of the last appended commit. It sorts after all encoded keys, so no range deletes it. */
-const LAST_COMMIT = "~~commits";
 const NO_CHANGES: StorageChanges = new Map();
 
 /**

@@ -3,6 +3,9 @@
 /** The parts are strings and non-negative integers. An empty array, which sorts after both, can end an upper bound. */
 export type Key = readonly (string | number | readonly [])[];
 
+/** The key of the number of the last appended commit. It sorts after all encoded keys, so no range deletes it. */
+export const LAST_COMMIT = "~~commits";
+
 const BYTES = 0;
 const JSON_TEXT = 1;
 

@@ -1,4 +1,4 @@
-//! Encodes sorted entries, and compresses them into a checksummed row.
+//! Encodes entries, and compresses them into a checksummed row.
 //!
 //! ```text
 //! row     = record whose payload is (0x00 data | 0x01 raw-deflate(data))

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use driftwood_crdt::VersionVector;
 use driftwood_crdt::codec::Writer;
-use driftwood_crdt::ordered::{self, BTreeMap};
+use driftwood_crdt::ordered::BTreeMap;
 
 use super::backend::{Environment, Key, Part, Range, Value, Write};
 use super::block::Entry;
@@ -271,7 +271,7 @@ impl Changes {
         large.chain(small).sum()
     }
 
-    /// Returns the writes outside the table, and the entries in key order.
+    /// Returns the writes outside the table, and the entries. Those of a copy are adjacent, so that their replica IDs compress.
     fn encode(&self) -> (Vec<Write>, Vec<Entry>) {
         let (mut writes, mut entries) = (self.rows.clone(), Vec::new());
         for (id, copy) in &self.copies {
@@ -291,7 +291,6 @@ impl Changes {
                 }
             }
         }
-        ordered::sort_by(&mut entries, |a, b| a.0.cmp(&b.0));
         (writes, entries)
     }
 

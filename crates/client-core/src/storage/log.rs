@@ -98,7 +98,7 @@ impl Directory {
     }
 }
 
-/// Returns the write that appends a commit. The entries are in key order.
+/// Returns the write that appends a commit.
 pub(super) fn commit(directory: Option<&Directory>, entries: &[Entry]) -> Write {
     let mut out = Writer::new();
     out.byte(directory.is_some().into());
