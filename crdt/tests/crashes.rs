@@ -1,14 +1,19 @@
-//! Replays the seed corpus and every recorded crash of this crate's fuzz targets.
+//! Replays the seed corpus and every recorded crash of this crate's fuzz targets, and runs the targets on damaged samples.
 
 // These tests read files.
 #![cfg(not(target_arch = "wasm32"))]
 
+use std::sync::{Mutex, PoisonError};
+
 use driftwood_crdt::{Delta, Doc, Edit, EditError, Expand, Journal, ReplicaId, Side, Unit, Value};
-use driftwood_crdt::{VersionVector, codec};
 
 #[allow(dead_code)]
 mod checks;
+mod damage;
 mod replay;
+#[allow(dead_code)]
+#[path = "schedule/rng.rs"]
+mod rng;
 
 use replay::{Target, put};
 
@@ -22,9 +27,24 @@ const TARGETS: [Target; 7] = [
     ("journal", checks::journal),
 ];
 
+/// The checks measure the memory of the whole process, so only one test may run them at a time.
+static MEASURING: Mutex<()> = Mutex::new(());
+
 #[test]
 fn fuzz_corpus_and_past_crash_inputs_pass_all_checks() {
+    let _alone = MEASURING.lock().unwrap_or_else(PoisonError::into_inner);
     replay::all(&TARGETS);
+}
+
+/// `DRIFTWOOD_DAMAGE=FIRST..END` selects other seeds. Each seed damages each sample once.
+#[test]
+fn damaged_samples_pass_all_checks() {
+    let _alone = MEASURING.lock().unwrap_or_else(PoisonError::into_inner);
+    let seeds = std::env::var("DRIFTWOOD_DAMAGE").map_or(0..100, |range| {
+        let (first, end) = range.split_once("..").expect("FIRST..END");
+        first.parse().expect("a number")..end.parse().expect("a number")
+    });
+    damage::run(seeds);
 }
 
 /// The `value` fuzz target wraps its input in a delta. If that delta were invalid, the input would never reach the value decoder.
@@ -92,44 +112,20 @@ fn write_seeds_to_fuzz_corpus() {
     put("value", "float", &[4, 0, 0, 0, 0, 0, 0, 0xf0, 0x3f]);
 }
 
-/// Writes the seeds that have packed records, and a text with a history chunk.
+/// Writes the seeds with lists of operations, heads, packed records and chunks.
 #[test]
 #[ignore = "writes tests/fuzz/corpus"]
-fn write_packed_seeds_to_fuzz_corpus() -> Result<(), EditError> {
-    let mut doc = Doc::new(ReplicaId::new(5));
-    let mut edit = doc.edit(7);
-    for number in 0..8 {
-        let mut rows = edit.list("rows");
-        let mut row = rows.insert_map(0)?;
-        for key in ["y", "x", "w", "h"] {
-            row.set(key, number / 4)?;
+fn write_samples_to_fuzz_corpus() {
+    for sample in damage::samples() {
+        let targets = if sample.is_snapshot {
+            &["saved"][..]
+        } else {
+            &["delta", "merge"]
+        };
+        for target in targets {
+            put(target, sample.name, &sample.bytes);
         }
     }
-    drop(edit);
-    doc.edit(9).list("rows").map(2)?.set("x", "moved")?;
-    put("merge", "records", &doc.encode_whole());
-    let mut edit = doc.edit(70_000);
-    edit.text("t").insert(0, &"a né ".repeat(250))?;
-    for at in [900, 40, 500] {
-        edit.text("t").replace(at..at + 3, "new")?;
-    }
-    drop(edit);
-    // The fuzzer cannot usefully mutate compressed bytes, so decompress the first chunk.
-    let state = doc.encode_since(&VersionVector::new());
-    let (mut input, mut out) = (codec::Reader::new(&state), codec::Writer::new());
-    out.raw(
-        input
-            .raw(4)
-            .expect("the chunk count and the first chunk's header"),
-    );
-    let visible = input.bytes().ok().and_then(codec::unpacked);
-    out.bytes(&visible.expect("a compressed chunk"));
-    out.raw(&state[input.offset()..]);
-    let state = out.into_vec();
-    assert!(Delta::decode(&state).is_ok());
-    put("merge", "history", &state);
-    put("saved", "history", &state);
-    Ok(())
 }
 
 /// The hex-encoded deltas and saved documents in the test vectors.

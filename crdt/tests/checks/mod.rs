@@ -7,10 +7,13 @@ use std::sync::OnceLock;
 
 use driftwood_crdt::codec::{Writer, unpacked};
 use driftwood_crdt::{
-    Cursor, Delta, Doc, EditError, Expand, ImportError, Journal, Kind, MergeError, ReplicaId,
-    SeedError, Unit, VersionVector,
+    Cursor, Delta, Doc, EditError, Expand, ImportError, Journal, Kind, ListEdit, MapEdit,
+    MergeError, ReplicaId, SeedError, TextEdit, Unit, VersionVector,
 };
 use peak_alloc::PeakAlloc;
+
+#[path = "../schedule/changes.rs"]
+mod changes;
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
@@ -40,6 +43,8 @@ const MERGE_FACTOR_PACKED: usize = 160;
 const FREE: usize = 1 << 20;
 /// The magic bytes and format version of a saved document and of a journal.
 pub(crate) const SAVED: &[u8] = b"DWD\x1a\x01";
+/// The same for a saved document that has a field for the removal log.
+pub(crate) const SAVED_WITH_LOG: &[u8] = b"DWD\x1a\x03";
 pub(crate) const JOURNAL: &[u8] = b"DWJ\x1a\x01";
 
 /// The resources that a measured call used.
@@ -246,12 +251,21 @@ pub(crate) fn write(
 /// of an unrelated delta.
 pub(crate) fn merge(bytes: &[u8]) {
     let filled = filled();
+    let empty = Doc::new(ReplicaId::new(9));
     let Some(delta) = decode(bytes) else {
-        let merged = filled.clone().merge_without_events(bytes);
-        assert!(merged.is_err(), "bytes that do not decode were merged");
+        // An empty document has its own decoders, for chunks and packed records.
+        for mut doc in [empty, filled] {
+            let before = (doc.version().clone(), doc.encode_whole());
+            let merge = || doc.merge_without_events(bytes);
+            let merged = bounded(bytes.len(), MERGE_FACTOR_PACKED, merge);
+            assert!(merged.is_err(), "bytes that do not decode were merged");
+            assert!(
+                (doc.version().clone(), doc.encode_whole()) == before,
+                "rejected bytes changed the document"
+            );
+        }
         return;
     };
-    let empty = Doc::new(ReplicaId::new(9));
     merge_bytes(&empty, &delta, bytes);
     merge_bytes(&filled, &delta, bytes);
     // The limits for a compressed delta apply to its uncompressed size.
@@ -278,7 +292,19 @@ fn merge_bytes(doc: &Doc, delta: &Delta, bytes: &[u8]) {
     let mut copies = [doc.clone(), doc.clone(), doc.clone()];
     let [one, told, quiet] = &mut copies;
     let changes = one.merge(delta).map_err(ImportError::Merge);
-    assert_eq!(told.merge_encoded(bytes), changes);
+    let merged = bounded(bytes.len(), MERGE_FACTOR_PACKED, || {
+        told.merge_encoded(bytes)
+    });
+    let first = unpacked(bytes).map_or(bytes[0], |plain| plain[0]);
+    match (&merged, &changes) {
+        // The general path splits the same change into other patches than a list of operations or a chunk with revivals.
+        (Ok(fast), Ok(general)) if fast != general && matches!(first, LIST | PAGED) => {
+            let paths: Vec<_> = fast.iter().chain(general.iter()).map(|it| it.0).collect();
+            changes::check(doc, told, fast, &paths);
+            changes::check(doc, one, general, &paths);
+        }
+        _ => assert_eq!(merged, changes),
+    }
     assert_eq!(quiet.merge_without_events(bytes), changes.map(drop));
     check_invariants(&copies[1]);
     let whole = copies.each_ref().map(Doc::canonical);
@@ -286,6 +312,40 @@ fn merge_bytes(doc: &Doc, delta: &Delta, bytes: &[u8]) {
         whole[0] == whole[1] && whole[0] == whole[2],
         "merged otherwise"
     );
+    if merged.is_ok() {
+        let [one, told, _] = copies;
+        edit_and_send(told, one);
+    }
+}
+
+/// Edits a few containers under a new replica ID, which unpacks them. Returns the commit.
+fn edit(doc: &mut Doc) -> Vec<u8> {
+    let _ = doc.set_replica(ReplicaId::new(0x5eed));
+    let containers = doc.changes_since(&VersionVector::new()).containers;
+    let mut edit = doc.edit(1_800_000_000_000);
+    for (path, _) in containers.iter().rev().take(12) {
+        let node = edit.at(path);
+        // The input may have left no room for an edit, or no element at its offset.
+        let _ = match path.kind() {
+            Kind::Map => MapEdit::from(node).set("x", "edited"),
+            Kind::Text => TextEdit::from(node).replace(1..2, "edited"),
+            Kind::List => ListEdit::from(node).insert(1, "edited"),
+            _ => Ok(()),
+        };
+    }
+    let commit = edit.commit_encoded();
+    check_invariants(doc);
+    commit
+}
+
+/// Checks that an equal `twin` merges an edit of `doc`. The edit's dependencies come from the frontier.
+fn edit_and_send(mut doc: Doc, mut twin: Doc) {
+    let commit = edit(&mut doc);
+    if !commit.is_empty() {
+        twin.merge_encoded(&commit)
+            .expect("the twin has every dependency");
+    }
+    assert!(doc.canonical() == twin.canonical(), "an edit diverged");
 }
 
 fn merge_into(doc: &Doc, delta: &Delta, len: usize) {
@@ -336,10 +396,11 @@ fn check_invariants(doc: &Doc) {
     let _ = doc;
 }
 
-/// Loads `bytes` as a saved document, both as is and behind a valid header and checksum.
+/// Loads `bytes` as a saved document, both as is and behind each valid header and a checksum.
 pub(crate) fn saved(bytes: &[u8]) {
     load(bytes);
     load(&sealed(SAVED, bytes));
+    load(&sealed(SAVED_WITH_LOG, bytes));
 }
 
 fn load(bytes: &[u8]) {
@@ -358,6 +419,10 @@ fn load(bytes: &[u8]) {
         assert!(own == Some(doc.canonical()), "loaded otherwise");
         let again = Doc::load(ReplicaId::new(9), &doc.save()).expect("a fresh snapshot loads");
         assert!(again.canonical() == doc.canonical(), "saving changed it");
+        edit_and_send(load_own().expect("it loaded before"), again);
+    } else if let Ok(mut doc) = load_own() {
+        // Only the history is invalid. The content must stay editable, although the replica diverges.
+        edit(&mut doc);
     }
 }
 

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use driftwood_crdt::{Kind, Value};
 
 pub(crate) use edit::{Edit, Refused};
-pub(crate) use read::{View, empty};
+pub(crate) use read::View;
 
 /// An operation's index in the history.
 pub(crate) type OpId = usize;

@@ -1,9 +1,7 @@
 //! Checks that a merge reports everything that it changed. A UI redraws only the containers named in the change events,
 //! and applies their patches.
 
-use driftwood_crdt::{ChangeKind, Changes, Doc, Kind, Path, TreeRef, Value};
-
-use crate::model::empty;
+use driftwood_crdt::{ChangeKind, Changes, Doc, Kind, Path, TreeRef};
 
 /// Compares the change events of a merge with the document before and after it.
 pub(crate) fn check(before: &Doc, after: &Doc, changes: &Changes, paths: &[Path]) {
@@ -66,13 +64,12 @@ pub(crate) fn check(before: &Doc, after: &Doc, changes: &Changes, paths: &[Path]
                 let (old, new) = (old.as_text().segments(), new.as_text().segments());
                 assert_eq!(old, new, "a text changed without a change event");
             }
-            (kind, None) => {
-                // A container that does not exist counts as empty.
-                let shown = |value| match value {
-                    Value::Null => empty(kind),
-                    value => value,
-                };
-                let (old, new) = (shown(old.to_value()), shown(new.to_value()));
+            (Kind::Set, None) => {
+                let (old, new) = (old.as_set().values(), new.as_set().values());
+                assert_eq!(old, new, "{path} changed without a change event");
+            }
+            (Kind::Counter, None) => {
+                let (old, new) = (old.as_counter().value(), new.as_counter().value());
                 assert_eq!(old, new, "{path} changed without a change event");
             }
         }
