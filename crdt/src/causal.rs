@@ -64,6 +64,12 @@ pub trait DotStore: Default {
     /// Removes the given dots, ignoring those that are not live.
     fn remove(&mut self, dots: &DotSet, effects: &mut Self::Effects);
 
+    /// Whether the current merge overwrites the map value `dot` with another.
+    #[doc(hidden)]
+    fn is_overwritten(&self, _dot: Dot) -> bool {
+        false
+    }
+
     /// Keeps the links from copies to their originals, which are among the removals of a merged delta.
     #[doc(hidden)]
     fn learn_links(&mut self, _removals: &Removals, _to: &VersionVector) {}

@@ -2,7 +2,7 @@
 
 mod delta;
 
-use crate::causal::{Change, ChangePosition, DotStore, RemovalLog, Removals};
+use crate::causal::{Change, ChangePosition, DotStore, RemovalLog};
 use crate::limits::{self, Limit};
 use crate::model::VersionVector;
 use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, Minute, ReplicaId, Timestamp};
@@ -301,11 +301,6 @@ impl<S: DotStore> Replicated<S> {
         &self.removals
     }
 
-    /// Returns the removals after `since`, if the log reaches back that far.
-    pub(crate) fn removals_since(&self, since: &VersionVector) -> Option<Removals> {
-        self.removals.since(since, &self.version)
-    }
-
     /// Restores the removal log from a snapshot. `head` is a delta that has no payload and holds the saved removals. Returns
     /// whether `head` ends at the current version.
     pub(crate) fn recall(&mut self, head: &Delta<S::Items>) -> bool {
@@ -513,7 +508,8 @@ impl<S: DotStore> Replicated<S> {
         lists_removals: bool,
     ) {
         let seen = seen.unwrap_or(&self.version);
-        self.removals.extend(&delta.removals, seen);
+        let is_overwritten = |dot| self.store.is_overwritten(dot);
+        self.removals.extend(&delta.removals, seen, &is_overwritten);
         self.store.learn_links(&delta.removals, &delta.to);
         self.trim();
         if !delta.complete && lists_removals {
@@ -582,15 +578,21 @@ impl<S: DotStore> Replicated<S> {
         let Dot { replica, seq } = last;
         self.late.advance(replica, seq);
         if !removed.is_empty() {
-            self.note_removal(last, minute, removed);
+            self.note_removal(last, minute, removed, false);
         }
         self.version.advance(replica, seq);
     }
 
     /// Logs what one operation of a fast-path merge has removed.
     #[inline]
-    pub(crate) fn note_removal(&mut self, by: Dot, minute: Minute, removed: &[DotRun]) {
-        self.removals.push_of(by, minute, removed);
+    pub(crate) fn note_removal(
+        &mut self,
+        by: Dot,
+        minute: Minute,
+        removed: &[DotRun],
+        is_overwrite: bool,
+    ) {
+        self.removals.push_of(by, minute, removed, is_overwrite);
         self.trim();
     }
 

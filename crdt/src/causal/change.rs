@@ -32,6 +32,8 @@ pub(crate) struct RemovedRun {
     /// The sequence number of the removing change.
     pub(crate) by: u64,
     pub(crate) run: DotRun,
+    /// Whether the run is a map value that the change overwrote. If in doubt, it is `false`.
+    pub(crate) is_overwrite: bool,
 }
 
 /// The largest capacity of the `removals` buffer that is reused for the next edit.
@@ -179,7 +181,24 @@ impl Change {
             "the removing change belongs to this edit"
         );
         for run in runs {
-            self.removals.push(RemovedRun { by: by.seq, run });
+            self.removals.push(RemovedRun {
+                by: by.seq,
+                run,
+                is_overwrite: false,
+            });
+        }
+    }
+
+    /// Marks what the latest change, `by`, has removed so far as overwritten map values.
+    #[inline]
+    pub(crate) fn mark_overwritten(&mut self, by: Dot) {
+        for gone in self
+            .removals
+            .iter_mut()
+            .rev()
+            .take_while(|it| it.by == by.seq)
+        {
+            gone.is_overwrite = true;
         }
     }
 

@@ -29,20 +29,32 @@ struct LogEntry {
     /// The number of removed dots, with the [`Direction`] in the low two bits.
     many: u64,
     minute: Minute,
-    /// The replica that created the removed dots, as an [`Agent`] index. It is widened to `u32` so that the entry
-    /// has no padding and is cheaper to copy.
+    /// The replica that created the removed dots, as an [`Agent`] index, and the bit [`OVERWRITE`]. They share a `u32` so that the
+    /// entry has no padding and is cheaper to copy.
     whose: u32,
 }
 
+/// Marks an entry whose removed dots are overwritten map values.
+const OVERWRITE: u32 = 1 << Agent::BITS;
+
 impl LogEntry {
-    fn new(RemovedRun { by, run }: RemovedRun, minute: Minute, whose: Agent) -> Self {
+    fn new(gone: RemovedRun, minute: Minute, whose: Agent) -> Self {
+        let RemovedRun {
+            by,
+            run,
+            is_overwrite,
+        } = gone;
         Self {
             by,
             start: run.start.seq,
             many: run.len << 2 | Direction::Run as u64,
             minute,
-            whose: whose.into(),
+            whose: u32::from(whose) | (u32::from(is_overwrite) * OVERWRITE),
         }
+    }
+
+    fn is_overwrite(&self) -> bool {
+        self.whose & OVERWRITE != 0
     }
 
     fn direction(&self) -> Direction {
@@ -118,6 +130,10 @@ pub(crate) struct RemovalLog {
     entries: Vec<ChunkedVec<LogEntry>>,
     /// The total number of entries.
     len: usize,
+    /// The number of entries for overwritten values.
+    overwrites: usize,
+    /// The deletions that overwrites have pushed out of the log, if there are any.
+    displaced: Option<Box<Displaced>>,
     /// The eviction queue, oldest first. Each item is a replica index and the number of entries that it added in a row.
     order: VecDeque<(Agent, usize)>,
     /// Removals by changes up to this version may be missing.
@@ -129,6 +145,28 @@ pub(crate) struct RemovalLog {
     kept: Option<Dot>,
     /// Whether eviction is suspended, because a transaction may take entries back.
     pub(crate) is_pinned: bool,
+}
+
+/// Evicted entries that are no overwrites. They are useless for deltas, but [`RemovalLog::deletions_since`] still returns them.
+///
+/// There are at most as many as the log has overwrites. Together, they and the log therefore hold the deletions that the log would
+/// hold without any overwrite.
+#[derive(Clone, Debug)]
+struct Displaced {
+    /// The entries with their authors, in the order of eviction.
+    entries: VecDeque<(ReplicaId, LogEntry)>,
+    /// Deletions by changes up to this version may be missing.
+    floor: VersionVector,
+}
+
+impl Displaced {
+    /// Drops the oldest entries beyond `len`.
+    fn trim(&mut self, len: usize) {
+        let excess = self.entries.len().saturating_sub(len);
+        for (replica, entry) in self.entries.drain(..excess) {
+            self.floor.advance(replica, entry.last());
+        }
+    }
 }
 
 /// The number of entries above which the oldest are evicted.
@@ -181,9 +219,12 @@ impl RemovalLog {
             if !is_last {
                 let by = entry.by;
                 entries.insert(entries.seek(move |other| other.by <= by), entry);
-            } else if !last.is_some_and(|last| last.extend(&entry)) {
+            } else if last.is_some_and(|last| last.extend(&entry)) {
+                continue;
+            } else {
                 entries.push(entry);
             }
+            self.overwrites += usize::from(gone.is_overwrite);
         }
         let added = entries.len() - before;
         if added > 0 {
@@ -197,8 +238,12 @@ impl RemovalLog {
 
     /// Logs the runs that one change removed.
     #[inline(never)]
-    pub(crate) fn push_of(&mut self, by: Dot, minute: Minute, runs: &[DotRun]) {
-        let gone = runs.iter().map(|&run| RemovedRun { by: by.seq, run });
+    pub(crate) fn push_of(&mut self, by: Dot, minute: Minute, runs: &[DotRun], is_overwrite: bool) {
+        let gone = runs.iter().map(|&run| RemovedRun {
+            by: by.seq,
+            run,
+            is_overwrite,
+        });
         self.push(by.replica, minute, gone);
     }
 
@@ -213,9 +258,16 @@ impl RemovalLog {
     }
 
     /// Logs the removals of the changes that are not in `seen`.
-    pub(crate) fn extend(&mut self, removals: &Removals, seen: &VersionVector) {
+    pub(crate) fn extend(
+        &mut self,
+        removals: &Removals,
+        seen: &VersionVector,
+        is_overwritten: &dyn Fn(Dot) -> bool,
+    ) {
         for (&by, removal) in removals.iter().filter(|&(&by, _)| !seen.contains(by)) {
-            self.push_of(by, removal.minute, &removal.runs);
+            let is_overwrite =
+                matches!(removal.runs[..], [DotRun { start, len: 1 }] if is_overwritten(start));
+            self.push_of(by, removal.minute, &removal.runs, is_overwrite);
         }
     }
 
@@ -233,6 +285,10 @@ impl RemovalLog {
     #[inline(never)]
     fn drop_oldest(&mut self, is_kept: impl Fn(Dot) -> bool) {
         self.kept = None;
+        if self.overwrites > 0 && self.displaced.is_none() {
+            let (entries, floor) = (VecDeque::new(), self.floor.clone());
+            self.displaced = Some(Box::new(Displaced { entries, floor }));
+        }
         while let Some((agent, count)) = self.order.front_mut() {
             let (floor, kept) = (&mut self.floor, &mut self.kept);
             let replica = self.names.replica(*agent);
@@ -252,6 +308,11 @@ impl RemovalLog {
                 }
                 left -= 1;
                 floor.advance(last.replica, last.seq);
+                if entry.is_overwrite() {
+                    self.overwrites -= 1;
+                } else if let Some(displaced) = &mut self.displaced {
+                    displaced.entries.push_back((replica, *entry));
+                }
                 true
             });
             self.len -= dropped;
@@ -260,8 +321,11 @@ impl RemovalLog {
                 self.order.pop_front();
             }
             if dropped == 0 || self.kept.is_some() {
-                return;
+                break;
             }
+        }
+        if let Some(displaced) = &mut self.displaced {
+            displaced.trim(self.overwrites);
         }
     }
 
@@ -272,10 +336,11 @@ impl RemovalLog {
             let Some(entries) = agent.and_then(|it| self.entries.get_mut(usize::from(it))) else {
                 continue;
             };
-            while let Some((at, _)) = entries
+            while let Some((at, entry)) = entries
                 .last_before(|_| true)
                 .filter(|it| it.1.by >= first.seq)
             {
+                self.overwrites -= usize::from(entry.is_overwrite());
                 entries.remove(at);
                 self.len -= 1;
                 if let Some((_, count)) = self.order.back_mut() {
@@ -296,6 +361,9 @@ impl RemovalLog {
     pub(crate) fn leave_gap(&mut self, interval: Interval<'_>) {
         if let Some(oldest) = self.gaps.add(interval) {
             self.floor.merge(&oldest);
+            if let Some(displaced) = &mut self.displaced {
+                displaced.floor.merge(&oldest);
+            }
         }
     }
 
@@ -365,9 +433,7 @@ impl RemovalLog {
         let start = Dot::new(replica, after + 1);
         let len = last.saturating_sub(after);
         self.each_of(DotRun { start, len }, &mut |by, minute, run| {
-            let runs = Vec::new();
-            let removal = removals.entry(by);
-            removal.or_insert(Removal { minute, runs }).runs.push(run);
+            add(removals, by, minute, run);
             true
         });
     }
@@ -428,6 +494,31 @@ impl RemovalLog {
         self.reaches(since).then(|| self.kept_since(since, now))
     }
 
+    /// Like [`Self::since`], but reaches further back, because it may omit the overwritten values up to [`Self::floor`].
+    pub(crate) fn deletions_since(
+        &self,
+        since: &VersionVector,
+        now: &VersionVector,
+    ) -> Option<Removals> {
+        let Some(displaced) = self.displaced.as_ref().filter(|_| !self.reaches(since)) else {
+            return self.since(since, now);
+        };
+        if !since.includes(&displaced.floor) || self.gaps.have(since) {
+            return None;
+        }
+        let mut removals = Removals::new();
+        for &(replica, ref entry) in &displaced.entries {
+            for seq in entry.by.max(since.get(replica) + 1)..=entry.last() {
+                let run = self.removed_by(entry, seq);
+                add(&mut removals, Dot::new(replica, seq), entry.minute, run);
+            }
+        }
+        for (replica, last) in now.iter() {
+            self.add_between(replica, since.get(replica), last, &mut removals);
+        }
+        Some(removals)
+    }
+
     /// The version up to which removals may be missing.
     pub(crate) fn floor(&self) -> &VersionVector {
         &self.floor
@@ -455,6 +546,13 @@ impl RemovalLog {
         }
         removals
     }
+}
+
+/// Appends a run to the removal of the change `by`.
+fn add(removals: &mut Removals, by: Dot, minute: Minute, run: DotRun) {
+    let runs = Vec::new();
+    let removal = removals.entry(by);
+    removal.or_insert(Removal { minute, runs }).runs.push(run);
 }
 
 /// The maximum number of version ranges in `Gaps`. Small in debug builds, so that tests reach it.
@@ -530,8 +628,8 @@ mod tests {
                     let runs = [DotRun { start: dot(1 - replica, seq), len }, DotRun { start: dot(replica, seq), len: 1 }];
                     let runs = runs[usize::from(len == 1)..].to_vec();
                     let one = Removals::from([(dot(replica, last), Removal { minute, runs })]);
-                    log.extend(&one, &version);
-                    log.extend(&one, &VersionVector::from_iter([(ReplicaId::new(replica), last)]));
+                    log.extend(&one, &version, &|dot| dot.seq % 8 == 0);
+                    log.extend(&one, &VersionVector::from_iter([(ReplicaId::new(replica), last)]), &|_| false);
                     model.extend(one);
                 }
                 version.advance(ReplicaId::new(replica), last);
@@ -556,7 +654,7 @@ mod tests {
                 start: dot(2, 2 * seq),
                 len: 1,
             };
-            log.push_of(dot(1, seq), Minute::default(), &[run]);
+            log.push_of(dot(1, seq), Minute::default(), &[run], false);
             log.trim(dot(1, 10));
         }
         let now = VersionVector::from_iter([(ReplicaId::new(1), all)]);
@@ -588,7 +686,7 @@ mod tests {
                 start: dot(9, 2 * i + 1),
                 len: 1 + i % 2,
             };
-            log.push_of(by, Minute::default(), &[run]);
+            log.push_of(by, Minute::default(), &[run], false);
             log.trim(dot(9, 0));
             heard.push((by, run));
         }

@@ -45,7 +45,7 @@ impl Doc {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn changes_since(&self, since: &VersionVector) -> ChangesSince {
-        let mut removals = self.inner.removals_since(since);
+        let mut removals = self.inner.removals().deletions_since(since, self.version());
         for removal in removals.iter_mut().flat_map(BTreeMap::values_mut) {
             removal.runs.truncate(removal.split_links().0.len());
         }
@@ -63,7 +63,7 @@ impl Doc {
         for (by, removal) in removals.iter().flatten() {
             state.gone_by((*by, removal), since, &mut counted, &mut found);
         }
-        self.gone_after_writes(removals.iter().flatten(), since, &mut found);
+        let are_traced = self.gone_after_writes(removals.iter().flatten(), since, &mut found);
         for (&id, differences) in &mut found {
             match &state.get(id).body {
                 Body::Text(text) if text.has_revivals() => {
@@ -91,6 +91,7 @@ impl Doc {
             .flat_map(|(_, removal)| &removal.runs);
         ChangesSince {
             complete: removals.is_some()
+                && are_traced
                 && since.includes(&self.recalled)
                 && !gone.any(is_forgotten),
             containers,
@@ -99,13 +100,16 @@ impl Doc {
 
     /// Reports items that existed at `since`, were then overwritten, and were finally deleted. They need a separate pass,
     /// because the deletion's removal record lists only the dot of the overwriting value.
+    ///
+    /// Returns `false` if the removal log has evicted an overwrite that would tell whether a deleted item existed at `since`.
     fn gone_after_writes<'a>(
         &self,
         removals: impl Iterator<Item = (&'a Dot, &'a Removal)>,
         since: &VersionVector,
         found: &mut BTreeMap<ContainerId, Vec<Difference>>,
-    ) {
-        let state = self.inner.store();
+    ) -> bool {
+        let (state, floor) = (self.inner.store(), self.inner.removals().floor());
+        let mut are_traced = true;
         let runs = removals.flat_map(|(by, removal)| {
             removal
                 .runs
@@ -119,12 +123,15 @@ impl Doc {
                     continue;
                 }
                 let former = self.inner.with_aliases(&[DotRun { start, len: 1 }]);
+                let gone = || state.gone_name(id, what, by.replica, minute);
                 if former.dots().any(was_there) {
-                    let gone = state.gone_name(id, what, by.replica, minute);
-                    tell(gone, found.entry(id).or_default());
+                    tell(gone(), found.entry(id).or_default());
+                } else if former.dots().any(|dot| floor.contains(dot)) {
+                    are_traced &= gone().is_none() || !state.shows_changes_of(id);
                 }
             }
         }
+        are_traced
     }
 }
 

@@ -6,9 +6,9 @@
 use super::Doc;
 use crate::bytes::Writer;
 use crate::codec;
-use crate::codec::{Keystroke, OpList, RemovalBuffer};
+use crate::codec::{Keystroke, OpContent, OpList, RemovalBuffer};
 use crate::container::{Body, ChangeKind, Changes};
-use crate::model::{Dot, ImportError, Minute, Path};
+use crate::model::{Dot, DotRun, ImportError, Minute, Path};
 use crate::replica::{Delta, Replicated};
 use crate::sequence::content::even;
 use crate::sequence::{Extent, NewRun, Splice};
@@ -296,7 +296,12 @@ impl Doc {
         for op in &list.ops {
             let removed = list.removed_by(op);
             if !removed.is_empty() {
-                inner.note_removal(Dot::new(end.replica, op.last), list.minute, removed);
+                let is_overwrite = matches!(
+                    (op.content(), removed),
+                    (OpContent::Value(..), [DotRun { len: 1, .. }])
+                );
+                let by = Dot::new(end.replica, op.last);
+                inner.note_removal(by, list.minute, removed, is_overwrite);
             }
         }
         if !list.covered().is_empty() {

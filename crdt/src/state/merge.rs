@@ -517,6 +517,10 @@ impl DotStore for DocState {
         self.erasures.remove(dots, &mut ());
     }
 
+    fn is_overwritten(&self, dot: Dot) -> bool {
+        self.recent_deletes.overwritten.contains(dot)
+    }
+
     fn learn_links(&mut self, removals: &Removals, to: &VersionVector) {
         self.read_links(removals, to);
     }

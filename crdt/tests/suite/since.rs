@@ -3,7 +3,7 @@
 use crate::testing::test;
 use driftwood_crdt::{
     Difference, Doc, Edit, EditError, Expand, Item, Kind, Minute, Path, ReplicaId, SeedError,
-    UndoManager, Unit,
+    UndoManager, Unit, VersionVector,
 };
 
 const ANN: ReplicaId = ReplicaId::new(1);
@@ -476,4 +476,127 @@ fn overwritten_values_do_not_evict_a_deletion() {
         assert!(changes.complete);
         assert!(matches!(deleted[..], [Difference::Deleted { key, .. }] if key == "gone"));
     }
+}
+
+/// Ann's document, and readers that merge her commits through the fast path and through the general path.
+struct Board {
+    docs: [Doc; 3],
+    /// The state of the generator that picks the keys to overwrite.
+    random: u32,
+}
+
+impl Board {
+    fn new() -> Self {
+        let docs = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
+        let mut board = Self { docs, random: 1 };
+        board.write(|edit| {
+            edit.text("t").insert(0, &"ab".repeat(6_000))?;
+            edit.list("l").push("gone")?;
+            edit.map("m").set("gone", 0)?;
+            edit.map("m").map("shape").set("x", 0)?;
+            (0..97).try_for_each(|key| edit.map("cells").set(&key.to_string(), 0))
+        });
+        board
+    }
+
+    fn write(&mut self, write: impl FnOnce(&mut Edit<'_>) -> Result<(), EditError>) {
+        let [ann, fast, general] = &mut self.docs;
+        let mut edit = ann.edit(1_700_000_000_000);
+        write(&mut edit).unwrap();
+        let bytes = edit.commit_encoded();
+        fast.merge_encoded(&bytes).unwrap();
+        let delta = driftwood_crdt::Delta::decode(&bytes).unwrap();
+        general.merge(&delta).unwrap();
+    }
+
+    /// Overwrites about `count` values, in an order that gives nearly each its own entry in the removal log.
+    fn scatter(&mut self, count: u32) {
+        for _ in 0..count / 2 {
+            self.random = self
+                .random
+                .wrapping_mul(1_664_525)
+                .wrapping_add(1_013_904_223);
+            let value = self.random >> 8;
+            let keys = [value % 50, 50 + value % 47];
+            self.write(|edit| {
+                keys.iter()
+                    .try_for_each(|key| edit.map("cells").set(&key.to_string(), value))
+            });
+        }
+    }
+
+    /// Returns `complete`, the deleted keys and the number of removed elements, on which all replicas must agree.
+    fn deletions(&self, since: &VersionVector) -> (bool, Vec<String>, u64) {
+        let [ann, fast, general] = self.docs.each_ref().map(|doc| {
+            let changes = doc.changes_since(since);
+            let (mut keys, mut removed) = (Vec::new(), 0);
+            for difference in changes.containers.into_iter().flat_map(|it| it.1) {
+                match difference {
+                    Difference::Deleted { key, by: ANN, .. } => keys.push(key),
+                    Difference::Removed { count, by: ANN, .. } => removed += count,
+                    _ => {}
+                }
+            }
+            (changes.complete, keys, removed)
+        });
+        assert_eq!((&ann, &ann), (&fast, &general));
+        ann
+    }
+
+    fn version(&self) -> VersionVector {
+        self.docs[0].version().clone()
+    }
+}
+
+#[test]
+fn scattered_overwrites_do_not_evict_deletions() {
+    let mut board = Board::new();
+    let left = board.version();
+    board.write(|edit| edit.map("m").delete("gone").map(drop));
+    board.write(|edit| edit.map("m").map("shape").set("x", 1));
+    board.write(|edit| edit.text("t").delete(1..4));
+    let later = board.version();
+    board.write(|edit| edit.list("l").delete(0..1));
+    board.scatter(10_000);
+    board.write(|edit| edit.map("m").delete("shape").map(drop));
+    assert!(
+        !board
+            .docs
+            .iter()
+            .any(|doc| doc.remembers_removals_since(&later))
+    );
+    assert_eq!(
+        board.deletions(&left),
+        (true, vec!["gone".into(), "shape".into()], 4)
+    );
+    assert_eq!(board.deletions(&later), (true, vec!["shape".into()], 1));
+}
+
+#[test]
+fn deletions_among_overwrites_are_evicted_only_by_other_deletions() {
+    let mut board = Board::new();
+    let mut versions = Vec::new();
+    for round in 0..5 {
+        versions.push(board.version());
+        for at in 0..1_000 {
+            let at = round * 1_000 + at;
+            board.write(|edit| edit.text("t").delete(at..at + 1));
+        }
+        board.scatter(2_000);
+    }
+    assert!(!board.deletions(&versions[0]).0);
+    assert_eq!(board.deletions(&versions[1]), (true, Vec::new(), 4_000));
+}
+
+/// Only the evicted overwrite could tell whether the key existed at the earlier version.
+#[test]
+fn deletion_after_an_evicted_overwrite_is_incomplete() {
+    let mut board = Board::new();
+    let left = board.version();
+    board.write(|edit| edit.map("m").set("gone", 1));
+    let later = board.version();
+    board.scatter(5_000);
+    board.write(|edit| edit.map("m").delete("gone").map(drop));
+    assert!(!board.deletions(&left).0);
+    assert_eq!(board.deletions(&later), (true, vec!["gone".into()], 0));
 }

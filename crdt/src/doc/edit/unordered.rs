@@ -57,6 +57,7 @@ impl MapEdit<'_> {
             |body, change| {
                 let map = self::map(body);
                 let by = map.values.write(found, key, value, change);
+                change.mark_overwritten(by);
                 change.made = Some(DotRun { start: by, len: 1 });
                 if !map.children.is_empty() {
                     change.removed(by, map.take_marks(key));
