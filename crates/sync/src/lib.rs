@@ -115,6 +115,7 @@ pub use base::serial;
 pub use base::shares::Shares;
 pub use base::time::Time;
 pub use node::{AnchorCheck, LinkInfo, Node, PeerLink};
+pub use protocol::compression::{compress, decompress};
 pub use protocol::control::{Control, NOTICE_BYTES_MAX, RUNS_MAX};
 pub use protocol::event::{Event, FetchedDocument};
 pub use protocol::input::{Input, LinkKind};

@@ -1,5 +1,6 @@
 //! The wire messages, and the inputs, outputs and events that a node exchanges with its I/O layer.
 
+pub(crate) mod compression;
 pub(crate) mod control;
 pub(crate) mod event;
 pub(crate) mod input;

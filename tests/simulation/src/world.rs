@@ -285,6 +285,9 @@ impl World {
 
 /// Decodes a message for the trace.
 fn describe(frame: &[u8]) -> String {
+    if let Ok(Some(plain)) = driftwood_sync::decompress(frame) {
+        return describe(&plain);
+    }
     match (
         Message::decode(frame),
         Control::decode(frame),

@@ -5,7 +5,8 @@ use std::fmt;
 use crate::base::config::{RELAY, Role};
 
 /// The protocol version that a [`Node`](crate::Node) speaks. A program that announces it must decode [`Control`](crate::Control)
-/// and [`WorkspaceMessage`](crate::WorkspaceMessage) as well as [`Message`](crate::Message). Packed version vectors and loans of
+/// and [`WorkspaceMessage`](crate::WorkspaceMessage) as well as [`Message`](crate::Message), after
+/// [`decompress`](crate::decompress). Packed version vectors and loans of
 /// replica IDs have no public type. They occur only in documents with over 256 replica IDs, and on links to a client without storage.
 pub const PROTOCOL_VERSION_MAX: u64 = 9;
 

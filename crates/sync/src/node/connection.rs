@@ -13,6 +13,7 @@ use crate::base::protocol_version::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSIONS, Ver
 use crate::base::rights::{Rights, Token};
 use crate::base::time::Time;
 use crate::node::Node;
+use crate::protocol::compression::decompress;
 use crate::protocol::control::Control;
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
@@ -96,6 +97,11 @@ impl Node {
                     return;
                 }
                 Err(error) => return self.fail(link, ErrorCode::BadFrame, error.offset() as u64),
+            }
+            match decompress(bytes) {
+                Ok(None) => {}
+                Ok(Some(plain)) => return self.on_compressed(link, &plain),
+                Err(_) => return self.fail(link, ErrorCode::BadFrame, 0),
             }
             match WorkspaceMessage::decode(bytes) {
                 Ok(None) => {}
@@ -299,6 +305,18 @@ impl Node {
                 );
             }
             _ => {}
+        }
+    }
+
+    /// Handles the content of a `Compressed` message. Every limit counts its decompressed length.
+    fn on_compressed(&mut self, link: LinkId, plain: &[u8]) {
+        let bound = self.cx.config.limits.message_bytes;
+        if plain.len() > bound {
+            return self.fail(link, ErrorCode::FrameTooLarge, bound as u64);
+        }
+        match WorkspaceMessage::decode(plain) {
+            Ok(Some(message)) => self.on_workspace(link, message, plain.len()),
+            Ok(None) | Err(_) => self.fail(link, ErrorCode::BadFrame, 0),
         }
     }
 

@@ -330,10 +330,10 @@ impl Listings {
             let all = &mut subscriber.subscriptions;
             // Serve the subscription with the most unsent entries first, so that a frequently changing document
             // cannot starve a long listing.
-            let waiting = all.values_mut().filter(|it| it.has_page());
+            let waiting = all.iter_mut().filter(|(_, it)| it.has_page());
             let rank = |it: &Backlog| (it.stale.is_some(), it.names.len());
-            if let Some(next) = waiting.max_by_key(|it| it.backlog.as_ref().map(rank)) {
-                next.send_page(cx, purges, link);
+            if let Some((prefix, next)) = waiting.max_by_key(|it| it.1.backlog.as_ref().map(rank)) {
+                next.send_page(cx, purges, (link, prefix));
             }
             has_more = all.values().any(Subscription::has_page);
             subscriber.pace.on_push(cx.now, has_more);
@@ -368,8 +368,8 @@ impl Listings {
                 && take_room(&mut room, bytes)
         });
         let request = subscription.request;
-        cx.outputs
-            .send_workspace(link, &WorkspaceMessage::Documents { request, documents });
+        let message = WorkspaceMessage::Documents { request, documents };
+        cx.outputs.send_to_subscriber(link, prefix, &message);
     }
 }
 
@@ -458,7 +458,7 @@ impl Subscription {
             .is_some_and(|it| it.stale.is_some() || !it.names.is_empty())
     }
 
-    fn send_page(&mut self, cx: &mut Context, purges: &Purges, link: LinkId) {
+    fn send_page(&mut self, cx: &mut Context, purges: &Purges, (link, prefix): (LinkId, &str)) {
         let Some(backlog) = &mut self.backlog else {
             return;
         };
@@ -483,8 +483,9 @@ impl Subscription {
             ListingStatus::Partial
         };
         let stale = backlog.stale.take().unwrap_or_default();
-        cx.outputs.send_workspace(
+        cx.outputs.send_to_subscriber(
             link,
+            prefix,
             &WorkspaceMessage::Listing {
                 request: self.request,
                 status,

@@ -1,7 +1,9 @@
 //! The outputs of the current call.
 
+use crate::base::encryption::is_reserved;
 use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{Channel, DocumentName, LinkId};
+use crate::protocol::compression::compress;
 use crate::protocol::message::Message;
 use crate::protocol::output::{Frame, Output};
 use crate::protocol::workspace::WorkspaceMessage;
@@ -62,7 +64,21 @@ impl Outputs {
     }
 
     pub(crate) fn send_workspace(&mut self, link: LinkId, message: &WorkspaceMessage) {
-        self.send_frame(link, None, message.encode());
+        self.send_frame(link, None, compress(message.encode()));
+    }
+
+    /// Sends a relay's message about the workspace with this prefix. Ciphertext does not shrink, so it is not compressed.
+    pub(crate) fn send_to_subscriber(
+        &mut self,
+        link: LinkId,
+        prefix: &str,
+        message: &WorkspaceMessage,
+    ) {
+        if is_reserved(prefix) {
+            self.send_frame(link, None, message.encode());
+        } else {
+            self.send_workspace(link, message);
+        }
     }
 
     /// Drops the frames for which `is_unwanted` holds. It gets their link and their channel.

@@ -332,7 +332,8 @@ impl Workspace {
             key,
             symbols: sketch.symbols().to_vec(),
         };
-        cx.outputs.send_workspace(link, &message);
+        // A sketch is random, so it is not compressed.
+        cx.outputs.send_frame(link, None, message.encode());
     }
 
     fn unconfirm(&mut self, key: u64, is_stale: &dyn Fn(u64) -> bool) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{
     Config, Control, DocumentName, Hello, Input, LinkId, LinkKind, Message, Node, NodeId, Output,
-    PROTOCOL_VERSIONS, Part, Role, Time, WorkspaceMessage,
+    PROTOCOL_VERSIONS, Part, Role, Time, WorkspaceMessage, decompress,
 };
 use peak_alloc::PeakAlloc;
 
@@ -36,6 +36,9 @@ pub(crate) fn message(bytes: &[u8]) {
     }
     if let Ok(Some(message)) = bounded(bytes.len(), FACTOR, || WorkspaceMessage::decode(bytes)) {
         assert!(*message.encode() == *bytes, "the encoding is not canonical");
+    }
+    if let Ok(Some(plain)) = bounded(bytes.len(), FACTOR, || decompress(bytes)) {
+        assert!(plain.len() <= 64 * bytes.len(), "a decompression bomb");
     }
     let decode = || Message::decode(bytes);
     if let Ok(message) = bounded(bytes.len(), FACTOR, decode) {
@@ -199,6 +202,7 @@ impl Relay {
                     let is_valid = Message::decode(&frame).is_ok()
                         || matches!(Control::decode(&frame), Ok(Some(_)))
                         || matches!(WorkspaceMessage::decode(&frame), Ok(Some(_)))
+                        || matches!(decompress(&frame), Ok(Some(_)))
                         || PACKED_TAGS.contains(&frame[0]);
                     assert!(is_valid, "the relay sends only valid messages");
                 }

@@ -8,7 +8,7 @@ use driftwood_crdt::{Delta, Doc, Dot, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::{
     Capacity, Channel, Config, DocumentLog, DocumentName, ErrorCode, Event, Frame, Grant, Input,
     Level, LinkId, MemoryLimits, Node, NodeId, Output, PeerId, ProtocolError, PurgeId, PurgeRecord,
-    Reporter, Right, Rights, Role, Scope, Time, Token, WorkspaceMessage, counted_bytes,
+    Reporter, Right, Rights, Role, Scope, Time, Token, WorkspaceMessage, counted_bytes, decompress,
 };
 
 use crate::devices::Device;
@@ -270,6 +270,8 @@ impl Host {
 
     /// Asserts that an outgoing listing or download names only documents that the receiver's current token may access.
     fn check_disclosure(&self, link: LinkId, frame: &[u8]) {
+        let plain = decompress(frame).unwrap();
+        let frame = plain.as_deref().unwrap_or(frame);
         let names: Vec<DocumentName> = match WorkspaceMessage::decode(frame).unwrap() {
             Some(WorkspaceMessage::Listing { entries, .. }) => {
                 entries.into_iter().map(|it| it.0).collect()

@@ -2,6 +2,7 @@
 //! injected faults.
 
 mod access;
+mod compression;
 mod convergence;
 mod deletions;
 mod delivery;

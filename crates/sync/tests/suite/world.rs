@@ -105,7 +105,8 @@ pub(crate) struct World {
     pub(crate) lanes: bool,
     wires: BTreeMap<LinkId, Wire>,
     last_number: u64,
-    /// The number of delivered frames, by message tag. A `Next` message (a delta without its header) counts as `Delta`.
+    /// The number of delivered frames, by message tag. A `Next` message (a delta without its header) counts as `Delta`,
+    /// and a compressed message as its content.
     pub(crate) delivered: BTreeMap<u8, usize>,
     /// The total size of the delivered deltas, with a header (`Delta`) or without (`Next`).
     pub(crate) delta_bytes: usize,
@@ -395,7 +396,11 @@ impl World {
         let Some(frame) = wire.queues[side].pop(&mut self.random) else {
             return self.cut(link);
         };
-        let tag = if frame[0] == NEXT { DELTA } else { frame[0] };
+        let tag = match driftwood_sync::decompress(&frame) {
+            Ok(Some(plain)) => plain[0],
+            _ if frame[0] == NEXT => DELTA,
+            _ => frame[0],
+        };
         *self.delivered.entry(tag).or_default() += 1;
         self.bytes += frame.len();
         self.delta_bytes += if tag == DELTA { frame.len() } else { 0 };

@@ -63,6 +63,8 @@ impl Replies {
         if Control::decode(bytes).expect("a valid message").is_some() {
             return;
         }
+        let plain = driftwood_sync::decompress(bytes).expect("a valid message");
+        let bytes = plain.as_deref().unwrap_or(bytes);
         if let Some(message) = WorkspaceMessage::decode(bytes).expect("a valid message") {
             if let WorkspaceMessage::Listing { status, .. } = message {
                 self.listings += usize::from(status == ListingStatus::Complete);
