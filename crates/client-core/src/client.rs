@@ -8,9 +8,9 @@ use std::sync::Arc;
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::Cipher;
 use driftwood_sync::{
-    ChangeKind, Config, DocumentName, DocumentUpload, ErrorCode, Event, FetchedDocument, Input,
-    Keep, KeyUse, Level, LinkId, Liveness, Node, ProtocolError, Right, Scope, Time,
-    WorkspaceChange, WorkspaceEntry,
+    ChangeKind, Config, DocumentName, DocumentUpdate, DocumentUpload, ErrorCode, Event,
+    FetchedDocument, Input, Keep, KeyUse, Level, LinkId, Liveness, Node, ProtocolError, Right,
+    Scope, Time, WorkspaceChange, WorkspaceEntry,
 };
 
 use crate::clock::ClockCheck;
@@ -116,6 +116,10 @@ impl Core {
                 }
                 Command::Notify(Notice::Event(Event::Fetched { documents })) => {
                     self.workspaces.on_fetched(&self.session, documents);
+                    return Some(Command::Notify(Notice::Workspace));
+                }
+                Command::Notify(Notice::Event(Event::Pushed { documents })) => {
+                    self.workspaces.on_pushed(&self.session, documents);
                     return Some(Command::Notify(Notice::Workspace));
                 }
                 Command::Notify(Notice::Event(Event::Workspace { .. })) => {
@@ -842,7 +846,7 @@ impl Core {
     }
 
     /// Takes such a document, unless it has been handed to an ordinary exchange meanwhile.
-    pub(crate) fn take_update(&mut self, name: &DocumentName) -> Option<FetchedDocument> {
+    pub(crate) fn take_update(&mut self, name: &DocumentName) -> Option<DocumentUpdate> {
         self.workspaces.updates.take(name)
     }
 

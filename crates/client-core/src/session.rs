@@ -184,7 +184,7 @@ impl Session {
             Call::Input(input) => keep(&mut node.handle(now, input)),
             Call::RequestAck(name) => keep(&mut node.request_ack(now, &name)),
             Call::OpenWorkspace(prefix, kept, entries) => {
-                keep(&mut node.open_workspace(now, &prefix, kept, entries));
+                keep(&mut node.open_workspace(now, &prefix, kept, entries, Vec::new()));
             }
             Call::FetchUpdates(prefix, fetches) => {
                 keep(&mut node.fetch_workspace_updates(now, &prefix, fetches));

@@ -9,7 +9,9 @@ use std::collections::VecDeque;
 use std::mem::take;
 use std::sync::Arc;
 
-use driftwood_sync::{DocumentName, DocumentState, FetchedDocument, Keep, Node, WorkspaceEntry};
+use driftwood_sync::{
+    DocumentName, DocumentState, DocumentUpdate, FetchedDocument, Keep, Node, WorkspaceEntry,
+};
 
 pub(crate) use self::deletion::discard_unread;
 pub use self::deletion::{Action, Deletion, Readiness};
@@ -88,16 +90,32 @@ impl Workspaces {
 
     pub(crate) fn on_fetched(&mut self, session: &Session, documents: Vec<FetchedDocument>) {
         for document in documents {
-            let has_copy = |it: &Workspace| {
-                let entry = it.entry(session, &document.name);
-                it.takes_updates && entry.is_some_and(WorkspaceEntry::is_stored)
-            };
-            if self.open.iter().any(has_copy) {
-                self.updates.add(document);
+            if self.takes_update(session, &document.name) {
+                self.updates.add(DocumentUpdate {
+                    name: document.name,
+                    digest: document.version.digest(),
+                    deltas: document.deltas,
+                });
             } else {
                 self.fetched.push_back(document);
             }
         }
+    }
+
+    pub(crate) fn on_pushed(&mut self, session: &Session, documents: Vec<DocumentUpdate>) {
+        for document in documents {
+            if self.takes_update(session, &document.name) {
+                self.updates.add(document);
+            } else {
+                self.to_refresh.push(document.name);
+            }
+        }
+    }
+
+    fn takes_update(&self, session: &Session, name: &DocumentName) -> bool {
+        self.open.iter().any(|it| {
+            it.takes_updates && (it.entry(session, name)).is_some_and(WorkspaceEntry::is_stored)
+        })
     }
 
     /// Gives a document an ordinary exchange, in place of its fetched state.

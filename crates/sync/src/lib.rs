@@ -117,7 +117,7 @@ pub use base::time::Time;
 pub use node::{AnchorCheck, LinkInfo, Node, PeerLink};
 pub use protocol::compression::{compress, decompress};
 pub use protocol::control::{Control, NOTICE_BYTES_MAX, RUNS_MAX};
-pub use protocol::event::{Event, FetchedDocument};
+pub use protocol::event::{DocumentUpdate, Event, FetchedDocument};
 pub use protocol::input::{Input, LinkKind};
 pub use protocol::message::{FeedEntry, FeedPage, Hello, Message, Part, PurgeRecords, Symbols};
 pub use protocol::output::{Frame, Level, Output};

@@ -657,7 +657,8 @@ impl Node {
     }
 
     /// Makes a client follow the documents whose names start with `prefix`. `entries` is the index that the I/O
-    /// layer has persisted. If the workspace is already open, only `keep` and the entries of purged documents are applied.
+    /// layer has persisted, and `cursor` is the [cursor](Self::workspace_cursor) that it has persisted with them, or nothing.
+    /// If the workspace is already open, only `keep` and the entries of purged documents are applied.
     ///
     /// The I/O layer must then handle [`Event::Workspace`], [`Event::Fetched`] and [`Event::Refresh`].
     pub fn open_workspace(
@@ -666,14 +667,16 @@ impl Node {
         prefix: &str,
         keep: Keep,
         entries: Vec<WorkspaceEntry>,
+        cursor: Vec<u8>,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        self.workspaces.open(&mut self.cx, prefix, keep, entries);
+        self.workspaces
+            .open(&mut self.cx, prefix, keep, (entries, cursor));
         self.finish_call()
     }
 
     /// Sets whether an open workspace also fetches small documents whose local copy is behind the relay's, instead of asking the
-    /// I/O layer to open each. They arrive in [`Event::Fetched`], and must be merged into their copies.
+    /// I/O layer to open each. They arrive in [`Event::Fetched`] or [`Event::Pushed`], and must be merged into their copies.
     pub fn fetch_workspace_updates(
         &mut self,
         now: Time,
@@ -779,6 +782,12 @@ impl Node {
         Some(self.workspaces.get(prefix)?.status(&self.cx))
     }
 
+    /// Opaque bytes to persist with a workspace's entries, which let a relay send only the entries that have changed since. A
+    /// cursor that is missing, or does not belong to those entries, costs only traffic.
+    pub fn workspace_cursor(&self, prefix: &str) -> &[u8] {
+        self.workspaces.get(prefix).map_or(&[], |it| &it.cursor)
+    }
+
     /// As [`Self::workspace_entries`], starting after a name.
     pub fn workspace_entries_after<'a>(
         &'a self,
@@ -878,15 +887,20 @@ impl Node {
     /// Finishes a call into the node: applies its effects to the workspaces, and returns its outputs.
     fn finish_call(&mut self) -> impl Iterator<Item = Output> + '_ {
         if RELAY {
+            self.queue_changed_entries();
             self.advance_uploads();
-            for name in self.feed.take_changed() {
-                self.listings.document_changed(&mut self.cx, &name);
-            }
+            self.queue_changed_entries();
             self.settle_budgets();
         }
         self.workspaces.advance(&mut self.cx);
         self.uploads.advance(&mut self.cx);
         self.cx.outputs.drain()
+    }
+
+    fn queue_changed_entries(&mut self) {
+        for (name, before) in self.feed.take_changed() {
+            self.listings.document_changed(&mut self.cx, &name, before);
+        }
     }
 
     fn dispatch_input(&mut self, input: Input) {

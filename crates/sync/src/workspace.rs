@@ -22,7 +22,7 @@ use crate::base::ids::{DocumentName, LinkId};
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::output::Output;
-use crate::protocol::workspace::{Summary, WorkspaceMessage};
+use crate::protocol::workspace::{CURSOR_BYTES_MAX, Summary, WorkspaceMessage};
 use crate::replication::uplink;
 use crate::state::context::Context;
 use crate::state::document::Document;
@@ -72,7 +72,7 @@ impl Workspaces {
         cx: &mut Context,
         prefix: &str,
         keep: Keep,
-        entries: Vec<WorkspaceEntry>,
+        (entries, cursor): (Vec<WorkspaceEntry>, Vec<u8>),
     ) {
         if let Some(workspace) = self.get_mut(prefix) {
             for entry in &entries {
@@ -81,6 +81,9 @@ impl Workspaces {
             return workspace.set_keep(keep);
         }
         let mut workspace = Workspace::new(cx, prefix, keep, entries);
+        if cursor.len() <= CURSOR_BYTES_MAX {
+            workspace.cursor = cursor;
+        }
         for entry in workspace.index.entries() {
             if let Some(epoch) = entry.purge_epoch {
                 cx.purge_epochs.insert(entry.name().clone(), epoch);
@@ -205,6 +208,9 @@ impl Workspaces {
                 status,
                 stale,
                 entries,
+                deltas,
+                cursor,
+                checksum,
                 ..
             } => {
                 for (name, summary) in &entries {
@@ -218,7 +224,9 @@ impl Workspaces {
                         uplink::on_purged(cx, link, name);
                     }
                 }
-                workspace.on_listing(cx, status, &stale, &entries);
+                let updates = workspace.updates_in(&entries, deltas);
+                workspace.on_listing(cx, status, &stale, &entries, (cursor, checksum));
+                workspace.start_updates(cx, updates);
             }
             WorkspaceMessage::Documents { documents, .. } => {
                 workspace

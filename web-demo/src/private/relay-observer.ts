@@ -77,7 +77,8 @@ export class RelayObserver extends Store<RelayCopy> {
   #receive(message: Reader): void {
     switch (message.byte()) {
       case TAG.hello:
-        return this.#send(TAG.subscribe, REQUEST, ...string(this.prefix), ...randomU64(), 0);
+        // Without a sketch and a cursor, the relay lists every document.
+        return this.#send(TAG.subscribe, REQUEST, ...string(this.prefix), ...randomU64(), 0, 0);
       case TAG.ping:
         return this.#send(TAG.pong, ...varint(message.varint()));
       case TAG.listing:

@@ -1,14 +1,14 @@
-//! The fetched documents that have a local copy, until the shell has read that copy.
+//! The fetched or pushed changes of local copies, until the shell has read those copies.
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_sync::{DocumentName, FetchedDocument, Node};
+use driftwood_sync::{DocumentName, DocumentUpdate, Node};
 
 /// Each document, and whether the shell is reading its copy.
 #[derive(Debug, Default)]
-pub(crate) struct Updates(BTreeMap<DocumentName, Box<(FetchedDocument, bool)>>);
+pub(crate) struct Updates(BTreeMap<DocumentName, Box<(DocumentUpdate, bool)>>);
 
 impl Updates {
-    pub(super) fn add(&mut self, document: FetchedDocument) {
+    pub(super) fn add(&mut self, document: DocumentUpdate) {
         (self.0).insert(document.name.clone(), Box::new((document, false)));
     }
 
@@ -28,7 +28,7 @@ impl Updates {
         self.0.is_empty()
     }
 
-    pub(crate) fn take(&mut self, name: &DocumentName) -> Option<FetchedDocument> {
+    pub(crate) fn take(&mut self, name: &DocumentName) -> Option<DocumentUpdate> {
         Some(self.0.remove(name)?.0)
     }
 

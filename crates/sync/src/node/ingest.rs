@@ -20,6 +20,7 @@ use crate::protocol::event::Event;
 use crate::protocol::message::{Message, Part};
 use crate::protocol::output::{Level, Output};
 use crate::relay::admission::{Arrival, HeldDelta};
+use crate::relay::recent_deltas::Change;
 use crate::relay::state_budget::ENTRY_BYTES;
 use crate::relay::{clock, credits, exchanges, ownership, recovery};
 use crate::replication::{
@@ -243,6 +244,16 @@ impl Node {
         if RELAY {
             local_user = self.cx.local_user.take().filter(|_| origin.is_none());
             credits = credits::assign(&mut self.cx, key, to, (origin, local_user.as_ref()));
+        }
+        let is_own_store = RELAY && !self.cx.is_shared();
+        if let Some(document) = self.cx.documents.get(key).filter(|_| is_own_store) {
+            let change = Change {
+                before: &document.version,
+                to,
+                delta: &bytes,
+                origin,
+            };
+            self.listings.note_delta(&self.cx, document, &change);
         }
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;

@@ -103,8 +103,8 @@ impl Node {
         self.cx.start_call(now);
         match (&mut self.cx.shared, documents) {
             (Some(store), Some(documents)) => {
-                for name in store.catalog.update(now, documents) {
-                    self.listings.document_changed(&mut self.cx, &name);
+                for (name, before) in store.catalog.update(now, documents) {
+                    self.listings.document_changed(&mut self.cx, &name, before);
                 }
                 self.listings.resume_waiting(&mut self.cx);
             }

@@ -209,6 +209,8 @@ impl Node {
 
     fn answer_upload(&mut self, link: LinkId, channel: Channel, digests: Vec<Option<u64>>) {
         if self.cx.links.contains_key(&link) {
+            // The uploader's new entries can share a frame with the answer.
+            self.listings.push_now(&mut self.cx, &self.purges, link);
             let answer = WorkspaceMessage::Uploaded { channel, digests };
             self.cx.outputs.send_workspace(link, &answer);
         }

@@ -134,6 +134,12 @@ pub enum Event {
         /// About 64 KiB of documents.
         documents: Vec<FetchedDocument>,
     },
+    /// A relay has pushed changes of closed copies, after [`Node::fetch_workspace_updates`](crate::Node::fetch_workspace_updates).
+    /// Store or open each document, and report it as for [`Event::Fetched`].
+    Pushed {
+        /// The documents.
+        documents: Vec<DocumentUpdate>,
+    },
     /// A call of [`Node::upload`](crate::Node::upload) has ended.
     Uploaded {
         /// The argument of that call.
@@ -234,5 +240,16 @@ pub struct FetchedDocument {
     /// The version that results from merging `deltas`. It is durable on the relay.
     pub version: VersionVector,
     /// Encoded deltas from the empty version, in merge order.
+    pub deltas: Vec<Arc<[u8]>>,
+}
+
+/// Changes for a closed copy. The I/O layer stores them only if merging them gives the copy a version with this digest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DocumentUpdate {
+    /// The document's name.
+    pub name: DocumentName,
+    /// The digest of a version that is durable on the relay.
+    pub digest: u64,
+    /// Encoded deltas, in merge order.
     pub deltas: Vec<Arc<[u8]>>,
 }

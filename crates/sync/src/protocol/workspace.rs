@@ -22,6 +22,10 @@ pub(crate) const SUBSCRIBE_SYMBOLS_MAX: usize = 1 << 15;
 pub(crate) const FETCHES_MAX: usize = 16;
 /// The stored size of the documents that a client requests in one `Fetch`.
 pub(crate) const FETCH_BYTES: u64 = 64 << 10;
+/// Up to this size, a copy that is behind is updated without being opened: by pushed deltas, or else by fetching it whole.
+pub(crate) const UPDATE_BYTES: u64 = 4 << 10;
+/// The longest cursor.
+pub(crate) const CURSOR_BYTES_MAX: usize = 64;
 /// The most deltas for one document in [`Node::documents_read`](crate::Node::documents_read).
 pub const FETCH_DELTAS_MAX: usize = 8;
 
@@ -32,6 +36,7 @@ const FETCH: u8 = 0x1c;
 const DOCUMENTS: u8 = 0x1d;
 const UPLOAD: u8 = 0x27;
 const UPLOADED: u8 = 0x28;
+const PUSH_DELTAS: u8 = 0x2a;
 
 /// A document's name, and deltas that build it from the empty version. No deltas means that the
 /// document has to be opened instead.
@@ -181,6 +186,15 @@ pub enum WorkspaceMessage {
         key: u64,
         /// A set reconciliation sketch of the listing that the client already has. Empty to request the whole listing.
         symbols: Vec<Symbol>,
+        /// The last cursor that the client has received for that listing, or nothing.
+        cursor: Vec<u8>,
+    },
+    /// Sets whether a subscription's `Listing` messages carry deltas. At first they do not.
+    PushDeltas {
+        /// The subscription's ID, from its `Subscribe` message.
+        request: u64,
+        /// Whether the client wants the deltas.
+        is_on: bool,
     },
     /// Ends a subscription.
     Unsubscribe {
@@ -197,6 +211,12 @@ pub enum WorkspaceMessage {
         stale: Vec<u64>,
         /// New and changed entries.
         entries: Vec<(DocumentName, Summary)>,
+        /// For some of the entries, their index and the deltas since the version that was listed before.
+        deltas: Vec<(usize, Vec<Arc<[u8]>>)>,
+        /// An opaque position of at most 64 bytes for a later `Subscribe`, or nothing.
+        cursor: Vec<u8>,
+        /// If the relay has answered from a cursor, the checksum that the client's listing must have now.
+        checksum: Option<u64>,
     },
     /// Requests whole documents without opening them.
     Fetch {
@@ -235,6 +255,7 @@ impl WorkspaceMessage {
         let (tag, request) = match self {
             Self::Subscribe { request, .. } => (SUBSCRIBE, request),
             Self::Unsubscribe { request } => (UNSUBSCRIBE, request),
+            Self::PushDeltas { request, .. } => (PUSH_DELTAS, request),
             Self::Listing { request, .. } => (LISTING, request),
             Self::Fetch { request, .. } => (FETCH, request),
             Self::Documents { request, .. } => (DOCUMENTS, request),
@@ -249,12 +270,15 @@ impl WorkspaceMessage {
                 prefix,
                 key,
                 symbols,
+                cursor,
                 ..
             } => {
                 out.str(prefix);
                 out.u64_le(*key);
                 write_list(&mut out, symbols, |out, symbol| symbol.write(out));
+                out.bytes(cursor);
             }
+            Self::PushDeltas { is_on, .. } => out.byte(u8::from(*is_on)),
             Self::Fetch { names, .. } => {
                 write_list(&mut out, names, |out, name| out.str(name.as_str()));
             }
@@ -270,6 +294,9 @@ impl WorkspaceMessage {
                 status,
                 stale,
                 entries,
+                deltas,
+                cursor,
+                checksum,
                 ..
             } if RELAY => {
                 out.byte(*status as u8);
@@ -278,6 +305,12 @@ impl WorkspaceMessage {
                     out.str(name.as_str());
                     summary.write(out);
                 });
+                write_list(&mut out, deltas, |out, (index, deltas)| {
+                    out.varint(*index as u64);
+                    write_list(out, deltas, |out, delta| out.bytes(delta));
+                });
+                out.bytes(cursor);
+                write_option(checksum.as_ref(), &mut out, |it, out| out.u64_le(*it));
             }
             Self::Documents { documents, .. } if RELAY => {
                 write_list(&mut out, documents, |out, (name, deltas)| {
@@ -307,8 +340,13 @@ impl WorkspaceMessage {
                     prefix: prefix.into(),
                     key: input.u64_le()?,
                     symbols: read_list(input, SUBSCRIBE_SYMBOLS_MAX, Symbol::read)?,
+                    cursor: read_cursor(input)?,
                 }
             }
+            PUSH_DELTAS if RELAY => Self::PushDeltas {
+                request: input.varint()?,
+                is_on: read_option(input, |_| Ok(()))?.is_some(),
+            },
             UNSUBSCRIBE if RELAY => Self::Unsubscribe {
                 request: input.varint()?,
             },
@@ -335,10 +373,21 @@ impl WorkspaceMessage {
                 entries: read_list(input, PAGE_DOCUMENTS_MAX, |input| {
                     Ok((read_name(input)?, Summary::read(input)?))
                 })?,
+                deltas: read_list(input, PAGE_DOCUMENTS_MAX, |input| {
+                    let index = input.varint()?;
+                    if index >= PAGE_DOCUMENTS_MAX as u64 {
+                        return Err(input.error("no such entry"));
+                    }
+                    Ok((index as usize, read_deltas(input)?))
+                })?,
+                cursor: read_cursor(input)?,
+                checksum: read_option(input, Reader::u64_le)?,
             },
             DOCUMENTS => Self::Documents {
                 request: input.varint()?,
-                documents: read_list(input, PAGE_DOCUMENTS_MAX, read_log)?,
+                documents: read_list(input, PAGE_DOCUMENTS_MAX, |input| {
+                    Ok((read_name(input)?, read_deltas(input)?))
+                })?,
             },
             _ => return Ok(None),
         };
@@ -347,14 +396,14 @@ impl WorkspaceMessage {
     }
 }
 
-fn read_log(input: &mut Reader<'_>) -> Result<DocumentLog, DecodeError> {
-    let name = read_name(input)?;
-    Ok((
-        name,
-        read_list(input, FETCH_DELTAS_MAX, |input| {
-            input.bytes().map(Arc::from)
-        })?,
-    ))
+fn read_deltas(input: &mut Reader<'_>) -> Result<Vec<Arc<[u8]>>, DecodeError> {
+    read_list(input, FETCH_DELTAS_MAX, |input| {
+        input.bytes().map(Arc::from)
+    })
+}
+
+fn read_cursor(input: &mut Reader<'_>) -> Result<Vec<u8>, DecodeError> {
+    read_list(input, CURSOR_BYTES_MAX, Reader::byte)
 }
 
 fn write_list<T>(out: &mut Writer, items: &[T], write: impl Fn(&mut Writer, &T)) {

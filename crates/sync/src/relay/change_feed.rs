@@ -27,8 +27,9 @@ const DOCUMENTS_PER_SYMBOL: usize = 20;
 /// The local feed, and the cursors into other relays' feeds.
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
-    /// The documents that were added to, updated in or removed from the feed during the current call into the node.
-    changed: Vec<DocumentName>,
+    /// The documents that were added to, updated in or removed from the feed during the current call into the node, each with its
+    /// previous digest.
+    changed: Vec<(DocumentName, Option<u64>)>,
     order: BTreeMap<u64, DocumentKey>,
     /// The latest position in the feed.
     head: u64,
@@ -41,7 +42,9 @@ pub(crate) struct Feed {
 }
 
 impl Feed {
-    pub(crate) fn take_changed(&mut self) -> impl Iterator<Item = DocumentName> + '_ {
+    pub(crate) fn take_changed(
+        &mut self,
+    ) -> impl Iterator<Item = (DocumentName, Option<u64>)> + '_ {
         self.changed.drain(..)
     }
 
@@ -126,7 +129,8 @@ impl Feed {
             return;
         }
         let number = self.number(key, old);
-        self.changed.push(document.name.clone());
+        self.changed
+            .push((document.name.clone(), old.map(|it| it.digest)));
         document.listed = Some(FeedPosition { number, digest });
         if let Some(sketch) = &mut self.sketch {
             let secret = sketch.secret();
@@ -156,7 +160,7 @@ impl Feed {
             return;
         }
         self.order.remove(&entry.number);
-        self.changed.push(name.clone());
+        self.changed.push((name.clone(), None));
         if let Some(sketch) = &mut self.sketch {
             let item = sketch.secret().item(name, entry.digest);
             sketch.toggle(item);

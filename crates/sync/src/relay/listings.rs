@@ -3,6 +3,9 @@
 //! A subscription is a set of names whose entries the client has yet to receive. Entries are read, and rights are
 //! checked, when a `Listing` message is sent. Nothing outlives the connection: a client that reconnects, or whose
 //! rights change, sends a sketch of its listing and receives the difference.
+//!
+//! If the sketch is too short, a cursor selects the entries instead. It is only a hint, because it shows neither removals nor changed
+//! rights. The client therefore gets a checksum of the whole listing, and subscribes again if its own differs.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,15 +24,20 @@ use crate::base::shares::Shares;
 use crate::protocol::event::Event;
 use crate::protocol::workspace::{
     DocumentLog, FETCH_BYTES, FETCH_DELTAS_MAX, FETCHES_MAX, ListingStatus, PAGE_DOCUMENTS_MAX,
-    Summary, WORKSPACES_MAX, WorkspaceMessage,
+    Summary, UPDATE_BYTES, WORKSPACES_MAX, WorkspaceMessage,
 };
+use crate::relay::listing_cursor;
 use crate::relay::purge::Purges;
 use crate::relay::push_pace::{Pace, RecentChanges};
+use crate::relay::recent_deltas::{Change, RecentDeltas};
 use crate::state::context::Context;
+use crate::state::document::Document;
 
 /// The most bytes of document names in one `Listing` message, so that a slow link delivers it before the heartbeat
 /// times out.
 const PAGE_NAME_BYTES: usize = 32 << 10;
+/// The same for names and deltas together.
+const PAGE_BYTES: usize = 56 << 10;
 /// Comparing this many documents or symbols counts as one message in the connection's rate limit.
 const ITEMS_PER_MESSAGE: usize = 16;
 /// Bounds a `Documents` message. It leaves room for documents that grew after they were listed.
@@ -38,7 +46,7 @@ const ANSWER_BYTES_MAX: u64 = 2 * FETCH_BYTES;
 /// The estimated memory, in bytes, of a subscription, of a name in its queue of unsent entries, and of a name in a
 /// `Fetch` request. The queued names are reference-counted.
 const SUBSCRIPTION_BYTES: usize = 2 << 10;
-const BACKLOG_NAME_BYTES: usize = 48;
+const BACKLOG_NAME_BYTES: usize = 80;
 const FETCH_NAME_BYTES: usize = 304;
 /// The estimated memory of an individually shared document's name and right.
 const SHARE_BYTES: usize = 96;
@@ -69,6 +77,7 @@ struct Subscription {
     scopes: Vec<Scope>,
     /// Whether the shared store has yet to list one of the subscription's `scopes`.
     is_waiting: bool,
+    wants_deltas: bool,
 }
 
 /// What a subscriber has yet to receive.
@@ -77,7 +86,12 @@ struct Backlog {
     /// The hashes of the entries that are in the client's listing but not in the relay's. `Some` until the first
     /// `Listing` message is sent. That message is sent even if it has no content.
     stale: Option<Vec<u64>>,
-    names: BTreeSet<DocumentName>,
+    /// The unsent entries. One that changed during the subscription has the digest that the client was told before.
+    names: BTreeMap<DocumentName, Option<u64>>,
+    /// The latest feed position among the entries that the client has or was sent.
+    position: u64,
+    /// The hash key for the checksum that the client must get once it has all entries, if a cursor has selected them.
+    checksum_key: Option<u64>,
     fetches: VecDeque<Vec<DocumentName>>,
 }
 
@@ -99,6 +113,7 @@ pub(crate) struct Listings {
     /// For each link, the memory in bytes that document changes and new shares have added to its subscriptions.
     growth: Vec<(LinkId, u64)>,
     recent: RecentChanges,
+    deltas: RecentDeltas,
 }
 
 impl Subscriber {
@@ -123,6 +138,7 @@ impl Listings {
                 prefix,
                 key,
                 symbols,
+                cursor,
             } => {
                 let all = &mut subscriber.subscriptions;
                 if all.len() >= WORKSPACES_MAX && !all.contains_key(&prefix) {
@@ -137,11 +153,18 @@ impl Listings {
                 subscription.request = request;
                 subscription.backlog = None;
                 subscription.is_waiting = false;
-                if let Err(status) = subscription.start(cx, link, prefix, key, &symbols) {
+                subscription.wants_deltas = false;
+                if let Err(status) = subscription.start(cx, link, prefix, (key, &symbols), &cursor)
+                {
                     send_status(cx, link, request, status);
                 }
                 self.waiting.extend(subscription.is_waiting.then_some(link));
                 subscriber.pace.next = cx.now;
+            }
+            WorkspaceMessage::PushDeltas { request, is_on } => {
+                if let Some((_, subscription)) = subscriber.find(request) {
+                    subscription.wants_deltas = is_on;
+                }
             }
             WorkspaceMessage::Unsubscribe { request } => {
                 if let Some(prefix) = subscriber.find(request).map(|(prefix, _)| prefix.clone()) {
@@ -265,8 +288,37 @@ impl Listings {
         }
     }
 
-    /// Queues the document's new listing entry for every subscriber that may read the document.
-    pub(crate) fn document_changed(&mut self, cx: &mut Context, name: &DocumentName) {
+    /// Whether a subscriber may want the document's deltas.
+    pub(crate) fn keeps_deltas(&self, cx: &Context, document: &Document) -> bool {
+        !self.by_prefix.is_empty()
+            && document.size.bytes <= UPDATE_BYTES
+            && !cx.keyring.is_encrypted(document.name.as_str())
+    }
+
+    /// Keeps a delta for the push of its document's entry.
+    pub(crate) fn note_delta(&mut self, cx: &Context, document: &Document, change: &Change<'_>) {
+        if self.keeps_deltas(cx, document) {
+            self.deltas.add(&document.name, change);
+        } else {
+            self.forget_deltas(&document.name);
+        }
+    }
+
+    pub(crate) fn forget_deltas(&mut self, name: &DocumentName) {
+        self.deltas.forget(name);
+    }
+
+    /// Queues the document's new listing entry for every subscriber that may read the document. `before` is the entry's previous
+    /// digest, unless the document is new or was removed.
+    pub(crate) fn document_changed(
+        &mut self,
+        cx: &mut Context,
+        name: &DocumentName,
+        before: Option<u64>,
+    ) {
+        if before.is_none() {
+            self.forget_deltas(name);
+        }
         if self.by_prefix.is_empty() {
             return;
         }
@@ -283,7 +335,8 @@ impl Listings {
                 let Some(backlog) = permitted.and_then(|it| it.backlog.as_mut()) else {
                     continue;
                 };
-                if backlog.names.insert(name.clone()) {
+                if !backlog.names.contains_key(name) {
+                    backlog.names.insert(name.clone(), before);
                     if was_quiet {
                         subscriber.pace.on_quiet_change(cx.now);
                     }
@@ -333,7 +386,7 @@ impl Listings {
             let waiting = all.iter_mut().filter(|(_, it)| it.has_page());
             let rank = |it: &Backlog| (it.stale.is_some(), it.names.len());
             if let Some((prefix, next)) = waiting.max_by_key(|it| it.1.backlog.as_ref().map(rank)) {
-                next.send_page(cx, purges, (link, prefix));
+                next.send_page(cx, (purges, &self.deltas), (link, prefix));
             }
             has_more = all.values().any(Subscription::has_page);
             subscriber.pace.on_push(cx.now, has_more);
@@ -381,8 +434,8 @@ impl Subscription {
         cx: &mut Context,
         link: LinkId,
         prefix: Arc<str>,
-        key: u64,
-        symbols: &[Symbol],
+        (key, symbols): (u64, &[Symbol]),
+        cursor: &[u8],
     ) -> Result<(), ListingStatus> {
         let granted = cx.links.get(&link).and_then(|it| it.prefix_right(&prefix));
         match self.access {
@@ -399,19 +452,8 @@ impl Subscription {
             }
             PrefixAccess::Unavailable | PrefixAccess::Decided(..) => {}
         }
-        let scopes = if granted.or(self.access.decided()).is_some() {
-            vec![Scope::Prefix((*prefix).into())]
-        } else if let Some(shares) = self.access.shares() {
-            let mut scopes = granted_scopes(cx, link, &prefix).unwrap_or_default();
-            let names = shares.names().map(DocumentName::as_str);
-            let within = names.filter(|name| name.starts_with(&*prefix));
-            scopes.extend(within.map(|name| Scope::Name(name.into())));
-            scopes
-        } else {
-            granted_scopes(cx, link, &prefix).ok_or(ListingStatus::Forbidden)?
-        };
-        let mut names = names_in(cx, &scopes);
-        names.retain(|name| cx.keyring.covers(&prefix, name.as_str()));
+        let scopes = (self.access.scopes(cx, link, &prefix)).ok_or(ListingStatus::Forbidden)?;
+        let names = names_in(cx, &prefix, &scopes);
         if cx.is_shared() {
             self.is_waiting = !watch(cx, &scopes);
             self.scopes = scopes;
@@ -425,24 +467,26 @@ impl Subscription {
             return Ok(());
         }
         let mut sketch = Sketch::new(HashKey([key, 0]), symbols.len());
-        let mut items = Vec::new();
-        for name in &names {
-            let right = self.access.right(cx, link, name);
-            if let Some(item) = right.and_then(|right| summary(cx, name, right).item(key, name)) {
-                sketch.toggle(item);
-                items.push((item, name));
-            }
+        let mut items = self.access.items(cx, link, key, &names);
+        let mut backlog = Backlog::default();
+        for &(item, name) in &items {
+            sketch.toggle(item);
+            backlog.position = backlog.position.max(position_of(cx, name));
         }
         let mut difference = BTreeSet::new();
-        if !symbols.is_empty() {
-            difference = solve(sketch.symbols(), symbols).ok_or(ListingStatus::NeedSymbols)?;
+        if symbols.is_empty() {
+            // The client gets every entry.
+        } else if let Some(solved) = solve(sketch.symbols(), symbols) {
+            difference = solved;
             items.retain(|(item, _)| difference.remove(item));
+        } else {
+            let after = listing_cursor::decode(cx, cursor).ok_or(ListingStatus::NeedSymbols)?;
+            items.retain(|(_, name)| position_of(cx, name) > after);
+            backlog.checksum_key = Some(key);
         }
-        self.backlog = Some(Backlog {
-            stale: Some(difference.into_iter().collect()),
-            names: items.into_iter().map(|(_, name)| name.clone()).collect(),
-            fetches: VecDeque::new(),
-        });
+        backlog.stale = Some(difference.into_iter().collect());
+        backlog.names = items.into_iter().map(|it| (it.1.clone(), None)).collect();
+        self.backlog = Some(backlog);
         Ok(())
     }
 
@@ -458,13 +502,22 @@ impl Subscription {
             .is_some_and(|it| it.stale.is_some() || !it.names.is_empty())
     }
 
-    fn send_page(&mut self, cx: &mut Context, purges: &Purges, (link, prefix): (LinkId, &str)) {
+    fn send_page(
+        &mut self,
+        cx: &mut Context,
+        (purges, recent): (&Purges, &RecentDeltas),
+        (link, prefix): (LinkId, &str),
+    ) {
         let Some(backlog) = &mut self.backlog else {
             return;
         };
-        let (mut entries, mut name_bytes) = (Vec::new(), 0);
-        while entries.len() < PAGE_DOCUMENTS_MAX && name_bytes < PAGE_NAME_BYTES {
-            let Some(name) = backlog.names.pop_first() else {
+        let (mut entries, mut deltas) = (Vec::new(), Vec::new());
+        let (mut name_bytes, mut delta_bytes) = (0, 0);
+        while entries.len() < PAGE_DOCUMENTS_MAX
+            && name_bytes < PAGE_NAME_BYTES
+            && name_bytes + delta_bytes < PAGE_BYTES
+        {
+            let Some((name, before)) = backlog.names.pop_first() else {
                 break;
             };
             let Some(right) = self.access.right(cx, link, &name) else {
@@ -474,25 +527,37 @@ impl Subscription {
                 Summary::Missing if purges.is_purged(&name) => Summary::Purged,
                 summary => summary,
             };
+            if let (Some(before), Summary::Stored { digest, .. }) = (before, summary)
+                && self.wants_deltas
+                && let Some(found) = recent.between(&name, (before, digest), link)
+            {
+                delta_bytes += found.iter().map(|it| it.len()).sum::<usize>();
+                deltas.push((entries.len(), found));
+            }
+            backlog.position = backlog.position.max(position_of(cx, &name));
             name_bytes += name.as_str().len();
             entries.push((name, summary));
         }
-        let status = if backlog.names.is_empty() {
-            ListingStatus::Complete
+        let (status, cursor, checksum) = if backlog.names.is_empty() {
+            let key = backlog.checksum_key.take();
+            (
+                ListingStatus::Complete,
+                listing_cursor::encode(cx, backlog.position),
+                key.map(|key| self.access.checksum(cx, link, prefix, key)),
+            )
         } else {
-            ListingStatus::Partial
+            (ListingStatus::Partial, Vec::new(), None)
         };
-        let stale = backlog.stale.take().unwrap_or_default();
-        cx.outputs.send_to_subscriber(
-            link,
-            prefix,
-            &WorkspaceMessage::Listing {
-                request: self.request,
-                status,
-                stale,
-                entries,
-            },
-        );
+        let message = WorkspaceMessage::Listing {
+            request: self.request,
+            status,
+            stale: backlog.stale.take().unwrap_or_default(),
+            entries,
+            deltas,
+            cursor,
+            checksum,
+        };
+        cx.outputs.send_to_subscriber(link, prefix, &message);
     }
 
     /// Asks the I/O layer for the documents of the oldest `Fetch`, if any, and returns its request number.
@@ -556,6 +621,44 @@ impl PrefixAccess {
             .max(self.decided())
             .max(self.shares().and_then(|it| it.right(name)))
     }
+
+    /// What a client may list under the prefix; `None` if it has no right there.
+    fn scopes(&self, cx: &Context, link: LinkId, prefix: &str) -> Option<Vec<Scope>> {
+        let granted = cx.links.get(&link).and_then(|it| it.prefix_right(prefix));
+        if granted.or(self.decided()).is_some() {
+            return Some(vec![Scope::Prefix(prefix.into())]);
+        }
+        let scopes = granted_scopes(cx, link, prefix);
+        let Some(shares) = self.shares() else {
+            return scopes;
+        };
+        let mut scopes = scopes.unwrap_or_default();
+        let names = shares.names().map(DocumentName::as_str);
+        let within = names.filter(|name| name.starts_with(prefix));
+        scopes.extend(within.map(|name| Scope::Name(name.into())));
+        Some(scopes)
+    }
+
+    /// The stored documents among `names` that a client may read, each with its [item](Summary::item).
+    fn items<'a>(
+        &self,
+        cx: &Context,
+        link: LinkId,
+        key: u64,
+        names: &'a BTreeSet<DocumentName>,
+    ) -> Vec<(u64, &'a DocumentName)> {
+        let item = |name| summary(cx, name, self.right(cx, link, name)?).item(key, name);
+        let found = names.iter().filter_map(|name| Some((item(name)?, name)));
+        found.collect()
+    }
+
+    /// The XOR of the items of a client's whole listing.
+    fn checksum(&self, cx: &Context, link: LinkId, prefix: &str, key: u64) -> u64 {
+        let scopes = self.scopes(cx, link, prefix).unwrap_or_default();
+        let names = names_in(cx, prefix, &scopes);
+        let items = self.items(cx, link, key, &names);
+        items.iter().fold(0, |sum, (item, _)| sum ^ item)
+    }
 }
 
 /// The scopes of the grants that lie within a prefix; `None` if there is no such grant.
@@ -579,8 +682,8 @@ fn watch(cx: &mut Context, scopes: &[Scope]) -> bool {
     })
 }
 
-/// The candidate document names within the scopes. Some of them may have no stored document.
-fn names_in(cx: &Context, scopes: &[Scope]) -> BTreeSet<DocumentName> {
+/// The candidate names of a workspace within the scopes. Some of them may have no stored document.
+fn names_in(cx: &Context, workspace: &str, scopes: &[Scope]) -> BTreeSet<DocumentName> {
     let mut names = BTreeSet::new();
     for scope in scopes {
         match (&cx.shared, scope) {
@@ -592,7 +695,14 @@ fn names_in(cx: &Context, scopes: &[Scope]) -> BTreeSet<DocumentName> {
             }
         }
     }
+    names.retain(|name| cx.keyring.covers(workspace, name.as_str()));
     names
+}
+
+/// The position of a document's last change in the feed, or 0.
+fn position_of(cx: &Context, name: &DocumentName) -> u64 {
+    let listed = cx.documents.by_name(name).and_then(|it| it.listed);
+    listed.map_or(0, |it| it.number)
 }
 
 fn summary(cx: &Context, name: &DocumentName, right: Right) -> Summary {
@@ -634,6 +744,9 @@ pub(crate) fn send_status(cx: &mut Context, link: LinkId, request: u64, status: 
             status,
             stale: Vec::new(),
             entries: Vec::new(),
+            deltas: Vec::new(),
+            cursor: Vec::new(),
+            checksum: None,
         },
     );
 }

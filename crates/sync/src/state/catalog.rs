@@ -142,12 +142,12 @@ impl Catalog {
         self.due.extend(self.running.take().into_iter().flatten());
     }
 
-    /// Applies the answer to the running request, and returns the names whose entries changed.
+    /// Applies the answer to the running request, and returns the names whose entries changed, each with its previous digest.
     pub(crate) fn update(
         &mut self,
         now: Time,
         listed: Vec<(DocumentName, Summary)>,
-    ) -> Vec<DocumentName> {
+    ) -> Vec<(DocumentName, Option<u64>)> {
         let listed: BTreeMap<DocumentName, Summary> = listed.into_iter().collect();
         let mut changed = Vec::new();
         for scope in self.running.take().into_iter().flatten() {
@@ -155,7 +155,7 @@ impl Catalog {
             for name in gone.cloned().collect::<Vec<_>>() {
                 // The store lists a purged document only when it is asked for that name.
                 if self.entries.remove(&name) != Some(Summary::Purged) {
-                    changed.push(name);
+                    changed.push((name, None));
                 }
             }
             let (watches, key) = self.watches(&scope);
@@ -165,9 +165,13 @@ impl Catalog {
             }
         }
         for (name, summary) in listed {
-            if self.is_watched(&name) && self.entries.insert(name.clone(), summary) != Some(summary)
-            {
-                changed.push(name);
+            if !self.is_watched(&name) {
+                continue;
+            }
+            match self.entries.insert(name.clone(), summary) {
+                before if before == Some(summary) => {}
+                Some(Summary::Stored { digest, .. }) => changed.push((name, Some(digest))),
+                _ => changed.push((name, None)),
             }
         }
         changed

@@ -1,7 +1,7 @@
 //! The download queue of one workspace.
 //!
 //! Small documents without a local copy are fetched in batches, and so are very small ones whose copy is behind the
-//! relay's. All others are *refreshed*: the I/O layer opens them, which transfers only the missing changes.
+//! relay's, unless the relay has pushed their deltas. All others are *refreshed*: the I/O layer opens them, which transfers only the missing changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::base::ids::{DocumentName, LinkId};
 use crate::base::time::Time;
 use crate::protocol::event::{Event, FetchedDocument};
 use crate::protocol::workspace::{
-    DocumentLog, FETCH_BYTES, FETCHES_MAX, PAGE_DOCUMENTS_MAX, WorkspaceMessage,
+    DocumentLog, FETCH_BYTES, FETCHES_MAX, PAGE_DOCUMENTS_MAX, UPDATE_BYTES, WorkspaceMessage,
 };
 use crate::replication::uplink;
 use crate::state::context::Context;
@@ -23,8 +23,6 @@ use crate::state::locks::Lock;
 use crate::workspace::entry::WorkspaceEntry;
 use crate::workspace::index::Index;
 
-/// A copy that is behind is fetched whole up to this size. The bytes that it already has then cost less than opening it.
-const UPDATE_BYTES: u64 = 4 << 10;
 /// The most documents that the I/O layer opens and syncs at a time for `Event::Refresh`.
 const REFRESHES_MAX: usize = 64;
 /// A document above [`SMALL_BYTES`] is refreshed only while fewer refreshes than this are running.
@@ -134,6 +132,26 @@ impl Downloads {
         false
     }
 
+    fn has_room(&self) -> bool {
+        self.fetching.len() < UNSTORED_DOCUMENTS_MAX && self.fetching_bytes < UNSTORED_BYTES_MAX
+    }
+
+    /// Returns whether pushed deltas can replace a document's queued `Fetch`. If so, its download counts as running.
+    pub(super) fn start_pushed(
+        &mut self,
+        cx: &Context,
+        name: &DocumentName,
+        deltas: &[Arc<[u8]>],
+    ) -> bool {
+        let is_started = self.has_room() && self.to_fetch.remove(name) && self.admits(cx, name);
+        if is_started {
+            let bytes = deltas.iter().map(|it| it.len() as u64).sum();
+            self.fetching.insert(name.clone(), bytes);
+            self.fetching_bytes += bytes;
+        }
+        is_started
+    }
+
     /// Starts as many downloads as the limits allow. `only_listed` leaves out the new documents, which would take the places of those
     /// that try the keys.
     pub(super) fn start(
@@ -143,10 +161,7 @@ impl Downloads {
         (link, request): (LinkId, u64),
         only_listed: bool,
     ) {
-        while self.requests.len() <= self.window
-            && self.fetching.len() < UNSTORED_DOCUMENTS_MAX
-            && self.fetching_bytes < UNSTORED_BYTES_MAX
-        {
+        while self.requests.len() <= self.window && self.has_room() {
             let names = self.next_batch(cx, index);
             if names.is_empty() {
                 break;

@@ -12,7 +12,7 @@ use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::hash::{HashKey, mix};
 use crate::base::ids::{DocumentName, LinkId, NAME_BYTES_MAX};
 use crate::base::time::Time;
-use crate::protocol::event::Event;
+use crate::protocol::event::{DocumentUpdate, Event};
 use crate::protocol::workspace::{
     ListingStatus, SUBSCRIBE_SYMBOLS_MAX, Summary, WORKSPACES_MAX, WorkspaceMessage,
 };
@@ -53,6 +53,10 @@ pub(crate) struct Workspace {
     pub(super) request: u64,
     /// Whether the workspace has changed since the last `Event::Workspace`.
     pub(super) changed: bool,
+    /// See [`Node::workspace_cursor`](crate::Node::workspace_cursor).
+    pub(crate) cursor: Vec<u8>,
+    /// Whether the subscription has asked the relay to push deltas.
+    gets_deltas: bool,
     keep: Keep,
     phase: Phase,
     /// When a refused subscription is requested again.
@@ -93,6 +97,8 @@ impl Workspace {
             downloads: Downloads::default(),
             request: 0,
             changed: true,
+            cursor: Vec::new(),
+            gets_deltas: false,
             keep,
             phase: Phase::Unsubscribed,
             resubscribe_at: None,
@@ -282,6 +288,7 @@ impl Workspace {
                     .get_or_insert(cx.now + RESUBSCRIBE_DELAY);
             }
             (Some(link), Phase::Live) => {
+                self.request_deltas(cx, link);
                 let only_listed = self.key_trial_end.is_some() && self.is_trying_keys(cx);
                 (self.downloads).start(cx, &self.index, (link, self.request), only_listed);
             }
@@ -292,6 +299,56 @@ impl Workspace {
                 prefix: self.prefix.clone(),
             });
         }
+    }
+
+    /// Asks for pushed deltas while this client keeps and updates every copy. Any other client would discard most of them.
+    fn request_deltas(&mut self, cx: &mut Context, link: LinkId) {
+        let is_on = self.fetches_updates && self.keep == Keep::All && !is_reserved(&self.prefix);
+        if std::mem::replace(&mut self.gets_deltas, is_on) != is_on {
+            let request = self.request;
+            (cx.outputs).send_workspace(link, &WorkspaceMessage::PushDeltas { request, is_on });
+        }
+    }
+
+    /// Selects the deltas of a `Listing` message whose copies are current until that message is applied.
+    pub(super) fn updates_in(
+        &self,
+        entries: &[(DocumentName, Summary)],
+        deltas: Vec<(usize, Vec<Arc<[u8]>>)>,
+    ) -> Vec<DocumentUpdate> {
+        let mut updates = Vec::new();
+        for (index, deltas) in deltas {
+            if let Some((name, Summary::Stored { digest, .. })) = entries.get(index)
+                && self.gets_deltas
+                && self.is_current(name)
+            {
+                let (name, digest) = (name.clone(), *digest);
+                updates.push(DocumentUpdate {
+                    name,
+                    digest,
+                    deltas,
+                });
+            }
+        }
+        updates
+    }
+
+    /// Passes pushed deltas to the I/O layer, in place of fetching their documents.
+    pub(super) fn start_updates(&mut self, cx: &mut Context, mut documents: Vec<DocumentUpdate>) {
+        documents.retain(|it| self.downloads.start_pushed(cx, &it.name, &it.deltas));
+        if !documents.is_empty() {
+            cx.events.push(Event::Pushed { documents });
+        }
+    }
+
+    /// Whether a document is live, and its copy equals the listed version.
+    fn is_current(&self, name: &DocumentName) -> bool {
+        self.index.get(name).is_some_and(|it| {
+            it.is_stored()
+                && it.is_listed()
+                && !it.is_stale(Keep::All)
+                && it.state() == DocumentState::Live
+        })
     }
 
     /// When a download or the subscription is next tried again.
@@ -313,6 +370,7 @@ impl Workspace {
     fn subscribe(&mut self, cx: &mut Context, link: LinkId, last_request: &mut u64) {
         *last_request += 1;
         self.request = *last_request;
+        self.gets_deltas = false;
         let key = self.key(cx);
         // If the set reconciliation sketch would be too large, request the whole listing instead. At two symbols per entry,
         // the sketch is already about as large as the listing.
@@ -331,6 +389,7 @@ impl Workspace {
             prefix: self.prefix.clone(),
             key,
             symbols: sketch.symbols().to_vec(),
+            cursor: self.cursor.clone(),
         };
         // A sketch is random, so it is not compressed.
         cx.outputs.send_frame(link, None, message.encode());
@@ -350,6 +409,7 @@ impl Workspace {
         status: ListingStatus,
         stale: &[u64],
         entries: &[(DocumentName, Summary)],
+        (cursor, checksum): (Vec<u8>, Option<u64>),
     ) {
         let is_listing = matches!(status, ListingStatus::Partial | ListingStatus::Complete);
         if is_listing && matches!(self.phase, Phase::Refused(_)) {
@@ -365,6 +425,14 @@ impl Workspace {
                 self.unconfirmed.remove(name);
                 self.set_remote(cx, name, *summary, false);
             }
+        }
+        if checksum.is_some_and(|it| it != self.checksum(key)) {
+            // The cursor has missed a difference. A sketch finds it.
+            self.cursor.clear();
+            return self.reset(None);
+        }
+        if status == ListingStatus::Complete {
+            self.cursor = cursor;
         }
         match status {
             ListingStatus::Complete if self.phase == Phase::Listing => {
@@ -398,6 +466,15 @@ impl Workspace {
         }
     }
 
+    /// The XOR of the items of the whole listing.
+    fn checksum(&self, key: u64) -> u64 {
+        let items = self
+            .index
+            .entries()
+            .filter_map(|it| it.remote.item(key, it.name()));
+        items.fold(0, |sum, item| sum ^ item)
+    }
+
     fn unlist_unconfirmed(&mut self, cx: &Context, are_forbidden: bool) {
         for name in &std::mem::take(&mut self.unconfirmed) {
             // The relay may have refused an open document while it was still listed, and does not repeat that refusal.
@@ -416,14 +493,7 @@ impl Workspace {
             .purge_epochs
             .get(name)
             .filter(|_| summary == Summary::Purged);
-        let is_current = |it: &WorkspaceEntry| {
-            it.is_stored()
-                && it.is_listed()
-                && !it.is_stale(Keep::All)
-                && it.state() == DocumentState::Live
-        };
-        let has_no_upload =
-            self.behind.remove(name) || self.index.get(name).is_some_and(is_current);
+        let has_no_upload = self.behind.remove(name) || self.is_current(name);
         self.index.update(name, &|entry| {
             (entry.remote, entry.forbidden) = (summary, forbidden);
             entry.purge_epoch = purge_epoch.copied();

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::{
-    ChangeKind, DocumentName, DocumentState, Event, FetchedDocument, Input, Keep, LinkKind, Right,
-    Role, Shares, WorkspaceEntry, WorkspaceStatus,
+    ChangeKind, DocumentName, DocumentState, DocumentUpdate, Event, FetchedDocument, Input, Keep,
+    LinkKind, Right, Role, Shares, WorkspaceEntry, WorkspaceStatus,
 };
 
 use crate::world::{World, name};
@@ -18,6 +18,9 @@ pub(crate) const PREFIX: &str = "notes/";
 pub(crate) struct Device {
     keep: Option<Keep>,
     persisted: BTreeMap<DocumentName, Vec<u8>>,
+    pub(crate) cursor: Vec<u8>,
+    /// Whether it merges fetched and pushed changes into closed copies.
+    takes_updates: bool,
     /// Documents that stay open only until they are synced and uploaded. The value is true if the workspace requested
     /// the sync and must be notified when it ends.
     background: BTreeMap<DocumentName, bool>,
@@ -49,9 +52,53 @@ impl World {
             .iter()
             .map(|(name, bytes)| WorkspaceEntry::decode(name.clone(), bytes).unwrap())
             .collect();
+        let (cursor, takes_updates) = (device.cursor.clone(), device.takes_updates);
         self.call(host, |node, now| {
-            node.open_workspace(now, PREFIX, keep, entries).collect()
+            node.open_workspace(now, PREFIX, keep, entries, cursor)
+                .collect()
         });
+        if takes_updates {
+            self.take_updates(host);
+        }
+    }
+
+    pub(crate) fn take_updates(&mut self, host: usize) {
+        self.hosts[host].device.takes_updates = true;
+        self.call(host, |node, now| {
+            node.fetch_workspace_updates(now, PREFIX, true).collect()
+        });
+    }
+
+    fn store_update(
+        &mut self,
+        host: usize,
+        DocumentUpdate {
+            name,
+            digest,
+            deltas,
+        }: DocumentUpdate,
+    ) {
+        let shell = &mut self.hosts[host];
+        let mut version = shell.durable(&name);
+        if shell.docs.contains_key(&name) || version.is_empty() {
+            return self.refresh(host, name);
+        }
+        let (_, mut log) = shell.durable_log(name.clone());
+        for delta in deltas {
+            let (from, to) = Delta::span(&delta).unwrap();
+            if version.includes(&from) && !version.includes(&to) {
+                version.merge(&to);
+                log.push(delta);
+            }
+        }
+        if version.digest() != digest {
+            return self.refresh(host, name);
+        }
+        shell.put(name.clone(), log);
+        self.call(host, |node, now| {
+            node.workspace_stored(now, &name, &version).collect()
+        });
+        self.job_done(host, &name, true);
     }
 
     pub(crate) fn restart(&mut self, host: usize) {
@@ -139,6 +186,17 @@ impl World {
         if shell.device.disk_is_full {
             return self.job_done(host, &name, false);
         }
+        if shell.device.takes_updates && !shell.durable(&name).is_empty() {
+            let digest = version.digest();
+            return self.store_update(
+                host,
+                DocumentUpdate {
+                    name,
+                    digest,
+                    deltas,
+                },
+            );
+        }
         if shell.docs.contains_key(&name) || !shell.durable(&name).is_empty() {
             return self.refresh(host, name);
         }
@@ -182,6 +240,11 @@ impl World {
                         self.store_fetched(host, document);
                     }
                 }
+                Event::Pushed { documents } => {
+                    for document in documents {
+                        self.store_update(host, document);
+                    }
+                }
                 Event::Refresh { document } => self.refresh(host, document),
                 _ => {}
             }
@@ -208,6 +271,7 @@ impl World {
             }
         }
         let shell = &mut self.hosts[host];
+        shell.device.cursor = shell.node.workspace_cursor(PREFIX).to_vec();
         for change in shell.node.take_workspace_changes(PREFIX) {
             let name = change.entry.name();
             shell

@@ -4,6 +4,7 @@
 mod access;
 mod compression;
 mod convergence;
+mod cursors;
 mod deletions;
 mod delivery;
 mod devices;
@@ -18,7 +19,9 @@ mod mesh;
 mod parts;
 mod presence;
 mod purge;
+mod pushes;
 mod random;
+mod records;
 mod recoveries;
 mod refusals;
 mod revocations;

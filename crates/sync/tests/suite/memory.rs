@@ -135,6 +135,7 @@ fn presence_and_subscriptions_count_towards_the_user_memory_limit() {
             prefix: format!("p{request}").into(),
             key: 0,
             symbols: Vec::new(),
+            cursor: Vec::new(),
         };
         inject(&mut world, eve, &subscribe.encode());
     }

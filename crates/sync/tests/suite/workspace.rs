@@ -296,6 +296,7 @@ fn download_omits_a_document_whose_access_ends_during_the_read() {
             prefix: PREFIX.into(),
             key: 0,
             symbols: Vec::new(),
+            cursor: Vec::new(),
         };
         send(&mut world, subscribe);
 
@@ -501,7 +502,7 @@ fn workspace_over_the_subscription_limit_syncs_when_another_closes() {
     let mut world = shared_note("bob", Keep::All);
     for number in 1..=64 {
         world.call(BOB, |node, now| {
-            node.open_workspace(now, &number.to_string(), Keep::All, Vec::new())
+            node.open_workspace(now, &number.to_string(), Keep::All, Vec::new(), Vec::new())
                 .collect()
         });
     }
@@ -526,6 +527,9 @@ fn a_refused_subscription_is_requested_again_and_keeps_its_error_meanwhile() {
         status: ListingStatus::Unavailable,
         stale: Vec::new(),
         entries: Vec::new(),
+        deltas: Vec::new(),
+        cursor: Vec::new(),
+        checksum: None,
     };
     let bytes = refusal.encode().to_vec();
     world.input(BOB, Input::Received { link, bytes });
@@ -553,6 +557,11 @@ fn workspace_encodings_match_the_test_vectors() {
             prefix: "n".into(),
             key: 2,
             symbols: vec![Symbol { sum: 3, check: 4 }],
+            cursor: vec![5],
+        },
+        WorkspaceMessage::PushDeltas {
+            request,
+            is_on: true,
         },
         WorkspaceMessage::Unsubscribe { request },
         WorkspaceMessage::Listing {
@@ -560,6 +569,9 @@ fn workspace_encodings_match_the_test_vectors() {
             status: ListingStatus::Complete,
             stale: vec![7],
             entries: vec![(name("n"), summary), (name("no"), Summary::Purged)],
+            deltas: vec![(0, vec![b"hi"[..].into()])],
+            cursor: vec![5],
+            checksum: Some(6),
         },
         WorkspaceMessage::Fetch {
             request,
@@ -641,6 +653,7 @@ fn workspaces_converge_despite_disconnects_crashes_access_changes_and_deletions(
             world.device(&[second], "bob", Keep::All),
             world.device(&[second], "cy", Keep::Opened),
         ];
+        world.take_updates(writers[seed as usize % 3]);
         let mut token = TOKENS[0];
         let reader = world.device(&[first, second], token, Keep::All);
         // Every fifth seed creates enough documents for the listing to use set reconciliation.
@@ -741,7 +754,7 @@ fn a_purge_is_taken_over_from_a_listing_that_is_read_late() {
         Time::default(),
     );
     for entries in [Vec::new(), entries] {
-        node.open_workspace(now, PREFIX, Keep::All, entries)
+        node.open_workspace(now, PREFIX, Keep::All, entries, Vec::new())
             .for_each(drop);
     }
     let state = node

@@ -98,6 +98,7 @@ pub(super) async fn workspaces(scene: &Scene) -> Vec<Link> {
             prefix: long_name(number).into(),
             key: 0,
             symbols: Vec::new(),
+            cursor: Vec::new(),
         };
         link.send(&subscribe.encode());
     })

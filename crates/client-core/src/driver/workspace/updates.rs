@@ -38,7 +38,7 @@ impl<S: Shell> Workspace<S> {
 
     /// Merges a document of a batch into its stored content and acknowledgements, and returns the deltas to append.
     ///
-    /// After `None`, the shell writes nothing and reports [`DownloadResult::Superseded`].
+    /// After `None`, the shell discards `doc`, writes nothing and reports [`DownloadResult::Superseded`].
     pub fn merge_update(
         &self,
         (name, owner): (&DocumentName, &Owner),
@@ -46,23 +46,20 @@ impl<S: Shell> Workspace<S> {
         acks: &mut Acks,
     ) -> Option<Vec<Arc<[u8]>>> {
         let client = &self.client;
-        let fetched = client.core_mut().take_update(name)?;
+        let update = client.core_mut().take_update(name)?;
         let is_closed = client.is_at_rest(name) && !client.core().is_tracked(name);
         // The workspace also knows of changes that wait in memory or in a guest copy.
         let is_whole = (client.node().workspace_entry(&self.prefix, name))
             .is_some_and(|it| it.is_stored() && it.digest() == doc.version().digest());
-        // That fails if the copy has unsent changes, or the relay has lost data.
-        let is_behind =
-            [doc.version(), &acks.relay].map(|it| fetched.version.includes(it)) == [true; 2];
         let is_own = *owner == client.setup.borrow().owner();
-        if !(is_closed && is_whole && is_behind && is_own && self.can_update()) {
+        if !(is_closed && is_whole && is_own && self.can_update()) {
             return None;
         }
         doc.keep_tombstones(true);
         // These are from loading the copy.
         doc.take_newly_hidden();
         let mut deltas = Vec::new();
-        for delta in fetched.deltas {
+        for delta in update.deltas {
             let (_, to) = Delta::span(&delta).ok()?;
             if doc.version().includes(&to) {
                 continue;
@@ -74,10 +71,14 @@ impl<S: Shell> Workspace<S> {
             doc.merge_as_writer(&decoded).ok()?;
             deltas.push(delta);
         }
-        acks.add(Level::Relay, &fetched.version);
-        let is_done = *doc.version() == fetched.version
+        // The first two fail if the copy has unsent changes, or the relay has lost data.
+        let is_done = doc.version().digest() == update.digest
+            && doc.version().includes(&acks.relay)
             && !doc.newly_needs_repair()
             && doc.take_newly_hidden().is_empty();
-        (is_done && !deltas.is_empty()).then_some(deltas)
+        (is_done && !deltas.is_empty()).then(|| {
+            acks.add(Level::Relay, doc.version());
+            deltas
+        })
     }
 }

@@ -16,6 +16,7 @@ use crate::node::Node;
 use crate::protocol::event::Event;
 use crate::protocol::shared::{Broadcast, Outcome};
 use crate::relay::admission::Arrival;
+use crate::relay::recent_deltas::Change;
 use crate::relay::{access, credits, exchanges, ownership, recovery};
 use crate::replication::{acks, catch_up, fork_detection, forward, opens};
 use crate::state::document::{Document, UNMEASURED_EXPANSION};
@@ -218,6 +219,32 @@ impl Node {
         has_lost_records
     }
 
+    /// Passes the newly committed deltas to the workspaces' subscriptions.
+    fn note_committed(&mut self, key: DocumentKey, outcome: &Outcome, appended: &[Queued]) {
+        let Some(document) = self.cx.documents.get(key) else {
+            return;
+        };
+        if !self.listings.keeps_deltas(&self.cx, document) {
+            return self.listings.forget_deltas(&document.name);
+        }
+        let mut version = document.durable.clone();
+        let read = outcome.deltas.iter().map(|delta| (delta, None));
+        for (delta, origin) in read.chain(appended.iter().map(|it| (&it.delta, it.origin))) {
+            let span = Delta::span(delta).ok();
+            let Some((_, to)) = span.filter(|(from, _)| version.includes(from)) else {
+                return self.listings.forget_deltas(&document.name);
+            };
+            let change = Change {
+                before: &version,
+                to: &to,
+                delta,
+                origin,
+            };
+            self.listings.note_delta(&self.cx, document, &change);
+            version.merge(&to);
+        }
+    }
+
     /// Forwards and acknowledges the newly committed deltas: those of other relays, and those that this relay has
     /// just appended.
     fn forward_committed(
@@ -227,6 +254,7 @@ impl Node {
         outcome: &Outcome,
         appended: &[Queued],
     ) {
+        self.note_committed(key, outcome, appended);
         let cx = &mut self.cx;
         for bytes in &outcome.deltas {
             if bytes.len() <= FINGERPRINT_BYTES_MAX && !sealed::is_sealed(bytes) {
