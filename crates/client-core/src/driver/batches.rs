@@ -1,6 +1,6 @@
 //! Stores and uploads [drafts](super::drafts) in batches.
 //!
-//! A batch of edits is one transaction with one outbox entry, and then one message. A document that the relay declines, or does not
+//! A batch of edits is one transaction with one outbox entry, and then one message, which the batches of a bulk edit share. A document that the relay declines, or does not
 //! acknowledge in time, is opened in the background and gets an entry of its own.
 
 use std::cell::{Cell, RefCell};
@@ -20,6 +20,10 @@ use crate::status::Goal;
 const DRAFTS_MAX: usize = 512;
 /// The most documents in one message.
 const UPLOAD_DOCUMENTS_MAX: usize = 64;
+/// A stored batch of a bulk edit waits for the next one while fewer documents and bytes than this are waiting, and at most this long.
+const SHARED_DOCUMENTS: usize = 128;
+const SHARED_BYTES: usize = 32 << 10;
+const SHARING_TIME: Duration = Duration::from_millis(250);
 /// How long a batch of edits waits for the relay. Meanwhile released versions do not see it in the outbox.
 const EDITS_PATIENCE: Duration = Duration::from_secs(1);
 /// How long documents with outbox entries of their own wait.
@@ -45,6 +49,15 @@ pub(super) struct Member<S: Shell> {
     is_held: Cell<bool>,
 }
 
+impl<S: Shell> Member<S> {
+    /// The approximate length of its part of a message.
+    fn upload_bytes(&self) -> usize {
+        let bytes =
+            |it: &DocumentUpload| it.name.as_str().len() + 10 * it.since.len() + it.delta.len();
+        self.upload.as_ref().map_or(0, bytes)
+    }
+}
+
 pub(super) type Members<S> = Vec<Rc<Member<S>>>;
 type Answer = Option<Vec<(DocumentName, u64)>>;
 
@@ -52,6 +65,8 @@ pub(super) struct Batches<S: Shell> {
     members: RefCell<BTreeMap<DocumentName, Rc<Member<S>>>>,
     /// The documents from the outbox that the next message carries.
     collected: RefCell<Members<S>>,
+    /// The documents of stored batches that wait for a later one.
+    sharing: RefCell<Members<S>>,
     answers: RefCell<BTreeMap<u64, Answer>>,
     last_ticket: Cell<u64>,
     /// The start of the keys of this client's batches.
@@ -63,6 +78,7 @@ impl<S: Shell> Default for Batches<S> {
         Self {
             members: RefCell::default(),
             collected: RefCell::default(),
+            sharing: RefCell::default(),
             answers: RefCell::default(),
             last_ticket: Cell::default(),
             key_prefix: RefCell::default(),
@@ -106,7 +122,11 @@ impl<S: Shell> Batches<S> {
     }
 
     pub(super) fn abandon(&self) {
-        drop((self.members.take(), self.collected.take()));
+        drop((
+            self.members.take(),
+            self.collected.take(),
+            self.sharing.take(),
+        ));
     }
 
     fn next_ticket(&self) -> u64 {
@@ -181,8 +201,8 @@ impl<S: Shell> Driver<S> {
         self.batches.add(document.clone(), upload.flatten())
     }
 
-    /// Stores the edits of some drafts in one transaction, and then uploads them.
-    pub(super) fn store_batch(&self, members: Members<S>, on_stored: OnStored<S>) {
+    /// Stores the edits of some drafts in one transaction, and then uploads them. `has_more` is whether another batch follows.
+    pub(super) fn store_batch(&self, members: Members<S>, has_more: bool, on_stored: OnStored<S>) {
         let (client, has_relay) = (self.retain(), self.options.settings.has_relay);
         let mut listed = Vec::new();
         for member in members.iter().filter(|it| it.document.is_draft()) {
@@ -199,7 +219,7 @@ impl<S: Shell> Driver<S> {
         self.spawn(async move {
             client.wait_for_batch(&members, failures, &on_stored).await;
             if let Some((owner, key)) = entry {
-                client.upload_batch(members, EDITS_PATIENCE).await;
+                client.upload_edits(members, has_more).await;
                 client.store_record(owner, Record::Batch(&key, None));
                 client.commit_unless_failing();
             }
@@ -273,6 +293,33 @@ impl<S: Shell> Driver<S> {
         self.batches.end(&member, Phase::Ended);
         if self.options.settings.has_relay {
             self.core_mut().mark_closed_unsent(name);
+        }
+    }
+
+    /// Uploads a stored batch, in one message with its neighbours. Returns when none of its documents waits for the relay.
+    async fn upload_edits(&self, members: Members<S>, has_more: bool) {
+        let (shell, sharing) = (self.shell(), &self.batches.sharing);
+        let is_waiting = |it: &Rc<Member<S>>| it.phase.get() == Phase::Uploading;
+        let is_unsent = || {
+            sharing
+                .borrow()
+                .iter()
+                .any(|it| Rc::ptr_eq(it, &members[0]))
+        };
+        sharing.borrow_mut().extend(members.iter().cloned());
+        let bytes: usize = sharing.borrow().iter().map(|it| it.upload_bytes()).sum();
+        if has_more && bytes < SHARED_BYTES && sharing.borrow().len() < SHARED_DOCUMENTS {
+            let due = shell.now() + SHARING_TIME;
+            while is_unsent() && shell.now() < due {
+                self.next_event_until(due).await;
+            }
+        }
+        if is_unsent() {
+            self.upload_batch(sharing.take(), EDITS_PATIENCE).await;
+            self.activity.wake();
+        }
+        while members.iter().any(is_waiting) {
+            self.next_event().await;
         }
     }
 

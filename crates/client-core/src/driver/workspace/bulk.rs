@@ -88,11 +88,11 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
         waiting.len() < count
     }
 
-    fn store(self: &Rc<Self>, batch: &mut Members<S>) {
+    fn store(self: &Rc<Self>, batch: &mut Members<S>, has_more: bool) {
         if !batch.is_empty() {
             let update = self.clone();
             let on_stored = Rc::new(move |name: &DocumentName, result| update.end(name, result));
-            (self.call.workspace.client).store_batch(std::mem::take(batch), on_stored);
+            (self.call.workspace.client).store_batch(std::mem::take(batch), has_more, on_stored);
         }
     }
 
@@ -133,13 +133,14 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
         let removals = &workspace.client.storage.removals;
         let removals_before = removals.get();
         let mut copies = workspace.read_for_drafts(&names, &self.editor).await;
-        for name in names {
+        let mut names = names.into_iter();
+        while let Some(name) = names.next() {
             if self.running.get() >= RUNNING_MAX {
-                self.store(&mut batch);
+                self.store(&mut batch, true);
                 self.make_room().await;
             }
             if let Some(pause) = self.editor.pause() {
-                self.store(&mut batch);
+                self.store(&mut batch, true);
                 pause.await;
             }
             self.running.set(self.running.get() + 1);
@@ -157,10 +158,10 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
                 None => self.edit_open(name),
             }
             if batch.len() == BATCH_DOCUMENTS {
-                self.store(&mut batch);
+                self.store(&mut batch, names.len() > 0);
             }
         }
-        self.store(&mut batch);
+        self.store(&mut batch, false);
     }
 }
 
