@@ -800,10 +800,10 @@ impl Core {
         prefix: &str,
         keep: Keep,
         is_leading: bool,
-        entries: Vec<WorkspaceEntry>,
+        listing: (Vec<WorkspaceEntry>, Vec<u8>),
     ) {
         self.workspaces
-            .open(&mut self.session, prefix, keep, is_leading, entries);
+            .open(&mut self.session, prefix, keep, is_leading, listing);
     }
 
     /// Ends a subscription and its downloads.

@@ -34,7 +34,7 @@ use crate::status::Status;
 pub(crate) enum Call {
     Input(Input),
     RequestAck(DocumentName),
-    OpenWorkspace(Arc<str>, Keep, Vec<WorkspaceEntry>),
+    OpenWorkspace(Arc<str>, Keep, (Vec<WorkspaceEntry>, Vec<u8>)),
     FetchUpdates(Arc<str>, bool),
     CloseWorkspace(Arc<str>),
     WorkspaceStored(DocumentName, VersionVector),
@@ -183,8 +183,8 @@ impl Session {
         match call {
             Call::Input(input) => keep(&mut node.handle(now, input)),
             Call::RequestAck(name) => keep(&mut node.request_ack(now, &name)),
-            Call::OpenWorkspace(prefix, kept, entries) => {
-                keep(&mut node.open_workspace(now, &prefix, kept, entries, Vec::new()));
+            Call::OpenWorkspace(prefix, kept, (entries, cursor)) => {
+                keep(&mut node.open_workspace(now, &prefix, kept, entries, cursor));
             }
             Call::FetchUpdates(prefix, fetches) => {
                 keep(&mut node.fetch_workspace_updates(now, &prefix, fetches));

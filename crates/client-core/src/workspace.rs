@@ -61,11 +61,11 @@ impl Workspaces {
         prefix: &str,
         keep: Keep,
         is_leading: bool,
-        entries: Vec<WorkspaceEntry>,
+        listing: (Vec<WorkspaceEntry>, Vec<u8>),
     ) {
         let prefix = Arc::<str>::from(prefix);
         self.open.retain(|it| it.prefix != prefix);
-        session.call(Call::OpenWorkspace(Arc::clone(&prefix), keep, entries));
+        session.call(Call::OpenWorkspace(Arc::clone(&prefix), keep, listing));
         self.open.push(Workspace {
             prefix,
             is_leading,

@@ -169,7 +169,10 @@ fn listing_record(workspace: &driver::Workspace<Client>) -> (JsValue, Vec<u8>) {
     let (user, setup) = (workspace.user.borrow(), client.setup.borrow());
     (
         layout::listing_key(user.as_deref(), prefix, &setup.relays),
-        listing::encode(client.node().workspace_entries(prefix)),
+        listing::encode(
+            client.node().workspace_entries(prefix),
+            client.node().workspace_cursor(prefix),
+        ),
     )
 }
 

@@ -134,7 +134,7 @@ async fn purged(database: &Database, owner: Option<&str>) -> Result<Vec<Document
     let mut names = Vec::new();
     for (_, value) in read_section(database, LISTINGS, owner).await? {
         let entries = bytes_of(&value).and_then(|it| listing::decode(&it));
-        for mut entry in entries.into_iter().flatten() {
+        for mut entry in entries.into_iter().flat_map(|it| it.0) {
             entry.set_stored(&any_version);
             if entry.state() == DocumentState::Purged {
                 names.push(entry.name().clone());

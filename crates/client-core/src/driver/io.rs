@@ -434,12 +434,12 @@ pub trait Storage: Host {
         Ok(())
     }
 
-    /// Reads the stored listing of a workspace.
+    /// Reads the stored listing of a workspace: its entries, and its [cursor](driftwood_sync::Node::workspace_cursor).
     async fn read_listing(
         &self,
         prefix: &str,
         user: Owner,
-    ) -> Result<Option<Vec<WorkspaceEntry>>, Self::Error>;
+    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>, Self::Error>;
 
     /// Leases `wanted` if it is free, and otherwise another replica ID.
     async fn lease(&self, wanted: Option<ReplicaId>) -> Lease<Self::Lock>;

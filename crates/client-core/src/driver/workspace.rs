@@ -55,6 +55,8 @@ pub struct Workspace<S: Shell> {
     has_late_copies: Cell<bool>,
     /// The listing while it is being read from storage. [`Self::start`] passes it to the protocol.
     staged: RefCell<Option<BTreeMap<DocumentName, WorkspaceEntry>>>,
+    /// The cursor of that listing.
+    staged_cursor: Cell<Vec<u8>>,
     /// Which documents this client downloads, if it leads.
     leads: Cell<Option<Keep>>,
     /// The number of the app's calls that have not ended.
@@ -83,6 +85,7 @@ impl<S: Shell> Workspace<S> {
             has_read_listing: Cell::new(false),
             has_late_copies: Cell::new(false),
             staged: RefCell::new(Some(BTreeMap::new())),
+            staged_cursor: Cell::default(),
             leads: Cell::new(None),
             calls: Cell::new(0),
             election: Election::default(),
@@ -165,14 +168,16 @@ impl<S: Shell> Workspace<S> {
         }
         if !self.has_read_listing.replace(true) && self.staged.borrow().is_none() {
             // The workspace has started while the storage was failing. A relay does not list what it has purged.
-            self.configure(stored.unwrap_or_default());
+            self.configure(stored.unwrap_or_default().0);
             self.has_late_copies.set(true);
             return Ok(false);
         }
-        let (Some(entries), Some(staged)) = (stored, &mut *self.staged.borrow_mut()) else {
+        let (Some((entries, cursor)), Some(staged)) = (stored, &mut *self.staged.borrow_mut())
+        else {
             return Ok(false);
         };
         staged.clear();
+        self.staged_cursor.set(cursor);
         self.listing.exists.set(true);
         for mut entry in entries {
             // The copy may have been removed since.
@@ -292,7 +297,8 @@ impl<S: Shell> Workspace<S> {
             if sharing.is_empty() {
                 core.close_workspace(&self.prefix);
             } else {
-                core.open_workspace(&self.prefix, keep, is_leading, entries);
+                let listing = (entries, self.staged_cursor.take());
+                core.open_workspace(&self.prefix, keep, is_leading, listing);
                 core.set_takes_updates(&self.prefix, takes_updates);
             }
             self.report_loading(core);

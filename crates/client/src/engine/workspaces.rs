@@ -173,7 +173,8 @@ impl Engine {
             if open.driver.take_listing_due(is_closing) {
                 let (node, cache) = (self.shell.node(), self.shell.cache.borrow());
                 let entries: Vec<_> = node.workspace_entries(prefix).collect();
-                if let Err(error) = cache.disk.storage.write_index(prefix, &entries) {
+                let cursor = node.workspace_cursor(prefix);
+                if let Err(error) = cache.disk.storage.write_index(prefix, &entries, cursor) {
                     self.events.send(&Event::Error {
                         document: None,
                         error,

@@ -17,17 +17,23 @@ const FOLDER: &str = "workspaces";
 const FORMAT: u8 = 1;
 
 impl Storage {
-    pub(crate) fn read_index(&self, prefix: &str) -> Option<Vec<WorkspaceEntry>> {
+    pub(crate) fn read_index(&self, prefix: &str) -> Option<(Vec<WorkspaceEntry>, Vec<u8>)> {
         let bytes = std::fs::read(self.index_path(prefix)).ok()?;
         let mut input = Reader::new(bytes.strip_prefix(&[FORMAT])?);
         let entries = (0..input.varint().ok()?).map(|_| {
             let name = DocumentName::new(std::str::from_utf8(input.bytes().ok()?).ok()?).ok()?;
             WorkspaceEntry::decode(name, input.bytes().ok()?).ok()
         });
-        entries.collect()
+        let entries = entries.collect::<Option<_>>()?;
+        Some((entries, input.bytes().unwrap_or_default().to_vec()))
     }
 
-    pub(crate) fn write_index(&self, prefix: &str, entries: &[&WorkspaceEntry]) -> Result<()> {
+    pub(crate) fn write_index(
+        &self,
+        prefix: &str,
+        entries: &[&WorkspaceEntry],
+        cursor: &[u8],
+    ) -> Result<()> {
         let mut out = Writer::new();
         out.byte(FORMAT);
         out.varint(entries.len() as u64);
@@ -35,6 +41,7 @@ impl Storage {
             out.bytes(entry.name().as_str().as_bytes());
             out.bytes(&entry.encode());
         }
+        out.bytes(cursor);
         let (folder, path) = (self.folder.join(FOLDER), self.index_path(prefix));
         let write = || -> io::Result<()> {
             make_folder(&folder)?;

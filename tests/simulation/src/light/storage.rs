@@ -103,7 +103,7 @@ impl io::Storage for Client {
         &self,
         _: &str,
         _: Owner,
-    ) -> Result<Option<Vec<WorkspaceEntry>>, Failure> {
+    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>, Failure> {
         Ok(None)
     }
 

@@ -373,7 +373,7 @@ impl Storage for Client {
         &self,
         prefix: &str,
         user: Owner,
-    ) -> Result<Option<Vec<WorkspaceEntry>>, Failure> {
+    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>, Failure> {
         if is_reserved(prefix) {
             let range = layout::key_history_range()?;
             key_history::on_read(self, &self.connected_store()?.read_rows(vec![range]).await?);

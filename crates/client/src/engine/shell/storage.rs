@@ -196,7 +196,11 @@ impl io::Storage for Shell {
         Ok(names)
     }
 
-    async fn read_listing(&self, prefix: &str, _: Owner) -> Result<Option<Vec<WorkspaceEntry>>> {
+    async fn read_listing(
+        &self,
+        prefix: &str,
+        _: Owner,
+    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>> {
         self.read_key_history(prefix)?;
         Ok(self.cache.borrow().disk.storage.read_index(prefix))
     }

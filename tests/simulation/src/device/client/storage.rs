@@ -322,10 +322,11 @@ impl io::Storage for Client {
         &self,
         _: &str,
         user: Owner,
-    ) -> Result<Option<Vec<WorkspaceEntry>>, Failure> {
+    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>, Failure> {
         self.wait_for_read().await?;
         let user = self.user_of(&user);
-        Ok(self.host().disk.listings.get(&user).cloned())
+        let entries = self.host().disk.listings.get(&user).cloned();
+        Ok(entries.map(|it| (it, Vec::new())))
     }
 
     async fn lease(&self, wanted: Option<ReplicaId>) -> Lease<Rc<()>> {
