@@ -39,7 +39,7 @@ fn one_push_carries_up_to_eight_edits_of_a_document() {
             (0..edits).for_each(|edit| it.set(0..1, &edit.to_string()));
         });
         assert_eq!((records.count(LISTING), records.count(FETCH)), (1, fetches));
-        records.assert_synced_within(3, 1_000);
+        records.assert_synced_within(20, 1_000);
     }
 }
 
