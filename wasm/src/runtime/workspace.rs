@@ -10,7 +10,6 @@ use std::rc::{Rc, Weak};
 
 use driftwood_client_core::driver;
 use driftwood_client_core::driver::io::{self, Candidacy, WorkspaceEvent};
-use driftwood_client_core::storage::changes::Changes;
 use driftwood_client_core::storage::listing;
 use driftwood_client_core::storage::store::Store;
 use driftwood_sync::{ChangeKind, DocumentName};
@@ -149,7 +148,7 @@ impl io::Index<Client> for Index {
         };
         let (summaries, mut is_stored) = (store.store_summaries(), false);
         if with_listing {
-            let changes = listing_changes(workspace);
+            let changes = listing::changes(workspace);
             is_stored = (store.write_unqueued(changes, store.removals_seen()).await).is_ok();
         }
         let _only_a_cache = summaries.await;
@@ -164,16 +163,6 @@ impl io::Index<Client> for Index {
     fn has_transfers(&self) -> bool {
         self.with(WorkspaceSink::has_transfers) == Some(true)
     }
-}
-
-/// The write that stores a workspace's current list of documents.
-fn listing_changes(workspace: &driver::Workspace<Client>) -> Changes {
-    let (client, prefix, mut changes) = (&workspace.client, &workspace.prefix, Changes::default());
-    let (user, setup) = (workspace.user.borrow(), client.setup.borrow());
-    let row = listing::encode(client.node().workspace_entries(prefix));
-    let key = listing::key(user.as_deref(), prefix, &setup.relays);
-    changes.set_row(key, Some((*row).into()));
-    changes
 }
 
 /// The state of one `workspace()` call.

@@ -13,7 +13,7 @@ use super::record::{self, Kind, Unreadable};
 /// Shorter data, such as a keystroke, is not worth the compressor's set-up.
 const COMPRESSED_BYTES_MIN: usize = 1_024;
 /// Higher levels save a few per cent, and take several times as long.
-const LEVEL: u8 = 2;
+const LEVEL: u8 = 3;
 
 /// A key of the table and its value.
 pub(super) type Entry = (Vec<u8>, Vec<u8>);

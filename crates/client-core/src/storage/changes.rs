@@ -304,10 +304,11 @@ impl Changes {
     /// Returns the writes of an update.
     pub(super) fn writes(&self, view: &View<'_>, environment: &dyn Environment) -> Vec<Write> {
         if self.rewrite == Rewrite::Later {
-            return view
-                .is_complete()
-                .then(|| self.appended())
-                .unwrap_or_default();
+            return if view.is_complete() {
+                self.appended()
+            } else {
+                Vec::new()
+            };
         }
         let ((mut writes, entries), mut stamps) = (self.encode(), view.log.directory.stamps);
         match self.rewrite {

@@ -8,8 +8,8 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use super::backend::{
-    Backend, COMMITS, Environment, Error, Fetched, Key, Loss, Pending, Range, Result, Step,
-    Transaction, Write,
+    Backend, COMMITS, Connection, Environment, Error, Fetched, Key, Loss, Pending, Range, Result,
+    Step, Transaction, Write,
 };
 use super::changes::Changes;
 use super::log::{BUCKETS, Log, Stamps};
@@ -129,7 +129,7 @@ impl Database {
 
     /// Returns whether the connection is open, as far as the host has reported.
     pub fn is_open(&self) -> bool {
-        self.backend.connection().is_none_or(|it| it.is_open())
+        self.backend.connection().is_none_or(Connection::is_open)
     }
 
     /// Fails once a later release has begun to upgrade the database.
@@ -137,7 +137,7 @@ impl Database {
     /// # Errors
     /// `FORMAT_TOO_NEW`.
     pub fn check_version(&self) -> Result<()> {
-        (self.backend.connection()).map_or(Ok(()), |it| it.check_version())
+        (self.backend.connection()).map_or(Ok(()), Connection::check_version)
     }
 
     pub(super) async fn reconnect(&self, extra_time: Duration) -> Result<()> {

@@ -111,8 +111,10 @@ pub(super) fn fold(
             largest.is_chosen = true;
         }
     }
-    let old =
-        |group: &Group| Some(&log.directory.buckets[group.bucket?]).filter(|_| group.is_chosen);
+    let old = |group: &Group| {
+        let index = group.bucket.filter(|_| group.is_chosen)?;
+        Some(&log.directory.buckets[index])
+    };
     let bases: Vec<_> = groups.iter().map(|it| view.bucket(old(it)?)).collect();
     if !view.is_complete() {
         return Vec::new();

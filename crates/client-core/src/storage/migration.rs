@@ -161,7 +161,7 @@ impl OldCopy {
             }
             ORIGINS => self.head.origin = destination::decode(bytes),
             OUTBOX => {
-                (self.work.outbox).extend(destination::decode(bytes).map(|it| (last_part(), it)))
+                (self.work.outbox).extend(destination::decode(bytes).map(|it| (last_part(), it)));
             }
             REVISIONS => {
                 let digest = str::from_utf8(bytes)

@@ -157,7 +157,7 @@ impl Source {
             let range = Range::new(keys[0].clone(), keys[keys.len() - 1].clone());
             let rows = (self.database.read(|view| view.rows(range.clone()).to_vec())).await?;
             let range = Range::new(moved(&range.lower), moved(&range.upper));
-            let copied = target.update(move |view| {
+            let written = target.update(move |view| {
                 let present: Vec<_> = view.keys(range.clone()).collect();
                 let mut changes = Changes::default();
                 for (key, value) in rows.iter().filter(|it| !present.contains(&&moved(&it.0))) {
@@ -165,7 +165,7 @@ impl Source {
                 }
                 Ok(changes)
             });
-            copied.await?;
+            written.await?;
         }
         Ok(())
     }
@@ -177,7 +177,7 @@ impl Source {
             copies.iter().map(read).collect()
         };
         let all: Vec<_> = self.database.read(read).await?;
-        let copied = target.update(move |view| {
+        let written = target.update(move |view| {
             let mut changes = Changes::default();
             for (id, entries) in &all {
                 let (own, mut entries) = (Head::read(view, id), entries.clone());
@@ -188,6 +188,6 @@ impl Source {
             changes.rewrite = Rewrite::Buckets;
             Ok(changes)
         });
-        copied.await
+        written.await
     }
 }

@@ -15,9 +15,12 @@ use super::record::Unreadable;
 /// The limit on the decoded buckets of a connection.
 const CACHE_BYTES_MAX: usize = 2 << 20;
 
-/// The buckets that were used last, with their IDs and sizes. The oldest comes first.
+/// A bucket's ID, size and entries.
+type Decoded = (u64, usize, Rc<[Entry]>);
+
+/// The buckets that were used last. The oldest comes first.
 #[derive(Default)]
-pub(super) struct BucketCache(RefCell<Vec<(u64, usize, Rc<[Entry]>)>>);
+pub(super) struct BucketCache(RefCell<Vec<Decoded>>);
 
 impl BucketCache {
     fn get(&self, id: u64) -> Option<Rc<[Entry]>> {

@@ -26,7 +26,10 @@ fn filled() -> Disk {
 fn lost_with(disk: &Disk, key: &Key) -> Vec<usize> {
     let mut bytes = disk.memory.borrow().rows[key].bytes().into_owned();
     *bytes.last_mut().unwrap() ^= 1;
-    disk.memory.borrow_mut().rows.insert(key.clone(), Value::from(&*bytes));
+    disk.memory
+        .borrow_mut()
+        .rows
+        .insert(key.clone(), Value::from(&*bytes));
     let tab = disk.connect();
     let is_lost = |it: &usize| {
         let copy = disk.read(&tab, &copy_id(None, *it));
@@ -37,7 +40,11 @@ fn lost_with(disk: &Disk, key: &Key) -> Vec<usize> {
     let kept = disk.keys("damaged");
     assert_eq!(kept.len(), 1);
     assert_eq!(disk.memory.borrow().rows[&kept[0]].bytes(), bytes);
-    assert_eq!(disk.run(replica_pool::ids(&tab)), Ok(Vec::new()), "lost dots are not reused");
+    assert_eq!(
+        disk.run(replica_pool::ids(&tab)),
+        Ok(Vec::new()),
+        "lost dots are not reused"
+    );
     lost
 }
 

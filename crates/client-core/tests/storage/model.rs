@@ -56,20 +56,23 @@ fn play(seed: u64) -> usize {
             88..=90 => {
                 let (user, name) = (id.owner.as_deref(), &id.name);
                 let removal = Removal::of(name, user, false);
-                disk.run(removal.execute(tab, Some((name, user)), false)).unwrap();
+                disk.run(removal.execute(tab, Some((name, user)), false))
+                    .unwrap();
                 for id in [&id, &guest] {
                     assert_gone(&disk, &model.remove(id).unwrap_or_default());
                 }
             }
             91..=95 => {
-                disk.run(adoption::adopt(tab, &id.name, &"ada".into())).unwrap();
+                disk.run(adoption::adopt(tab, &id.name, &"ada".into()))
+                    .unwrap();
                 if let Some(mut moved) = model.remove(&guest) {
                     let heir = CopyId::new(Some("ada"), &id.name);
                     model.entry(heir).or_default().append(&mut moved);
                 }
             }
             96 if step < 200 => {
-                disk.run(Removal::everything().execute(tab, None, false)).unwrap();
+                disk.run(Removal::everything().execute(tab, None, false))
+                    .unwrap();
                 assert!(!disk.holds("notes/"), "a wipe leaves no name");
                 model.clear();
             }
@@ -78,13 +81,19 @@ fn play(seed: u64) -> usize {
         for id in [id, pick()] {
             let records = disk.read(&tabs[disk.below(3)], &id).records.into_iter();
             let found: Records = records.map(|it| (it.0.to_string(), it.1)).collect();
-            assert!(found == model.get(&id).cloned().unwrap_or_default(), "seed {seed}, step {step}: {id:?}");
+            assert!(
+                found == model.get(&id).cloned().unwrap_or_default(),
+                "seed {seed}, step {step}: {id:?}"
+            );
         }
         most_buckets = most_buckets.max(disk.keys("bucket").len());
     }
     for tab in tabs {
         let listed = disk.run(tab.read(|view| inventory::documents(view, Some("ada"))));
-        assert!(listed.unwrap().iter().eq(model.keys().map(|it| &it.name)), "seed {seed}");
+        assert!(
+            listed.unwrap().iter().eq(model.keys().map(|it| &it.name)),
+            "seed {seed}"
+        );
     }
     most_buckets
 }
@@ -92,7 +101,10 @@ fn play(seed: u64) -> usize {
 #[test]
 fn connections_read_what_the_model_holds() {
     let buckets = (1..=3).map(play).max();
-    assert!(buckets > Some(8), "the histories fill several buckets: {buckets:?}");
+    assert!(
+        buckets > Some(8),
+        "the histories fill several buckets: {buckets:?}"
+    );
 }
 
 #[test]

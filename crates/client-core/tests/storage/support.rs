@@ -30,7 +30,8 @@ impl Environment for Host {
 
     /// `SplitMix64`.
     fn random(&self) -> u64 {
-        self.state.update(|it| it.wrapping_add(0x9e37_79b9_7f4a_7c15));
+        self.state
+            .update(|it| it.wrapping_add(0x9e37_79b9_7f4a_7c15));
         let mix = |it: u64, shift, factor: u64| (it ^ it >> shift).wrapping_mul(factor);
         let mixed = mix(self.state.get(), 30, 0xbf58_476d_1ce4_e5b9);
         mix(mix(mixed, 27, 0x94d0_49bb_1331_11eb), 31, 1)
@@ -71,23 +72,29 @@ impl Disk {
     }
 
     pub(crate) fn write(&self, database: &Database, changes: &Changes) {
-        self.run(database.write(changes, None, Duration::ZERO)).unwrap();
+        self.run(database.write(changes, None, Duration::ZERO))
+            .unwrap();
     }
 
     pub(crate) fn read(&self, database: &Database, id: &CopyId) -> StoredCopy {
-        self.run(database.read(|view| StoredCopy::read(view, id))).unwrap()
+        self.run(database.read(|view| StoredCopy::read(view, id)))
+            .unwrap()
     }
 
     pub(crate) fn keys(&self, section: &str) -> Vec<Key> {
         let rows = &self.memory.borrow().rows;
-        rows.keys().filter(|it| it.text(0) == section).cloned().collect()
+        rows.keys()
+            .filter(|it| it.text(0) == section)
+            .cloned()
+            .collect()
     }
 
     /// Returns whether any row has this text, also in compressed form.
     pub(crate) fn holds(&self, text: &str) -> bool {
         self.memory.borrow().rows.values().any(|value| {
             let row = value.bytes();
-            let inflated = miniz_oxide::inflate::decompress_to_vec(row.get(7..).unwrap_or_default());
+            let inflated =
+                miniz_oxide::inflate::decompress_to_vec(row.get(7..).unwrap_or_default());
             let data = inflated.ok().filter(|_| row[6] == 1);
             String::from_utf8_lossy(data.as_deref().unwrap_or(&row)).contains(text)
         })
@@ -95,12 +102,17 @@ impl Disk {
 }
 
 pub(crate) fn copy_id(owner: Option<&str>, number: usize) -> CopyId {
-    CopyId::new(owner, &DocumentName::new(&format!("notes/{number}")).unwrap())
+    CopyId::new(
+        owner,
+        &DocumentName::new(&format!("notes/{number}")).unwrap(),
+    )
 }
 
 /// Adds a record that repeats its key, so that a search finds it.
 pub(crate) fn put(changes: &mut Changes, id: &CopyId, key: &str, size: usize) -> Vec<u8> {
-    let bytes = format!("<{key}>").repeat(size / (key.len() + 2) + 1).into_bytes();
+    let bytes = format!("<{key}>")
+        .repeat(size / (key.len() + 2) + 1)
+        .into_bytes();
     let copy = changes.copy(id);
     copy.put_record(key, &bytes, &VersionVector::new());
     copy.set_metadata(&Acks::default(), 7);

@@ -187,6 +187,14 @@ impl WorkspaceEntry {
         }
     }
 
+    /// Replaces the digest in the relay's listing, if that has the document. A stored listing can thus leave out a digest that it
+    /// can derive. A wrong one only costs traffic.
+    pub fn set_listed_digest(&mut self, listed: u64) {
+        if let Summary::Stored { digest, .. } = &mut self.remote {
+            *digest = listed;
+        }
+    }
+
     /// Records the version that this device stores. The empty version means no copy.
     pub fn set_stored(&mut self, version: &VersionVector) {
         self.local = (!version.is_empty()).then(|| LocalCopy {

@@ -182,7 +182,7 @@ impl Document {
         if after != before && self.is_open() {
             store
                 .write_best_effort(&self.name, Rewrite::Later, |it| {
-                    it.set_row(TOMBSTONES, Some((*after).into()))
+                    it.set_row(TOMBSTONES, Some((*after).into()));
                 })
                 .await
                 .ok()?;

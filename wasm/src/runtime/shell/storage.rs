@@ -345,7 +345,7 @@ impl Storage for Client {
         &self,
         prefix: &str,
         user: Owner,
-    ) -> Result<Option<Vec<WorkspaceEntry>>, Failure> {
+    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>, Failure> {
         if is_reserved(prefix) {
             let store = self.connected_store()?;
             key_history::on_read(
@@ -353,8 +353,8 @@ impl Storage for Client {
                 &store.read(Freshness::Latest, queries::key_history).await?,
             );
         }
-        let key = listing::key(user.as_deref(), prefix, &self.setup.borrow().relays);
-        self.query(|view| listing::read(view, &key)).await
+        let relays = self.setup.borrow().relays.clone();
+        (self.query(|view| listing::read(view, user.as_deref(), prefix, &relays))).await
     }
 
     async fn lease(&self, wanted: Option<ReplicaId>) -> Lease {

@@ -22,6 +22,7 @@ use crate::runtime::client::{encryption, stashing};
 use crate::runtime::document::Document;
 use crate::runtime::document::snapshot::write_document;
 use crate::setup::Owner;
+use crate::storage::stash;
 
 /// The replica ID of documents that are only read.
 pub(super) const READER: ReplicaId = ReplicaId::new(0);
@@ -49,7 +50,10 @@ impl Workspace {
         };
         let stashed = stashing::visible(client, self.user.borrow().as_deref());
         let own = stashed.iter().filter(|it| it.name == *name);
-        (copy.records).extend(own.filter_map(|it| it.record()).map(|it| (it.0, it.1)));
+        (copy.records).extend(
+            own.filter_map(stash::Changes::record)
+                .map(|it| (it.0, it.1)),
+        );
         Ok((owner, loading::load(READER, &copy.records, &copy.version)?))
     }
 

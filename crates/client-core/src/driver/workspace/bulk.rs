@@ -19,7 +19,9 @@ use crate::driver::io::{Content as _, Shell, StoredCopy};
 use crate::workspace::Purpose;
 
 /// The most documents that are edited and not stored yet.
-const RUNNING_MAX: usize = 64;
+const RUNNING_MAX: usize = 256;
+/// The most of them that the app has open.
+const OPEN_MAX: usize = 64;
 /// The documents of one transaction. The app edits one batch while the storage writes the other.
 const BATCH_DOCUMENTS: usize = RUNNING_MAX / 2;
 /// The most copies that are read at once, and their size.
@@ -86,11 +88,11 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
         waiting.len() < count
     }
 
-    fn store(self: &Rc<Self>, batch: &mut Members<S>) {
+    fn store(self: &Rc<Self>, batch: &mut Members<S>, has_more: bool) {
         if !batch.is_empty() {
             let update = self.clone();
             let on_stored = Rc::new(move |name: &DocumentName, result| update.end(name, result));
-            (self.call.workspace.client).store_batch(std::mem::take(batch), on_stored);
+            (self.call.workspace.client).store_batch(std::mem::take(batch), has_more, on_stored);
         }
     }
 
@@ -104,12 +106,10 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
         });
     }
 
-    /// Waits until a whole batch fits, unless only open documents are in the way. Their functions may wait for later ones.
+    /// Waits until a whole batch fits, and another open document.
     async fn make_room(&self) {
-        let has_room = || match self.running.get() {
-            running if running == self.open.get() => running < RUNNING_MAX,
-            running => running <= RUNNING_MAX - BATCH_DOCUMENTS,
-        };
+        let has_room =
+            || self.open.get() < OPEN_MAX && self.running.get() <= RUNNING_MAX - BATCH_DOCUMENTS;
         while !has_room() {
             self.call.workspace.client.next_event().await;
         }
@@ -131,13 +131,14 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
         let removals = &workspace.client.storage.removals;
         let removals_before = removals.get();
         let mut copies = workspace.read_for_drafts(&names, &self.editor).await;
-        for name in names {
-            if self.running.get() >= RUNNING_MAX {
-                self.store(&mut batch);
+        let mut names = names.into_iter();
+        while let Some(name) = names.next() {
+            if self.running.get() >= RUNNING_MAX || self.open.get() >= OPEN_MAX {
+                self.store(&mut batch, true);
                 self.make_room().await;
             }
             if let Some(pause) = self.editor.pause() {
-                self.store(&mut batch);
+                self.store(&mut batch, true);
                 pause.await;
             }
             self.running.set(self.running.get() + 1);
@@ -155,10 +156,10 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
                 None => self.edit_open(name),
             }
             if batch.len() == BATCH_DOCUMENTS {
-                self.store(&mut batch);
+                self.store(&mut batch, names.len() > 0);
             }
         }
-        self.store(&mut batch);
+        self.store(&mut batch, false);
     }
 }
 

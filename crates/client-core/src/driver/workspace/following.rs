@@ -62,6 +62,11 @@ impl<S: Shell> Workspace<S> {
         usize::from(is_download) * self.pending_downloads()
     }
 
+    /// Returns whether the workspace is about to get a copy of each listed document.
+    pub(crate) fn downloads_all(&self) -> bool {
+        self.lacks_copies() && self.pending_downloads() > 0
+    }
+
     fn lacks_copies(&self) -> bool {
         let listing = self.listing_status();
         self.keep() == Keep::All && listing.stored < listing.documents
