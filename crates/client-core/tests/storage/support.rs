@@ -32,7 +32,7 @@ impl Environment for Host {
     fn random(&self) -> u64 {
         self.state
             .update(|it| it.wrapping_add(0x9e37_79b9_7f4a_7c15));
-        let mix = |it: u64, shift, factor: u64| (it ^ it >> shift).wrapping_mul(factor);
+        let mix = |it: u64, shift: u32, factor: u64| (it ^ it >> shift).wrapping_mul(factor);
         let mixed = mix(self.state.get(), 30, 0xbf58_476d_1ce4_e5b9);
         mix(mix(mixed, 27, 0x94d0_49bb_1331_11eb), 31, 1)
     }
