@@ -10,6 +10,7 @@ pub(crate) mod credits;
 pub(crate) mod exchanges;
 pub(crate) mod idle;
 pub(crate) mod index_budget;
+pub(crate) mod listing_access;
 mod listing_cursor;
 pub(crate) mod listings;
 pub(crate) mod loans;
