@@ -34,8 +34,6 @@ pub(crate) struct StoredCopy {
     /// The salt of the replica IDs. Only the browser stores one.
     pub(super) salt: Option<u64>,
     pub(super) outbox: BTreeMap<String, Destination>,
-    /// The digest that a batch has written with the last content.
-    pub(super) receipt: Option<u64>,
     /// The relays that the copy was last synced with.
     pub(super) origin: Option<Destination>,
     /// Whether the first release has stored changes, and no later one has opened the copy since.
@@ -73,7 +71,7 @@ impl StoredCopy {
             let extended = journal::load(stored, &self.log(), &self.load(ReplicaId::new(0)));
             self.journal = Some(extended.expect("the journal is intact").to_bytes());
         }
-        (self.snapshot, self.deltas, self.receipt) = (Some(snapshot), Vec::new(), None);
+        (self.snapshot, self.deltas) = (Some(snapshot), Vec::new());
     }
 
     pub(crate) fn has_unsent_of_first_release(&self) -> bool {
@@ -126,15 +124,11 @@ pub(super) enum Write {
     Acks(Acks),
     Salt(u64),
     Outbox(String, Option<Destination>),
-    Receipt(u64),
     Origin(Destination),
     Journal(Vec<u8>),
     Scan(Scan),
     Expired(Option<Vec<u8>>),
 }
-
-/// One outbox entry for many documents.
-pub(super) type Batch = (Vec<DocumentName>, Destination);
 
 /// The changes that a commit has made durable.
 pub(super) type Flushed = BTreeMap<(User, DocumentName), VersionVector>;
@@ -196,7 +190,6 @@ pub(crate) struct Shared {
     pub(super) earlier_relays: Vec<(User, String, Vec<u64>)>,
     /// Pairs of an address and an earlier one whose copies it may have.
     pub(super) related: Vec<(String, String)>,
-    batches: BTreeMap<(User, Rc<str>), Batch>,
     pub(super) key_history: Vec<KeyUse>,
     /// The attachments. Each write to them is a transaction of its own.
     pub(crate) files: BTreeMap<(User, FileId), LocalFile>,
@@ -213,7 +206,6 @@ impl Shared {
         };
         if let Some(own) = self.copies.get_mut(&(heir, name.clone())) {
             own.combine(&guest);
-            own.receipt = None;
             own.outbox.append(&mut guest.outbox);
         } else {
             guest.salt = Some(salt);
@@ -227,7 +219,6 @@ impl Shared {
 pub(super) struct Records {
     pub(super) comparisons: BTreeMap<User, ComparisonState>,
     pub(super) related: Vec<(String, String)>,
-    pub(super) batches: BTreeMap<(User, Rc<str>), Option<Batch>>,
     /// The replica ID that returns to a browser's pool. A failure drops it.
     pub(super) returned_id: Option<(ReplicaId, Lock)>,
 }
@@ -334,27 +325,11 @@ impl Disk {
     }
 
     pub(super) fn outbox(&self, user: User) -> Vec<OutboxRow> {
-        let mut rows = self.batch_rows(user);
+        let mut rows = Vec::new();
         for (name, copy) in self.visible_to(user) {
             rows.extend(copy.outbox.values().map(|it| OutboxRow {
                 name: name.clone(),
                 destination: it.clone(),
-                batch: None,
-            }));
-        }
-        rows
-    }
-
-    /// Returns the documents that the batches of a user and of the guest list.
-    pub(super) fn batch_rows(&self, user: User) -> Vec<OutboxRow> {
-        let mut rows = Vec::new();
-        for ((owner, key), (names, destination)) in &self.batches {
-            let signed_in = (*owner != User::Guest).then(|| owner.name().into());
-            let names = names.iter().filter(|_| [user, User::Guest].contains(owner));
-            rows.extend(names.map(|name| OutboxRow {
-                name: name.clone(),
-                destination: destination.clone(),
-                batch: Some((signed_in.clone(), key.clone())),
             }));
         }
         rows
@@ -398,7 +373,6 @@ impl Disk {
             self.comparisons.clear();
             self.earlier_relays.clear();
             self.related.clear();
-            self.batches.clear();
             self.key_history.clear();
             self.pool.clear();
         }
@@ -456,7 +430,6 @@ impl Disk {
         self.queue.is_empty()
             && self.records.comparisons.is_empty()
             && self.records.related.is_empty()
-            && self.records.batches.is_empty()
             && self.records.returned_id.is_none()
     }
 
@@ -477,10 +450,6 @@ impl Disk {
         }
         shared.comparisons.append(&mut self.records.comparisons);
         shared.related.append(&mut self.records.related);
-        for (key, batch) in std::mem::take(&mut self.records.batches) {
-            shared.batches.remove(&key);
-            shared.batches.extend(batch.map(|it| (key, it)));
-        }
         let mut flushed = Flushed::new();
         for (user, name, write) in self.queue.drain(..) {
             let copy = shared.copies.entry((user, name.clone())).or_default();
@@ -488,7 +457,6 @@ impl Disk {
             match write {
                 Write::Delta(delta, to) => {
                     copy.deltas.push(delta);
-                    copy.receipt = None;
                     copy.version.merge(&to);
                     let key = (user, name);
                     self.known.entry(key.clone()).or_default().merge(&to);
@@ -504,9 +472,6 @@ impl Disk {
                     copy.is_from_first_release = false;
                     copy.outbox.remove(&key);
                     copy.outbox.extend(entry.map(|it| (key, it)));
-                }
-                Write::Receipt(digest) => {
-                    (copy.receipt, copy.is_from_first_release) = (Some(digest), false);
                 }
                 Write::Origin(origin) => copy.origin = Some(origin),
                 Write::Journal(journal) => copy.journal = Some(journal),

@@ -90,7 +90,6 @@ impl io::Content<Client> for Content {
                 (copy.outbox).extend(entry.map(|it| (key.clone(), it.clone())));
             }
             Write::Origin(origin) => copy.origin = Some(origin.clone()),
-            Write::Receipt(digest) => copy.receipt = Some(digest),
             Write::Snapshot | Write::Owner => {}
         }
     }

@@ -67,13 +67,12 @@ impl io::Storage for Client {
         })
     }
 
-    async fn read_outbox(&self, _: Owner) -> Result<Vec<OutboxRow>, Failure> {
+    async fn read_outbox(&self, _: Owner, _: bool) -> Result<Vec<OutboxRow>, Failure> {
         let mut rows = Vec::new();
         for (name, copy) in &*self.copies.borrow() {
             rows.extend(copy.outbox.iter().map(|(_, destination)| OutboxRow {
                 name: name.clone(),
                 destination: destination.clone(),
-                batch: None,
             }));
         }
         Ok(rows)

@@ -247,7 +247,6 @@ impl io::Content<Client> for Content {
             DriverWrite::Outbox(key, entry) => {
                 self.put(Write::Outbox(key.to_string(), entry.cloned()));
             }
-            DriverWrite::Receipt(digest) => self.put(Write::Receipt(digest)),
             DriverWrite::Origin(origin) => self.put(Write::Origin(origin.clone())),
             DriverWrite::Owner => {}
         }

@@ -107,15 +107,12 @@ impl Client {
             )),
         };
         let own = (copy.outbox.iter()).map(|(key, it)| (Rc::from(&**key), it.clone()));
-        let batches = (host.disk.batch_rows(user).into_iter()).filter(|it| it.name == *name);
-        let batches = batches.filter_map(|it| Some((it.batch?.1, it.destination)));
         io::StoredCopy {
             owner,
             exists: stored.is_some_and(|it| it.salt.is_some() || !it.version.is_empty()),
             metadata,
-            receipt: copy.receipt,
             bytes: copy.bytes(),
-            outbox: own.chain(batches).collect(),
+            outbox: own.collect(),
             origin: copy.origin.clone(),
             records: copy,
         }
@@ -188,13 +185,13 @@ impl io::Storage for Client {
 
     async fn read_all(
         &self,
-        runs: &[Vec<DocumentName>],
+        names: &[DocumentName],
         owner: Owner,
     ) -> Result<Vec<(DocumentName, io::StoredCopy<StoredCopy>)>, Failure> {
         self.commit();
         self.wait_for_read().await?;
         let read = |name: &DocumentName| (name.clone(), self.stored_copy(name, owner.clone()));
-        let copies = runs.iter().flatten().map(read).collect();
+        let copies = names.iter().map(read).collect();
         // The copies can change while the result is on its way.
         let due = self.host().after_disk_latency();
         self.sleep_until(due, true).await;
@@ -235,7 +232,7 @@ impl io::Storage for Client {
         std::future::ready(host.disk.fault(host.now).is_none())
     }
 
-    async fn read_outbox(&self, user: Owner) -> Result<Vec<OutboxRow>, Failure> {
+    async fn read_outbox(&self, user: Owner, _: bool) -> Result<Vec<OutboxRow>, Failure> {
         self.wait_for_read().await?;
         let user = self.user_of(&user);
         Ok(self.host().disk.outbox(user))
@@ -262,10 +259,6 @@ impl io::Storage for Client {
                     name,
                     Write::Outbox(key.to_string(), Some(entry.clone())),
                 );
-            }
-            Record::Batch(key, batch) => {
-                let batch = batch.map(|(names, entry)| (names.to_vec(), entry.clone()));
-                disk.records.batches.insert((user, key.clone()), batch);
             }
         }
     }
