@@ -298,6 +298,32 @@ pub trait Connection {
     fn observe(&self, observer: Box<dyn Fn(Loss)>);
 }
 
+/// The sizes at which the table is reorganised. Connections with different limits can share their rows.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The most commits in the log, at least 1. Each connection reads the whole log first.
+    pub log_rows: usize,
+    /// A fold rewrites the log, so it also shortens one that is longer than this.
+    pub log_bytes_kept: usize,
+    /// New keys between two buckets get a bucket of their own from this size on. A first download thus rewrites nothing.
+    pub bucket_bytes_min: usize,
+    /// A larger bucket is split.
+    pub bucket_bytes_max: usize,
+    /// The most documents that one transaction of a migration converts.
+    pub migrated_documents: usize,
+}
+
+impl Limits {
+    /// The limits of every client.
+    pub const DEFAULT: Self = Self {
+        log_rows: 256,
+        log_bytes_kept: 32 << 10,
+        bucket_bytes_min: 8 << 10,
+        bucket_bytes_max: 128 << 10,
+        migrated_documents: 128,
+    };
+}
+
 /// The tasks and the randomness of a process, and what it keeps outside the backend.
 pub trait Environment {
     /// Runs a future in the background. It must not be polled during this call.
@@ -310,6 +336,11 @@ pub trait Environment {
     /// cannot see such marks, as in a worker. It then leases from a pool of its own.
     fn is_retired(&self, _replica: ReplicaId) -> Option<bool> {
         Some(false)
+    }
+
+    /// Returns the table's limits. A test lowers them, so that a few documents reach them.
+    fn limits(&self) -> Limits {
+        Limits::DEFAULT
     }
 
     /// Returns whether a fenced write waits for the caller after all, so that a closing page cannot complete it.

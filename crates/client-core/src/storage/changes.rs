@@ -6,7 +6,7 @@ use driftwood_crdt::VersionVector;
 use driftwood_crdt::codec::Writer;
 use driftwood_crdt::ordered::BTreeMap;
 
-use super::backend::{Environment, Key, Part, Range, Value, Write};
+use super::backend::{Environment, Key, Limits, Part, Range, Value, Write};
 use super::block::Entry;
 use super::copy::{self, CONTENT, HEAD, OUTSTANDING, push_field, push_keyed, tag};
 use super::layout::{COPY_SECTIONS, CopyId, DAMAGED, RECORDS, VIEWS};
@@ -246,7 +246,7 @@ impl Changes {
             .copies
             .values()
             .map(|it| it.content.len().min(it.head.len()));
-        sizes.sum::<usize>() >= fold::BUCKET_BYTES_MIN
+        sizes.sum::<usize>() >= Limits::DEFAULT.bucket_bytes_min
     }
 
     /// Adds changes that come after these.

@@ -399,7 +399,8 @@ impl Database {
 
     /// Shortens the log in the background, a few buckets at a time. A failure leaves it as it is.
     fn fold_if_due(&self) {
-        let is_due = |it: &Self| fold::is_due(&it.log.borrow(), it.fold_patience.get());
+        let is_due =
+            |it: &Self| fold::is_due(&it.log.borrow(), &*it.environment, it.fold_patience.get());
         if !is_due(self) || self.is_folding.replace(true) {
             return;
         }
@@ -409,7 +410,7 @@ impl Database {
                 let environment = me.environment.clone();
                 let folded = me.update_with(Rc::new(move |view| {
                     // Another tab may have folded the log meanwhile.
-                    Ok(if fold::is_due(view.log, 1) {
+                    Ok(if fold::is_due(view.log, &*environment, 1) {
                         fold::fold(view, &*environment, (&[], &[]), view.log.directory.stamps)
                     } else {
                         Vec::new()

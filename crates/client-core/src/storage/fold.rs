@@ -7,7 +7,7 @@ use std::rc::Rc;
 use driftwood_crdt::codec::Writer;
 use driftwood_crdt::ordered::{self, BTreeMap};
 
-use super::backend::{COMMITS, Environment, Key, Part, Range, Write};
+use super::backend::{COMMITS, Environment, Key, Limits, Part, Range, Write};
 use super::block::{self, Entry};
 use super::log::{self, BUCKETS, Bucket, Directory, Log, Stamps};
 use super::record::{Kind, Unreadable};
@@ -15,20 +15,14 @@ use super::view::View;
 use super::{copy, layout};
 
 /// Each connection reads the whole log first, so these limits bound its start.
-const LOG_ROWS_MAX: usize = 256;
 const LOG_STORED_BYTES_MAX: usize = 96 << 10;
 const LOG_BYTES_MAX: usize = 512 << 10;
-/// A fold rewrites the log, so it also shortens one that is longer than this.
-const LOG_BYTES_KEPT: usize = 32 << 10;
 /// The most buckets that a fold rewrites in order to shorten the log. That keeps it within one short task.
 const BUCKETS_PER_FOLD: usize = 4;
-const BUCKET_BYTES_MAX: usize = 128 << 10;
-/// New keys between two buckets get a bucket of their own from this size on. A first download thus rewrites nothing.
-pub(super) const BUCKET_BYTES_MIN: usize = 8 << 10;
 
 /// Returns whether the log exceeds `factor` times a limit.
-pub(super) fn is_due(log: &Log, factor: usize) -> bool {
-    log.rows / factor > LOG_ROWS_MAX
+pub(super) fn is_due(log: &Log, environment: &dyn Environment, factor: usize) -> bool {
+    log.rows / factor > environment.limits().log_rows
         || log.stored_bytes / factor > LOG_STORED_BYTES_MAX
         || log.bytes / factor > LOG_BYTES_MAX
 }
@@ -46,7 +40,11 @@ struct Group {
 }
 
 /// Divides sorted entries by the bucket whose range has them. A bucket has the keys of only one section, which is their first byte.
-fn group(directory: &Directory, entries: BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Group> {
+fn group(
+    directory: &Directory,
+    entries: BTreeMap<Vec<u8>, Vec<u8>>,
+    limits: &Limits,
+) -> Vec<Group> {
     let buckets = &directory.buckets;
     let mut runs = Vec::<((usize, bool, u8), Vec<Entry>)>::new();
     for entry in entries {
@@ -63,7 +61,7 @@ fn group(directory: &Directory, entries: BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Grou
         let has_section = |it: &usize| buckets.get(*it).is_some_and(|it| it.first[0] == section);
         let bucket = match () {
             () if is_inside => Some(index),
-            () if block::size_of(&entries) >= BUCKET_BYTES_MIN => None,
+            () if block::size_of(&entries) >= limits.bucket_bytes_min => None,
             () => [index.wrapping_sub(1), index].into_iter().find(has_section),
         };
         match groups.last_mut() {
@@ -98,14 +96,15 @@ pub(super) fn fold(
         pending.entry(key.clone()).or_default().extend(value);
         forced.entry(key.clone()).or_default();
     }
-    let mut groups = group(&log.directory, pending);
+    let limits = environment.limits();
+    let mut groups = group(&log.directory, pending, &limits);
     for group in &mut groups {
         group.is_chosen = group.entries.iter().any(|it| forced.contains_key(&it.0));
     }
     for _ in 0..BUCKETS_PER_FOLD {
         let rest = groups.iter_mut().filter(|it| !it.is_chosen);
         let rest: Vec<_> = rest.map(|it| (block::size_of(&it.entries), it)).collect();
-        if rest.iter().map(|it| it.0).sum::<usize>() > LOG_BYTES_KEPT
+        if rest.iter().map(|it| it.0).sum::<usize>() > limits.log_bytes_kept
             && let Some((_, largest)) = rest.into_iter().max_by_key(|it| it.0)
         {
             largest.is_chosen = true;
@@ -132,7 +131,7 @@ pub(super) fn fold(
         }
         let is_cleared = |key: &[u8]| forced.get(key).is_some_and(|it| !it.is_empty());
         let merged = merge(&base.unwrap_or_default(), group.entries, &is_cleared);
-        for entries in split(merged) {
+        for entries in split(merged, limits.bucket_bytes_max) {
             let bucket = Bucket::of(random_id(environment), &entries).expect("it has entries");
             let mut out = Writer::new();
             block::write_entries(&mut out, &entries);
@@ -164,9 +163,9 @@ fn merge(base: &[Entry], pending: Vec<Entry>, is_cleared: &dyn Fn(&[u8]) -> bool
 }
 
 /// Divides entries into buckets of about equal size.
-fn split(entries: Vec<Entry>) -> Vec<Rc<[Entry]>> {
+fn split(entries: Vec<Entry>, bytes_max: usize) -> Vec<Rc<[Entry]>> {
     let total = block::size_of(&entries);
-    let target = total / total.div_ceil(BUCKET_BYTES_MAX).max(1);
+    let target = total / total.div_ceil(bytes_max).max(1);
     let (mut buckets, mut bucket, mut size) = (Vec::new(), Vec::new(), 0);
     for entry in entries {
         if size > target {

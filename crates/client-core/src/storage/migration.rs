@@ -39,7 +39,6 @@ const OUTBOX: &str = "out";
 const REVISIONS: &str = "rev";
 const ERASED: &str = "erased";
 const BATCHES: &str = "batch";
-const DOCUMENTS_PER_TRANSACTION: usize = 128;
 
 /// Returns the range of all owners' rows in a section.
 fn of_all(kind: &str) -> Range {
@@ -62,7 +61,7 @@ pub(super) async fn run(database: &Database) -> Result<()> {
     copies.dedup();
     let mut left = copies.len();
     for of_owner in copies.chunk_by(|a, b| a.owner == b.owner) {
-        for chunk in of_owner.chunks(DOCUMENTS_PER_TRANSACTION) {
+        for chunk in of_owner.chunks(database.environment.limits().migrated_documents) {
             left -= chunk.len();
             let (chunk, is_last) = (chunk.to_vec(), left == 0);
             (database.update(move |view| Ok(convert(view, &chunk, is_last)))).await?;
