@@ -22,7 +22,11 @@ export type * from "./preview/types.js";
 
 interface Sources {
   /** Reads a row of each of the {@link owners}, and the heads of their copies under the same name or prefix. */
-  readonly read: <T>(section: string, name: string, isExact: boolean) => Promise<[T | undefined, Map<string, Head>][]>;
+  readonly read: <T>(
+    section: string,
+    name: string,
+    isExact: boolean,
+  ) => Promise<[row: T | undefined, heads: Map<string, Head>, key: string[]][]>;
   readonly relays: readonly string[];
   readonly getToken: () => Promise<string | undefined>;
   readonly signal: AbortSignal;
@@ -43,10 +47,12 @@ export function preview<V = DocSnapshot>(
   options: PreviewOptions<V> = {},
 ): Promise<Preview<V> | undefined> {
   return attempt<Preview<V>>(options, async ({ read, relays, getToken, signal }) => {
-    for (const [view, heads] of await read<[Uint8Array, V]>("view", name, true)) {
+    for (const [view, heads, key] of await read<[Uint8Array, V]>("view", name, true)) {
       const head = heads.get(name);
+      if (view && head?.isAt(view[0])) return { value: view[1], source: "device" };
+      if (view) await deleteView(options.namespace, key, view[0]);
       // The relay may lack this copy's latest changes.
-      if (head) return view && head.isAt(view[0]) ? { value: view[1], source: "device" } : undefined;
+      if (head) return undefined;
     }
     // A relay could forge the content of an encrypted document.
     if (options.vault || (isReserved(name) && options.plain !== true)) return undefined;
@@ -74,6 +80,13 @@ export function preview<V = DocSnapshot>(
     );
     return { value: fromRelay(content), source: "relay" };
   });
+}
+
+/** Deletes an outdated view, unless a tab has replaced it meanwhile. A tab that had missed an erasure may have stored it. */
+async function deleteView(namespace: string | undefined, key: string[], version: Uint8Array): Promise<void> {
+  const rows = (await begin(namespace))?.rows;
+  const stored = rows && (await result<[Uint8Array] | undefined>(rows.get(key)));
+  if (stored?.[0].join() === version.join()) rows?.delete(key);
 }
 
 /**
@@ -128,11 +141,12 @@ async function attempt<R>(
     const readStored: Sources["read"] = async (section, name, isExact) => {
       const [stores, all] = [storage === "memory" ? undefined : await begin(namespace), owners(ownerToken)];
       if (!stores) return [];
+      const keys = all.map((owner) => rowKey(section, owner, name));
       const [rows, heads] = await Promise.all([
-        Promise.all(all.map((owner) => result(stores.rows.get(rowKey(section, owner, name))))),
+        Promise.all(keys.map((key) => result(stores.rows.get(key)))),
         readHeads(stores, () => begin(namespace), all, name, isExact),
       ]);
-      return heads.map((own, index) => [rows[index], own]);
+      return heads.map((own, index) => [rows[index], own, keys[index]!]);
     };
     return read({ read: readStored, relays, getToken, signal: controller.signal });
   };
