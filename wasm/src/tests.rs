@@ -16,8 +16,16 @@ mod tabs;
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use driftwood_client_core::driver::io::{Content as _, Host as _};
+use driftwood_client_core::storage::backend::Range;
+use driftwood_client_core::storage::changes::Changes;
+use driftwood_client_core::storage::copy::StoredCopy;
+use driftwood_client_core::storage::database::Database;
+use driftwood_client_core::storage::layout::CopyId;
+use driftwood_client_core::storage::replica_pool::lock_name;
+use driftwood_client_core::storage::{adoption, inventory, loading};
 use driftwood_crdt::{Kind, Path, ReplicaId};
 use driftwood_sync::{DocumentName, Level};
 use js_sys::{Function, Object, Promise, Reflect};
@@ -30,8 +38,7 @@ use crate::runtime::client::{page_lifecycle, registry};
 use crate::runtime::document::Document;
 use crate::runtime::document::sink::Sink;
 use crate::setup::Setup;
-use crate::storage::database::Database;
-use crate::storage::replica_pool::lock_name;
+use crate::storage::opening;
 
 wasm_bindgen_test::wasm_bindgen_test_configure!(run_in_browser);
 
@@ -100,8 +107,8 @@ fn database_name() -> String {
     DATABASE.with_borrow(Clone::clone)
 }
 
-async fn database() -> Database {
-    Database::open(&database_name())
+async fn database() -> Rc<Database> {
+    opening::open(&database_name())
         .await
         .expect("IndexedDB is available")
 }
@@ -201,46 +208,85 @@ async fn stored(document: &Document) {
     .await;
 }
 
+fn guest_copy(name: &str) -> CopyId {
+    CopyId::new(None, &DocumentName::new(name).expect("the name is valid"))
+}
+
+/// Reads a document's copy over a new connection, as another tab would.
+async fn stored_copy(name: &str) -> StoredCopy {
+    let (database, id) = (database().await, guest_copy(name));
+    let copy = database.read(|view| StoredCopy::read(view, &id)).await;
+    copy.expect("the read succeeds")
+}
+
 /// The keys of a document's records.
-async fn records(name: &str) -> Vec<String> {
-    let range = crate::storage::database::prefix(&["rec", name]).expect("the key range is valid");
-    let keys = database()
-        .await
-        .keys(&range)
-        .await
-        .expect("keys can be read");
-    keys.iter()
-        .filter_map(|key| js_sys::Array::from(key).get(2).as_string())
-        .collect()
+async fn records(name: &str) -> Vec<Rc<str>> {
+    let records = stored_copy(name).await.records;
+    records.into_iter().map(|it| it.0).collect()
 }
 
-/// Deletes the records of a document without an entry in the removal log.
-async fn delete_records(database: &Database, name: &DocumentName) -> Result<bool, Failure> {
-    let ranges = crate::storage::layout::all_ranges(None, name)?.into_iter();
-    let deletes: Vec<_> = ranges.map(|range| (range.into(), None)).collect();
-    database.write(&deletes, &[])?.complete().await
+async fn assert_is_stored(document: &Document, text: &str) {
+    let copy = stored_copy(document.name.as_str()).await;
+    let loaded = loading::load(document.replica(), &copy.records, &copy.head.version);
+    let loaded = loaded.expect("the records load");
+    assert_eq!(loaded.doc.text("body").to_string(), text);
+    assert!(loaded.damaged.is_empty());
 }
 
-/// Simulates a full disk: until this value is dropped, every IndexedDB `put` throws.
+/// The values of some rows.
+async fn rows(range: Range) -> Vec<Vec<u8>> {
+    let database = database().await;
+    let values = database.read(|view| {
+        let rows = view.rows(range.clone()).iter();
+        rows.map(|it| it.1.bytes().into_owned()).collect()
+    });
+    values.await.expect("the read succeeds")
+}
+
+/// The names of the documents that `user` may open.
+async fn listed(user: Option<&str>) -> Vec<String> {
+    let database = database().await;
+    let names = database.read(|view| inventory::documents(view, user)).await;
+    let names = names.expect("the documents can be listed");
+    names.iter().map(ToString::to_string).collect()
+}
+
+/// Writes changes over a new connection, as another tab would.
+async fn store_elsewhere(changes: &Changes) {
+    let written = database().await.write(changes, None, Duration::ZERO);
+    written.await.expect("the write succeeds");
+}
+
+/// Deletes a guest copy without an entry in the removal log, as a tab does in which a user signs in.
+async fn adopt_elsewhere(name: &DocumentName) {
+    let database = database().await;
+    let adopted = adoption::adopt(&database, name, &"heir".into()).await;
+    adopted.expect("the copy moves");
+}
+
+/// Simulates a full disk: until this value is dropped, every IndexedDB `add` and `put` throws.
 struct FullDisk {
     stores: JsValue,
-    right: JsValue,
+    methods: [(JsValue, JsValue); 2],
 }
 
 impl FullDisk {
     fn new() -> Self {
-        let stores = Reflect::get(&host::global("IDBObjectStore"), &"prototype".into());
-        let stores = stores.expect("`IDBObjectStore` has a prototype");
-        let right = Reflect::get(&stores, &"put".into()).expect("the prototype has `put`");
-        let full = "throw new DOMException('no room', 'QuotaExceededError')";
-        Reflect::set(&stores, &"put".into(), &Function::new_no_args(full))
-            .expect("the property is writable");
-        Self { stores, right }
+        let stores = host::member(&host::global("IDBObjectStore"), "prototype");
+        let full = Function::new_no_args("throw new DOMException('no room', 'QuotaExceededError')");
+        let methods = ["add", "put"].map(|name| {
+            let method = host::member(&stores, name);
+            Reflect::set(&stores, &name.into(), &full).expect("the property is writable");
+            (name.into(), method)
+        });
+        Self { stores, methods }
     }
 }
 
 impl Drop for FullDisk {
     fn drop(&mut self) {
-        Reflect::set(&self.stores, &"put".into(), &self.right).expect("the property is writable");
+        for (name, method) in &self.methods {
+            Reflect::set(&self.stores, name, method).expect("the property is writable");
+        }
     }
 }

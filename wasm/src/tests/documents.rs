@@ -1,11 +1,11 @@
-use driftwood_crdt::ReplicaId;
+use driftwood_client_core::storage::backend::COMMITS;
+use driftwood_client_core::storage::record;
 use driftwood_crdt::checksum::crc32;
+use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Level};
-use js_sys::{Array, Uint8Array};
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
-use crate::storage::record;
 
 #[wasm_bindgen_test]
 async fn an_edit_is_visible_immediately_and_survives_a_reload() {
@@ -40,10 +40,7 @@ async fn an_edit_is_visible_immediately_and_survives_a_reload() {
     stored(&again).await;
     assert_eq!(again.doc.borrow().version().len(), 1);
     close(&again).await;
-    let listed = crate::storage::layout::list(&database().await, None)
-        .await
-        .expect("the documents can be listed");
-    assert!(listed.contains(&name));
+    assert!(listed(None).await.contains(&name));
 }
 
 #[wasm_bindgen_test]
@@ -145,10 +142,10 @@ async fn a_large_document_is_compacted_less_often() {
 }
 
 #[wasm_bindgen_test]
-async fn the_queued_version_of_a_keystroke_lists_only_its_own_replica() {
+async fn the_commit_of_a_keystroke_does_not_grow_with_the_number_of_replicas() {
     use_new_database();
     let document = open_plain(&unique("doc")).await;
-    for id in 1..=20 {
+    for id in 1..=40 {
         let mut other = driftwood_crdt::Doc::new(ReplicaId::new(id));
         let mut edit = other.edit(1);
         edit.counter("likes")
@@ -157,18 +154,14 @@ async fn the_queued_version_of_a_keystroke_lists_only_its_own_replica() {
         let delta = edit.commit().encode();
         document.import(&delta).expect("the delta merges");
     }
+    for letter in ["a", "b"] {
+        stored(&document).await;
+        write(&document, letter);
+    }
     stored(&document).await;
-    write(&document, "a");
-    document.commit();
-    // The first edit's transaction is still running, so this edit stays in the queue.
-    write(&document, "b");
-    document.commit();
-    let store = document.client.store().expect("IndexedDB is available");
-    let marked = store
-        .queued_version(&document.name)
-        .expect("the edit is queued");
-    assert_eq!(marked.len(), 1);
-    stored(&document).await;
+    let commits = rows(Range::numbered_from(COMMITS, 0)).await;
+    let size = commits.last().expect("there is a commit").len();
+    assert!(size < 40 * 8, "{size} bytes");
     close(&document).await;
 }
 
@@ -207,14 +200,9 @@ async fn closing_a_document_cancels_its_scheduled_compaction() {
 
 /// Overwrites one record of a document.
 async fn overwrite(name: &str, key: &str, bytes: &[u8]) {
-    let key = Array::of3(&"rec".into(), &name.into(), &key.into()).into();
-    let value = Uint8Array::from(bytes).into();
-    let db = database().await;
-    db.write(&[(key, Some(value))], &[])
-        .expect("the write can be queued")
-        .complete()
-        .await
-        .expect("the write succeeds");
+    let mut changes = Changes::default();
+    (changes.copy(&guest_copy(name))).put_record(key, bytes, &VersionVector::new());
+    store_elsewhere(&changes).await;
 }
 
 #[wasm_bindgen_test]
@@ -368,33 +356,18 @@ async fn an_export_can_be_imported_after_the_document_is_destroyed_and_recreated
 }
 
 #[wasm_bindgen_test]
-async fn externally_deleted_records_are_stored_again_with_the_next_change() {
+async fn a_guest_copy_that_another_tab_has_moved_is_stored_again_with_the_next_change() {
     use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
     stored(&document).await;
-    delete_records(&database().await, &document.name)
-        .await
-        .expect("the document can be deleted");
+    adopt_elsewhere(&document.name).await;
     assert!(records(&name).await.is_empty());
     write(&document, "b");
     stored(&document).await;
-    let listed = crate::storage::layout::list(&database().await, None)
-        .await
-        .expect("the documents can be listed");
-    assert!(listed.contains(&name));
-    // Load the stored records directly, as another tab would if this one crashed now.
-    let (_, found) = document
-        .client
-        .store()
-        .expect("the client has a store")
-        .read(&document.name)
-        .await
-        .expect("the read succeeds");
-    let loaded =
-        crate::storage::loading::load(document.replica(), &found).expect("the records load");
-    assert_eq!(loaded.doc.text("body").to_string(), "ba");
+    assert!(listed(None).await.contains(&name));
+    assert_is_stored(&document, "ba").await;
     close(&document).await;
 }
 

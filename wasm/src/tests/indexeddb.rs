@@ -1,27 +1,24 @@
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
-use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_client_core::Acks;
+use driftwood_client_core::storage::backend::{Key, Range, Write};
+use driftwood_client_core::storage::changes::Changes;
+use driftwood_client_core::storage::copy::StoredCopy;
+use driftwood_client_core::storage::inventory;
+use driftwood_client_core::storage::removal::Removal;
+use driftwood_client_core::storage::store::{Store, StoreEvent};
+use driftwood_crdt::ReplicaId;
 use driftwood_sync::DocumentName;
-use js_sys::{Array, Promise};
+use js_sys::Promise;
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::{sleep, unique, until};
 use crate::platform::host;
-use crate::storage::database::{Database, prefix};
 use crate::storage::indexeddb::timeout::while_busy;
-use crate::storage::layout::Key;
-use crate::storage::store::{Store, StoreEvent};
-
-fn key(parts: &[&str]) -> JsValue {
-    parts
-        .iter()
-        .map(|part| JsValue::from_str(part))
-        .collect::<Array>()
-        .into()
-}
+use crate::storage::opening;
 
 fn delete_database(name: &str) {
     let factory: web_sys::IdbFactory = host::global("indexedDB").unchecked_into();
@@ -33,44 +30,40 @@ fn delete_database(name: &str) {
 #[wasm_bindgen_test]
 async fn records_are_written_together_and_read_by_prefix() {
     let name = unique("db");
-    let db = Database::open(&name).await.expect("opening succeeds");
-    let put = |parts: &[&str], value: &str| (key(parts), Some(JsValue::from_str(value)));
-    let batch = [
+    let db = opening::open(&name).await.expect("opening succeeds");
+    let write = async |writes: Vec<Write>| {
+        let mut changes = Changes::default();
+        for write in writes {
+            changes.push(write);
+        }
+        let written = db.write(&changes, None, Duration::ZERO).await;
+        written.expect("the write succeeds");
+    };
+    let range = Range::under(Key::new(&["rec", "b"]));
+    let values = async || -> Vec<Vec<u8>> {
+        let values = db.read(|view| {
+            let rows = view.rows(range.clone()).iter();
+            rows.map(|it| it.1.bytes().into_owned()).collect()
+        });
+        values.await.expect("the read succeeds")
+    };
+    let put = |parts: &[&str], value: &str| Write::Put(Key::new(parts), value.as_bytes().into());
+    write(vec![
         put(&["rec", "b", "2"], "b2"),
         put(&["rec", "b", "1"], "b1"),
         put(&["rec", "bb", "1"], "no"),
         put(&["rec", "a", "1"], "no"),
-        put(&["doc", "b"], "no"),
-    ];
-    db.write(&batch, &[])
-        .expect("the write can be queued")
-        .complete()
-        .await
-        .expect("the write succeeds");
-    let range = prefix(&["rec", "b"]).expect("the key range is valid");
-    let values: Vec<_> = db
-        .read(std::slice::from_ref(&range))
-        .await
-        .expect("the read succeeds")
-        .into_iter()
-        .map(|(_, v)| v)
-        .collect();
-    assert_eq!(values, [JsValue::from("b1"), JsValue::from("b2")]);
-
-    db.write(&[(key(&["rec", "b", "1"]), None)], &[])
-        .expect("the write can be queued")
-        .complete()
-        .await
-        .expect("the write succeeds");
-    assert_eq!(db.keys(&range).await.expect("the read succeeds").len(), 1);
-    let all = [(range.clone().into(), None)];
-    let deleted = db
-        .write(&all, &[])
-        .expect("the write can be queued")
-        .complete()
-        .await;
-    deleted.expect("the deletion succeeds");
-    assert!(db.keys(&range).await.expect("the read succeeds").is_empty());
+        put(&["log", "b"], "no"),
+    ])
+    .await;
+    assert_eq!(values().await, [b"b1", b"b2"]);
+    write(vec![Write::Delete(Range::only(Key::new(&[
+        "rec", "b", "1",
+    ])))])
+    .await;
+    assert_eq!(values().await, [b"b2"]);
+    write(vec![Write::Delete(range.clone())]).await;
+    assert!(values().await.is_empty());
     delete_database(&name);
 }
 
@@ -95,13 +88,11 @@ async fn a_read_does_not_time_out_while_other_transactions_complete() {
 #[wasm_bindgen_test]
 async fn deleting_the_database_closes_an_open_connection() {
     let name = unique("db");
-    let db = Database::open(&name).await.expect("opening succeeds");
+    let db = opening::open(&name).await.expect("opening succeeds");
     delete_database(&name);
     until("the connection is closed", || !db.is_open()).await;
-    assert!(
-        db.write(&[(key(&["a"]), Some(JsValue::NULL))], &[])
-            .is_err()
-    );
+    let written = db.write(&Changes::default(), None, Duration::ZERO);
+    assert!(written.await.is_err());
 }
 
 #[wasm_bindgen_test]
@@ -109,7 +100,7 @@ async fn opening_a_database_with_a_newer_schema_fails() {
     let name = unique("db");
     let factory: web_sys::IdbFactory = host::global("indexedDB").unchecked_into();
     let request = factory
-        .open_with_u32(&name, 2)
+        .open_with_u32(&name, 1_000)
         .expect("IndexedDB accepts the request");
     let opened = Rc::new(RefCell::new(false));
     let done = Closure::once_into_js({
@@ -117,8 +108,8 @@ async fn opening_a_database_with_a_newer_schema_fails() {
         move || *opened.borrow_mut() = true
     });
     request.set_onsuccess(Some(done.unchecked_ref()));
-    until("schema version 2 is created", || *opened.borrow()).await;
-    let refused = Database::open(&name).await.err().expect("opening fails");
+    until("the later schema is created", || *opened.borrow()).await;
+    let refused = opening::open(&name).await.err().expect("opening fails");
     assert_eq!(refused.code, "FORMAT_TOO_NEW");
     let db: web_sys::IdbDatabase = request
         .result()
@@ -131,15 +122,15 @@ async fn opening_a_database_with_a_newer_schema_fails() {
 /// Returns a new store, and a list that collects its events as strings.
 async fn new_store(name: &str) -> (Rc<Store>, Rc<RefCell<Vec<String>>>) {
     let told = Rc::new(RefCell::new(Vec::new()));
-    let database = Database::open(name).await.expect("opening succeeds");
+    let database = opening::open(name).await.expect("opening succeeds");
     let store = Store::new(database, {
         let told = told.clone();
-        move |news| {
+        Box::new(move |news| {
             told.borrow_mut().push(match news {
                 StoreEvent::Flushed(versions) => {
                     let last = versions
-                        .values()
-                        .flat_map(VersionVector::iter)
+                        .iter()
+                        .flat_map(|it| it.1.iter())
                         .map(|(_, seq)| seq)
                         .max();
                     format!("flushed {}", last.unwrap_or(0))
@@ -149,21 +140,27 @@ async fn new_store(name: &str) -> (Rc<Store>, Rc<RefCell<Vec<String>>>) {
                 StoreEvent::Removed(_) => "removed".to_owned(),
                 StoreEvent::Disconnected | StoreEvent::Upgrading => return,
                 StoreEvent::Cleared(_) => "cleared".to_owned(),
+                StoreEvent::Damaged(_) => "damaged".to_owned(),
                 StoreEvent::Emptied => "emptied".to_owned(),
             });
-        }
+        })
     });
     (store, told)
 }
 
 fn put(store: &Rc<Store>, document: &DocumentName, seq: u64) {
-    store.put(Key::Document(document.clone()), vec![1]);
-    store.note_whole(document);
-    store.put(
-        Key::Record(document.clone(), seq.to_string().into()),
-        vec![1, 2, 3],
-    );
-    store.queue_version(document, &[(ReplicaId::new(1), seq)].into_iter().collect());
+    let to = [(ReplicaId::new(1), seq)].into_iter().collect();
+    store.queue(document, |changes| {
+        changes.set_metadata(&Acks::default(), 0);
+        changes.note_whole();
+        changes.put_record(&seq.to_string(), &[1, 2, 3], &to);
+    });
+}
+
+async fn record_count(store: &Store, document: &DocumentName) -> usize {
+    let id = store.copy_of(document);
+    let copy = store.database().read(|view| StoredCopy::read(view, &id));
+    copy.await.expect("the read succeeds").records.len()
 }
 
 #[wasm_bindgen_test]
@@ -178,16 +175,7 @@ async fn writes_queued_during_a_transaction_share_the_next_transaction() {
     assert!(told.borrow().is_empty(), "nothing is durable yet");
     until("all records are written", || store.is_idle()).await;
     assert_eq!(*told.borrow(), ["flushed 1", "flushed 100"]);
-    let (_, records) = store.read(&document).await.expect("the read succeeds");
-    assert_eq!(records.len(), 100);
-    assert_eq!(
-        records
-            .iter()
-            .map(|(key, _)| key)
-            .collect::<BTreeSet<_>>()
-            .len(),
-        100
-    );
+    assert_eq!(record_count(&store, &document).await, 100);
     delete_database(&name);
 }
 
@@ -215,15 +203,7 @@ async fn the_store_reconnects_and_reports_a_deleted_database_as_emptied() {
             "flushed 2"
         ]
     );
-    assert_eq!(
-        store
-            .read(&document)
-            .await
-            .expect("the read succeeds")
-            .1
-            .len(),
-        1
-    );
+    assert_eq!(record_count(&store, &document).await, 1);
     delete_database(&name);
 }
 
@@ -233,31 +213,22 @@ async fn documents_are_listed_and_destroyed() {
     let (store, _) = new_store(&name).await;
     for document in ["b", "a", "ab"] {
         let document = DocumentName::new(document).expect("the name is valid");
-        store.put(Key::Document(document.clone()), vec![1]);
         put(&store, &document, 1);
     }
     store.commit();
     until("the write succeeds", || store.is_idle()).await;
     let database = store.database();
-    let names = crate::storage::layout::list(&database, None)
-        .await
-        .expect("the documents can be listed");
-    assert_eq!(names, ["a", "ab", "b"]);
-    super::delete_records(
-        &database,
-        &DocumentName::new("a").expect("the name is valid"),
-    )
-    .await
-    .expect("the document can be deleted");
-    let names = crate::storage::layout::list(&database, None)
-        .await
-        .expect("the documents can be listed");
-    assert_eq!(names, ["ab", "b"]);
-    assert_eq!(
-        database
-            .keys(&prefix(&["rec", "a"]).expect("the key range is valid"))
-            .await,
-        Ok(Vec::new())
-    );
+    let listed = async || {
+        let names = database.read(|view| inventory::documents(view, None)).await;
+        let names = names.expect("the documents can be listed");
+        names.iter().map(ToString::to_string).collect::<Vec<_>>()
+    };
+    assert_eq!(listed().await, ["a", "ab", "b"]);
+    let first = DocumentName::new("a").expect("the name is valid");
+    let removal = Removal::of(&first, None, false);
+    let removed = removal.execute(database, Some((&first, None)), false).await;
+    assert_eq!(removed, Ok(Vec::new()));
+    assert_eq!(listed().await, ["ab", "b"]);
+    assert_eq!(record_count(&store, &first).await, 0);
     delete_database(&name);
 }

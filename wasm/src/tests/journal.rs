@@ -1,9 +1,9 @@
+use driftwood_client_core::storage::layout::JOURNALS;
+use driftwood_client_core::storage::record;
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
 use crate::bindings::document::RawDocument;
-use crate::storage::layout::Key;
-use crate::storage::record;
 
 async fn with_journal(name: &str) -> Rc<Document> {
     let document = open_plain(name).await;
@@ -63,11 +63,9 @@ async fn erased_content_is_removed_from_the_stored_journal() {
     raw.journal_name("a")
         .map_err(|failure| failure.code)
         .expect("the version can be named");
-    let key = Key::Journal(DocumentName::new(&name).expect("the name is valid"));
-    let store = document.client.store().expect("the client has a store");
+    let journals = || rows(Range::only(guest_copy(&name).row(JOURNALS)));
     let holds = || async {
-        let bytes = store.get(&key).await.expect("the read succeeds");
-        let bytes = bytes.expect("the journal is stored");
+        let bytes = journals().await.pop().expect("the journal is stored");
         assert!(matches!(
             record::decode(&bytes),
             Ok((record::Kind::Journal, _))
@@ -86,17 +84,8 @@ async fn erased_content_is_removed_from_the_stored_journal() {
     stored(&document).await;
     assert!(!holds().await);
     close(&document).await;
-    delete_records(&database().await, &document.name)
+    crate::bindings::device::remove(Some(&document.name), &setup(&[]), false)
         .await
-        .expect("the records can be deleted");
-    assert!(
-        database()
-            .await
-            .keys(
-                &crate::storage::database::prefix(&["log", &name]).expect("the key range is valid")
-            )
-            .await
-            .expect("the read succeeds")
-            .is_empty()
-    );
+        .expect("the document can be deleted");
+    assert!(journals().await.is_empty());
 }

@@ -198,7 +198,7 @@ async fn reopening_a_document_offline_reuses_its_temporary_replica_id() {
 }
 
 #[wasm_bindgen_test]
-async fn a_destroyed_document_is_recreated_under_a_new_replica_id() {
+async fn a_document_whose_copy_is_gone_is_recreated_under_a_new_replica_id() {
     use_new_database();
     let name = unique("doc");
     let document = open_plain(&name).await;
@@ -206,9 +206,7 @@ async fn a_destroyed_document_is_recreated_under_a_new_replica_id() {
     stored(&document).await;
     let before = document.replica();
     close(&document).await;
-    let of = DocumentName::new(&name).expect("the name is valid");
-    let destroyed = delete_records(&database().await, &of).await;
-    destroyed.expect("the records can be deleted");
+    adopt_elsewhere(&document.name).await;
     // Other devices may still have the changes under the old replica ID, so the new document must not reuse it.
     let again = open_plain(&name).await;
     write(&again, "b");

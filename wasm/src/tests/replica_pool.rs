@@ -1,9 +1,10 @@
+use driftwood_client_core::storage::replica_pool::{ids, lease};
+use driftwood_client_core::storage::store::Store;
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::{unique, unlocked, until_async};
 use crate::platform::locks::{LockResult, try_lock};
-use crate::storage::database::Database;
-use crate::storage::replica_pool::{ids, lease, retire};
+use crate::storage::opening;
 
 #[wasm_bindgen_test]
 async fn a_web_lock_is_busy_until_its_holder_drops_it() {
@@ -22,7 +23,7 @@ async fn a_web_lock_is_busy_until_its_holder_drops_it() {
 #[wasm_bindgen_test]
 async fn replica_ids_are_leased_exclusively_and_return_to_the_pool() {
     let name = unique("db");
-    let db = Database::open(&name).await.expect("opening succeeds");
+    let db = opening::open(&name).await.expect("opening succeeds");
     let (first, second) = (lease(&db, None).await, lease(&db, None).await);
     assert_ne!(first.replica, second.replica);
     let pool = ids(&db).await.expect("the read succeeds");
@@ -45,10 +46,10 @@ async fn replica_ids_are_leased_exclusively_and_return_to_the_pool() {
 #[wasm_bindgen_test]
 async fn a_retired_id_is_never_leased_again() {
     let name = unique("db");
-    let db = Database::open(&name).await.expect("opening succeeds");
+    let db = opening::open(&name).await.expect("opening succeeds");
     let first = lease(&db, None).await;
     let bad = first.replica;
-    retire(&db, bad).await.expect("the write succeeds");
+    assert!(Store::new(db.clone(), Box::new(drop)).retire(bad).await);
     drop(first);
     unlocked(bad).await;
     let next = lease(&db, Some(bad)).await;

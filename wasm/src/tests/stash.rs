@@ -1,14 +1,16 @@
+use driftwood_client_core::storage::record::Format;
+use driftwood_client_core::storage::removal::Removal;
+use driftwood_client_core::storage::{self, replica_pool};
 use driftwood_crdt::Doc;
-use js_sys::Uint8Array;
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
 use crate::platform::local_storage;
-use crate::storage::layout::Key;
-use crate::storage::record::Format;
-use crate::storage::removal::Removal;
-use crate::storage::replica_pool::{self, random_id};
 use crate::storage::stash::{self, ALL_REMOVALS, Changes};
+
+fn random_id() -> ReplicaId {
+    ReplicaId::new(host::random_u64())
+}
 
 /// Returns the changes of a new document with this text.
 fn changes(name: &str, owner: Option<&str>, text: &str) -> Changes {
@@ -22,7 +24,7 @@ fn changes(name: &str, owner: Option<&str>, text: &str) -> Changes {
         name: DocumentName::new(name).expect("the name is valid"),
         owner: owner.map(Rc::from),
         removals_seen: ALL_REMOVALS,
-        revision: Vec::new(),
+        extends_copy: false,
         outbox: Vec::new(),
         delta: delta.encode(),
         version: delta.to().clone(),
@@ -94,12 +96,7 @@ async fn a_replay_stores_changes_for_their_owner_only() {
     assert_eq!(stash::replay(&database, &database_name()).await, Ok(()));
     assert_eq!(text_of(&guest).await, "open");
     assert_eq!(text_of(&private).await, "");
-    let names = crate::storage::layout::list(&database, Some("u1")).await;
-    assert!(
-        names
-            .expect("the documents can be listed")
-            .contains(&private)
-    );
+    assert!(listed(Some("u1")).await.contains(&private));
 }
 
 #[wasm_bindgen_test]
@@ -112,9 +109,9 @@ async fn a_replay_skips_a_document_that_was_destroyed_later() {
     };
     let removal = Removal::of(&unaware.name, None, false);
     let executed = removal
-        .execute(&database, Some((&unaware.name, None)))
+        .execute(&database, Some((&unaware.name, None)), false)
         .await;
-    assert_eq!(executed, Ok(()));
+    assert_eq!(executed, Ok(Vec::new()));
     stash::write(&database_name(), "", &[unaware], &[]);
     assert_eq!(stash::replay(&database, &database_name()).await, Ok(()));
     assert!(stashed(&database_name()).is_empty());
@@ -193,15 +190,12 @@ async fn an_edit_is_replayed_although_a_sibling_has_stored_the_remote_change_aft
     assert!(document.import(&remote.delta).is_ok());
     page_lifecycle::suspend(&document.client);
     drop(full);
-    let (key, record) = remote.record().expect("there is a change");
-    let row = |key: Key, bytes: &[u8]| (key.to_js(None), Some(Uint8Array::from(bytes).into()));
-    let rows = [
-        row(Key::Revision(remote.name.clone()), key.as_bytes()),
-        row(Key::Record(remote.name.clone(), key), &record),
-    ];
-    let sibling = database.write(&rows, &[]).expect("the write begins");
+    let (key, record, to) = remote.record().expect("there is a change");
+    let mut stored = storage::changes::Changes::default();
+    (stored.copy(&guest_copy(&name))).put_record(&key, &record, &to);
+    let sibling = database.write(&stored, None, Duration::ZERO);
     let replay = stash::replay(&database, &database_name());
-    assert!(sibling.complete().await.is_ok() && replay.await.is_ok());
+    assert!(sibling.await.is_ok() && replay.await.is_ok());
     assert!(records(&name).await.len() > 1);
     page_lifecycle::resume(&document.client);
     close(&document).await;

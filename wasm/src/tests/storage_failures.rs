@@ -2,21 +2,12 @@
 
 use std::cell::Cell;
 
-use js_sys::Uint8Array;
+use driftwood_client_core::storage::backend::{COMMITS, Key};
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
 use crate::bindings::document::RawDocument;
 use crate::runtime::client::siblings;
-
-async fn assert_is_stored(document: &Document, text: &str) {
-    let store = document.client.store().expect("the client has a store");
-    let (_, records) = store.read(&document.name).await.expect("the read succeeds");
-    let loaded =
-        crate::storage::loading::load(document.replica(), &records).expect("the records load");
-    assert_eq!(loaded.doc.text("body").to_string(), text);
-    assert!(loaded.damaged.is_empty());
-}
 
 #[wasm_bindgen_test]
 async fn compaction_on_a_full_disk_keeps_the_existing_records() {
@@ -46,15 +37,10 @@ async fn erased_content_is_removed_from_the_stored_records() {
     use_new_database();
     let name = unique("doc");
     let holds = || async {
-        let range =
-            crate::storage::database::prefix(&["rec", &name]).expect("the key range is valid");
-        let all = database()
-            .await
-            .read(&[range])
-            .await
-            .expect("the read succeeds");
-        let mut all = all.iter().map(|(_, bytes)| Uint8Array::new(bytes).to_vec());
-        all.any(|bytes| bytes.windows(9).any(|part| part == b"TOPSECRET"))
+        let mut all = rows(Range::numbered_from(COMMITS, 0)).await;
+        all.append(&mut rows(Range::under(Key::new(&["bucket"]))).await);
+        assert!(all.iter().all(|it| it[6] == 0), "no row is compressed");
+        (all.iter()).any(|bytes| bytes.windows(9).any(|part| part == b"TOPSECRET"))
     };
     let document = open_plain(&name).await;
     let body = Path::root("body", Kind::Text);
@@ -149,13 +135,12 @@ async fn a_continuously_edited_document_still_syncs_and_closes() {
 }
 
 #[wasm_bindgen_test]
-async fn deleted_records_are_stored_again_even_if_an_acknowledgement_is_written_first() {
+async fn a_moved_guest_copy_is_stored_again_even_if_an_acknowledgement_is_written_first() {
     use_new_database();
     let document = open_plain(&unique("doc")).await;
     write(&document, "a");
     stored(&document).await;
-    let destroyed = delete_records(&database().await, &document.name).await;
-    destroyed.expect("the records can be deleted");
+    adopt_elsewhere(&document.name).await;
     document.store_metadata();
     document.client.store_acks();
     write(&document, "b");
@@ -216,11 +201,8 @@ async fn a_write_retried_after_reopening_is_merged_into_the_open_document() {
 #[wasm_bindgen_test]
 async fn a_blocked_event_loop_does_not_time_out_opening_the_database() {
     use_new_database();
-    let opening = host::promise(async {
-        Database::open(&database_name())
-            .await
-            .map(|_| JsValue::TRUE)
-    });
+    let opening =
+        host::promise(async { opening::open(&database_name()).await.map(|_| JsValue::TRUE) });
     // After one microtask, the request to open the database has been made.
     JsFuture::from(Promise::resolve(&JsValue::NULL))
         .await
