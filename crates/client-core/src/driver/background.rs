@@ -94,9 +94,11 @@ impl<S: Shell> Driver<S> {
         let mut entries = Vec::new();
         if shell.is_connected() && self.options.has_outbox() {
             self.commit_unless_failing();
+            // A running batch answers for its entries, even if it ends during the read.
+            let batched = self.batches.uploading_edits();
             match shell.read_outbox(owner.clone(), is_exact).await {
                 Ok(mut rows) => {
-                    rows.retain(|it| !self.batches.is_uploading_edit(&it.name));
+                    rows.retain(|it| batched.binary_search(&it.name).is_err());
                     entries.extend(rows.into_iter().map(|it| (it.name, it.destination)));
                     if self.storage.hides_unsent.take() {
                         self.update(Core::storage_readable);

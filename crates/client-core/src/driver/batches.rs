@@ -88,10 +88,11 @@ impl<S: Shell> Batches<S> {
         self.members.borrow().contains_key(name)
     }
 
-    /// Returns whether a running batch answers for a document's outbox entry.
-    pub(super) fn is_uploading_edit(&self, name: &DocumentName) -> bool {
-        (self.get(name))
-            .is_some_and(|it| it.is_edited && it.upload.is_some() && it.document.is_draft())
+    /// Returns the closed documents whose edits a batch uploads, in order.
+    pub(super) fn uploading_edits(&self) -> Vec<DocumentName> {
+        let mut names = self.edited();
+        names.retain(|name| self.get(name).is_some_and(|it| it.upload.is_some()));
+        names
     }
 
     /// Returns the closed documents whose edits are being stored or uploaded.

@@ -220,7 +220,7 @@ impl<S: Shell> Workspace<S> {
     async fn update_index(&self) -> Result<(), S::Error> {
         let indexing = &self.indexing;
         let mut names: Vec<_> = indexing.dirty.borrow().iter().cloned().collect();
-        // The index reads a copy that another tab has written, and that read finds its outbox entry too.
+        // Otherwise the index reads each copy that another tab has written, and with it that tab's outbox entries.
         let is_poll = names.is_empty();
         loop {
             let rest = names.split_off(names.len().min(DOCUMENTS_PER_UPDATE));
