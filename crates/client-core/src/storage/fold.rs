@@ -16,7 +16,7 @@ use super::{copy, layout};
 
 /// Each connection reads the whole log first, so these limits bound its start.
 const LOG_STORED_BYTES_MAX: usize = 96 << 10;
-const LOG_BYTES_MAX: usize = 512 << 10;
+const LOG_BYTES_MAX: usize = 1 << 20;
 /// The most buckets that a fold rewrites in order to shorten the log. That keeps it within one short task.
 const BUCKETS_PER_FOLD: usize = 4;
 
