@@ -208,6 +208,12 @@ async fn stored(document: &Document) {
     .await;
 }
 
+/// Waits until a write of the document's store has failed.
+async fn failed(document: &Document) {
+    let store = document.client.store().expect("the client has a store");
+    until("the write fails", || store.failure().is_some()).await;
+}
+
 fn guest_copy(name: &str) -> CopyId {
     CopyId::new(None, &DocumentName::new(name).expect("the name is valid"))
 }
@@ -272,7 +278,8 @@ struct FullDisk {
 
 impl FullDisk {
     fn new() -> Self {
-        let stores = host::member(&host::global("IDBObjectStore"), "prototype");
+        let stores = Reflect::get(&host::global("IDBObjectStore"), &"prototype".into());
+        let stores = stores.expect("`IDBObjectStore` has a prototype");
         let full = Function::new_no_args("throw new DOMException('no room', 'QuotaExceededError')");
         let methods = ["add", "put"].map(|name| {
             let method = host::member(&stores, name);

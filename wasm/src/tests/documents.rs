@@ -159,7 +159,7 @@ async fn the_commit_of_a_keystroke_does_not_grow_with_the_number_of_replicas() {
         write(&document, letter);
     }
     stored(&document).await;
-    let commits = rows(Range::numbered_from(COMMITS, 0)).await;
+    let commits = rows(Range::numbered_from(COMMITS, 1)).await;
     let size = commits.last().expect("there is a commit").len();
     assert!(size < 40 * 8, "{size} bytes");
     close(&document).await;

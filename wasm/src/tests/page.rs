@@ -155,14 +155,7 @@ async fn closing_a_document_retries_a_write_that_failed_on_a_full_disk() {
     write(&document, "a");
     let full = FullDisk::new();
     document.commit();
-    assert!(
-        document
-            .client
-            .store()
-            .expect("the client has a store")
-            .failure()
-            .is_some()
-    );
+    failed(&document).await;
     drop(full);
     close(&document).await;
     let again = open_plain(&name).await;
@@ -225,6 +218,8 @@ async fn a_pooled_replica_id_needs_confirmation_once_a_relay_is_configured() {
         write(&document, "a");
         close(&document).await;
     }
+    // Simulate a later page load. A page keeps trusting an ID that it has created.
+    let _forgotten = registry::process().take_ids(&setup(&[]), None, &guest_copy(&name).name);
     let opened = open(&name, setup(&[NOWHERE]), &Heard::default()).await;
     let document = opened.expect("opening succeeds");
     write(&document, "b");

@@ -166,6 +166,7 @@ async fn a_guest_copy_that_could_not_be_adopted_is_stashed_whole_for_its_user() 
     write(&document, "user ");
     page_lifecycle::suspend(&document.client);
     let changes = stash::documents(&database_name()).remove(0);
+    failed(&document).await;
     drop(full);
     let mut alone = Doc::new(random_id());
     assert!(alone.merge_encoded(&changes.delta).is_ok());

@@ -37,7 +37,7 @@ async fn erased_content_is_removed_from_the_stored_records() {
     use_new_database();
     let name = unique("doc");
     let holds = || async {
-        let mut all = rows(Range::numbered_from(COMMITS, 0)).await;
+        let mut all = rows(Range::numbered_from(COMMITS, 1)).await;
         all.append(&mut rows(Range::under(Key::new(&["bucket"]))).await);
         assert!(all.iter().all(|it| it[6] == 0), "no row is compressed");
         (all.iter()).any(|bytes| bytes.windows(9).any(|part| part == b"TOPSECRET"))
