@@ -789,16 +789,6 @@ impl Node {
         self.workspaces.get(prefix).map_or(&[], |it| &it.cursor)
     }
 
-    /// As [`Self::workspace_entries`], starting after a name.
-    pub fn workspace_entries_after<'a>(
-        &'a self,
-        prefix: &str,
-        name: &'a DocumentName,
-    ) -> impl Iterator<Item = &'a WorkspaceEntry> {
-        let workspace = self.workspaces.get(prefix).into_iter();
-        workspace.flat_map(|it| it.index.entries_after(name))
-    }
-
     /// The entries of a workspace in name order, including deleted documents.
     pub fn workspace_entries(&self, prefix: &str) -> impl Iterator<Item = &WorkspaceEntry> {
         self.workspaces

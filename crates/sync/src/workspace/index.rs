@@ -83,17 +83,6 @@ impl Index {
         self.entries.values()
     }
 
-    pub(crate) fn entries_after(
-        &self,
-        name: &DocumentName,
-    ) -> impl Iterator<Item = &WorkspaceEntry> {
-        let after = (
-            std::ops::Bound::Excluded(name.clone()),
-            std::ops::Bound::Unbounded,
-        );
-        self.entries.range(after).map(|(_, entry)| entry)
-    }
-
     pub(super) fn totals(&self) -> WorkspaceStatus {
         self.totals
     }
