@@ -56,20 +56,20 @@ test.each(["destroy", "wipe"])(
   },
 );
 
-test("update keeps at most 64 documents open", async () => {
+test("update keeps at most 256 documents in memory", async () => {
   const issues = await openIssues();
   let [edited, finished, mostOpen] = [0, 0, 0];
   const edit = (doc: Doc<Issue>): void => {
     close(doc);
     mostOpen = Math.max(mostOpen, ++edited - finished);
   };
-  await issues.update(numbered(300), edit, {
+  await issues.update(numbered(1000), edit, {
     onProgress: ({ done }) => {
       finished = done;
     },
   });
-  expect(mostOpen).toBeLessThanOrEqual(64);
-  expect(finished).toBe(300);
+  expect(mostOpen).toBeLessThanOrEqual(256);
+  expect(finished).toBe(1000);
 });
 
 test("callbacks that wait do not hold up the other documents", async () => {
