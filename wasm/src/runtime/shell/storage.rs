@@ -118,7 +118,11 @@ impl Storage for Client {
             return Ok(());
         }
         let database = opening::connect(&self.database(), extra).await?;
-        database.migrate().await?;
+        database.migrate().await.map_err(|error| match error.code {
+            // That code would tell the app that a write is retried, but its documents are only in memory.
+            "STORAGE_FAILED" => Failure::new("STORAGE_UNAVAILABLE", error.message),
+            _ => error.into(),
+        })?;
         let setup = self.setup.borrow().clone();
         // A client without a relay leaves the move to a later one. After a failure, the next start tries again.
         if !setup.relays.is_empty()
