@@ -29,9 +29,9 @@ test("two tabs share an encrypted document across a reload, including an edit th
   relay,
 }) => {
   const sibling = await newTab(tab);
-  const frames: (string | Buffer)[] = [];
+  const frames: string[] = [];
   for (const it of [tab, sibling]) {
-    it.page.on("websocket", (socket) => socket.on("framesent", ({ payload }) => frames.push(payload)));
+    it.page.on("websocket", (socket) => socket.on("framesent", ({ payload }) => frames.push(payload.toString())));
     await openEncrypted(it, []);
     await it.write(SECRET);
   }
