@@ -16,6 +16,7 @@ pub mod adoption;
 pub mod backend;
 mod block;
 pub mod changes;
+pub mod collection;
 pub mod compaction;
 pub mod comparison;
 pub mod copy;

@@ -11,13 +11,13 @@
 //! Other devices need no protection: the sync protocol fetches missing tombstones from the sender.
 
 use driftwood_client_core::driver::io::Content as _;
-use driftwood_client_core::gc::{self, Peers, Scan};
+use driftwood_client_core::gc::{self, Peers};
 use driftwood_client_core::storage::changes::Rewrite;
+use driftwood_client_core::storage::collection::Progress;
 use driftwood_client_core::storage::layout::TOMBSTONES;
 use driftwood_client_core::storage::loading::Loaded;
 use driftwood_client_core::storage::record::{self, Format, Kind};
-use driftwood_crdt::codec::{Reader, Writer};
-use driftwood_crdt::{Doc, VersionVector};
+use driftwood_crdt::Doc;
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::{JsFuture, future_to_promise};
 
@@ -27,45 +27,6 @@ use crate::runtime::document::collector::VERIFIED_MS;
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 const BACKUP_MS: u64 = 2 * VERIFIED_MS;
-
-/// The stored state of garbage collection, which survives a page load. Losing it only delays collection.
-#[derive(Default)]
-struct Progress {
-    scan: Scan,
-    has_custom_transport: bool,
-}
-
-impl Progress {
-    fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::new();
-        // The format has a third time, which is unused.
-        for time in [self.scan.scanned_ms, self.scan.attempted_ms, 0] {
-            out.varint(time);
-        }
-        out.byte(self.has_custom_transport.into());
-        self.scan.version.write(&mut out);
-        out.bytes(&self.scan.ages);
-        record::encode(Kind::Tombstones, &out.into_vec())
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let (Kind::Tombstones, payload) = record::decode(bytes).ok()? else {
-            return None;
-        };
-        let mut input = Reader::new(payload);
-        let (scanned_ms, attempted_ms) = (input.varint().ok()?, input.varint().ok()?);
-        input.varint().ok()?;
-        Some(Self {
-            has_custom_transport: input.byte().ok()? != 0,
-            scan: Scan {
-                scanned_ms,
-                attempted_ms,
-                version: VersionVector::read(&mut input).ok()?,
-                ages: input.bytes().ok()?.to_vec(),
-            },
-        })
-    }
-}
 
 impl Document {
     /// Starts garbage collection if a check is due. Called after every change.
