@@ -12,6 +12,7 @@ mod purges;
 mod removals;
 mod repairs;
 mod status;
+mod traces;
 mod versions;
 mod waits;
 

@@ -12,8 +12,8 @@ use driftwood_sync::{Backoff, DocumentName, Frame, Input, LinkId};
 
 pub(crate) use self::app::Shell;
 pub(crate) use self::client::Failure;
+use self::client::format_of;
 pub(crate) use self::disk::Removal;
-use self::disk::Write;
 pub(crate) use self::files::{Code, Files, LocalFile, Request};
 pub(crate) use self::host::{Effect, Host, TabNotice};
 use crate::content::{self, Edit};
@@ -99,7 +99,6 @@ impl Device {
     fn start(&mut self) {
         let host = &mut self.host;
         host.reset_clock();
-        host.disk.open();
         let shell = Shell::start(host);
         let dialler = Dialler::new(Backoff::new(host.rng.next()), host.now);
         self.process = Some(Process {
@@ -109,9 +108,15 @@ impl Device {
         });
     }
 
-    /// Ends the client at once. The transaction that was under way may have completed.
+    /// Ends the client at once. Some of its running transactions may still commit.
     pub(crate) fn cut_power(&mut self) {
+        let survivors = self.host.rng.pick(&[0, 0, 0, 0, 1, 2]);
+        self.end_client(survivors);
+    }
+
+    fn end_client(&mut self, survivors: usize) {
         let host = &mut self.host;
+        host.disk.close(survivors);
         if let Some(Process { shell, dialler, .. }) = self.process.take() {
             let (relay, tab) = (dialler.link, shell.tab_link());
             host.effects.extend(relay.map(|it| Effect::Send(it, None)));
@@ -119,10 +124,6 @@ impl Device {
                 .extend(tab.map(|it| Effect::SendToTab(it, None)));
         }
         (self.cached_until, self.signed_out_until) = (None, None);
-        if host.rng.one_in(3) {
-            host.disk.commit(host.now);
-        }
-        host.disk.cut_power();
     }
 
     /// Leaves the page, which the browser either keeps until a time or loads again.
@@ -137,8 +138,7 @@ impl Device {
             self.host
                 .effects
                 .retain(|it| !matches!(it, Effect::Reached(..)));
-            self.host.disk.cut_power();
-            self.cut_power();
+            self.end_client(0);
         }
     }
 
@@ -153,11 +153,12 @@ impl Device {
     pub(crate) fn remove(&mut self, removal: &Removal) -> bool {
         let host = &self.host;
         let is_running = self.shell().is_some_and(|it| !it.is_signed_out);
-        let succeeds = is_running && !host.disk.is_broken(host.now);
-        if succeeds {
-            self.with(|shell, host| shell.remove(host, removal));
-        }
-        succeeds
+        let may_try = is_running && !host.disk.is_broken(host.now);
+        let Some(entry) = may_try.then(|| host.disk.remove(removal)).flatten() else {
+            return false;
+        };
+        self.with(|shell, host| shell.announce_removal(host, &entry));
+        true
     }
 
     /// Keeps the app from opening anything until a time.
@@ -189,12 +190,7 @@ impl Device {
     pub(crate) fn set_relay(&mut self, has_relay: bool) {
         let host = &mut self.host;
         if host.setup.profile == Profile::Browser {
-            let address = host.relay_address();
-            for (user, state) in std::mem::take(&mut host.disk.comparisons) {
-                (host.disk.earlier_relays).push((user, address.clone(), state.epochs));
-            }
             (host.has_relay, host.address) = (has_relay, host.address + 1);
-            host.disk.listings.clear();
         }
     }
 
@@ -215,27 +211,19 @@ impl Device {
         process.files = Files::default();
         host.user = host.user.other();
         if !process.shell.switch_user(host) {
-            host.disk.commit(host.now);
-            self.cut_power();
+            process.shell.commit_before_exit(host);
+            self.end_client(usize::MAX);
         }
     }
 
-    /// Stores an edit as the first release of the npm package does: without an outbox entry. The client must not be running.
+    /// Stores an edit as the first release of the npm package does: without an outbox entry. No tab may be running.
     pub(crate) fn edit_with_first_release(&mut self, name: &DocumentName, edit: Edit) {
         let host = &mut self.host;
-        let copy = host.disk.copy(host.user, name).cloned().unwrap_or_default();
-        if let Some(delta) = host.edit(
-            name,
-            (&mut copy.load(host.rng.replica()), &mut Editor::default()),
-            edit,
-        ) {
-            let write = Write::Delta(delta.encode().into(), delta.to().clone());
-            host.disk.put(host.user, name, write);
-            let is_stored = host.disk.commit(host.now).is_some();
-            host.disk.cut_power();
-            if is_stored {
-                host.disk.mark_first_release(host.user, name);
-            }
+        let copy = host.disk.copy(host.user, name).unwrap_or_default();
+        let mut doc = copy.load(host.rng.replica());
+        let delta = host.edit(name, (&mut doc, &mut Editor::default()), edit);
+        if let Some(delta) = delta.filter(|_| host.disk.fault(host.now).is_none()) {
+            (host.disk).write_with_first_release((host.user, name), format_of(name), &delta);
         }
     }
 

@@ -79,6 +79,16 @@ pub struct Tally {
     pub early_sends: usize,
     /// A device lacked a key.
     pub missing_keys: usize,
+    /// A device replaced a copy's records with a snapshot.
+    pub compactions: usize,
+    /// A device's rows were searched for an erased secret.
+    pub erased_rows: usize,
+    /// A device ended with buckets.
+    pub folded_disks: usize,
+    /// A write committed although it reported a failure.
+    pub false_failures: usize,
+    /// A migration was killed between two of its transactions.
+    pub killed_migrations: usize,
 }
 
 /// Plays a story and checks the promises. `prints_trace` prints each step and message.

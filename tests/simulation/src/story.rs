@@ -40,6 +40,11 @@ impl User {
         }
     }
 
+    /// Returns the owner of the user's stored copies.
+    pub(crate) fn owner(self) -> Option<&'static str> {
+        (self != Self::Guest).then(|| self.name())
+    }
+
     pub(crate) fn other(self) -> Self {
         match self {
             Self::Ann => Self::Bob,
@@ -188,9 +193,9 @@ pub(crate) enum Use {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskFault {
-    /// Writes fail.
+    /// Writes fail, unless they only delete.
     Full,
-    /// Reads fail too.
+    /// Reads fail too, and some of the failed writes commit.
     Broken,
 }
 

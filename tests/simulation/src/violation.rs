@@ -122,6 +122,8 @@ pub(crate) enum Kind {
     ErasedContentStays(String),
     /// A destroyed or wiped change is stored again without a relay's help, or a signed-out app has stored a document.
     RemovedCopyReturns,
+    /// A part of a copy is still stored when its removal has committed.
+    RemovedCopyStays(String),
     /// A workspace lists a purged document, or a relay has got it back.
     PurgedDocumentReturns,
     /// A purged document counts as unsent, although the relay had all its changes or the app was not told of the purge.
@@ -218,9 +220,10 @@ impl Violation {
             | Kind::UpdatedAsEmpty
             | Kind::OpenedBehind
             | Kind::CrossedAccounts => Promise::CopiesAgree,
-            Kind::RemovedCopyReturns | Kind::PurgedDocumentReturns | Kind::RevokedButListed => {
-                Promise::RemovalsLast
-            }
+            Kind::RemovedCopyReturns
+            | Kind::RemovedCopyStays(_)
+            | Kind::PurgedDocumentReturns
+            | Kind::RevokedButListed => Promise::RemovalsLast,
             Kind::NamedVersionChanged(_) => Promise::NamedVersionsStay,
             Kind::ErasedContentStays(_) => Promise::ErasedContentGoes,
         }

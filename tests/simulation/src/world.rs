@@ -69,6 +69,9 @@ impl World {
         };
         for index in 0..world.devices.len() {
             world.devices[index].host.has_sibling = world.monitor.sibling(index).is_some();
+            if let Some(first) = setup.devices[index].tab_of {
+                world.devices[index].host.disk = world.devices[first].host.disk.for_sibling();
+            }
         }
         world.set_time(START_MS);
         world

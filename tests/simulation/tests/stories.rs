@@ -65,7 +65,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 28] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 33] {
     let Tally {
         collections,
         loans,
@@ -95,6 +95,11 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 28] {
         erased_copies,
         early_sends,
         missing_keys,
+        compactions,
+        erased_rows,
+        folded_disks,
+        false_failures,
+        killed_migrations,
     } = *tally;
     [
         ("a collection of tombstones", collections > 0),
@@ -125,6 +130,11 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 28] {
         ("an erased copy", erased_copies > 0),
         ("an edit that is sent before it is stored", early_sends > 0),
         ("a missing key", missing_keys > 0),
+        ("a compaction", compactions > 0),
+        ("a search of rows for a secret", erased_rows > 0),
+        ("a fold", folded_disks > 0),
+        ("a failed write that commits", false_failures > 0),
+        ("a killed migration", killed_migrations > 0),
     ]
 }
 

@@ -130,7 +130,7 @@ impl World {
     pub(super) fn check_recoveries(&mut self) {
         let mut wrong = Vec::new();
         for (index, device) in self.devices.iter().enumerate() {
-            for ((_, name), stored) in &device.host.disk.copies {
+            for ((_, name), stored) in &device.host.disk.contents().copies {
                 let Some(saved) = &stored.expired else {
                     continue;
                 };

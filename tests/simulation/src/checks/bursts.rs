@@ -42,7 +42,7 @@ impl World {
             let is_failing = self.devices[index]
                 .shell()
                 .is_some_and(Shell::has_failed_write);
-            if is_failing || disk.fault.is_some() || disk.has_new_removals() {
+            if is_failing || disk.last_fault().is_some() || disk.has_new_removals() {
                 return;
             }
             let is_stored = disk.version(edit.user, &edit.name).contains(edit.dot);

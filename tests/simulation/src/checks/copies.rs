@@ -73,6 +73,10 @@ impl World {
                     self.report_on(Kind::UnreadableLog(error.explanation()), device, &name);
                 }
             }
+            Effect::Compacted => self.monitor.tally.compactions += 1,
+            Effect::Erased(user, name, version, records) => {
+                self.check_erased_rows(device, (user, &name), &version, &records);
+            }
             Effect::Collected => self.monitor.tally.collections += 1,
             Effect::FileSaved(id) => self.check_saved_file(device, &id),
             Effect::Send(..) | Effect::SendToTab(..) | Effect::Notify(_) | Effect::Request(_) => {
@@ -140,7 +144,7 @@ impl World {
         let mut found = Vec::from_iter(self.wrong_content(name, &doc));
         if let Some(journal) = shell
             .journal(name)
-            .filter(|_| device.host.disk.fault.is_none() && shell.is_persistent(name))
+            .filter(|_| device.host.disk.last_fault().is_none() && shell.is_persistent(name))
             // Until the client applies a removal, the app may hold the removed copy, whose versions go with it.
             .filter(|_| !device.host.disk.has_new_removals())
         {
@@ -181,8 +185,8 @@ impl World {
             .node()
             .documents()
             .filter_map(|name| Some((host.user, name, &core.progress(name)?.queued)));
-        let stored = host
-            .disk
+        let contents = host.disk.contents();
+        let stored = contents
             .copies
             .iter()
             .map(|((user, name), copy)| (*user, name, &copy.version));

@@ -65,7 +65,8 @@ impl World {
         }
         let has_other_users_changes = |&index: &usize| {
             let (host, holds) = (&self.devices[index].host, &self.server_of(index).holds);
-            let mut copies = host.disk.copies.iter();
+            let contents = host.disk.contents();
+            let mut copies = contents.copies.iter();
             let has_files = host.disk.files.keys().any(|(user, id)| {
                 *user != host.user && !self.server_of(index).files.holds.contains(id)
             });
@@ -110,6 +111,10 @@ impl World {
         self.check_versions();
         self.check_histories();
         self.check_reseal();
+        for disk in self.devices.iter().map(|it| &it.host.disk) {
+            self.monitor.tally.folded_disks += usize::from(disk.has_buckets());
+            self.monitor.tally.false_failures += disk.false_failures();
+        }
     }
 
     /// Waits until no work remains, or the time is up. Returns what remains.

@@ -103,7 +103,7 @@ impl World {
         let is_open = shell
             .is_some_and(|it| it.core().progress(name).is_some() || it.unsent(host).contains(name));
         let mut users = User::ALL.into_iter();
-        host.disk.fault.is_none()
+        host.disk.last_fault().is_none()
             && (is_known(host.user) || !is_open)
             && users.all(|user| is_known(user) || host.disk.queued_version(user, name).is_empty())
     }
@@ -181,7 +181,7 @@ impl World {
         }
         // The first release writes no outbox entry, so no upload is tried that could fail. The listing shows the purge instead.
         let is_untried = host.disk.lists_as_purged(host.user, name)
-            && matches!(host.disk.copy(host.user, name), Some(it) if it.has_unsent_of_first_release());
+            && host.disk.has_unsent_of_first_release(host.user, name);
         // The Rust client withdraws the acknowledgements, so that `driftwood forget` warns before it removes the only copy.
         let is_explained = (host.setup.profile == Profile::Native
             || self.may_stay_unsent(index, name))

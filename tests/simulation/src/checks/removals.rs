@@ -23,7 +23,7 @@ impl World {
         let disk = &device.host.disk;
         let shell = device
             .shell()
-            .filter(|_| disk.fault.is_none() && !disk.has_new_removals());
+            .filter(|_| disk.last_fault().is_none() && !disk.has_new_removals());
         let version = |name: &DocumentName| {
             let document = shell.filter(|it| it.is_persistent(name))?.document(name)?;
             Some((name.clone(), document.version().clone()))
@@ -60,6 +60,10 @@ impl World {
         }
         for (user, notebook) in User::ALL.into_iter().zip(notebooks) {
             for name in notebook.notes.iter().filter(|it| removal.removes(user, it)) {
+                if (self.devices[index].host.disk.copy(user, name)).is_some() {
+                    self.report_on(Kind::RemovedCopyStays("its head".to_owned()), index, name);
+                }
+                self.check_removed_rows(index, name);
                 self.monitor.forget_purge(index, user, name);
                 for device in self.monitor.tabs(index) {
                     let dots = self.monitor.ledger.all_insertions(name).into_iter();
@@ -85,7 +89,9 @@ impl World {
         let mut name = returned.map(|it| it.name.clone());
         let mut tabs = self.monitor.tabs(index);
         if tabs.all(|tab| self.devices[tab].is_signed_out()) {
-            let listed = disk.listings.values().flatten().map(|it| it.name().clone());
+            let contents = disk.contents();
+            let entries = contents.listings().iter().flat_map(|it| &it.2);
+            let listed = entries.map(|it| it.name().clone());
             let stored = User::ALL.into_iter().flat_map(|user| disk.names(user));
             name = name.or(stored.chain(listed).next());
         }

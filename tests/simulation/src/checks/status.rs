@@ -27,7 +27,7 @@ impl World {
         let disk = &device.host.disk;
         // A client gets over the fault only with its next attempt to open the storage or to write.
         let is_behind = device.shell().is_some_and(Shell::lacks_storage)
-            || matches!(disk.fault, Some((DiskFault::Broken, _))) && !disk.is_idle();
+            || disk.last_fault() == Some(DiskFault::Broken) && !disk.is_idle();
         if disk.is_broken(self.now) || is_behind {
             self.monitor.watches[index].compares_at = self.now + COMPARED_AFTER_MS;
         }
@@ -156,7 +156,7 @@ impl World {
         let document = shell.document(name);
         // A browser keeps working while its disk fails, so a download counts once it is queued.
         let downloaded = match host.setup.profile {
-            Profile::Browser if host.disk.fault.is_some() || shell.has_failed_write() => {
+            Profile::Browser if host.disk.last_fault().is_some() || shell.has_failed_write() => {
                 host.disk.queued_version(host.user, name)
             }
             _ => stored.clone(),

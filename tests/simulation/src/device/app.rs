@@ -11,7 +11,8 @@ use std::rc::Rc;
 
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::io::{Content as _, Storage as _};
-use driftwood_client_core::driver::{Backlog, State, SyncState, Workspace};
+use driftwood_client_core::driver::{self, Backlog, State, SyncState, Workspace};
+use driftwood_client_core::storage::comparison;
 use driftwood_client_core::{Core, Fault, LocalCopy};
 use driftwood_crdt::{Doc, Journal, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, Input, Keep, Level, LinkId, Time};
@@ -49,15 +50,15 @@ async fn open_foreign_copies(client: Rc<Client>) {
     let (user, connection) = (client.user(), client.setup.borrow().destination());
     let opens_all = !client.host().setup.has_workspace && !connection.is_local();
     let find = || {
-        let disk = &client.host().disk;
-        let mut names = disk.names(user);
+        let host = client.host();
+        let (disk, mut names) = (&host.disk, host.disk.names(user));
         names.retain(|name| {
             let copy = disk.copy(user, name).expect("it is listed");
             let is_own = |it: &Destination| it.shares_relay_with(&connection);
-            let is_foreign = copy.has_local_changes() && copy.outbox.is_empty()
-                || !copy.outbox.values().all(is_own);
-            let is_unknown = copy.acks.relay.is_empty() || !copy.origin.iter().all(is_own);
-            copy.has_unsent_of_first_release() && is_unknown && !connection.is_local()
+            let is_local = driver::has_local_changes(copy.origin.as_ref(), &copy.acks);
+            let is_foreign = is_local && copy.outbox.is_empty() || !copy.outbox.iter().all(is_own);
+            let is_unknown = copy.acks.relay.is_empty() || host.address > 0;
+            disk.has_unsent_of_first_release(user, name) && is_unknown && !connection.is_local()
                 || opens_all && is_foreign
         });
         names
@@ -68,13 +69,13 @@ async fn open_foreign_copies(client: Rc<Client>) {
                 if !document.has_unsent() {
                     // Only the relay's answer shows that the first release has added to a downloaded copy.
                     let due = client.host().now + ANSWER_MS;
-                    client.sleep_until(due, false).await;
+                    client.sleep_until(due).await;
                 }
                 document.give_up().await;
             }
         }
         let due = client.host().now + RETRY_MS;
-        client.sleep_until(due, false).await;
+        client.sleep_until(due).await;
     }
 }
 
@@ -123,13 +124,12 @@ impl Shell {
             return false;
         };
         if !host.disk.is_idle() {
-            // A tab has only one queue here, and the ended client still writes it.
+            // A tab has only one connection here, and the ended client still writes to it.
             ended.next.replace(Some((host.now + RETRY_MS, setup)));
             return false;
         }
         ended.tasks.clear();
         ended.abandon();
-        host.disk.open();
         self.client = Client::with_setup(host, setup, ended.process.clone());
         self.call(host, |shell| {
             let client = shell.client.retain();
@@ -192,10 +192,13 @@ impl Shell {
     /// Runs an operation whose result the next step needs, on a disk that answers at once. Returns `None` if it has to wait.
     fn hurry<T: 'static>(&self, operation: impl Future<Output = T> + 'static) -> Option<T> {
         let (client, result) = (&self.client, self.spawn(operation));
-        client.is_hurried.set(true);
         client.run_tasks();
-        client.is_hurried.set(false);
-        result.take()
+        loop {
+            let result = result.take();
+            if result.is_some() || !client.hurry_disk() {
+                return result;
+            }
+        }
     }
 
     /// Opens the workspace. A browser's app without one shows a home page, because a client without documents ends.
@@ -204,12 +207,7 @@ impl Shell {
         let (client, user) = (self.client.clone(), self.client.user());
         let host = client.host();
         let (prefix, has_workspace) = (host.notebook().prefix, host.setup.has_workspace);
-        let copy = |name: DocumentName| {
-            (
-                host.disk.copy(user, &name).cloned().expect("it is listed"),
-                name,
-            )
-        };
+        let copy = |name: DocumentName| (host.disk.copy(user, &name).expect("it is listed"), name);
         let is_native = client.profile == Profile::Native;
         let names = host.disk.names(user).into_iter().filter(|_| is_native);
         let copies: Vec<_> = names.map(copy).collect();
@@ -221,8 +219,8 @@ impl Shell {
         }
         for (copy, name) in copies {
             let local = LocalCopy {
-                version: copy.version,
-                acks: copy.acks,
+                version: copy.version.clone(),
+                acks: copy.acks.clone(),
                 is_volatile: false,
             };
             client.found_copy(&name, &local);
@@ -238,8 +236,6 @@ impl Shell {
         let (client, prefix) = (&self.client, self.client.host().notebook().prefix);
         let workspace = Workspace::new(client.retain(), prefix.to_owned(), Index::new(client));
         self.workspace = Some(workspace.clone());
-        // A read that began earlier ends first.
-        client.finish_commit();
         let started = self.hurry(async move {
             workspace.load(false).await;
             workspace.start();
@@ -349,6 +345,11 @@ impl Shell {
             })
     }
 
+    /// Begins to write the queue of a client that is about to end.
+    pub(super) fn commit_before_exit(&self, host: &mut Host) {
+        self.client.with_host(host, || self.client.commit_now());
+    }
+
     /// Gives an app without a login the user of `host`. Its documents and its workspace stay open.
     pub(super) fn sign_in(&mut self, host: &mut Host) {
         self.call(host, |Self { client, .. }| {
@@ -366,8 +367,8 @@ impl Shell {
         }
         if client.profile == Profile::Browser {
             // The app's `open()` waits for its own `close()`.
-            client.finish_commit();
             client.run_tasks();
+            while client.is_changing_hands(name) && client.hurry_disk() {}
         }
         if client.is_changing_hands(name) {
             return;
@@ -501,21 +502,11 @@ impl Shell {
 
     /// Returns the result of the app's `unsent()`, which in a browser reads the storage.
     pub(crate) fn unsent(&self, host: &Host) -> Vec<DocumentName> {
-        let (client, user, disk) = (&self.client, host.user, &host.disk);
+        let client = &self.client;
         if client.profile == Profile::Native {
             return client.unsent(host.notebook().prefix);
         }
-        let mut names = Vec::new();
-        if let Some(state) = disk.comparisons.get(&user) {
-            names = disk.copies_for(user, &client.setup.borrow().destination(), false);
-            names.retain(|name| state.is_pending(name));
-        }
-        names.extend(disk.outbox(user).into_iter().map(|it| it.name));
-        let is_old = |name: &_| {
-            disk.copy(user, name)
-                .is_some_and(|it| it.has_unsent_of_first_release() || it.has_local_changes())
-        };
-        names.extend(disk.names(user).into_iter().filter(is_old));
+        let mut names = host.disk.contents().unsent(host.user).to_vec();
         names.extend(client.unsent_in_memory());
         names
     }
@@ -537,7 +528,8 @@ impl Shell {
 
     /// Returns the documents that `unsent()` or the status counts as unsent, except during a device's first comparison.
     pub(crate) fn shown_as_unsent(&self, host: &Host) -> Vec<DocumentName> {
-        let comparison = host.disk.comparisons.get(&host.user);
+        let ((owner, connection), contents) = (self.client.account(), host.disk.contents());
+        let comparison = contents.query(|view| comparison::read(view, owner, &connection));
         if comparison.is_none_or(|it| it.resume_at.is_some()) {
             return Vec::new();
         }
@@ -571,11 +563,8 @@ impl Shell {
         let (code, told) = *client.errors.0.borrow().get(name)?;
         // The core does not report a refusal of changes that were made under other grants, because it is expected.
         let connection = client.setup.borrow().destination();
-        let mut entries = host
-            .disk
-            .copy(host.user, name)
-            .into_iter()
-            .flat_map(|it| it.outbox.values());
+        let copy = host.disk.copy(host.user, name);
+        let mut entries = copy.iter().flat_map(|it| &it.outbox);
         (told == Some(code) || entries.any(|it| it.has_other_grants(&connection))).then_some(code)
     }
 }

@@ -3,6 +3,7 @@
 mod content;
 mod index;
 mod order;
+mod records;
 mod storage;
 
 use std::cell::{Cell, RefCell, RefMut};
@@ -15,16 +16,19 @@ use std::task::{Poll, Waker};
 
 use driftwood_client_core::driver::io::HostEvent;
 use driftwood_client_core::driver::{self, Driver, Login, Options, Setup, Tasks, io};
-use driftwood_client_core::{Impact, Notice};
+use driftwood_client_core::storage::store::Store;
+use driftwood_client_core::storage::{backend, queries};
+use driftwood_client_core::{Acks, Impact, Notice};
 use driftwood_crdt::{EditError, MergeError, VersionVector};
 use driftwood_sync::{
     Channel, DocumentName, ErrorCode, Event, Frame, LinkId, ProtocolError, Time, encryption,
 };
 
-pub(super) use self::content::Content;
+use self::content::Decoded;
+pub(super) use self::content::{Content, format_of};
 pub(super) use self::index::Index;
 use self::order::CallOrder;
-use super::disk::StoredCopy;
+use super::disk::{Connection, Lock};
 use super::{Effect, Host, TabNotice};
 use crate::rng::Rng;
 use crate::story::Profile;
@@ -35,12 +39,23 @@ use crate::vault;
 pub(crate) enum Failure {
     Protocol(ProtocolError),
     Disk,
+    DiskFull,
     Driver(Box<driver::Error<Self>>),
 }
 
 impl From<ProtocolError> for Failure {
     fn from(error: ProtocolError) -> Self {
         Self::Protocol(error)
+    }
+}
+
+impl From<backend::Error> for Failure {
+    fn from(error: backend::Error) -> Self {
+        match error.code {
+            "STORAGE_FULL" => Self::DiskFull,
+            "STORAGE_FAILED" => Self::Disk,
+            _ => panic!("the storage layer fails: {}", error.message),
+        }
     }
 }
 
@@ -106,14 +121,12 @@ pub(super) struct Client {
     rng: Rng,
     pub(super) tasks: Tasks,
     pub(super) timer: Cell<Option<Time>>,
-    /// The tasks that wait for the disk, each until a true time.
+    /// The tasks that sleep, each until a true time.
     sleepers: RefCell<Vec<(u64, Waker)>>,
-    /// Whether the disk answers reads at once, because a story's step needs the result.
-    pub(super) is_hurried: Cell<bool>,
-    /// When the running transaction ends.
-    commit_due: Cell<Option<u64>>,
-    is_failing: Cell<bool>,
-    is_storage_open: Cell<bool>,
+    pub(super) connection: Rc<Connection>,
+    store: RefCell<Option<Rc<Store>>>,
+    /// The Rust client's cache, which has the acknowledgements that are not written yet.
+    cached_acks: RefCell<BTreeMap<DocumentName, Acks>>,
     pub(super) has_token_source: Cell<bool>,
     pub(super) is_dialling: Cell<bool>,
     /// Whether the client is on the channel between the tabs.
@@ -161,6 +174,9 @@ impl Client {
             Profile::Native => Options::NATIVE,
         };
         options.settings = host.settings();
+        host.disk.relays = setup.relays.join(" ");
+        let folder = (profile == Profile::Native).then_some(host.user);
+        let connection = host.disk.open(folder);
         Rc::new_cyclic(|me| Self {
             driver: Driver::new(me.clone(), host.config(), setup, options, process.clone()),
             profile,
@@ -170,10 +186,9 @@ impl Client {
             tasks: Tasks::default(),
             timer: Cell::new(None),
             sleepers: RefCell::default(),
-            is_hurried: Cell::new(false),
-            commit_due: Cell::new(None),
-            is_failing: Cell::new(false),
-            is_storage_open: Cell::new(profile == Profile::Native),
+            connection,
+            store: RefCell::default(),
+            cached_acks: RefCell::default(),
             has_token_source: Cell::new(!host.is_guest),
             is_dialling: Cell::new(false),
             has_joined: Cell::new(true),
@@ -221,35 +236,45 @@ impl Client {
         drop(host);
         if encryption::is_reserved(scope) {
             self.set_cipher(scope, vault::cipher(scope, &keys, self.rng.fork()));
-            self.exchange_key_history();
+            let stored = self.host().disk.contents().query(queries::key_history);
+            self.exchange_key_history(&stored);
         }
     }
 
-    /// Merges the disk's key history, and stores the result.
-    fn exchange_key_history(&self) {
-        let stored = self.host().disk.key_history.clone();
-        self.merge_key_history(&stored, true);
-        let merged = self.node().key_history().to_vec();
-        if merged.len() > stored.len() {
-            self.host().disk.key_history = merged;
-        }
+    /// Returns the lock of the tab that downloads for the workspace.
+    fn leader(&self) -> Lock {
+        self.host().disk.leader().clone()
     }
 
     /// Runs the tasks that can continue.
     pub(super) fn run_tasks(&self) {
+        self.connection.run_tasks();
         if self.options().works_in_turns {
             self.settle(&self.tasks);
         }
-        while self.tasks.has_due() {
+        while self.connection.run_tasks() || self.tasks.has_due() {
             self.tasks.run();
         }
     }
 
-    /// Waits until a true time, or with `is_read` for a read that ends then. The native client's reads block.
-    pub(super) async fn sleep_until(&self, due: u64, is_read: bool) {
+    /// Ends the next transaction at once, and runs what follows. Returns whether there was one.
+    pub(super) fn hurry_disk(&self) -> bool {
+        let has_replied = self.connection.reply();
+        self.run_tasks();
+        has_replied
+    }
+
+    /// Ends the transactions that have begun.
+    pub(super) fn finish_transactions(&self) {
+        for _ in 0..self.connection.running() {
+            self.hurry_disk();
+        }
+    }
+
+    /// Waits until a true time.
+    pub(super) async fn sleep_until(&self, due: u64) {
         poll_fn(|context| {
-            let is_instant = self.profile == Profile::Native || self.is_hurried.get();
-            if is_read && is_instant || self.clocks.get().0 >= due {
+            if self.clocks.get().0 >= due {
                 return Poll::Ready(());
             }
             self.sleepers
@@ -297,20 +322,20 @@ impl Client {
         }
     }
 
-    /// Returns the true time at which the disk next answers.
+    /// Returns the true time at which the disk next answers, or a task wakes.
     pub(super) fn next_disk_event(&self) -> Option<u64> {
         let sleepers = self.sleepers.borrow();
         sleepers
             .iter()
             .map(|(due, _)| *due)
-            .chain(self.commit_due.get())
+            .chain(self.connection.next_reply())
             .min()
     }
 
-    /// Ends the disk operations that are due at a true time.
+    /// Ends the transactions and sleeps that are due at a true time.
     pub(super) fn run_disk(&self, now: u64) {
-        if self.commit_due.get().is_some_and(|due| due <= now) {
-            self.finish_commit();
+        while self.connection.next_reply().is_some_and(|due| due <= now) {
+            self.hurry_disk();
         }
         for (_, waker) in self
             .sleepers
@@ -352,10 +377,10 @@ impl io::Shell for Client {
         &self,
         _: &Weak<Content>,
         state: driver::Document<Self>,
-        copy: StoredCopy,
-        handle: Option<Handle>,
+        decoded: Decoded,
+        _: Option<Handle>,
     ) -> Content {
-        Content::new(state, &copy, handle)
+        Content::new(state, decoded)
     }
 }
 
@@ -481,7 +506,7 @@ impl io::Network for Client {
         self.leave_tabs();
         let client = self.shell();
         self.tasks.spawn(Box::pin(async move {
-            let _every_write_is_fenced_too = client.wait_for_read().await;
+            let _every_write_is_fenced_too = io::Storage::apply_removals(&*client).await;
             if !client.is_suspended() {
                 client.has_joined.set(true);
                 client.dial_relays();

@@ -1,139 +1,34 @@
-//! The durable storage of a device. Writes are queued, and become durable together or not at all.
+//! One tab's view of its device's storage, for the app and the checks.
 
-use std::collections::BTreeMap;
-use std::ops::{Deref, DerefMut};
+mod contents;
+mod drive;
+mod first_release;
+mod traces;
+
+use std::cell::{RefCell, RefMut};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
-use std::sync::Arc;
 
-use driftwood_client_core::account::Destination;
 use driftwood_client_core::attachments::FileId;
-use driftwood_client_core::driver::io::OutboxRow;
-use driftwood_client_core::driver::{self, RemovalKind};
-use driftwood_client_core::gc::Scan;
+use driftwood_client_core::driver::Removal as _;
 use driftwood_client_core::identity::salted;
-use driftwood_client_core::{Acks, ComparisonState, journal};
-use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
-use driftwood_sync::encryption::is_reserved;
-use driftwood_sync::{DocumentName, DocumentState, KeyUse, WorkspaceEntry};
+use driftwood_client_core::storage::backend::LockResult;
+use driftwood_client_core::storage::store::Store;
+use driftwood_client_core::storage::{removal, replica_pool};
+use driftwood_crdt::{Dot, ReplicaId, VersionVector};
+use driftwood_sync::{DocumentName, DocumentState};
 
+use self::contents::Contents;
+pub(crate) use self::contents::StoredCopy;
+pub(super) use self::drive::Connection;
+use self::drive::Drive;
 use super::LocalFile;
+use crate::rng::Rng;
 use crate::story::{DiskFault, User};
 
-/// One user's copy of a document.
-#[derive(Clone, Default)]
-pub(crate) struct StoredCopy {
-    snapshot: Option<Vec<u8>>,
-    /// The states from before garbage collections, for the deltas of a sibling tab that still has their tombstones. A browser
-    /// limits their life, by the rules of `wasm/src/runtime/document/gc.rs`.
-    backups: Vec<Arc<[u8]>>,
-    /// Such a copy keeps the tombstones of erased content when it loads its snapshot.
-    is_encrypted: bool,
-    deltas: Vec<Arc<[u8]>>,
-    pub(crate) version: VersionVector,
-    pub(crate) acks: Acks,
-    /// The salt of the replica IDs. Only the browser stores one.
-    pub(super) salt: Option<u64>,
-    pub(super) outbox: BTreeMap<String, Destination>,
-    /// The relays that the copy was last synced with.
-    pub(super) origin: Option<Destination>,
-    /// Whether the first release has stored changes, and no later one has opened the copy since.
-    pub(super) is_from_first_release: bool,
-    pub(super) journal: Option<Vec<u8>>,
-    pub(super) scan: Scan,
-    /// The snapshot from before an expiry.
-    pub(crate) expired: Option<Vec<u8>>,
-}
+type Versions = BTreeMap<(User, DocumentName), VersionVector>;
 
-impl StoredCopy {
-    /// Returns a copy that has only a document's content.
-    pub(super) fn of(name: &DocumentName, doc: &Doc) -> Self {
-        Self {
-            is_encrypted: is_reserved(name.as_str()),
-            snapshot: Some(doc.save()),
-            version: doc.version().clone(),
-            ..Self::default()
-        }
-    }
-
-    /// Returns the deltas in reverse, because the browser's database does not keep their order.
-    pub(super) fn log(&self) -> Vec<&[u8]> {
-        self.deltas.iter().rev().map(|it| &**it).collect()
-    }
-
-    pub(super) fn bytes(&self) -> usize {
-        let deltas = self.deltas.iter().map(|it| it.len());
-        deltas.chain(self.snapshot.as_ref().map(Vec::len)).sum()
-    }
-
-    /// Replaces the records with a snapshot, after adding them to the journal.
-    fn compact(&mut self, snapshot: Vec<u8>) {
-        if let Some(stored) = &self.journal {
-            let extended = journal::load(stored, &self.log(), &self.load(ReplicaId::new(0)));
-            self.journal = Some(extended.expect("the journal is intact").to_bytes());
-        }
-        (self.snapshot, self.deltas) = (Some(snapshot), Vec::new());
-    }
-
-    pub(crate) fn has_unsent_of_first_release(&self) -> bool {
-        self.is_from_first_release && !self.acks.relay.includes(&self.version)
-    }
-
-    pub(super) fn has_local_changes(&self) -> bool {
-        driver::has_local_changes(self.origin.as_ref(), &self.acks)
-    }
-
-    /// Adds the content of another copy.
-    pub(super) fn combine(&mut self, other: &Self) {
-        if !self.version.includes(&other.version) {
-            let whole = other.load(ReplicaId::new(0)).encode_whole();
-            self.deltas.push(whole.into());
-            self.version.merge(&other.version);
-        }
-    }
-
-    pub(crate) fn load(&self, replica: ReplicaId) -> Doc {
-        let mut doc = match &self.snapshot {
-            Some(snapshot) => Doc::load_with(replica, snapshot, true, self.is_encrypted)
-                .expect("a stored snapshot loads"),
-            None => Doc::new(replica),
-        };
-        doc.keep_tombstones(true);
-        for (index, delta) in self.deltas.iter().enumerate() {
-            let merged = doc.merge_without_events(delta).or_else(|_| {
-                // As in the browser, a delta that repeats changes supplies the tombstones that an earlier download left out.
-                for earlier in self.backups.iter().chain(&self.deltas[..index]) {
-                    let earlier = Delta::decode(earlier).expect("it has been merged");
-                    let _checked_by_the_merge = doc.restore_tombstones(&earlier);
-                }
-                doc.merge_without_events(delta)
-            });
-            merged.expect("a device's log can always be loaded");
-        }
-        doc
-    }
-}
-
-pub(super) enum Write {
-    /// A delta, and the version entries that it raises.
-    Delta(Arc<[u8]>, VersionVector),
-    /// A saved document that replaces all earlier records, unless another tab has added to this version.
-    Snapshot(Vec<u8>, VersionVector),
-    Backup(Arc<[u8]>),
-    /// Moves a guest copy to a user, with a new salt. It is not repeated after a failure.
-    Adopt(User, u64),
-    Acks(Acks),
-    Salt(u64),
-    Outbox(String, Option<Destination>),
-    Origin(Destination),
-    Journal(Vec<u8>),
-    Scan(Scan),
-    Expired(Option<Vec<u8>>),
-}
-
-/// The changes that a commit has made durable.
-pub(super) type Flushed = BTreeMap<(User, DocumentName), VersionVector>;
-
-/// An entry of a browser's removal log.
+/// What an app removes from a browser's storage.
 #[derive(Clone, Debug)]
 pub(crate) enum Removal {
     /// A user's copy of a document, and the guest copy.
@@ -152,133 +47,244 @@ impl Removal {
     }
 }
 
-impl driver::Removal for Removal {
-    fn kind(&self) -> RemovalKind {
-        match self {
-            Self::Destroy(..) => RemovalKind::Destroy,
-            Self::Wipe => RemovalKind::Wipe,
-        }
-    }
-
-    fn covers(&self, name: &DocumentName, owner: Option<&str>) -> bool {
-        let user = User::ALL.into_iter().find(|it| Some(it.name()) == owner);
-        self.removes(user.unwrap_or(User::Guest), name)
-    }
-}
-
 /// A lock, which is held while a client has a strong reference to it.
 pub(super) type Lock = Weak<()>;
 
-/// Takes a lock, unless it is held.
-pub(super) fn try_lock(lock: &mut Lock) -> Option<Rc<()>> {
-    let guard = (lock.strong_count() == 0).then(Rc::default)?;
-    *lock = Rc::downgrade(&guard);
-    Some(guard)
-}
-
 /// What all tabs of a device share.
-#[derive(Clone, Default)]
-pub(crate) struct Shared {
-    pub(crate) copies: BTreeMap<(User, DocumentName), StoredCopy>,
-    /// The reusable replica IDs of a user's folder, or with `None` of the browser's database.
-    pub(super) pool: Vec<(Option<User>, ReplicaId, Lock)>,
+struct Shared {
+    drive: Rc<Drive>,
+    /// The last reading of the drive, and the drive's count of changes then.
+    contents: RefCell<Option<(u64, Rc<Contents>)>>,
+    past_records: RefCell<BTreeMap<DocumentName, Vec<Vec<u8>>>>,
+    /// The copies that the first release has edited.
+    first_release: RefCell<BTreeSet<(User, DocumentName)>>,
     /// The lock of the tab that downloads for the workspace.
-    pub(super) leader: Lock,
-    pub(crate) listings: BTreeMap<User, Vec<WorkspaceEntry>>,
-    pub(super) comparisons: BTreeMap<User, ComparisonState>,
-    /// The earlier addresses of the relay, with the epochs that each user has met there.
-    pub(super) earlier_relays: Vec<(User, String, Vec<u64>)>,
-    /// Pairs of an address and an earlier one whose copies it may have.
-    pub(super) related: Vec<(String, String)>,
-    pub(super) key_history: Vec<KeyUse>,
-    /// The attachments. Each write to them is a transaction of its own.
-    pub(crate) files: BTreeMap<(User, FileId), LocalFile>,
-    removals: Vec<Removal>,
-    /// The last fault and when it ends, until a commit succeeds after that time.
-    pub(crate) fault: Option<(DiskFault, u64)>,
+    leader: RefCell<Lock>,
+    /// The number of records above which a client compacts a copy.
+    records_max: usize,
 }
 
-impl Shared {
-    fn adopt(&mut self, name: DocumentName, heir: User, salt: u64) {
-        let guest = self.copies.remove(&(User::Guest, name.clone()));
-        let Some(mut guest) = guest.filter(|it| !it.version.is_empty()) else {
-            return;
-        };
-        if let Some(own) = self.copies.get_mut(&(heir, name.clone())) {
-            own.combine(&guest);
-            own.outbox.append(&mut guest.outbox);
-        } else {
-            guest.salt = Some(salt);
-            self.copies.insert((heir, name), guest);
-        }
-    }
-}
-
-/// The writes that belong to no document. They become durable together with the queue.
-#[derive(Default)]
-pub(super) struct Records {
-    pub(super) comparisons: BTreeMap<User, ComparisonState>,
-    pub(super) related: Vec<(String, String)>,
-    /// The replica ID that returns to a browser's pool. A failure drops it.
-    pub(super) returned_id: Option<(ReplicaId, Lock)>,
-}
-
-/// One tab's view of the disk, and its write queue.
-#[derive(Default)]
 pub(crate) struct Disk {
-    /// A write makes a new value, which the world hands to the sibling tab before that tab runs.
-    pub(crate) shared: Rc<Shared>,
-    queue: Vec<(User, DocumentName, Write)>,
-    pub(super) records: Records,
-    /// The number of removals that the client has applied.
+    shared: Rc<Shared>,
+    /// The attachments. They are not in the drive, and each write to them is a transaction of its own.
+    pub(crate) files: BTreeMap<(User, FileId), LocalFile>,
+    /// The addresses of the app's relays.
+    pub(super) relays: String,
+    /// The running client's connection, and its write queue.
+    connection: Option<Rc<Connection>>,
+    pub(super) store: Weak<Store>,
+    /// The number of removals that the client has applied, or that preceded it.
     removals_seen: usize,
     /// The changes that were stored when the client started, or that it has stored itself.
-    known: Flushed,
+    known: Versions,
+    /// The changes that the client has queued.
+    queued: Versions,
 }
 
-impl Deref for Disk {
-    type Target = Shared;
-
-    fn deref(&self) -> &Shared {
-        &self.shared
-    }
-}
-
-impl DerefMut for Disk {
-    fn deref_mut(&mut self) -> &mut Shared {
-        Rc::make_mut(&mut self.shared)
+impl Drop for Disk {
+    fn drop(&mut self) {
+        self.close(0);
     }
 }
 
 impl Disk {
+    pub(super) fn new(rng: Rng) -> Self {
+        Self {
+            shared: Rc::new(Shared {
+                records_max: rng.pick(&[2, 6, usize::MAX]),
+                drive: Rc::new(Drive::new(rng)),
+                contents: RefCell::default(),
+                past_records: RefCell::default(),
+                first_release: RefCell::default(),
+                leader: RefCell::default(),
+            }),
+            files: BTreeMap::new(),
+            relays: String::new(),
+            connection: None,
+            store: Weak::new(),
+            removals_seen: 0,
+            known: Versions::new(),
+            queued: Versions::new(),
+        }
+    }
+
+    /// Returns the view of another tab.
+    pub(crate) fn for_sibling(&self) -> Self {
+        let mut disk = Self::new(Rng::new(0));
+        disk.shared = self.shared.clone();
+        disk
+    }
+
+    pub(super) fn set_time(&self, now: u64) {
+        self.shared.drive.set_time(now);
+    }
+
+    /// Connects a new client. The Rust client names the user whose `folder` it opens.
+    pub(super) fn open(&mut self, folder: Option<User>) -> Rc<Connection> {
+        self.close(usize::MAX);
+        let (contents, drive) = (self.contents(), &self.shared.drive);
+        self.removals_seen = contents.removals;
+        let copies = contents.copies.iter();
+        self.known = (copies.map(|(key, it)| (key.clone(), it.version.clone()))).collect();
+        let connection = Connection::new(drive.clone(), folder, drive.rng.fork());
+        self.connection.insert(connection).clone()
+    }
+
+    /// Ends the client, and loses its write queue. Its first `survivors` running transactions still commit.
+    pub(super) fn close(&mut self, survivors: usize) {
+        self.connection.take().inspect(|it| it.close(survivors));
+        (self.store, self.queued) = (Weak::new(), Versions::new());
+    }
+
+    /// Starts a fault that ends at a time.
+    pub(crate) fn fail(&self, fault: DiskFault, until: u64) {
+        self.shared.drive.fault.set(Some((fault, until)));
+        self.shared.drive.room.set(0);
+    }
+
+    pub(crate) fn heal(&self) {
+        self.last_fault().inspect(|it| self.fail(*it, 0));
+    }
+
     pub(crate) fn fault(&self, now: u64) -> Option<DiskFault> {
-        let (fault, until) = self.fault?;
-        (now < until).then_some(fault)
+        self.shared.drive.fault_at(now)
+    }
+
+    /// Returns the last fault, until a client has stored something after its end.
+    pub(crate) fn last_fault(&self) -> Option<DiskFault> {
+        Some(self.shared.drive.fault.get()?.0)
     }
 
     pub(crate) fn is_broken(&self, now: u64) -> bool {
         self.fault(now) == Some(DiskFault::Broken)
     }
 
-    pub(super) fn own_copy(&self, owner: User, name: &DocumentName) -> Option<&StoredCopy> {
-        self.copies.get(&(owner, name.clone()))
+    /// Returns how many writes have committed although they reported a failure.
+    pub(crate) fn false_failures(&self) -> usize {
+        self.shared.drive.false_failures.get()
+    }
+
+    pub(super) fn leader(&self) -> RefMut<'_, Lock> {
+        self.shared.leader.borrow_mut()
+    }
+
+    pub(super) fn records_max(&self) -> usize {
+        self.shared.records_max
+    }
+
+    /// Retires a replica ID outside the drive.
+    pub(super) fn mark_retired(&self, replica: ReplicaId) {
+        self.shared.drive.retired.borrow_mut().insert(replica);
+    }
+
+    /// Retires every ID that a tab has leased.
+    pub(super) fn retire_leased_ids(&self) {
+        for replica in self.contents().pool() {
+            let name = replica_pool::lock_name(replica);
+            if let LockResult::Busy = self.shared.drive.memory.borrow_mut().try_lock(&name) {
+                self.mark_retired(replica);
+            }
+        }
+    }
+
+    /// Deletes copies on a connection of its own. Returns the entry of the removal log, unless that fails.
+    pub(super) fn remove(&self, removal: &Removal) -> Option<removal::Removal> {
+        let (entry, copy) = match removal {
+            Removal::Destroy(user, name) => (
+                removal::Removal::of(name, user.owner(), false),
+                Some((name, user.owner())),
+            ),
+            Removal::Wipe => (removal::Removal::everything(), None),
+        };
+        let drive = &self.shared.drive;
+        let connection = Connection::new(drive.clone(), None, drive.rng.fork());
+        let result = connection.block_on(entry.execute(&connection.database(), copy, false));
+        connection.close(0);
+        result.is_ok().then_some(entry)
+    }
+
+    pub(super) fn on_queued(&mut self, user: User, name: &DocumentName, to: &VersionVector) {
+        let key = (user, name.clone());
+        self.queued.entry(key).or_default().merge(to);
+    }
+
+    pub(super) fn on_stored(&mut self, user: User, name: &DocumentName, to: &VersionVector) {
+        self.known
+            .entry((user, name.clone()))
+            .or_default()
+            .merge(to);
+    }
+
+    /// Records that a write has succeeded.
+    pub(super) fn on_written(&self, now: u64) {
+        (self.shared.drive.fault).update(|fault| fault.filter(|it| now < it.1));
+    }
+
+    /// Records that the client has applied an entry of the removal log, and has dropped its queued writes to those copies.
+    pub(super) fn on_removal(&mut self, removal: &removal::Removal) {
+        let applied = self.store.upgrade().map_or(0, |it| it.removals_seen());
+        self.removals_seen = self.removals_seen.max(applied);
+        (self.queued).retain(|(user, name), _| !removal.covers(name, user.owner()));
+    }
+
+    pub(crate) fn has_new_removals(&self) -> bool {
+        self.removals_seen < self.contents().removals
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.store.upgrade().is_none_or(|it| it.is_idle())
+    }
+
+    /// Returns what has been committed.
+    pub(crate) fn contents(&self) -> Rc<Contents> {
+        let (drive, mut last) = (&self.shared.drive, self.shared.contents.borrow_mut());
+        if let Some((_, contents)) = last.as_ref().filter(|it| it.0 == drive.changes.get()) {
+            return contents.clone();
+        }
+        let contents = Rc::new(Contents::read(drive, last.as_ref().map(|it| &*it.1)));
+        let mut past = self.shared.past_records.borrow_mut();
+        for ((_, name), copy) in &contents.copies {
+            let past = past.entry(name.clone()).or_default();
+            for (_, record) in &copy.records {
+                if !past.contains(record) {
+                    past.push(record.clone());
+                }
+            }
+        }
+        last.insert((drive.changes.get(), contents)).1.clone()
+    }
+
+    fn own_copy(&self, owner: User, name: &DocumentName) -> Option<Rc<StoredCopy>> {
+        self.contents().copies.get(&(owner, name.clone())).cloned()
     }
 
     /// Returns a user's copy, or else the guest copy that the user would adopt.
-    pub(crate) fn copy(&self, user: User, name: &DocumentName) -> Option<&StoredCopy> {
+    pub(crate) fn copy(&self, user: User, name: &DocumentName) -> Option<Rc<StoredCopy>> {
         (self.own_copy(user, name)).or_else(|| self.own_copy(User::Guest, name))
+    }
+
+    /// Returns whether a copy has changes of the first release that a relay may lack, and that no outbox entry lists.
+    pub(crate) fn has_unsent_of_first_release(&self, user: User, name: &DocumentName) -> bool {
+        let is_edited = (self.shared.first_release.borrow()).contains(&(user, name.clone()));
+        is_edited
+            && self.copy(user, name).is_some_and(|it| {
+                it.origin.is_none() && it.outbox.is_empty() && !it.acks.relay.includes(&it.version)
+            })
     }
 
     /// Returns whether a later client could lease the ID under which a copy has this change.
     pub(crate) fn has_pooled(&self, user: User, name: &DocumentName, dot: Dot) -> bool {
-        let salt = self.copy(user, name).and_then(|it| it.salt);
-        salt.is_some_and(|salt| self.pool.iter().any(|it| salted(it.1, salt) == dot.replica))
+        let (salt, pool) = (
+            self.copy(user, name).and_then(|it| it.salt),
+            self.contents().pool(),
+        );
+        salt.is_some_and(|salt| pool.iter().any(|it| salted(*it, salt) == dot.replica))
     }
 
     /// Returns the changes in a user's copy and in the guest copy.
     pub(crate) fn version(&self, user: User, name: &DocumentName) -> VersionVector {
         let mut version = VersionVector::new();
-        for ((owner, other), copy) in &self.copies {
+        for ((owner, other), copy) in &self.contents().copies {
             if [user, User::Guest].contains(owner) && other == name {
                 version.merge(&copy.version);
             }
@@ -301,227 +307,27 @@ impl Disk {
     /// Returns the version that a copy will have once the queued writes have succeeded.
     pub(crate) fn queued_version(&self, user: User, name: &DocumentName) -> VersionVector {
         let mut version = self.version(user, name);
-        for write in &self.queue {
-            match write {
-                (owner, other, Write::Delta(_, to)) if *owner == user && other == name => {
-                    version.merge(to);
-                }
-                _ => {}
-            }
-        }
+        (self.queued.get(&(user, name.clone()))).inspect(|it| version.merge(it));
         version
-    }
-
-    fn visible_to(&self, user: User) -> impl Iterator<Item = (&DocumentName, &StoredCopy)> {
-        let all = self.copies.iter();
-        all.filter(move |((owner, _), _)| [user, User::Guest].contains(owner))
-            .map(|((_, name), copy)| (name, copy))
     }
 
     /// Returns the documents of which a user or the guest has content.
     pub(crate) fn names(&self, user: User) -> Vec<DocumentName> {
-        let filled = self.visible_to(user).filter(|it| !it.1.version.is_empty());
-        filled.map(|(name, _)| name.clone()).collect()
+        let contents = self.contents();
+        let filled = contents.copies.iter().filter(|it| !it.1.version.is_empty());
+        let visible = filled.filter(|((owner, _), _)| [user, User::Guest].contains(owner));
+        visible.map(|((_, name), _)| name.clone()).collect()
     }
 
-    pub(super) fn outbox(&self, user: User) -> Vec<OutboxRow> {
-        let mut rows = Vec::new();
-        for (name, copy) in self.visible_to(user) {
-            rows.extend(copy.outbox.values().map(|it| OutboxRow {
-                name: name.clone(),
-                destination: it.clone(),
-            }));
-        }
-        rows
-    }
-
-    /// Returns whether a user's stored listing shows a purge.
+    /// Returns whether a user's stored listing of the app's relay shows a purge.
     pub(crate) fn lists_as_purged(&self, user: User, name: &DocumentName) -> bool {
-        let mut entries = self.listings.get(&user).into_iter().flatten();
-        entries.any(|it| {
+        let contents = self.contents();
+        let own = (contents.listings().iter()).filter(|it| it.0 == user && it.1 == self.relays);
+        own.flat_map(|it| &it.2).any(|it| {
             let mut entry = it.clone();
             // An entry shows a purge only while it has a local copy.
             entry.set_stored(&[(ReplicaId::new(0), 1)].into_iter().collect());
             entry.name() == name && entry.state() == DocumentState::Purged
         })
-    }
-
-    /// Returns the copies that a browser compares with a relay, as `wasm/src/storage/comparison.rs` selects them.
-    pub(super) fn copies_for(
-        &self,
-        user: User,
-        connection: &Destination,
-        is_first: bool,
-    ) -> Vec<DocumentName> {
-        let belongs = |copy: &StoredCopy| match &copy.origin {
-            Some(origin) if !driver::marks_empty_copy(origin) => origin.is_for(connection),
-            _ => !copy.acks.relay.is_empty() && (!is_first || copy.has_unsent_of_first_release()),
-        };
-        let mut names = self.names(user);
-        names.retain(|name| {
-            self.own_copy(user, name).is_some_and(belongs) && !self.lists_as_purged(user, name)
-        });
-        names
-    }
-
-    /// Deletes copies and logs that, in one transaction.
-    pub(super) fn remove(&mut self, removal: Removal) {
-        self.copies
-            .retain(|(owner, name), _| !removal.removes(*owner, name));
-        if let Removal::Wipe = removal {
-            self.listings.clear();
-            self.comparisons.clear();
-            self.earlier_relays.clear();
-            self.related.clear();
-            self.key_history.clear();
-            self.pool.clear();
-        }
-        self.removals.push(removal);
-    }
-
-    pub(crate) fn has_new_removals(&self) -> bool {
-        self.removals_seen < self.removals.len()
-    }
-
-    /// Returns the next removal that the client has not applied, and drops its queued writes to those copies.
-    pub(super) fn next_removal(&mut self) -> Option<Removal> {
-        let removal = self.removals.get(self.removals_seen)?.clone();
-        self.removals_seen += 1;
-        self.queue
-            .retain(|(owner, name, _)| !removal.removes(*owner, name));
-        if let Removal::Wipe = removal {
-            self.records = Records::default();
-        }
-        Some(removal)
-    }
-
-    /// Prepares the view of a new client.
-    pub(super) fn open(&mut self) {
-        self.removals_seen = self.removals.len();
-        let copies = self.copies.iter();
-        self.known = copies
-            .map(|(key, copy)| (key.clone(), copy.version.clone()))
-            .collect();
-    }
-
-    /// Returns the last acknowledgements that wait to be written.
-    pub(super) fn queued_acks(&self, user: User, name: &DocumentName) -> Option<&Acks> {
-        self.queue.iter().rev().find_map(|write| match write {
-            (owner, other, Write::Acks(acks)) if *owner == user && other == name => Some(acks),
-            _ => None,
-        })
-    }
-
-    /// Returns whether the queue writes the outbox entry with this key.
-    pub(super) fn has_queued_entry(&self, key: &str) -> bool {
-        let mut writes = self.queue.iter().rev();
-        let last = writes.find_map(|write| match &write.2 {
-            Write::Outbox(other, entry) if other == key => Some(entry.is_some()),
-            _ => None,
-        });
-        last == Some(true)
-    }
-
-    pub(super) fn put(&mut self, user: User, name: &DocumentName, write: Write) {
-        self.queue.push((user, name.clone(), write));
-    }
-
-    pub(crate) fn is_idle(&self) -> bool {
-        self.queue.is_empty()
-            && self.records.comparisons.is_empty()
-            && self.records.related.is_empty()
-            && self.records.returned_id.is_none()
-    }
-
-    /// Makes the queued writes durable. After a failure they stay queued.
-    pub(super) fn commit(&mut self, now: u64) -> Option<Flushed> {
-        if self.fault(now).is_some() && !self.is_idle() {
-            self.queue.retain(|it| !matches!(it.2, Write::Adopt(..)));
-            self.records.returned_id = None;
-            return None;
-        }
-        // The log fences every write, also that of a client which ends before it can react.
-        while self.next_removal().is_some() {}
-        let shared = Rc::make_mut(&mut self.shared);
-        shared.fault.take_if(|(_, until)| *until <= now);
-        if let Some((replica, lock)) = self.records.returned_id.take() {
-            shared.pool.retain(|it| it.1 != replica);
-            shared.pool.push((None, replica, lock));
-        }
-        shared.comparisons.append(&mut self.records.comparisons);
-        shared.related.append(&mut self.records.related);
-        let mut flushed = Flushed::new();
-        for (user, name, write) in self.queue.drain(..) {
-            let copy = shared.copies.entry((user, name.clone())).or_default();
-            copy.is_encrypted = is_reserved(name.as_str());
-            match write {
-                Write::Delta(delta, to) => {
-                    copy.deltas.push(delta);
-                    copy.version.merge(&to);
-                    let key = (user, name);
-                    self.known.entry(key.clone()).or_default().merge(&to);
-                    flushed.entry(key).or_default().merge(&to);
-                }
-                Write::Snapshot(saved, version) if version == copy.version => copy.compact(saved),
-                Write::Snapshot(..) => {}
-                Write::Backup(state) => copy.backups.push(state),
-                Write::Adopt(heir, salt) => shared.adopt(name, heir, salt),
-                Write::Acks(acks) => copy.acks = acks,
-                Write::Salt(salt) => copy.salt = Some(salt),
-                Write::Outbox(key, entry) => {
-                    copy.is_from_first_release = false;
-                    copy.outbox.remove(&key);
-                    copy.outbox.extend(entry.map(|it| (key, it)));
-                }
-                Write::Origin(origin) => copy.origin = Some(origin),
-                Write::Journal(journal) => copy.journal = Some(journal),
-                Write::Expired(saved) => copy.expired = saved,
-                Write::Scan(scan) => copy.scan = scan,
-            }
-        }
-        Some(flushed)
-    }
-
-    /// Returns a copy with the queued deltas and journal.
-    pub(super) fn upcoming(&self, user: User, name: &DocumentName) -> StoredCopy {
-        let mut copy = self.copy(user, name).cloned().unwrap_or_default();
-        for (_, _, write) in self.queue.iter().filter(|it| it.0 == user && it.1 == *name) {
-            match write {
-                Write::Delta(delta, _) => copy.deltas.push(delta.clone()),
-                Write::Journal(journal) => copy.journal = Some(journal.clone()),
-                _ => {}
-            }
-        }
-        copy
-    }
-
-    /// Runs a transaction past the queue, which is not repeated. Returns whether it succeeded.
-    pub(super) fn write_unqueued(
-        &mut self,
-        now: u64,
-        writes: Vec<(User, DocumentName, Write)>,
-    ) -> bool {
-        if writes.is_empty() || self.fault(now).is_some() || self.has_new_removals() {
-            return false;
-        }
-        let queued = std::mem::replace(&mut self.queue, writes);
-        let records = std::mem::take(&mut self.records);
-        let is_written = self.commit(now).is_some();
-        (self.queue, self.records) = (queued, records);
-        is_written
-    }
-
-    /// Records that the first release has written a copy. The next start is an upgrade, which finds no comparison state.
-    pub(super) fn mark_first_release(&mut self, user: User, name: &DocumentName) {
-        self.comparisons.remove(&user);
-        if let Some(copy) = self.copies.get_mut(&(user, name.clone())) {
-            copy.is_from_first_release = true;
-        }
-    }
-
-    /// Loses the queued writes.
-    pub(super) fn cut_power(&mut self) {
-        self.queue.clear();
-        self.records = Records::default();
     }
 }

@@ -3,25 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_client_core::attachments::{FileId, Written};
-use driftwood_client_core::gc::{self, Peers};
+use driftwood_client_core::storage::removal::Removal;
 use driftwood_client_core::{Core, Settings};
 use driftwood_crdt::{Delta, Doc, VersionVector};
-use driftwood_sync::expiry::{self, Precaution};
 use driftwood_sync::{
-    Config, DocumentName, Frame, LinkId, NodeId, ProtocolError, Right, Role, Time, encryption,
+    Config, DocumentName, Frame, LinkId, NodeId, ProtocolError, Right, Role, Time,
 };
 use serde_json::json;
 
 use super::Request;
-use super::disk::{Disk, Removal, Write};
+use super::disk::Disk;
 use crate::content::{self, Change, Edit, Shown};
 use crate::rng::Rng;
 use crate::secrets::Editor;
 use crate::story::{DeviceSetup, NOTES, Notebook, Profile, Setup, User};
 use crate::vault::OddKey;
-
-/// The longest time that a transaction or a read takes.
-const DISK_LATENCY_MAX_MS: u64 = 50;
 
 /// A message on the channel between the tabs of a browser.
 pub(crate) enum TabNotice {
@@ -72,6 +68,10 @@ pub(crate) enum Effect {
     Reached(DocumentName, Shown),
     /// The client gave up the upload of a document at this version, because it considers the document discarded.
     Abandoned(User, DocumentName, VersionVector),
+    /// A snapshot has replaced the records of a copy.
+    Compacted,
+    /// The same after an erasure, at this version. The records are all that the document has had, and then that snapshot.
+    Erased(User, DocumentName, VersionVector, Vec<Vec<u8>>),
     /// Tombstones were dropped.
     Collected,
     KeyMissing,
@@ -152,7 +152,7 @@ impl Host {
             now: 0,
             skew_ms: 0,
             monotonic: 0,
-            disk: Disk::default(),
+            disk: Disk::new(rng.fork()),
             rng,
             user: setup.user,
             is_guest: setup.is_guest,
@@ -215,6 +215,7 @@ impl Host {
     pub(crate) fn set_time(&mut self, now: u64) {
         let passed = now - std::mem::replace(&mut self.now, now);
         self.monotonic = (self.monotonic + passed * 7).max(self.wall_ms() * 8);
+        self.disk.set_time(now);
     }
 
     /// Restarts the monotonic clock for a new process.
@@ -245,11 +246,6 @@ impl Host {
         let by_monotonic = (deadline.as_millis() * 8).saturating_sub(self.monotonic);
         let by_wall = deadline.as_millis().saturating_sub(self.wall_ms());
         self.now + by_monotonic.div_ceil(7).min(by_wall)
-    }
-
-    /// Returns when a disk operation that starts now ends.
-    pub(super) fn after_disk_latency(&self) -> u64 {
-        self.now + self.rng.within(1..=DISK_LATENCY_MAX_MS)
     }
 
     pub(super) fn config(&self) -> Config {
@@ -335,49 +331,5 @@ impl Host {
         let author = self.owner();
         let effect = |change| Effect::Changed(author, name.clone(), change);
         self.effects.extend(changes.into_iter().map(effect));
-    }
-
-    /// Queues or removes the snapshot from before an expiry, before a document merges a delta that raises the entries in `to`.
-    pub(super) fn prepare_for_expiry(
-        &mut self,
-        user: User,
-        name: &DocumentName,
-        doc: &Doc,
-        to: &VersionVector,
-    ) {
-        if let Some(precaution) = expiry::precaution(doc, to) {
-            let saved = (precaution == Precaution::KeepCopy).then(|| expiry::snapshot(doc));
-            self.disk.put(user, name, Write::Expired(saved));
-        }
-    }
-
-    /// Scans the tombstones of a document that was just read, and drops the expired ones, if the core finds that due.
-    pub(super) fn collect_garbage(&mut self, name: &DocumentName, doc: &mut Doc) {
-        if encryption::is_reserved(name.as_str()) {
-            return;
-        }
-        let is_current = self.disk.is_idle() && self.disk.fault(self.now).is_none();
-        let owner = self.owner();
-        let Some(copy) = self.disk.own_copy(owner, name).filter(|_| is_current) else {
-            return;
-        };
-        let (mut scan, now_ms) = (copy.scan.clone(), self.wall_ms());
-        if !scan.is_due(now_ms, doc.version(), false) {
-            return;
-        }
-        let backup = self.has_sibling.then(|| doc.encode_whole());
-        if scan.begin(doc, now_ms, false, &self.settings())
-            && gc::is_safe(Peers::Relay(&copy.acks.relay), doc.version())
-            && gc::collect(doc, now_ms, &[])
-        {
-            if let Some(state) = backup {
-                self.disk.put(owner, name, Write::Backup(state.into()));
-            }
-            let snapshot = Write::Snapshot(doc.save(), doc.version().clone());
-            self.disk.put(owner, name, snapshot);
-            self.effects.push(Effect::Collected);
-        }
-        scan.finish(doc, now_ms, &[]);
-        self.disk.put(owner, name, Write::Scan(scan));
     }
 }

@@ -111,15 +111,7 @@ impl World {
             Use::ForgetVersions => return self.forget_versions(setup.relay, name),
             Use::WriteWithFirstRelease if setup.profile == Profile::Native => return,
             Use::WriteWithFirstRelease => {
-                self.disturb_device(index, DeviceEvent::PowerCut(0));
-                let device = &mut self.devices[index];
-                let before = device.host.disk.version(device.host.user, name);
-                device.edit_with_first_release(name, Edit::Insert(letter, 0));
-                let after = device.host.disk.version(device.host.user, name);
-                return self
-                    .monitor
-                    .first_release
-                    .add(name, &after.difference(&before).collect());
+                return self.write_with_first_release(index, name, letter);
             }
             Use::Delete => (Action::Delete, Content::Kept),
             Use::Discard => (Action::Delete, Content::Discarded),
@@ -128,6 +120,20 @@ impl World {
         if setup.has_workspace {
             device.with(|shell, host| shell.act(host, name, action, content));
         }
+    }
+
+    /// Ends a browser's tabs, edits a copy with the first release, and upgrades. The first upgrade may be killed.
+    fn write_with_first_release(&mut self, index: usize, name: &DocumentName, letter: char) {
+        for tab in self.monitor.tabs(index) {
+            self.disturb_device(tab, DeviceEvent::PowerCut(0));
+            self.after_device(tab);
+        }
+        let device = &mut self.devices[index];
+        let before = device.host.disk.version(device.host.user, name);
+        device.edit_with_first_release(name, Edit::Insert(letter, 0));
+        let after = device.host.disk.version(device.host.user, name);
+        (self.monitor.first_release).add(name, &after.difference(&before).collect());
+        self.monitor.tally.killed_migrations += usize::from(device.host.disk.interrupt_migration());
     }
 
     pub(super) fn document(&self, index: usize, name: &DocumentName) -> Option<Ref<'_, Doc>> {
@@ -256,7 +262,7 @@ impl World {
                 }
             }
             DeviceEvent::Disk(fault, ms) => {
-                device.host.disk.fault = Some((fault, now + ms));
+                device.host.disk.fail(fault, now + ms);
                 self.monitor.interrupted(index);
                 self.monitor.allow_unsent(index);
             }
@@ -358,7 +364,7 @@ impl World {
             device.cached_until = device.cached_until.map(|_| 0);
             device.signed_out_until = device.signed_out_until.map(|_| 0);
             let host = &mut device.host;
-            host.disk.fault = host.disk.fault.map(|(fault, _)| (fault, 0));
+            host.disk.heal();
             (host.stale_tokens_until, host.skew_ms) = (0, 0);
             host.set_time(self.now);
         }

@@ -6,12 +6,11 @@ use crate::network::End;
 use crate::story::Profile;
 
 impl World {
-    /// Gives a tab's sibling the disk and the notices, and links the two if both listen.
+    /// Gives a tab's sibling the notices, and links the two if both listen.
     pub(super) fn update_sibling(&mut self, index: usize, notices: &[TabNotice]) {
         let Some(other) = self.monitor.sibling(index) else {
             return;
         };
-        self.share_disk(index, other);
         let sibling = &mut self.devices[other];
         if !notices.is_empty()
             || sibling
@@ -25,15 +24,10 @@ impl World {
         if awaits(index) && awaits(other) {
             let link = self.network.open(End::Tab(index), End::Tab(other));
             self.devices[other].with(|shell, host| shell.link_tab(host, link));
-            self.share_disk(other, index);
             self.devices[index].with(|shell, host| shell.link_tab(host, link));
             self.after_device(index);
             self.after_device(other);
         }
-    }
-
-    fn share_disk(&mut self, from: usize, to: usize) {
-        self.devices[to].host.disk.shared = self.devices[from].host.disk.shared.clone();
     }
 
     /// Lets a browser's app remove stored copies. Returns whether it did.

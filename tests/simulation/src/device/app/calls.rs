@@ -111,7 +111,7 @@ impl Editor<Client> for Update {
                 client.await_function(client.last_call()),
                 client.host().now + duration_ms,
             );
-            client.sleep_until(due, false).await;
+            client.sleep_until(due).await;
             end();
         }
         if is_ready && document.is_open() && !self.is_cancelled() {

@@ -33,14 +33,15 @@ impl Client {
         if document.is_none() {
             self.opening.borrow_mut().insert(name.clone());
             let result = self.retain().open(name.clone(), Some(Handle::Open)).await;
+            if let Ok(opened) = &result {
+                self.check_replacement(opened);
+                if self.host().setup.has_journal {
+                    let _the_app_does_without_it = opened.open_journal().await;
+                }
+            }
             self.opening.borrow_mut().remove(name);
             self.pump();
-            let opened = result.inspect_err(|_| self.release())?;
-            self.check_replacement(&opened);
-            if self.host().setup.has_journal {
-                opened.open_journal();
-            }
-            document = Some(opened);
+            document = Some(result.inspect_err(|_| self.release())?);
         }
         let document = document.expect("it has been opened");
         document.users.set(document.users.get() + 1);

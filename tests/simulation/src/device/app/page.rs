@@ -1,10 +1,10 @@
 //! What only a browser's app does: it has a sibling tab, leaves the page, and removes stored copies.
 
 use driftwood_client_core::driver::io::Storage as _;
+use driftwood_client_core::storage::removal::Removal;
 use driftwood_sync::{Frame, Input, Level, LinkId};
 
 use super::Shell;
-use crate::device::disk::Removal;
 use crate::device::{Effect, Host, TabNotice};
 
 impl Shell {
@@ -15,7 +15,7 @@ impl Shell {
 
     /// Returns whether the tab is about to get the lock of the leader, or has lost it.
     pub(crate) fn has_lock_news(&self, host: &Host) -> bool {
-        (self.workspace.as_ref()).is_some_and(|it| it.index.has_lock_news(&host.disk.leader))
+        (self.workspace.as_ref()).is_some_and(|it| it.index.has_lock_news(&host.disk.leader()))
     }
 
     pub(in crate::device) fn tab_link(&self) -> Option<LinkId> {
@@ -63,20 +63,17 @@ impl Shell {
         });
     }
 
-    /// Removes stored copies, and tells every tab.
-    pub(in crate::device) fn remove(&mut self, host: &mut Host, removal: &Removal) {
+    /// Tells every tab that stored copies were removed.
+    pub(in crate::device) fn announce_removal(&mut self, host: &mut Host, removal: &Removal) {
         self.call(host, |Self { client, .. }| {
-            let mut host = client.host();
-            host.disk.remove(removal.clone());
             let notice = TabNotice::Removed(removal.clone());
-            host.effects.push(Effect::Notify(notice));
-            drop(host);
+            client.host().effects.push(Effect::Notify(notice));
             client.calls.forget_changes();
             client.on_removal_announced(removal);
         });
     }
 
-    /// Handles `pagehide`. The browser completes the transaction that the page has started.
+    /// Handles `pagehide`. The browser completes the transactions that the page has started.
     pub(in crate::device) fn suspend(&mut self, host: &mut Host) {
         self.call(host, |Self { client, .. }| {
             if client.is_suspended() {
@@ -89,7 +86,7 @@ impl Shell {
                 }
             }
             client.leave_tabs();
-            client.finish_commit();
+            client.finish_transactions();
         });
     }
 
@@ -101,11 +98,7 @@ impl Shell {
             }
             // The driver leaves it to the shell to protect a replica ID that has unstored changes.
             if !client.is_idle() {
-                client
-                    .host()
-                    .disk
-                    .pool
-                    .retain(|it| it.2.strong_count() == 0);
+                client.host().disk.retire_leased_ids();
             }
             client.resume();
         });

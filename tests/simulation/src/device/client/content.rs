@@ -6,18 +6,40 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use driftwood_client_core::driver::Document;
-use driftwood_client_core::driver::io::{self, Event, MakeChange, Stage, Write as DriverWrite};
+use driftwood_client_core::driver::io::{self, Event, Host as _, MakeChange, Stage, Write};
+use driftwood_client_core::storage::compaction::{self, KnownRecords};
+use driftwood_client_core::storage::copy::StoredCopy;
+use driftwood_client_core::storage::layout::{EXPIRED, JOURNALS};
+use driftwood_client_core::storage::loading::{Backups, Loaded, Records};
+use driftwood_client_core::storage::queries;
+use driftwood_client_core::storage::record::{Format, Kind};
+use driftwood_client_core::storage::view::View;
 use driftwood_client_core::{MergeRefusal, journal};
 use driftwood_crdt::{Delta, Doc, Dot, ImportError, Journal, MergeError, ReplicaId, VersionVector};
-use driftwood_sync::deletion;
-use driftwood_sync::{ErrorCode, Level};
+use driftwood_sync::expiry::{self, Precaution};
+use driftwood_sync::{DocumentName, ErrorCode, Level, deletion, encryption};
 
-use super::{Client, Failure, Handle};
+use super::{Client, Failure};
 use crate::content::{Edit, Shown};
 use crate::device::Effect;
-use crate::device::disk::{StoredCopy, Write};
 use crate::secrets::Editor;
 use crate::story::{DiskFault, Profile, User};
+
+pub(in crate::device) fn format_of(name: &DocumentName) -> Format {
+    if encryption::is_reserved(name.as_str()) {
+        Format::Encrypted
+    } else {
+        Format::Plain
+    }
+}
+
+/// The content with which a document opens, or which it merges.
+pub(in crate::device) struct Decoded {
+    pub(super) loaded: Loaded,
+    /// What `loaded` does not tell about the stored records.
+    pub(super) known: KnownRecords,
+    pub(super) copy: queries::Content,
+}
 
 pub(in crate::device) struct Content {
     state: Document<Client>,
@@ -26,57 +48,76 @@ pub(in crate::device) struct Content {
     editor: RefCell<Editor>,
     /// How many parts of the app have the document open.
     pub(in crate::device) users: Cell<usize>,
+    pub(super) format: Format,
+    pub(super) known: RefCell<KnownRecords>,
+    /// The keys of the snapshots from before garbage collections.
+    pub(super) backups: RefCell<Vec<Rc<str>>>,
+    pub(super) is_compaction_planned: Cell<bool>,
+    /// The number of running compactions.
+    pub(super) compactions: Cell<usize>,
 }
 
 impl Content {
-    pub(super) fn new(state: Document<Client>, copy: &StoredCopy, handle: Option<Handle>) -> Self {
-        let (mut doc, mut host) = (copy.load(ReplicaId::new(0)), state.client.host());
-        // The copy may have grown since it was read.
-        let is_current = host.disk.version(host.owner(), &state.name) == copy.version;
-        if is_current && handle != Some(Handle::Draft) {
-            host.collect_garbage(&state.name, &mut doc);
-        }
-        drop(host);
+    pub(super) fn new(state: Document<Client>, Decoded { loaded, known, .. }: Decoded) -> Self {
+        let (mut doc, format) = (loaded.doc, format_of(&state.name));
+        doc.keep_tombstones(format == Format::Encrypted);
         Self {
             state,
             doc: RefCell::new(doc),
             journal: RefCell::default(),
             editor: RefCell::default(),
             users: Cell::new(0),
+            format,
+            known: RefCell::new(KnownRecords {
+                records: loaded.merged,
+                damaged: loaded.damaged,
+                has_erased: loaded.has_erased,
+                ..known
+            }),
+            backups: RefCell::new(loaded.backups.keys),
+            is_compaction_planned: Cell::new(false),
+            compactions: Cell::new(0),
         }
     }
 
     /// Opens the journal as the npm package does after `open()`: it reads the records again, after the queued writes.
-    pub(in crate::device) fn open_journal(&self) {
-        let (user, host) = (self.user(), self.client.host());
-        let copy = self
-            .is_stored()
-            .then(|| host.disk.upcoming(user, &self.name));
-        let copy = copy.unwrap_or_default();
-        drop(host);
-        let resumed = journal::resume(copy.journal.as_deref(), &copy.log(), &self.doc.borrow());
-        self.journal
-            .replace(Some(resumed.expect("a known format").0));
-        if copy.journal.is_none() {
+    pub(in crate::device) async fn open_journal(&self) -> Result<(), Failure> {
+        let (mut stored, mut records) = (None, Records::new());
+        if let Some(store) = self.own_store() {
+            store.commit_before_reading();
+            let id = store.copy_of(&self.name);
+            let query = |view: &View<'_>| {
+                let journal = view.row(id.row(JOURNALS)).map(|it| it.bytes().into_owned());
+                (journal, StoredCopy::read(view, &id).records)
+            };
+            (stored, records) = store.database().read(query).await?;
+        }
+        self.resume_journal(stored.as_deref(), None, &records);
+        if stored.is_none() && self.is_open() {
             io::Content::store_journal(self);
         }
+        Ok(())
     }
 
-    fn user(&self) -> User {
+    fn resume_journal(&self, stored: Option<&[u8]>, own: Option<Journal>, records: &Records) {
+        let stored = stored.map(|it| self.format.decode(it).expect("the row is intact").1);
+        let log = compaction::deltas(self.format, records);
+        let resumed = journal::resume_from(stored, own, &log, &self.doc.borrow());
+        self.journal
+            .replace(Some(resumed.expect("a known format").0));
+    }
+
+    pub(super) fn user(&self) -> User {
         self.client.user_of(&self.owner.borrow())
     }
 
-    fn put(&self, write: Write) {
-        let user = self.user();
-        if self.is_stored() {
-            self.client.host().disk.put(user, &self.name, write);
-        }
-    }
-
+    /// Queues or removes the snapshot from before an expiry, before the document merges a delta.
     fn prepare_for_expiry(&self, delta: &Delta) {
-        let (user, doc) = (self.user(), self.doc.borrow());
-        if self.is_stored() {
-            (self.client.host()).prepare_for_expiry(user, &self.name, &doc, delta.to());
+        let doc = self.doc.borrow();
+        if let Some(precaution) = expiry::precaution(&doc, delta.to()).filter(|_| self.is_stored())
+        {
+            let saved = (precaution == Precaution::KeepCopy).then(|| expiry::snapshot(&doc));
+            self.queue(|it| it.set_row(EXPIRED, saved.as_deref().map(Into::into)));
         }
     }
 
@@ -160,17 +201,21 @@ impl io::Content<Client> for Content {
         Some(ask(&mut self.doc.borrow_mut()))
     }
 
-    fn merge_decoded(&self, copy: StoredCopy) -> Result<(), Failure> {
-        let is_new = !self.version().includes(&copy.version);
-        let stored = copy.journal.as_deref().filter(|_| !self.persistent.get());
-        let own = (is_new || stored.is_some()).then(|| self.journal.borrow().clone());
+    fn merge_decoded(&self, Decoded { loaded, copy, .. }: Decoded) -> Result<(), Failure> {
+        let (since, stored) = (self.version().clone(), &loaded.doc);
+        let is_new = !since.includes(stored.version());
+        let own = (is_new || copy.journal.is_some()).then(|| self.journal.borrow().clone());
         if is_new {
-            self.merge(&copy.load(ReplicaId::new(0)).whole())?;
+            match self.merge(&stored.delta_since(&since)) {
+                Err(MergeError::MissingAnchors { anchors }) => {
+                    self.merge(&stored.delta_with_anchors(&since, &anchors))?;
+                }
+                result => result?,
+            }
         }
+        self.adopt_records(loaded);
         if let Some(own) = own.flatten() {
-            let resumed = journal::resume_from(stored, Some(own), &copy.log(), &self.doc.borrow());
-            self.journal
-                .replace(Some(resumed.expect("a known format").0));
+            self.resume_journal(copy.journal.as_deref(), Some(own), &copy.records);
         }
         Ok(())
     }
@@ -227,41 +272,79 @@ impl io::Content<Client> for Content {
         self.doc.borrow().encode_whole()
     }
 
-    fn copy_for_upload(&self) -> Option<StoredCopy> {
-        Some(StoredCopy::of(&self.name, &self.doc.borrow()))
+    fn copy_for_upload(&self) -> Option<Decoded> {
+        let mut known = (self.compactions.get() == 0).then(|| self.known.borrow().clone())?;
+        let loaded = Loaded {
+            doc: self.doc.borrow().clone(),
+            format: Some(self.format),
+            merged: std::mem::take(&mut known.records),
+            damaged: std::mem::take(&mut known.damaged),
+            has_erased: known.has_erased,
+            backups: Backups {
+                keys: self.backups.take(),
+                are_needed: false,
+            },
+        };
+        let copy = queries::Content::default();
+        Some(Decoded {
+            loaded,
+            known,
+            copy,
+        })
     }
 
-    fn store(&self, write: DriverWrite<'_>) {
+    fn store(&self, write: Write<'_>) {
+        let (client, name) = (&self.client, &self.name);
         match write {
-            DriverWrite::Delta { delta, to, .. } => {
-                self.put(Write::Delta(delta.clone(), to.clone()));
+            Write::Delta { delta, from, to } => self.put(Kind::Delta, (from, to), delta),
+            Write::Snapshot => {
+                if let Some((snapshot, version)) = self.snapshot() {
+                    self.put(Kind::Snapshot, (&VersionVector::new(), &version), &snapshot);
+                }
             }
-            DriverWrite::Snapshot => self.put(Write::Delta(
-                self.encode_whole().into(),
-                self.version().clone(),
-            )),
-            DriverWrite::Metadata { .. } => {
-                self.put(Write::Salt(self.ids.borrow().salt()));
-                self.put(Write::Acks(self.progress().acks.clone()));
+            Write::Metadata { is_first, .. } => self.queue(|changes| {
+                if is_first {
+                    changes.note_whole();
+                }
+                let acks = self.progress().acks.clone();
+                changes.set_metadata(&acks, self.ids.borrow().salt());
+                if client.profile == Profile::Native {
+                    client.cached_acks.borrow_mut().insert(name.clone(), acks);
+                }
+            }),
+            Write::Outbox(key, entry) => self.queue(|it| it.set_outbox_entry(key, entry)),
+            Write::Origin(origin) => self.queue(|it| it.set_origin(origin)),
+            Write::Owner => {
+                let owner = self.user().owner().map(Into::into);
+                client.store().inspect(|it| it.set_owner(name, owner));
             }
-            DriverWrite::Outbox(key, entry) => {
-                self.put(Write::Outbox(key.to_string(), entry.cloned()));
-            }
-            DriverWrite::Origin(origin) => self.put(Write::Origin(origin.clone())),
-            DriverWrite::Owner => {}
         }
     }
 
     fn store_journal(&self) -> u64 {
-        if let Some(journal) = &*self.journal.borrow() {
-            self.put(Write::Journal(journal.to_bytes()));
-            io::Storage::commit(&*self.client);
-        }
-        0
+        let bytes = self.journal.borrow().as_ref().map(Journal::to_bytes);
+        let Some((store, bytes)) = self.own_store().zip(bytes) else {
+            return 0;
+        };
+        let row = self.format.encode(Kind::Journal, &bytes);
+        self.queue(|it| it.set_row(JOURNALS, Some((*row).into())));
+        store.commit();
+        store.queued()
     }
 
     fn is_entry_queued(&self, key: &Rc<str>) -> bool {
-        self.client.host().disk.has_queued_entry(key)
+        (self.own_store()).is_some_and(|it| it.is_entry_queued(&self.name, key))
+    }
+
+    fn holds_removed_content(&self) -> bool {
+        self.known.borrow().has_erased
+    }
+
+    async fn tidy(&self) {
+        let is_due = self.is_background() && self.needs_compaction();
+        if self.is_open() && (is_due || self.holds_removed_content()) {
+            self.compact().await;
+        }
     }
 
     async fn read_expired(&self) -> Result<Option<Doc>, Failure> {
@@ -279,7 +362,21 @@ impl io::Content<Client> for Content {
     fn on(&self, stage: Stage) {
         let client = &self.client;
         match stage {
+            Stage::Opened => {
+                let document = self.content();
+                client.spawn_task(Box::pin(async { _ = document.collect_garbage().await }));
+                self.plan_compaction();
+            }
+            Stage::Stored => self.plan_compaction(),
+            Stage::Synced if !self.known.borrow().damaged.is_empty() => {
+                client.spawn_task(Box::pin(self.content().repair_records()));
+            }
             Stage::Closing => {
+                // A client that opens the document next must read the changes and acknowledgements that arrived meanwhile.
+                let has_queued = self.own_store().is_some_and(|it| it.has_queued(&self.name));
+                if has_queued && !self.is_background() {
+                    client.commit_unless_failing();
+                }
                 let version = (self.name.clone(), self.doc.borrow().version().clone());
                 client
                     .replaced

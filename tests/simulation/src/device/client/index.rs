@@ -1,18 +1,25 @@
 //! The app's end of a workspace: the reads and writes that the driver's loop asks for, and the lock of the leading tab.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::future::Future;
 use std::rc::Rc;
 
 use driftwood_client_core::driver::io::{self, Candidacy, Storage as _, WorkspaceEvent};
 use driftwood_client_core::driver::{DownloadResult, Workspace};
-use driftwood_crdt::ReplicaId;
+use driftwood_client_core::storage::backend::{FENCED, Result as Stored};
+use driftwood_client_core::storage::changes::{Changes, Rewrite};
+use driftwood_client_core::storage::copy::StoredCopy;
+use driftwood_client_core::storage::database::Freshness;
+use driftwood_client_core::storage::layout::{CopyId, visible_to};
+use driftwood_client_core::storage::view::View;
+use driftwood_client_core::storage::{downloads, listing, loading};
+use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::DocumentName;
 
-use super::{Client, Errors, Failure};
+use super::{Client, Errors, Failure, format_of};
 use crate::content::Shown;
 use crate::device::Effect;
-use crate::device::disk::{Lock, Write, try_lock};
+use crate::device::disk::Lock;
 use crate::story::Profile;
 
 pub(in crate::device) struct Index {
@@ -46,17 +53,18 @@ impl Index {
     pub(in crate::device) fn serve(&self, workspace: &Workspace<Client>) {
         let client = &workspace.client;
         if client.profile == Profile::Native {
-            store_new_copies(workspace);
+            client.connection.block_on(store_new_copies(workspace));
             workspace.emit_changes();
-            if workspace.take_listing_due(false) && !store_listing(workspace) {
+            let is_due = workspace.take_listing_due(false);
+            if is_due && !client.connection.block_on(store_listing(workspace)) {
                 workspace.listing_failed();
             }
-        } else if self.has_lock_news(&client.host().disk.leader) {
+        } else if self.has_lock_news(&client.leader()) {
             let gets_lock = self.lock.take().is_none();
             if gets_lock {
-                let leader = &mut client.host().disk.leader;
-                *leader = Lock::new();
-                self.lock.replace(try_lock(leader));
+                let lock = Rc::new(());
+                *client.host().disk.leader() = Rc::downgrade(&lock);
+                self.lock.replace(Some(lock));
             }
             self.candidacy.set(Candidacy::Queue);
             workspace.on_lock(gets_lock);
@@ -81,37 +89,44 @@ impl io::Index<Client> for Index {
         names: Option<&[DocumentName]>,
     ) -> Result<(), Failure> {
         let client = &workspace.client;
-        if workspace.is_stored() {
-            client.wait_for_read().await?;
+        if !workspace.is_stored() {
+            return Ok(());
         }
-        let all = client.host().notebook().notes.clone();
-        for name in names
-            .unwrap_or(&all)
-            .iter()
-            .filter(|_| workspace.is_stored())
-        {
-            let user = client.user();
-            let version = client.host().disk.version(user, name);
-            workspace.set_stored(name, &version);
+        let (all, user) = (client.host().notebook().notes.clone(), client.user());
+        let names = names.unwrap_or(&all);
+        let query = |view: &View<'_>| {
+            let copies = |name| {
+                let ids = visible_to(user.owner()).map(|it| CopyId::new(it, name));
+                ids.map(|id| StoredCopy::read(view, &id)).collect()
+            };
+            names.iter().map(copies).collect::<Vec<Vec<_>>>()
+        };
+        let found = client.reader()?.read(Freshness::Latest, query).await?;
+        for (name, copies) in names.iter().zip(found) {
+            let mut version = VersionVector::new();
+            for copy in copies {
+                let loaded = loading::load(ReplicaId::new(0), &copy.records, &copy.head.version)?;
+                version.merge(loaded.doc.version());
+            }
+            if workspace.is_stored() {
+                workspace.set_stored(name, &version);
+            }
         }
         Ok(())
     }
 
     async fn store_downloads(&self, workspace: &Workspace<Client>) -> Result<bool, Failure> {
-        let _the_write_fails_too = workspace.client.wait_for_read().await;
         let is_open = || {
-            workspace
-                .client
-                .workspaces()
-                .iter()
-                .any(|it| std::ptr::eq(&raw const **it, workspace))
+            let all = workspace.client.workspaces();
+            (all.iter()).any(|it| std::ptr::eq(&raw const **it, workspace))
         };
         let has_updates = is_open() && store_updates(workspace).await;
-        Ok(is_open() && !self.is_evicted.get() && store_new_copies(workspace) || has_updates)
+        let takes_copies = is_open() && !self.is_evicted.get();
+        Ok(takes_copies && store_new_copies(workspace).await || has_updates)
     }
 
     async fn store_caches(&self, workspace: &Workspace<Client>, with_listing: bool) -> bool {
-        with_listing && store_listing(workspace)
+        with_listing && store_listing(workspace).await
     }
 
     fn compete(&self, candidacy: Candidacy) -> bool {
@@ -121,55 +136,70 @@ impl io::Index<Client> for Index {
     }
 }
 
+/// Writes past the queue. The result is `None` if the workspace has no storage.
+fn write(
+    workspace: &Workspace<Client>,
+    changes: Changes,
+) -> Option<impl Future<Output = Stored<()>> + use<>> {
+    let store = workspace.client.store().filter(|_| workspace.is_stored())?;
+    Some(store.write_unqueued(changes, store.removals_seen()))
+}
+
 /// Returns whether that has succeeded.
-fn store_listing(workspace: &Workspace<Client>) -> bool {
-    let (client, user) = (&workspace.client, workspace.client.user());
-    let host = client.host();
-    let is_writable = host.disk.fault(host.now).is_none() && !host.disk.has_new_removals();
-    drop(host);
-    let succeeds = is_writable && workspace.is_stored();
-    if succeeds {
-        let entries = client
-            .node()
-            .workspace_entries(&workspace.prefix)
-            .cloned()
-            .collect();
-        client.host().disk.listings.insert(user, entries);
+async fn store_listing(workspace: &Workspace<Client>) -> bool {
+    // The Rust client's workspace has no user, but the folders of all users share one drive here.
+    let owner = workspace.client.user_of(&workspace.user.borrow()).owner();
+    let user = workspace.user.replace(owner.map(Into::into));
+    let changes = listing::changes(workspace);
+    workspace.user.replace(user);
+    match write(workspace, changes) {
+        Some(written) => written.await.is_ok(),
+        None => false,
     }
-    succeeds
 }
 
 /// Stores the downloaded documents that have no local copy. Returns whether there were any.
-fn store_new_copies(workspace: &Workspace<Client>) -> bool {
-    let (client, mut has_stored) = (&workspace.client, false);
-    let (user, host) = (client.user(), client.host());
-    let is_writable = host.disk.fault(host.now).is_none() && client.write_failure().is_none();
-    drop(host);
-    while let Some(download) = workspace.take_download() {
-        let (name, version) = (&download.name, download.doc.version());
-        let result = match client.profile {
-            _ if is_writable && workspace.is_stored() => DownloadResult::Stored(version),
-            Profile::Browser => DownloadResult::Failed,
-            Profile::Native => DownloadResult::Superseded,
-        };
-        if let DownloadResult::Stored(_) = result {
-            let mut host = client.host();
-            let salt = Write::Salt(host.rng.next());
-            let deltas = download
-                .deltas
-                .iter()
-                .map(|it| Write::Delta(it.clone(), version.clone()));
-            for write in deltas.chain([Write::Acks(download.acks.clone()), salt]) {
-                host.disk.put(user, name, write);
-            }
-            drop(host);
-            client.commit();
-            client.finish_commit();
-        }
-        workspace.download_ended(name, result);
-        has_stored = true;
+async fn store_new_copies(workspace: &Workspace<Client>) -> bool {
+    let (client, mut changes) = (&workspace.client, Changes::default());
+    let all: Vec<_> = std::iter::from_fn(|| workspace.take_download()).collect();
+    if all.is_empty() {
+        return false;
     }
-    has_stored
+    let (user, seed) = (client.user(), client.rng.next());
+    for download in &all {
+        let id = CopyId::new(user.owner(), &download.name);
+        downloads::add(changes.copy(&id), format_of(&id.name), download, seed);
+    }
+    // No download of a story is large enough for that.
+    if client.rng.one_in(3) {
+        changes.rewrite = Rewrite::Buckets;
+    }
+    let is_native = client.profile == Profile::Native;
+    let may_write = !is_native || client.write_failure().is_none();
+    let result = match may_write.then(|| write(workspace, changes)).flatten() {
+        Some(written) => written.await.map_err(|it| it.code == FENCED),
+        None => Err(false),
+    };
+    for download in &all {
+        match result {
+            Ok(()) => on_stored(workspace, &download.name, download.doc.version()),
+            Err(is_fenced) if is_fenced || is_native => {
+                workspace.download_ended(&download.name, DownloadResult::Superseded);
+            }
+            Err(_) => workspace.download_ended(&download.name, DownloadResult::Failed),
+        }
+    }
+    true
+}
+
+fn on_stored(workspace: &Workspace<Client>, name: &DocumentName, version: &VersionVector) {
+    let (client, user) = (&workspace.client, workspace.client.user());
+    let mut host = client.host();
+    host.disk.on_written(host.now);
+    host.disk.on_stored(user, name, version);
+    drop(host);
+    client.note_written(name);
+    workspace.download_ended(name, DownloadResult::Stored(version));
 }
 
 /// Merges the next batch of downloads into their closed copies. Returns whether there was one.
@@ -180,45 +210,28 @@ async fn store_updates(workspace: &Workspace<Client>) -> bool {
     if names.is_empty() {
         return false;
     }
-    let is_read = client.wait_for_read().await.is_ok();
-    let (user, mut writes, mut versions) = (client.user_of(&owner), Vec::new(), BTreeMap::new());
-    for name in names.iter().filter(|_| is_read) {
-        let copy = client.host().disk.own_copy(user, name).cloned();
-        let Some(mut copy) = copy.filter(|it| it.salt.is_some()) else {
-            continue;
-        };
-        let mut doc = copy.load(ReplicaId::new(0));
-        if let Some(deltas) = workspace.merge_update((name, &owner), &mut doc, &mut copy.acks) {
-            let delta = |it| Write::Delta(it, doc.version().clone());
-            let all = deltas
-                .into_iter()
-                .map(delta)
-                .chain([Write::Acks(copy.acks)]);
-            writes.extend(all.map(|it| (user, name.clone(), it)));
-            versions.insert(name, Shown::of(&doc));
-        }
+    let mut copies = Vec::new();
+    if let Some(store) = client.store() {
+        copies = (store.read_all(&names, owner.as_deref()).await).unwrap_or_default();
     }
-    let now = client.host().now;
-    if !client.host().disk.write_unqueued(now, writes) {
-        versions.clear();
+    let (mut changes, mut merged) = (Changes::default(), Vec::new());
+    for (name, copy) in names.iter().zip(copies) {
+        let update =
+            downloads::update(workspace, &mut changes, &client.copy_id(&owner, name), copy);
+        merged.extend(update.map(|it| (name, Shown::of(&it.0))));
     }
-    for (&name, shown) in &versions {
-        let effects = &mut client.host().effects;
-        effects.push(Effect::Reached(name.clone(), shown.clone()));
-        effects.push(Effect::MergedInBatch);
-    }
-    // Anything can happen before the page hears that the transaction has completed.
-    let due = client.host().after_disk_latency();
-    client.sleep_until(due, true).await;
+    let is_stored = match (!merged.is_empty()).then(|| write(workspace, changes)) {
+        Some(Some(written)) => written.await.is_ok(),
+        _ => false,
+    };
     for name in &names {
-        let version = versions.get(name).map(|it| &it.version);
-        if version.is_some() {
-            client.note_written(name);
+        if let Some((_, shown)) = merged.iter().find(|it| is_stored && it.0 == name) {
+            let reached = Effect::Reached(name.clone(), shown.clone());
+            (client.host().effects).extend([reached, Effect::MergedInBatch]);
+            on_stored(workspace, name, &shown.version);
+        } else {
+            workspace.download_ended(name, DownloadResult::Superseded);
         }
-        workspace.download_ended(
-            name,
-            version.map_or(DownloadResult::Superseded, DownloadResult::Stored),
-        );
     }
     true
 }

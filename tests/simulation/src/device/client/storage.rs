@@ -1,205 +1,216 @@
-//! The driver's storage, on the simulated disk.
+//! The driver's storage, on the real storage layer.
 
 use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
 use driftwood_client_core::ComparisonState;
-use driftwood_client_core::driver::io::{self, Decoded, Found, OutboxRow, Record};
-use driftwood_client_core::driver::{Lease, Owner, StorageEvent};
+use driftwood_client_core::account::Destination;
+use driftwood_client_core::driver::io::{self, Found, OutboxRow, Record};
+use driftwood_client_core::driver::{Owner, StorageEvent};
+use driftwood_client_core::storage::backend::Lock;
+use driftwood_client_core::storage::compaction::{KnownRecords, is_plain};
+use driftwood_client_core::storage::copy::StoredCopy;
+use driftwood_client_core::storage::database::Freshness;
+use driftwood_client_core::storage::layout::{CopyId, JOURNALS};
+use driftwood_client_core::storage::queries::{self, Content as Records};
+use driftwood_client_core::storage::replica_pool::{self, Lease};
+use driftwood_client_core::storage::store::{Store, StoreEvent};
+use driftwood_client_core::storage::view::View;
+use driftwood_client_core::storage::{
+    adoption, comparison, copy, inventory, listing, loading, provenance,
+};
 use driftwood_crdt::ReplicaId;
-use driftwood_sync::{DocumentName, WorkspaceEntry};
+use driftwood_sync::encryption::is_reserved;
+use driftwood_sync::{DocumentName, KeyUse};
 
+use super::content::Decoded;
 use super::{Client, Failure};
-use crate::device::disk::{Lock, StoredCopy, Write, try_lock};
 use crate::story::{Profile, User};
+
+type Copy = io::StoredCopy<Records>;
 
 impl Client {
     /// Returns whose copies an owner stands for. A data folder has no owners, and belongs to the user who runs the client.
     pub(in crate::device) fn user_of(&self, owner: &Owner) -> User {
-        let named = User::ALL
-            .into_iter()
-            .find(|it| Some(it.name()) == owner.as_deref());
-        named.unwrap_or_else(|| match self.profile {
-            Profile::Browser => User::Guest,
-            Profile::Native => self.host().user,
-        })
+        let mut all = User::ALL.into_iter();
+        let named = all.find(|it| Some(it.name()) == owner.as_deref());
+        named.or(self.connection.folder).unwrap_or(User::Guest)
     }
 
     pub(in crate::device) fn user(&self) -> User {
         self.user_of(&self.setup.borrow().owner())
     }
 
-    /// The key of the pool of replica IDs. All users of a browser share one.
-    fn pool(&self) -> Option<User> {
-        (self.profile == Profile::Native).then(|| self.user())
+    /// Returns the current owner in the storage, and the destination of their changes.
+    pub(in crate::device) fn account(&self) -> (Option<&'static str>, Destination) {
+        (self.user().owner(), self.setup.borrow().destination())
     }
 
-    /// Waits for as long as a read takes, and applies the removals that it finds. The native client's reads block.
-    pub(in crate::device) async fn wait_for_read(&self) -> Result<(), Failure> {
-        let due = self.host().after_disk_latency();
-        self.sleep_until(due, true).await;
-        // A read sees the transactions that began before it.
-        self.finish_commit();
-        self.end_read()
+    pub(super) fn copy_id(&self, owner: &Owner, name: &DocumentName) -> CopyId {
+        CopyId::new(self.user_of(owner).owner(), name)
     }
 
-    fn end_read(&self) -> Result<(), Failure> {
-        let host = self.host();
-        let is_readable = self.is_storage_open.get() && !host.disk.is_broken(host.now);
-        drop(host);
-        // The app of a native client notices a failure itself, because the content is read on demand.
-        if !is_readable && self.profile == Profile::Browser {
-            return Err(Failure::Disk);
-        }
-        self.apply_removals();
-        Ok(())
+    pub(super) fn store(&self) -> Option<Rc<Store>> {
+        self.store.borrow().clone()
     }
 
-    fn apply_removals(&self) {
-        loop {
-            let Some(removal) = self.host().disk.next_removal() else {
-                return;
-            };
-            self.calls.forget_changes();
-            self.on_storage_event(StorageEvent::Removed(&removal));
-        }
+    /// Returns the store for a read. The Rust client's reads block until its running writes have ended.
+    pub(super) fn reader(&self) -> Result<Rc<Store>, Failure> {
+        while self.profile == Profile::Native && self.connection.reply() {}
+        self.store().ok_or(Failure::Disk)
     }
 
-    /// Ends the running transaction, if there is one.
-    pub(in crate::device) fn finish_commit(&self) {
-        if self.commit_due.take().is_none() {
-            return;
-        }
-        let is_fenced = self.end_read().is_ok();
-        let (user, mut host) = (self.user(), self.host());
-        let now = host.now;
-        let flushed = (is_fenced || !host.disk.is_idle()).then(|| host.disk.commit(now));
-        let flushed = flushed.flatten();
-        drop(host);
-        let Some(flushed) = flushed else {
-            self.is_failing.set(true);
-            self.calls.forget_changes();
-            return self.on_storage_event(StorageEvent::Failed(Failure::Disk));
-        };
-        if self.is_failing.take() {
-            self.on_storage_event(StorageEvent::Recovered);
-        }
-        let own =
-            (flushed.into_iter()).filter(|((owner, _), _)| [user, User::Guest].contains(owner));
-        let versions = own.map(|((_, name), version)| (name, version));
-        self.on_storage_event(StorageEvent::Flushed(versions.collect()));
+    async fn query<T>(&self, query: impl Fn(&View<'_>) -> T) -> Result<T, Failure> {
+        Ok(self.reader()?.database().read(query).await?)
     }
 
-    fn stored_copy(&self, name: &DocumentName, owner: Owner) -> io::StoredCopy<StoredCopy> {
-        let (user, host) = (self.user_of(&owner), self.host());
-        let stored = host.disk.own_copy(user, name);
-        let copy = stored.cloned().unwrap_or_default();
-        let metadata = match self.profile {
-            Profile::Browser => copy.salt.map(|salt| (copy.acks.clone(), salt)),
-            // The native client's cache has the acknowledgements that are not written yet.
-            Profile::Native => Some((
-                host.disk
-                    .queued_acks(user, name)
-                    .unwrap_or(&copy.acks)
-                    .clone(),
-                0,
-            )),
-        };
-        let own = (copy.outbox.iter()).map(|(key, it)| (Rc::from(&**key), it.clone()));
-        io::StoredCopy {
-            owner,
-            exists: stored.is_some_and(|it| it.salt.is_some() || !it.version.is_empty()),
-            metadata,
-            bytes: copy.bytes(),
-            outbox: own.collect(),
-            origin: copy.origin.clone(),
-            records: copy,
+    fn on_store_event(&self, event: StoreEvent) {
+        let removal;
+        self.on_storage_event(match event {
+            StoreEvent::Flushed(versions) => {
+                let store = self.store().expect("an idle store reports nothing");
+                let mut host = self.host();
+                if store.failure().is_none() {
+                    host.disk.on_written(host.now);
+                }
+                for (name, version) in &versions {
+                    let user = self.user_of(&store.copy_of(name).owner);
+                    host.disk.on_stored(user, name, version);
+                }
+                StorageEvent::Flushed(versions)
+            }
+            StoreEvent::Failed(error) => {
+                self.calls.forget_changes();
+                StorageEvent::Failed(error.into())
+            }
+            StoreEvent::Recovered => StorageEvent::Recovered,
+            StoreEvent::Emptied => StorageEvent::Emptied,
+            StoreEvent::Removed(entry) => {
+                removal = entry;
+                self.host().disk.on_removal(&removal);
+                self.calls.forget_changes();
+                StorageEvent::Removed(&removal)
+            }
+            StoreEvent::Damaged(error) | StoreEvent::Cleared(error) => {
+                panic!("no story damages a row: {}", error.message)
+            }
+            StoreEvent::Disconnected | StoreEvent::Upgrading => {
+                unreachable!("no story closes a connection")
+            }
+        });
+    }
+
+    /// Merges the stored key history, and queues the entries that it lacks.
+    pub(super) fn exchange_key_history(&self, stored: &[KeyUse]) {
+        self.merge_key_history(stored, true);
+        let merged = self.node().key_history().to_vec();
+        for entry in merged.iter().filter(|it| !stored.contains(it)) {
+            if let Some(store) = self.store() {
+                store.queue_key_use(entry);
+                store.commit();
+            }
         }
     }
 
-    fn begin_commit(&self) {
-        let host = self.host();
-        if self.commit_due.get().is_none() && (self.is_failing.get() || !host.disk.is_idle()) {
-            self.commit_due.set(Some(host.after_disk_latency()));
+    /// Makes a copy look as it does in a data folder, which has neither owners nor salts.
+    fn as_seen_by_driver(&self, name: &DocumentName, mut copy: Copy) -> Copy {
+        if self.profile == Profile::Native {
+            let cached = self.cached_acks.borrow().get(name).cloned();
+            copy.metadata = Some((cached.unwrap_or_else(|| copy.acks()), 0));
+            copy.owner = None;
         }
+        copy
     }
 }
 
 impl io::Storage for Client {
-    type Records = StoredCopy;
-    type Decoded = StoredCopy;
-    type Lock = Rc<()>;
+    type Records = Records;
+    type Decoded = Decoded;
+    type Lock = Lock;
 
     fn is_connected(&self) -> bool {
-        self.is_storage_open.get()
+        self.store.borrow().is_some()
     }
 
     async fn open_storage(&self, _: Duration) -> Result<(), Failure> {
-        let host = self.host();
-        if !self.is_connected() && host.disk.is_broken(host.now) {
-            return Err(Failure::Disk);
+        if self.is_connected() {
+            return Ok(());
         }
-        self.is_storage_open.set(true);
+        let database = self.connection.database();
+        database.migrate().await?;
+        let client = Rc::downgrade(&self.shell());
+        let emit = move |event| drop(client.upgrade().inspect(|it| it.on_store_event(event)));
+        let mut store = self.store.borrow_mut();
+        let store = store.get_or_insert_with(|| Store::new(database, Box::new(emit)));
+        self.host().disk.store = Rc::downgrade(store);
         Ok(())
     }
 
     fn close_storage(&self) {
-        self.is_storage_open.set(false);
+        self.store.take();
     }
 
     fn commit(&self) {
-        if !self.is_failing.get() {
-            self.begin_commit();
-        }
+        self.store().inspect(|it| it.commit());
     }
 
     fn commit_now(&self) {
-        self.begin_commit();
+        self.store().inspect(|it| it.commit_now());
     }
 
     fn write_failure(&self) -> Option<Failure> {
-        self.is_failing.get().then_some(Failure::Disk)
+        self.store()?.failure().map(Failure::from)
     }
 
     fn is_idle(&self) -> bool {
-        self.host().disk.is_idle()
+        self.store().is_none_or(|it| it.is_idle())
     }
 
-    async fn find(&self, name: &DocumentName, owner: Owner) -> Result<Found<StoredCopy>, Failure> {
-        self.commit();
-        self.wait_for_read().await?;
-        // Changes can arrive while the result is on its way.
-        let due = self.host().after_disk_latency();
-        self.sleep_until(due, true).await;
-        self.end_read()?;
+    fn is_intact(&self) -> bool {
+        self.store().is_none_or(|it| it.is_intact())
+    }
+
+    fn has_written(&self, mark: u64) -> bool {
+        self.store().is_none_or(|it| it.has_written(mark))
+    }
+
+    async fn find(&self, name: &DocumentName, owner: Owner) -> Result<Found<Records>, Failure> {
+        if self.profile == Profile::Native {
+            self.commit();
+        }
+        let (mut found, history) = self.reader()?.find(&self.copy_id(&owner, name)).await?;
         self.replaced.take();
-        self.exchange_key_history();
-        let is_user = self.user_of(&owner) != User::Guest;
-        let has_guest_copy = is_user && self.host().disk.own_copy(User::Guest, name).is_some();
-        Ok(Found {
-            own: self.stored_copy(name, owner),
-            has_guest_copy,
-        })
+        history.inspect(|it| self.exchange_key_history(it));
+        found.own = self.as_seen_by_driver(name, found.own);
+        Ok(found)
+    }
+
+    async fn read(&self, name: &DocumentName, owner: Owner) -> Result<Copy, Failure> {
+        let (store, id) = (self.reader()?, self.copy_id(&owner, name));
+        let copy = store.read(Freshness::Latest, |view| StoredCopy::read(view, &id));
+        Ok(self.as_seen_by_driver(name, copy.await?.for_driver(name)))
     }
 
     async fn read_all(
         &self,
         names: &[DocumentName],
         owner: Owner,
-    ) -> Result<Vec<(DocumentName, io::StoredCopy<StoredCopy>)>, Failure> {
-        self.commit();
-        self.wait_for_read().await?;
-        let read = |name: &DocumentName| (name.clone(), self.stored_copy(name, owner.clone()));
-        let copies = names.iter().map(read).collect();
-        // The copies can change while the result is on its way.
-        let due = self.host().after_disk_latency();
-        self.sleep_until(due, true).await;
-        Ok(copies)
+    ) -> Result<Vec<(DocumentName, Copy)>, Failure> {
+        let copies = (self.reader()?.read_all(names, self.user_of(&owner).owner())).await?;
+        let all = names.iter().zip(copies);
+        let seen = all.map(|(name, it)| (name, self.as_seen_by_driver(name, it.for_driver(name))));
+        Ok(seen.map(|it| (it.0.clone(), it.1)).collect())
     }
 
-    fn combine(records: &mut StoredCopy, other: StoredCopy) {
-        records.combine(&other);
+    async fn read_journal(&self, name: &DocumentName, copy: &mut Copy) -> Result<(), Failure> {
+        let id = self.copy_id(&copy.owner, name);
+        copy.records.journal = self.reader()?.read_row(&id, JOURNALS).await?;
+        Ok(())
+    }
+
+    fn combine(records: &mut Records, other: Records) {
+        records.combine(other);
     }
 
     fn adopt(
@@ -207,59 +218,48 @@ impl io::Storage for Client {
         name: &DocumentName,
         user: Rc<str>,
     ) -> impl Future<Output = Result<(), Failure>> + 'static {
-        let (client, name) = (self.shell(), name.clone());
-        let write = Write::Adopt(self.user_of(&Some(user)), self.rng.next());
-        self.host().disk.put(User::Guest, &name, write);
-        self.begin_commit();
-        async move {
-            client.wait_for_read().await?;
-            let remains = client.host().disk.own_copy(User::Guest, &name).is_some();
-            (!remains).then_some(()).ok_or(Failure::Disk)
-        }
+        let begun = (self.reader()).map(|it| adoption::adopt(it.database(), name, &user));
+        async { Ok(begun?.await?) }
     }
 
-    fn decode(&self, _: ReplicaId, content: StoredCopy) -> Result<Decoded<StoredCopy>, Failure> {
-        Ok(Decoded {
-            version: content.version.clone(),
-            content,
-            is_damaged: false,
-            is_plain: true,
+    fn decode(&self, replica: ReplicaId, copy: Records) -> Result<io::Decoded<Decoded>, Failure> {
+        let loaded = loading::load(replica, &copy.records, &copy.version)?;
+        Ok(io::Decoded {
+            version: loaded.doc.version().clone(),
+            is_damaged: !loaded.damaged.is_empty(),
+            is_plain: is_plain(&loaded),
+            content: Decoded {
+                loaded,
+                known: KnownRecords::default(),
+                copy,
+            },
         })
     }
 
-    fn remember_user(&self, _: &str) -> impl Future<Output = bool> + 'static {
-        let host = self.host();
-        std::future::ready(host.disk.fault(host.now).is_none())
+    fn remember_user(&self, user: &str) -> impl Future<Output = bool> + 'static {
+        let begun = (self.store()).map(|it| inventory::set_last_user(it.database(), user));
+        async {
+            match begun {
+                Some(begun) => begun.await.is_ok(),
+                None => false,
+            }
+        }
     }
 
-    async fn read_outbox(&self, user: Owner, _: bool) -> Result<Vec<OutboxRow>, Failure> {
-        self.wait_for_read().await?;
-        let user = self.user_of(&user);
-        Ok(self.host().disk.outbox(user))
+    async fn read_outbox(&self, user: Owner, is_exact: bool) -> Result<Vec<OutboxRow>, Failure> {
+        let freshness = [Freshness::Own, Freshness::Latest][usize::from(is_exact)];
+        let query = |view: &View<'_>| inventory::outbox(view, self.user_of(&user).owner());
+        Ok(self.reader()?.database().read_as(freshness, query).await?)
     }
 
     async fn read_comparison(&self) -> Result<Option<ComparisonState>, Failure> {
-        let user = self.user();
-        self.wait_for_read().await?;
-        Ok(self.host().disk.comparisons.get(&user).cloned())
+        let (owner, connection) = self.account();
+        (self.query(|view| comparison::read(view, owner, &connection))).await
     }
 
     fn store_record(&self, owner: Owner, record: Record<'_>) {
-        let user = self.user_of(&owner);
-        let disk = &mut self.host().disk;
-        match record {
-            Record::Comparison(state) => drop(disk.records.comparisons.insert(user, state)),
-            Record::Related(home) => {
-                let own = self.setup.borrow().destination().relays;
-                disk.records.related.push((own, home.to_owned()));
-            }
-            Record::Outbox(name, key, entry) => {
-                disk.put(
-                    user,
-                    name,
-                    Write::Outbox(key.to_string(), Some(entry.clone())),
-                );
-            }
+        if let Some(store) = self.store() {
+            store.queue_record(self.user_of(&owner).owner(), &self.account().1, &record);
         }
     }
 
@@ -268,111 +268,75 @@ impl io::Storage for Client {
         _: &ComparisonState,
         is_first: bool,
     ) -> Result<Vec<DocumentName>, Failure> {
-        let (user, connection) = (self.user(), self.setup.borrow().destination());
-        self.wait_for_read().await?;
-        let disk = &self.host().disk;
-        Ok(match self.profile {
-            Profile::Browser => disk.copies_for(user, &connection, is_first),
-            Profile::Native => disk.names(user),
-        })
+        let (owner, connection) = self.account();
+        let query = |view: &View<'_>| match self.profile {
+            Profile::Browser => comparison::copies(view, owner, &connection, is_first),
+            Profile::Native => copy::names(view, owner, ""),
+        };
+        self.query(query).await
     }
 
     async fn read_known_relays(&self) -> Result<io::KnownRelays, Failure> {
-        let (user, own) = (self.user(), self.setup.borrow().destination().relays);
-        self.wait_for_read().await?;
-        let disk = &self.host().disk;
-        let earlier = (disk.earlier_relays.iter()).filter(|it| [user, User::Guest].contains(&it.0));
-        let related = disk.related.iter().filter(|it| it.0 == own);
-        Ok(io::KnownRelays {
-            met: earlier.map(|it| (it.1.clone(), it.2.clone())).collect(),
-            listings: Vec::new(),
-            related: related.map(|it| it.1.clone()).collect(),
-        })
+        let (owner, Destination { relays, .. }) = self.account();
+        (self.query(|view| provenance::known_relays(view, owner, &relays))).await
     }
 
     async fn list_origins(&self, prefix: &str) -> Result<Vec<io::CopyOrigin>, Failure> {
-        let user = self.user();
-        self.wait_for_read().await?;
-        let (disk, mut origins) = (&self.host().disk, Vec::new());
-        for ((owner, name), copy) in &disk.copies {
-            if [user, User::Guest].contains(owner) && name.as_str().starts_with(prefix) {
-                origins.push(io::CopyOrigin {
-                    name: name.clone(),
-                    origin: copy.origin.clone(),
-                    outbox: copy.outbox.values().cloned().collect(),
-                    acknowledged: copy.acks.relay.clone(),
-                });
-            }
-        }
-        Ok(origins)
+        let owner = self.account().0;
+        (self.query(|view| provenance::origins(view, owner, prefix))).await
     }
 
     async fn apply_removals(&self) -> Result<(), Failure> {
-        self.wait_for_read().await
+        Ok(self.reader()?.apply_removals().await?)
     }
 
     async fn read_listing(
         &self,
-        _: &str,
+        prefix: &str,
         user: Owner,
-    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>, Failure> {
-        self.wait_for_read().await?;
-        let user = self.user_of(&user);
-        let entries = self.host().disk.listings.get(&user).cloned();
-        Ok(entries.map(|it| (it, Vec::new())))
+    ) -> Result<Option<listing::Listing>, Failure> {
+        if is_reserved(prefix) {
+            let store = self.reader()?;
+            self.exchange_key_history(&store.read(Freshness::Latest, queries::key_history).await?);
+        }
+        let owner = self.user_of(&user).owner();
+        let relays = self.setup.borrow().relays.clone();
+        (self.query(|view| listing::read(view, owner, prefix, &relays))).await
     }
 
-    async fn lease(&self, wanted: Option<ReplicaId>) -> Lease<Rc<()>> {
-        let (pool, mut host) = (self.pool(), self.host());
-        let (new, now) = (host.rng.replica(), host.now);
-        let relative = host.disk.pool.iter().find(|it| it.0 == pool);
-        let fresh = relative.map_or(new, |it| driftwood_sync::family::member(it.1, new));
-        let is_readable = pool.is_some() || !host.disk.is_broken(now);
-        let is_writable = host.disk.fault(now).is_none();
-        let all = host.disk.pool.iter_mut();
-        let free = all.filter(|it| is_readable && it.0 == pool && it.2.strong_count() == 0);
-        let (replica, lock) = match free.min_by_key(|it| Some(it.1) != wanted) {
-            Some((_, replica, lock)) => (*replica, try_lock(lock)),
-            None if !is_writable => return Lease::for_session(fresh),
-            None => {
-                let mut lock = Lock::new();
-                let guard = try_lock(&mut lock);
-                host.disk.pool.push((pool, fresh, lock));
-                (fresh, guard)
-            }
+    async fn lease(&self, wanted: Option<ReplicaId>) -> Lease {
+        let Some(store) = self.store() else {
+            return Lease::for_session(self.rng.replica());
         };
-        Lease {
-            replica,
-            lock,
-            // A data folder detects that it was copied.
-            is_unique: replica == fresh || pool.is_some(),
-            is_retired: false,
+        let lease = replica_pool::lease(store.database(), wanted);
+        match self.profile {
+            Profile::Browser => lease.await,
+            Profile::Native => self.connection.block_on(lease),
         }
     }
 
-    /// Deleting an entry needs no room.
     async fn retire(&self, replica: ReplicaId) -> bool {
-        let mut host = self.host();
-        let succeeds = self.profile == Profile::Native || !host.disk.is_broken(host.now);
-        host.disk.records.returned_id.take_if(|it| it.0 == replica);
-        host.disk.pool.retain(|it| it.1 != replica || !succeeds);
-        succeeds
+        match (self.store(), self.profile) {
+            (Some(store), Profile::Browser) => store.retire(replica).await,
+            (Some(store), Profile::Native) => self.connection.block_on(store.retire(replica)),
+            (None, _) => false,
+        }
     }
 
     fn may_send_first(&self) -> bool {
         self.profile == Profile::Browser
     }
 
-    fn return_to_pool(&self, lease: &Lease<Rc<()>>) {
-        let lock = lease.lock.as_ref().map(Rc::downgrade);
-        self.host().disk.records.returned_id = lock.map(|it| (lease.replica, it));
+    fn return_to_pool(&self, lease: &Lease) {
+        self.store().inspect(|it| it.return_id(lease.replica));
     }
 
     /// A browser marks the ID outside a database that fails.
-    fn retire_without_storage(&self, replica: ReplicaId, _: &Failure) -> bool {
-        let mut host = self.host();
-        let is_broken = host.disk.is_broken(host.now);
-        host.disk.pool.retain(|it| it.1 != replica || !is_broken);
+    fn retire_without_storage(&self, replica: ReplicaId, failure: &Failure) -> bool {
+        let is_broken = !matches!(failure, Failure::DiskFull);
+        if is_broken {
+            self.host().disk.mark_retired(replica);
+        }
         is_broken
     }
 }
