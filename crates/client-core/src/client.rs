@@ -709,6 +709,12 @@ impl Core {
     /// Answers [`Command::ReadComparison`]. `None` means that no state is stored.
     pub fn comparison_read(&mut self, state: Option<ComparisonState>) {
         self.comparison.on_read(&mut self.session, state);
+        // A relay that has lost the purge record, or that denies access, does not report the purge again.
+        for name in self.session.names() {
+            if self.comparison.doubts(&name) && self.is_listed_as_purged(&name) {
+                self.comparison.on_purged(&mut self.session, &name);
+            }
+        }
         // The outcome of each workspace was pending during the read.
         let notice = Command::Notify(Notice::Workspace);
         self.session.commands.push_back(notice);

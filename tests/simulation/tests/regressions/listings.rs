@@ -273,3 +273,20 @@ fn purged_name_is_reused_before_a_sibling_notices_the_removal() {
         35. device 3 updates note 0; wait 96 ms",
     );
 }
+
+/// A new epoch withdraws the acknowledgements of open documents. A listed purge reinstates them, because this relay will not.
+#[test]
+fn purged_document_does_not_become_unsent_when_a_wiped_relay_denies_access() {
+    check(
+        "seed 1: a shared workspace, tokens for 40 s
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace
+        0. device 0 opens note 1; wait 60 ms
+        1. device 0 writes in note 1; wait 2000 ms
+        2. device 1 has its relay purge note 1; wait 13000 ms
+        3. relay 0 is wiped; wait 25 ms
+        4. ann's right becomes None; wait 0 ms
+        5. ann's share of note 0 becomes Some(Read); wait 40000 ms
+        6. device 0 loses power for 0 ms; wait 4000 ms",
+    );
+}
