@@ -261,6 +261,11 @@ impl<S: Shell> Driver<S> {
     }
 
     fn doubtful_home(&self, copy: &CopyOrigin) -> Option<String> {
+        // A client without a relay has made this copy, even if a listing covers it: a download has acknowledgements.
+        let is_local = copy.recorded().is_none() && copy.outbox.is_empty();
+        if self.options.has_outbox() && is_local && copy.acknowledged.is_empty() {
+            return None;
+        }
         let (own, known) = (self.origin(), self.provenance.known.borrow());
         let unknown = KnownRelays::default();
         let known = known.as_ref().unwrap_or(&unknown);
