@@ -16,6 +16,8 @@ pub const COMMITS: &str = "commit";
 /// The code of a write that was aborted and must be repeated, because its [fence](Transaction::Write) existed or the page was hidden.
 /// Apps never see it.
 pub const FENCED: &str = "FENCED";
+/// The code of a write for which the disk has no room.
+pub const FULL: &str = "STORAGE_FULL";
 
 /// A failure of the storage.
 #[derive(Clone, Debug, PartialEq, Eq)]

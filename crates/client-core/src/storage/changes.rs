@@ -272,7 +272,7 @@ impl Changes {
     }
 
     /// Returns the writes outside the table, and the entries. Those of a copy are adjacent, so that their replica IDs compress.
-    fn encode(&self) -> (Vec<Write>, Vec<Entry>) {
+    pub(super) fn encode(&self) -> (Vec<Write>, Vec<Entry>) {
         let (mut writes, mut entries) = (self.rows.clone(), Vec::new());
         for (id, copy) in &self.copies {
             writes.extend(copy.rows.iter().cloned());

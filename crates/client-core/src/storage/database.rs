@@ -7,9 +7,11 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use driftwood_crdt::ordered::BTreeMap;
+
 use super::backend::{
-    Backend, COMMITS, Connection, Environment, Error, Fetched, Key, Loss, Pending, Range, Result,
-    Step, Transaction, Write,
+    Backend, COMMITS, Connection, Environment, Error, FULL, Fetched, Key, Loss, Pending, Range,
+    Result, Step, Transaction, Write,
 };
 use super::changes::Changes;
 use super::log::{BUCKETS, Log, Stamps};
@@ -49,6 +51,8 @@ pub struct Database {
     pub(super) backend: Box<dyn Backend>,
     pub(super) environment: Rc<dyn Environment>,
     log: RefCell<Log>,
+    /// What the migration will append to the table once the disk has room. Queries see it, and only removals can write meanwhile.
+    pub(super) unconverted: RefCell<BTreeMap<Vec<u8>, Vec<u8>>>,
     cache: BucketCache,
     /// How often the host has deleted all data. Results from before that do not belong to the log.
     resets: Cell<u32>,
@@ -80,6 +84,7 @@ impl Database {
                 backend,
                 environment,
                 log: RefCell::default(),
+                unconverted: RefCell::default(),
                 cache: BucketCache::default(),
                 resets: Cell::new(0),
                 begun: Cell::new(0),
@@ -95,12 +100,26 @@ impl Database {
         })
     }
 
-    /// Converts the documents that earlier releases have stored. After a failure, the next call continues.
+    /// Converts the documents that earlier releases have stored. After a failure, the next call continues. On a full disk they
+    /// become readable, and each write tries again.
     ///
     /// # Errors
     /// As [`Backend::transact`].
     pub async fn migrate(&self) -> Result<()> {
         migration::run(self).await
+    }
+
+    /// Returns a failing write if the migration waits for room. The write continues the migration, so its retry may succeed.
+    fn refuse_before_migration(&self) -> Option<Pending<Result<()>>> {
+        if self.unconverted.borrow().is_empty() {
+            return None;
+        }
+        let me = self.shared();
+        Some(Box::pin(async move {
+            me.migrate().await?;
+            let message = "the storage had no room to convert the documents of an earlier release";
+            Err(Error::new(FULL, message))
+        }))
     }
 
     fn shared(&self) -> Rc<Self> {
@@ -115,6 +134,7 @@ impl Database {
     fn report(&self, loss: Loss) {
         if loss == Loss::Data {
             self.log.take();
+            self.unconverted.take();
             self.included.take();
             self.resets.set(self.resets.get() + 1);
         }
@@ -224,6 +244,7 @@ impl Database {
         let needs = Needs::default();
         query(&View {
             log: &self.log.borrow(),
+            unconverted: &self.unconverted.borrow(),
             cache: &self.cache,
             fetched,
             needs: &needs,
@@ -319,6 +340,9 @@ impl Database {
         fence: Option<Key>,
         extra_time: Duration,
     ) -> Pending<Result<()>> {
+        if let Some(refusal) = self.refuse_before_migration() {
+            return refusal;
+        }
         self.begun.set(self.begun.get() + 1);
         let then_read = self.log.borrow().tail();
         let written = self.transact(Transaction::Write {
@@ -341,6 +365,14 @@ impl Database {
     /// Begins a transaction that applies the changes which `change` derives from the latest state. The function may run several
     /// times. Its error ends the transaction, if its view [was complete](View::is_complete).
     pub fn update(
+        &self,
+        change: impl Fn(&View<'_>) -> Result<Changes> + 'static,
+    ) -> Pending<Result<()>> {
+        (self.refuse_before_migration()).unwrap_or_else(|| self.update_unconverted(change))
+    }
+
+    /// As [`Self::update`], for changes that take the rows of earlier releases into account.
+    pub(super) fn update_unconverted(
         &self,
         change: impl Fn(&View<'_>) -> Result<Changes> + 'static,
     ) -> Pending<Result<()>> {

@@ -1,7 +1,8 @@
 //! Converts the layout of version 0.1, which had several rows for each document, into the table.
 //!
 //! One transaction converts some documents and deletes their old rows, so a crash only delays the work. Every opening looks for old
-//! rows, because a process of that version may still write to a storage adapter.
+//! rows, because a process of that version may still write to a storage adapter. On a full disk the rest is converted in memory,
+//! so that an app can still read and delete its documents.
 //!
 //! ```text
 //! ["doc", name]          the acknowledgements and the salt
@@ -23,9 +24,9 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::DocumentName;
 
 use super::adoption::Entries;
-use super::backend::{Key, Part, Range, Result, Write};
+use super::backend::{FULL, Key, Part, Range, Result, Write};
 use super::changes::{Changes, Rewrite, SMALL_RECORD_BYTES_MAX};
-use super::copy::{Head, Outstanding, decode_metadata};
+use super::copy::{self, CONTENT, HEAD, Head, OUTSTANDING, Outstanding, decode_metadata};
 use super::database::Database;
 use super::layout::{self, CopyId, RECORDS, VIEWS, sections};
 use super::record::{self, Kind};
@@ -39,6 +40,8 @@ const OUTBOX: &str = "out";
 const REVISIONS: &str = "rev";
 const ERASED: &str = "erased";
 const BATCHES: &str = "batch";
+const INDEX: &str = "idx";
+const PACKS: &str = "pack";
 
 /// Returns the range of all owners' rows in a section.
 fn of_all(kind: &str) -> Range {
@@ -59,15 +62,58 @@ pub(super) async fn run(database: &Database) -> Result<()> {
         a.owner.cmp(&b.owner).then_with(|| name(a).cmp(&name(b)))
     });
     copies.dedup();
-    let mut left = copies.len();
-    for of_owner in copies.chunk_by(|a, b| a.owner == b.owner) {
-        for chunk in of_owner.chunks(database.environment.limits().migrated_documents) {
-            left -= chunk.len();
-            let (chunk, is_last) = (chunk.to_vec(), left == 0);
-            (database.update(move |view| Ok(convert(view, &chunk, is_last)))).await?;
+    let size = database.environment.limits().migrated_documents;
+    let of_owners = copies.chunk_by(|a, b| a.owner == b.owner);
+    let chunks: Vec<_> = of_owners.flat_map(|it| it.chunks(size)).collect();
+    for (index, chunk) in chunks.iter().enumerate() {
+        let (chunk, is_last) = (chunk.to_vec(), index + 1 == chunks.len());
+        let written = database.update_unconverted(move |view| Ok(convert(view, &chunk, is_last)));
+        match written.await {
+            Err(error) if error.code == FULL => {
+                return keep_in_memory(database, &chunks[index..]).await;
+            }
+            result => result?,
         }
     }
+    database.unconverted.take();
     Ok(())
+}
+
+/// Lets queries see these copies, and no others that are unconverted.
+async fn keep_in_memory(database: &Database, chunks: &[&[CopyId]]) -> Result<()> {
+    let mut all = BTreeMap::<Vec<u8>, Vec<u8>>::new();
+    for chunk in chunks {
+        let is_known = |id| (database.unconverted.borrow()).contains_key(&copy::key(HEAD, id));
+        if chunk.iter().all(is_known) {
+            let known = database.unconverted.borrow();
+            for id in *chunk {
+                for key in [CONTENT, HEAD, OUTSTANDING].map(|it| copy::key(it, id)) {
+                    if let Some(value) = known.get(&key) {
+                        all.insert(key, value.clone());
+                    }
+                }
+            }
+        } else {
+            let entries = |view: &View<'_>| convert(view, chunk, false).encode().1;
+            for (key, value) in database.read(entries).await? {
+                all.insert(key, value);
+            }
+        }
+    }
+    database.unconverted.replace(all);
+    Ok(())
+}
+
+/// Deletes the rows that a copy has until it is converted, apart from those in the sections of today's layout.
+pub(super) fn delete_rows(database: &Database, changes: &mut Changes, id: &CopyId) {
+    if database.unconverted.borrow().is_empty() {
+        return;
+    }
+    for kind in [METADATA, ORIGINS, OUTBOX, REVISIONS, ERASED, INDEX] {
+        changes.push(Write::Delete(Range::under(id.row(kind))));
+    }
+    // Any pack may have the copy's summary.
+    changes.push(Write::Delete(of_all(PACKS)));
 }
 
 /// The old rows of one copy.
@@ -125,12 +171,12 @@ fn convert(view: &View<'_>, copies: &[CopyId], is_last: bool) -> Changes {
         }
         entries.add_to(changes.copy(&id));
     }
-    let converted = [METADATA, ORIGINS, OUTBOX, REVISIONS, ERASED, "idx", VIEWS].map(span);
+    let converted = [METADATA, ORIGINS, OUTBOX, REVISIONS, ERASED, INDEX, VIEWS].map(span);
     let pools = [
         sections("id", "", ";"),
         layout::section_range("worker-id", None),
     ];
-    let rest = [Some(of_all("pack")), is_last.then(|| of_all(BATCHES))];
+    let rest = [Some(of_all(PACKS)), is_last.then(|| of_all(BATCHES))];
     for range in converted
         .into_iter()
         .chain(pools)

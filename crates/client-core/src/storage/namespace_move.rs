@@ -104,6 +104,9 @@ impl Source {
                 changes.clear_entries(id);
             }
         }
+        for id in &copies {
+            super::migration::delete_rows(&self.database, &mut changes, id);
+        }
         let removal = Removal::of_copies(&copies);
         let unsent = removal
             .delete(&self.database, changes, keeps_unsent)

@@ -9,12 +9,12 @@ use std::rc::Rc;
 
 use driftwood_sync::DocumentName;
 
-use super::backend::{COMMITS, Key, Part, Range, Result, Write};
+use super::backend::{COMMITS, FULL, Key, Part, Range, Result, Write};
 use super::changes::{Changes, Rewrite};
 use super::database::Database;
-use super::inventory;
 use super::layout::{self, CopyId};
 use super::view::View;
+use super::{inventory, migration};
 use crate::driver::{self, Removal as _, RemovalKind, fingerprint};
 
 /// The first part of the log's keys.
@@ -113,6 +113,7 @@ impl Removal {
             for id in visible_copies(name, user) {
                 changes.delete_rows(&id);
                 changes.clear_entries(&id);
+                migration::delete_rows(database, &mut changes, &id);
             }
         } else {
             let log = Range::under(Key::new(&[SECTION]));
@@ -132,7 +133,7 @@ impl Removal {
     ) -> Result<Vec<DocumentName>> {
         let write = |is_logged| self.write(database, deletions.clone(), keeps_unsent, is_logged);
         match write(true).await {
-            Err(error) if error.code == "STORAGE_FULL" => {
+            Err(error) if error.code == FULL => {
                 // Deleting whole rows needs no quota, so do that first to make room for the rest.
                 write(false).await?;
                 write(true).await
@@ -150,7 +151,7 @@ impl Removal {
     ) -> Result<Vec<DocumentName>> {
         let (removal, unsent) = (self.clone(), Rc::new(RefCell::new(Vec::new())));
         let result = unsent.clone();
-        let written = database.update(move |view| {
+        let written = database.update_unconverted(move |view| {
             let index = view.keys(Range::numbered_from(SECTION, 0)).count();
             let mut unsent = unsent.borrow_mut();
             unsent.clear();
@@ -174,6 +175,10 @@ impl Removal {
             Ok(changes)
         });
         written.await?;
+        if !database.unconverted.borrow().is_empty() {
+            // This forgets the deleted copies, and there may be room for the others now.
+            database.migrate().await?;
+        }
         Ok(result.take())
     }
 }

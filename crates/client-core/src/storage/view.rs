@@ -7,6 +7,8 @@ use std::cell::{Cell, RefCell};
 use std::ops::Bound;
 use std::rc::Rc;
 
+use driftwood_crdt::ordered::BTreeMap;
+
 use super::backend::{Fetched, Key, Range, Row, Value};
 use super::block::{self, Entry};
 use super::log::{Bucket, Log};
@@ -55,6 +57,7 @@ pub(super) struct Needs {
 /// One consistent state of the table and of the other rows.
 pub struct View<'a> {
     pub(super) log: &'a Log,
+    pub(super) unconverted: &'a BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) cache: &'a BucketCache,
     pub(super) fetched: &'a Fetched,
     pub(super) needs: &'a Needs,
@@ -127,6 +130,22 @@ impl<'a> View<'a> {
         last: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) {
+        if self.unconverted.is_empty() {
+            return self.scan_stored(first, last, visit);
+        }
+        let mut all = BTreeMap::<Vec<u8>, Vec<u8>>::new();
+        let mut add = |key: &[u8], value: &[u8]| all.entry(key.to_vec()).or_default().extend(value);
+        self.scan_stored(first, last, &mut add);
+        let bounds = (Bound::Included(first), Bound::Included(last));
+        for (key, value) in self.unconverted.range::<[u8], _>(bounds) {
+            add(key, value);
+        }
+        for (key, value) in &all {
+            visit(key, value);
+        }
+    }
+
+    fn scan_stored(&self, first: &[u8], last: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) {
         let (directory, bounds) = (&self.log.directory, [first, last].map(Bound::Included));
         let logged = self.log.entries.range::<[u8], _>((bounds[0], bounds[1]));
         let mut logged = logged.peekable();

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use driftwood_client_core::Acks;
 use driftwood_client_core::driver::Tasks;
-use driftwood_client_core::storage::backend::{Environment, Key, Pending};
+use driftwood_client_core::storage::backend::{
+    self, Backend, Environment, Error, FULL, Fetched, Key, LockResult, Pending, Transaction, Write,
+};
 use driftwood_client_core::storage::changes::Changes;
 use driftwood_client_core::storage::copy::StoredCopy;
 use driftwood_client_core::storage::database::Database;
@@ -38,10 +40,30 @@ impl Environment for Host {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Disk {
     pub(crate) memory: Rc<RefCell<Memory>>,
+    /// While this is set, a transaction can only delete.
+    pub(crate) is_full: Rc<Cell<bool>>,
     host: Rc<Host>,
+}
+
+impl Backend for Disk {
+    fn transact(&self, transaction: Transaction) -> Pending<backend::Result<Fetched>> {
+        let prepared = self.memory.borrow().prepare(transaction);
+        Box::pin(std::future::ready(prepared.and_then(|(writes, ranges)| {
+            if self.is_full.get() && !writes.iter().all(|it| matches!(it, Write::Delete(_))) {
+                return Err(Error::new(FULL, "the disk is full"));
+            }
+            let mut memory = self.memory.borrow_mut();
+            memory.apply(writes);
+            Ok(memory.read(ranges))
+        })))
+    }
+
+    fn try_lock(&self, name: &str) -> Pending<LockResult> {
+        self.memory.try_lock(name)
+    }
 }
 
 impl Disk {
@@ -56,7 +78,7 @@ impl Disk {
     }
 
     pub(crate) fn connect(&self) -> Rc<Database> {
-        Database::new(Box::new(self.memory.clone()), self.host.clone())
+        Database::new(Box::new(self.clone()), self.host.clone())
     }
 
     /// Runs an operation, and then the folds that it has started.
@@ -95,7 +117,7 @@ impl Disk {
             let row = value.bytes();
             let inflated =
                 miniz_oxide::inflate::decompress_to_vec(row.get(7..).unwrap_or_default());
-            let data = inflated.ok().filter(|_| row[6] == 1);
+            let data = inflated.ok().filter(|_| row.get(6) == Some(&1));
             String::from_utf8_lossy(data.as_deref().unwrap_or(&row)).contains(text)
         })
     }
