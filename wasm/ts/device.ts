@@ -125,9 +125,12 @@ export async function destroyAt(locate: Locate, name: string, given?: RemovalOpt
       const remove = (one: string): Promise<void> =>
         removeStored(setup, one, () => destroyStored(one, setup, prepared !== undefined));
       await remove(name);
-      // A long name has no companion.
-      await remove(companionOf(name)).catch((error: unknown) => {
-        if (asDriftwoodError(error).code !== "LIMIT_NAME") throw error;
+      await remove(companionOf(name)).catch(async (error: unknown) => {
+        const { code } = asDriftwoodError(error);
+        // A long name has no companion, and on a full disk even the removal of a missing one fails.
+        if (code === "LIMIT_NAME") return;
+        if (code !== "STORAGE_FULL" || (await guardedAsync(() => listStored(setup))).includes(companionOf(name)))
+          throw error;
       });
     },
   );
