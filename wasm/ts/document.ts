@@ -408,7 +408,7 @@ export class DocumentFace implements Doc {
   keepView(compute: () => unknown): void {
     if (this.#session.closed) return;
     this.#view?.stop();
-    this.#view = new ViewWriter(this.name, this.#session, compute, (error) => this.report(error));
+    this.#view = new ViewWriter(this.#session, compute, (error) => this.report(error));
   }
 
   revert(version: string | Uint8Array): Write {

@@ -14,7 +14,6 @@ export class ViewWriter {
   readonly #listening = new AbortController();
 
   constructor(
-    private readonly name: string,
     private readonly session: Session,
     private readonly compute: () => unknown,
     private readonly report: (error: DriftwoodError) => void,

@@ -10,6 +10,8 @@ use std::rc::{Rc, Weak};
 
 use driftwood_client_core::driver;
 use driftwood_client_core::driver::io::{self, Candidacy, WorkspaceEvent};
+use driftwood_client_core::storage::changes::Changes;
+use driftwood_client_core::storage::copy::StoredCopy;
 use driftwood_client_core::storage::listing;
 use driftwood_client_core::storage::store::Store;
 use driftwood_sync::{ChangeKind, DocumentName};
@@ -54,6 +56,17 @@ extern "C" {
     fn has_transfers(this: &WorkspaceSink) -> bool;
 }
 
+/// The batch of downloads that is being collected.
+#[derive(Default)]
+struct Downloads {
+    /// The closed copies whose changes wait to be merged, last first. `None` if the read has failed.
+    copies: Vec<(DocumentName, Option<StoredCopy>)>,
+    changes: Changes,
+    has_updates: bool,
+    /// How much of the removal log was applied when the batch began, and the seed of its new copies' salts.
+    start: Option<(usize, u64)>,
+}
+
 /// The driver's way to the app's end of a workspace.
 pub(crate) struct Index {
     /// The sink, until the workspace closes. The sink refers to the workspace, so neither could be collected otherwise.
@@ -61,7 +74,7 @@ pub(crate) struct Index {
     client: Weak<Client>,
     /// Whether the app has been told that a later release has upgraded the database.
     is_outdated: Cell<bool>,
-    downloads: RefCell<downloads::Downloads>,
+    downloads: RefCell<Downloads>,
 }
 
 impl Index {

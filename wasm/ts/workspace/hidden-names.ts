@@ -22,7 +22,6 @@ export class HiddenNames {
 
   constructor(
     private readonly raw: RawWorkspace,
-    private readonly prefix: string,
     private readonly summaries: readonly [HiddenRow[0], HiddenRow[1]],
   ) {}
 

@@ -100,7 +100,7 @@ export class Publisher implements WorkspaceSink {
     this.catalog.onCopy = (name) => this.attachments?.copyChanged(name);
     this.#index = new LocalIndex(this.raw, this.prefix, options, this.catalog, this.#work.signal, this);
     if (this.setup.adapter === undefined)
-      this.#hidden = new HiddenNames(this.raw, this.prefix, [options.summaryVersion, this.#index.summarizer]);
+      this.#hidden = new HiddenNames(this.raw, [options.summaryVersion, this.#index.summarizer]);
     await untilPoisoned(this.raw.load(expectsMemory));
     await nextTask();
     this.checkOpen();

@@ -3,28 +3,15 @@
 //! The wrapper takes the documents one by one and summarizes them. Their content and their index rows then share one commit.
 
 use driftwood_client_core::driver::DownloadResult;
-use driftwood_client_core::storage::changes::{Changes, Rewrite};
-use driftwood_client_core::storage::copy::StoredCopy;
+use driftwood_client_core::storage::changes::Rewrite;
 use driftwood_client_core::storage::downloads;
 use driftwood_client_core::storage::layout::CopyId;
-use driftwood_sync::DocumentName;
 use js_sys::Array;
 
 use super::Workspace;
 use super::copies::snapshot_copy;
 use crate::platform::error::Failure;
 use crate::platform::host;
-
-/// The batch that is being collected.
-#[derive(Default)]
-pub(super) struct Downloads {
-    /// The closed copies whose changes wait to be merged, last first. `None` if the read has failed.
-    copies: Vec<(DocumentName, Option<StoredCopy>)>,
-    changes: Changes,
-    has_updates: bool,
-    /// How much of the removal log was applied when the batch began, and the seed of its new copies' salts.
-    start: Option<(usize, u64)>,
-}
 
 impl Workspace {
     fn begin_downloads(&self) -> u64 {
