@@ -18,6 +18,8 @@ mod text_delta;
 mod transaction;
 mod undo;
 
+use std::cell::OnceCell;
+
 use crate::causal::DotStore;
 use crate::container::Changes;
 use crate::model::VersionVector;
@@ -186,7 +188,13 @@ impl Doc {
 
     fn begin_merge(&mut self, delta: &Delta) -> Result<(), MergeError> {
         self.check_erased(delta)?;
-        self.inner.store_mut().recent_deletes.overwritten = delta.overwritten();
+        let (state, ids) = (self.inner.store(), OnceCell::new());
+        // A value that this replica has never held is no deletion for it either.
+        let overwritten = delta.overwritten(&|dot, number, key| {
+            let id = ids.get_or_init(|| state.listed_containers(&delta.items))[number as usize];
+            !self.version().contains(dot) || id.is_some_and(|id| state.has_at(id, key, dot))
+        });
+        self.inner.store_mut().recent_deletes.overwritten = overwritten;
         Ok(())
     }
 

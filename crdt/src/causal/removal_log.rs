@@ -265,8 +265,7 @@ impl RemovalLog {
         is_overwritten: &dyn Fn(Dot) -> bool,
     ) {
         for (&by, removal) in removals.iter().filter(|&(&by, _)| !seen.contains(by)) {
-            let is_overwrite =
-                matches!(removal.runs[..], [DotRun { start, len: 1 }] if is_overwritten(start));
+            let is_overwrite = matches!(removal.split_links().0, &[DotRun { start, len: 1 }] if is_overwritten(start));
             self.push_of(by, removal.minute, &removal.runs, is_overwrite);
         }
     }

@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 
 use crate::causal::Removals;
 use crate::container::{BodyPayload, DeltaPayload};
-use crate::model::{DotRun, DotSet, Interval, ReplicaId, VersionVector};
+use crate::model::{Dot, DotRun, DotSet, Interval, ReplicaId, VersionVector};
 
 /// The replicas of a causal frontier, in ascending order.
 pub(crate) type Heads = SmallVec<ReplicaId, 1>;
@@ -107,25 +107,34 @@ impl<I> Delta<I> {
 
 impl Delta {
     /// Returns the map values that the delta's values have replaced, directly or through a chain of writes.
-    pub(crate) fn overwritten(&self) -> DotSet {
+    ///
+    /// An undo restores a value, and removes the newer one with its next dot. `is_at` tells whether a removed dot belongs to a key of
+    /// a container of the table, because that removal may as well undo the creation of another key.
+    pub(crate) fn overwritten(&self, is_at: &dyn Fn(Dot, u32, &str) -> bool) -> DotSet {
         let mut all = DotSet::new();
-        for body in self
-            .items
-            .bodies()
-            .take_while(|_| !self.removals.is_empty())
-        {
+        let removed_by = |by: Dot| match self.removals.get(&by)?.split_links() {
+            (&[DotRun { start, len: 1 }], links) => Some((start, !links.is_empty())),
+            _ => None,
+        };
+        let bodies = self.items.bodies.iter();
+        for (number, body) in bodies.take_while(|_| !self.removals.is_empty()) {
             let BodyPayload::Map { values, .. } = body else {
                 continue;
             };
-            for mut by in values.iter().map(|it| it.sibling.dot) {
-                while let Some(&[DotRun { start, len: 1 }]) =
-                    self.removals.get(&by).map(|it| &it.runs[..])
-                {
-                    if all.contains(start) {
+            for value in values {
+                let mut by = value.sibling.dot;
+                while let Some((former, is_restored)) = removed_by(by) {
+                    if is_restored
+                        && let Some((undone, false)) = removed_by(by.plus(1))
+                        && is_at(undone, *number, &value.key)
+                    {
+                        all.insert(undone);
+                    }
+                    if all.contains(former) {
                         break;
                     }
-                    all.insert(start);
-                    by = start;
+                    all.insert(former);
+                    by = former;
                 }
             }
         }

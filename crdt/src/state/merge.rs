@@ -36,6 +36,23 @@ pub(crate) struct MergePlans {
 const BULK_THRESHOLD: usize = if cfg!(debug_assertions) { 2 } else { 64 };
 
 impl DocState {
+    /// Returns the container for each index of a payload's table, if this replica has it.
+    #[inline]
+    pub(crate) fn listed_containers(&self, items: &DeltaPayload) -> Vec<Option<ContainerId>> {
+        let mut ids = Vec::with_capacity(items.table.len() + 1);
+        ids.push(Some(ROOT));
+        for entry in &items.table {
+            let parent: Option<ContainerId> = ids[entry.parent as usize];
+            ids.push(parent.and_then(|parent| self.containers.listed_child(parent, entry)));
+        }
+        ids
+    }
+
+    /// Whether a container is a map that has the value `dot` at `key`.
+    pub(crate) fn has_at(&self, id: ContainerId, key: &str, dot: Dot) -> bool {
+        matches!(&self.get(id).body, Body::Map(map) if map.dots_at(key).any(|it| it == dot))
+    }
+
     /// Returns a copy of the payload with its container path filled in, or `None` if the payload already has its path.
     pub(crate) fn with_explicit_path(
         &self,
@@ -418,12 +435,7 @@ impl DotStore for DocState {
     fn check(&self, items: &DeltaPayload, seen: &VersionVector) -> Result<Self::Plan, MergeError> {
         let named = self.with_explicit_path(items)?;
         let items = named.as_ref().unwrap_or(items);
-        let mut ids = Vec::with_capacity(items.table.len() + 1);
-        ids.push(Some(ROOT));
-        for entry in &items.table {
-            let parent: Option<ContainerId> = ids[entry.parent as usize];
-            ids.push(parent.and_then(|parent| self.containers.listed_child(parent, entry)));
-        }
+        let ids = self.listed_containers(items);
         let mut wanted = items.wanted();
         if self.keeps_tombstones {
             self.request_tombstones(items, &ids, seen, &mut wanted);

@@ -600,3 +600,63 @@ fn deletion_after_an_evicted_overwrite_is_incomplete() {
     assert!(!board.deletions(&left).0);
     assert_eq!(board.deletions(&later), (true, vec!["gone".into()], 0));
 }
+
+impl Board {
+    /// Makes an edit, and then undoes, redoes and undoes it.
+    fn write_and_undo(&mut self, write: impl FnOnce(&mut Edit<'_>) -> Result<(), EditError>) {
+        let ([ann, fast, general], mut undo) = (&mut self.docs, UndoManager::default());
+        let now_ms = 1_700_000_000_000;
+        let mut edit = ann.edit_recorded(now_ms, &mut undo);
+        write(&mut edit).unwrap();
+        let mut deltas = vec![edit.commit()];
+        for step in [UndoManager::undo, UndoManager::redo, UndoManager::undo] {
+            deltas.push(step(&mut undo, ann, now_ms).unwrap().delta);
+        }
+        for delta in deltas {
+            fast.merge_encoded(&delta.encode()).unwrap();
+            general.merge(&delta).unwrap();
+        }
+    }
+}
+
+#[test]
+fn undone_overwrites_do_not_evict_deletions() {
+    let mut board = Board::new();
+    let drag = |edit: &mut Edit<'_>, x: i32| {
+        (0..2_000).try_for_each(|it| edit.map("shapes").map(&it.to_string()).set("x", x))
+    };
+    board.write(|edit| drag(edit, 0));
+    let left = board.version();
+    board.write(|edit| edit.map("m").delete("gone").map(drop));
+    for x in 1..4 {
+        board.write_and_undo(|edit| drag(edit, x));
+    }
+    assert_eq!(board.deletions(&left), (true, vec!["gone".into()], 0));
+}
+
+#[test]
+fn an_undone_key_is_a_deletion_also_beside_a_restored_value() {
+    let (mut ann, mut ben, mut undo) = (Doc::new(ANN), Doc::new(BEN), UndoManager::default());
+    let mut edit = ann.edit(1_000);
+    edit.map("a").set("x", 1).unwrap();
+    edit.map("b").set("y", 1).unwrap();
+    ben.merge(&edit.commit()).unwrap();
+    let mut edit = ann.edit_recorded(2_000, &mut undo);
+    edit.map("b").set("x", 2).unwrap();
+    edit.map("a").delete("x").unwrap();
+    ben.merge(&edit.commit()).unwrap();
+    let left = ann.version().clone();
+    ben.merge(&undo.undo(&mut ann, 3_000).unwrap().delta)
+        .unwrap();
+    for doc in [ann, ben] {
+        let differences = doc
+            .changes_since(&left)
+            .containers
+            .into_iter()
+            .flat_map(|it| it.1);
+        let deleted: Vec<_> = differences
+            .filter(|it| matches!(it, Difference::Deleted { .. }))
+            .collect();
+        assert!(matches!(&deleted[..], [Difference::Deleted { key, .. }] if key == "x"));
+    }
+}

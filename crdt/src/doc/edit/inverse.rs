@@ -61,7 +61,8 @@ impl Edit<'_> {
                 continue;
             };
             let mut node = self.at_address(&at);
-            let taken = node.remove_created(&gone);
+            let is_overwrite = node.has_replaced(&part.lost, &new, &gone);
+            let taken = node.remove_created_as(&gone, is_overwrite);
             let lost = if replaced.is_empty() { taken } else { replaced };
             let mut inverse = ContainerWrite {
                 relinks: part.relinks,
@@ -95,20 +96,27 @@ impl Edit<'_> {
         let mut links = Vec::new();
         for (mut new, old) in news {
             let (mut previous, is_sequence) = (old.start, state.is_element(new));
+            let is_entry = matches!(state.body_of_dot(new), Some(Body::Map(_)));
             for mut original in state.copies.earliest(old) {
                 while original.len > 0 {
                     let len = if is_sequence { original.len } else { 1 };
                     let start = previous;
                     change.removed(new, [DotRun { start, len }]);
-                    links.push((new, DotRun { len, ..original }));
+                    if is_entry {
+                        change.mark_overwritten(new);
+                    }
+                    links.push((new, DotRun { len, ..original }, is_entry));
                     (new, previous) = (new.plus(len), previous.plus(len));
                     (original.start, original.len) = (original.start.plus(len), original.len - len);
                 }
             }
         }
         state.prune_links();
-        for (copy, original) in links {
+        for (copy, original, is_entry) in links {
             state.copies.link(copy, original, change);
+            if is_entry {
+                change.mark_overwritten(copy);
+            }
         }
     }
 }
@@ -219,8 +227,23 @@ impl NodeEdit<'_> {
         });
     }
 
+    /// Whether `new` has restored a lost map value at the key of all the values in `gone`.
+    fn has_replaced(&self, lost: &RemovedContent, new: &DotSet, gone: &DotSet) -> bool {
+        let RemovedContent::Map(entries) = lost else {
+            return false;
+        };
+        let is_at = |key, dot| self.state.has_at(self.at, key, dot);
+        matches!(&entries[..], [RemovedEntry { key, what: EntryContent::Value(_), .. }]
+            if !new.is_empty() && gone.dots().all(|dot| is_at(key, dot)))
+    }
+
     /// Removes the surviving dots of a write and returns their content.
     pub(super) fn remove_created(&mut self, made: &DotSet) -> RemovedContent {
+        self.remove_created_as(made, false)
+    }
+
+    /// With `is_overwrite`, `Doc::changes_since` need not remember the dots as a deletion.
+    fn remove_created_as(&mut self, made: &DotSet, is_overwrite: bool) -> RemovedContent {
         let body = &self.state.get(self.at).body;
         let mut dots = body.holders(made);
         match body {
@@ -232,10 +255,17 @@ impl NodeEdit<'_> {
         if dots.is_empty() {
             return lost;
         }
-        self.state.record_deletes(self.at, &dots);
+        if is_overwrite {
+            self.state.log_removal(self.at, &dots);
+        } else {
+            self.state.record_deletes(self.at, &dots);
+        }
         self.write_unrecorded(|body, change| {
             let by = change.dot();
             change.removed(by, dots.runs());
+            if is_overwrite {
+                change.mark_overwritten(by);
+            }
             body.remove(&dots)
         });
         lost
