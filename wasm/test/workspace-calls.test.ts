@@ -315,6 +315,8 @@ test("one edit writes as much in a large workspace as in a small one", async () 
       bytes = 0;
       await notes.update([name], append("2"));
       await notes.synced();
+      // The acknowledgement is stored a moment later.
+      await expect.poll(() => unsent({ storage })).toEqual([]);
       least = Math.min(least, bytes);
     }
     return least;
