@@ -177,7 +177,7 @@ impl io::Storage for Shell {
         match record {
             Record::Comparison(state) => self.cache.borrow_mut().comparison = Some(state),
             Record::Related(_) => self.has_moved.set(self.setup.borrow().new_relay),
-            _ => {}
+            Record::Outbox(..) => {}
         }
     }
 
