@@ -78,18 +78,30 @@ for (const version of ["0.1.2", "0.1.3"]) {
       ).rejects.toThrow("`frames` is set aside");
     });
 
-    test("stored views and summaries are previewed", async ({ project, app }) => {
+    test("the first visit restores the previews of views and summaries", async ({ project, app }) => {
       const { previews } = unpack<{ previews: object }>(project, `${version}-records`);
       await app.evaluate(restoreIndexedDb, project.read("indexeddb.json"));
-      const shown = await app.evaluate(async (): Promise<object> => {
-        const options = { namespace: "account", summaryVersion: 1, timeoutMs: 120_000 };
-        const [note, list] = [
-          await window.driftwood.preview("plan", options),
-          await window.driftwood.previewWorkspace("team/", options),
-        ];
-        return { view: note?.value, summaries: [...(list?.summaries ?? [])] };
-      });
-      expect(shown).toEqual(previews);
+      const options = { namespace: "account", summaryVersion: 1, timeoutMs: 120_000 };
+      const shown = (): Promise<object> =>
+        app.evaluate(async (given): Promise<object> => {
+          const [note, list] = [
+            await window.driftwood.preview("plan", given),
+            await window.driftwood.previewWorkspace("team/", given),
+          ];
+          return { view: note?.value, summaries: [...(list?.summaries ?? [])] };
+        }, options);
+      expect(await shown()).toEqual({ view: undefined, summaries: [] });
+      await app.evaluate(async ({ namespace, summaryVersion }) => {
+        await window.driftwood.open("plan", { namespace, view: true });
+        const team = await window.driftwood.workspace("team/", {
+          namespace,
+          summaryVersion,
+          summarize: ({ body = "" }: { body?: string }) => body.split("\n", 1)[0],
+        });
+        await team.synced();
+        await team.close();
+      }, options);
+      await expect.poll(shown).toEqual(previews);
     });
 
     test("a ProseMirror page shows a block that two users moved once", async ({ project }) => {
