@@ -1,7 +1,7 @@
 /** A bulk edit on a disk that is full for a moment. */
 import { expect, onTestFinished, test } from "vitest";
 
-import { open, type StorageAdapter, unsent, workspace } from "driftwood-sync";
+import { destroy, list, open, type StorageAdapter, unsent, workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 
 import { temporaryFolder } from "./folders.js";
@@ -14,7 +14,7 @@ const relay = await historyRelay();
 
 let isFull = false;
 
-function sometimesFull(): StorageAdapter {
+function sometimesFull(onWrite?: () => void): StorageAdapter {
   const files = fileStorage(temporaryFolder());
   onTestFinished(() => {
     isFull = false;
@@ -30,6 +30,7 @@ function sometimesFull(): StorageAdapter {
           connection.transact(async (reader) => {
             const writes = await run(reader);
             if (isFull && writes.size > 0) throw Object.assign(new Error("the disk is full"), { code: "STORAGE_FULL" });
+            if (writes.size > 0) onWrite?.();
             return writes;
           }),
       };
@@ -90,4 +91,15 @@ test("close repeats the failed write", async () => {
   const { notes } = await withUnstoredEdit("repeated/", "no relay");
   isFull = false;
   await expect(notes.close()).resolves.toBeUndefined();
+});
+
+test("destroy resolves if the disk has room only for the removal itself", async () => {
+  let isLastWrite = false;
+  const storage = sometimesFull(() => (isFull = isLastWrite));
+  const note = await open("full-disk/destroyed", { storage });
+  note.text("body").insert(0, "Old");
+  await note.close();
+  isLastWrite = true;
+  await destroy("full-disk/destroyed", { storage, discardUnsent: true });
+  expect([isFull, await list({ storage })]).toEqual([true, []]);
 });
