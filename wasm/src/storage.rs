@@ -1,4 +1,4 @@
-//! The backends of [`driftwood_client_core::storage`], and what a page keeps in `localStorage`.
+//! The backends of [`driftwood_client_core::storage`], and the data that a page keeps in `localStorage`.
 
 pub(crate) mod adapter;
 pub(crate) mod fence;

@@ -1,4 +1,4 @@
-//! What the storage needs from its host: an ordered, transactional key-value store, and locks.
+//! The interface to the host: an ordered, transactional key-value store, and locks.
 
 use std::any::Any;
 use std::borrow::Cow;

@@ -169,7 +169,7 @@ pub enum Rewrite {
     Adoption,
     /// As for an erasure, and other connections learn that the removal log has grown.
     Removal,
-    /// The changes delete the whole table, which starts anew.
+    /// The changes delete the whole table, and begin an empty one.
     Wipe,
 }
 

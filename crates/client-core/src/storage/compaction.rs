@@ -55,7 +55,7 @@ pub fn is_plain(loaded: &Loaded) -> bool {
         || are_too_many(&loaded.merged))
 }
 
-/// What an open document knows of its stored records.
+/// An open document's account of its stored records.
 #[derive(Clone, Default)]
 pub struct KnownRecords {
     /// The records that the document in memory contains.
@@ -72,7 +72,7 @@ pub struct KnownRecords {
     pub refused_at: usize,
 }
 
-/// What a compaction stores.
+/// The result of a compaction.
 pub struct Snapshot<'a> {
     /// The document.
     pub name: &'a DocumentName,

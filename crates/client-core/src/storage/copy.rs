@@ -152,7 +152,7 @@ impl<'a> HeadFields<'a> {
     }
 }
 
-/// What is known of a copy without its content.
+/// A copy's state, without its content.
 #[derive(Clone, Default)]
 pub struct Head {
     /// The changes that were stored. After damage, the records may have fewer.

@@ -51,7 +51,7 @@ pub struct Database {
     pub(super) backend: Box<dyn Backend>,
     pub(super) environment: Rc<dyn Environment>,
     log: RefCell<Log>,
-    /// What the migration will append to the table once the disk has room. Queries see it, and only removals can write meanwhile.
+    /// The entries that the migration will append once the disk has room. Queries see it, and only removals can write meanwhile.
     pub(super) unconverted: RefCell<BTreeMap<Vec<u8>, Vec<u8>>>,
     cache: BucketCache,
     /// How often the host has deleted all data. Results from before that do not belong to the log.

@@ -126,7 +126,7 @@ pub(super) struct Log {
     /// The number of the last commit that was read.
     pub(super) last: u64,
     pub(super) directory: Directory,
-    /// What the commits append to the buckets' values.
+    /// The bytes that the commits append to the buckets' values.
     pub(super) entries: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The number of commits, their stored size, and the size of `entries`.
     pub(super) rows: usize,

@@ -176,7 +176,7 @@ impl Removal {
         });
         written.await?;
         if !database.unconverted.borrow().is_empty() {
-            // This forgets the deleted copies, and there may be room for the others now.
+            // This drops the deleted copies from memory, and there may be room for the others now.
             database.migrate().await?;
         }
         Ok(result.take())

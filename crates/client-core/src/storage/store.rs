@@ -224,7 +224,7 @@ impl Store {
         }
     }
 
-    /// Queues changes to a copy, whoever has its document open.
+    /// Queues changes to any copy, selected or not.
     pub fn queue_for(&self, id: &CopyId, change: impl FnOnce(&mut CopyChanges)) {
         change(self.next.borrow_mut().changes.copy(id));
         self.queued.set(self.queued.get() + 1);

@@ -42,7 +42,7 @@ impl BucketCache {
     }
 }
 
-/// What a query has asked for.
+/// The rows that a query has asked for.
 #[derive(Default)]
 pub(super) struct Needs {
     /// The ranges that were not there.

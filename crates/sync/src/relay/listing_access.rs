@@ -1,4 +1,4 @@
-//! What a subscriber may see of a workspace: its rights under the prefix, and the entries that they cover.
+//! A subscriber's rights under a workspace's prefix, and the entries that they cover.
 
 use driftwood_crdt::ordered::BTreeSet;
 
@@ -53,7 +53,7 @@ impl PrefixAccess {
             .max(self.shares().and_then(|it| it.right(name)))
     }
 
-    /// What a client may list under the prefix; `None` if it has no right there.
+    /// A client's rights to list under the prefix; `None` if it has no right there.
     pub(super) fn scopes(&self, cx: &Context, link: LinkId, prefix: &str) -> Option<Vec<Scope>> {
         let granted = cx.links.get(&link).and_then(|it| it.prefix_right(prefix));
         if granted.or(self.decided()).is_some() {

@@ -28,7 +28,7 @@ use crate::story::{DiskFault, User};
 
 type Versions = BTreeMap<(User, DocumentName), VersionVector>;
 
-/// What an app removes from a browser's storage.
+/// The target of a removal from a browser's storage.
 #[derive(Clone, Debug)]
 pub(crate) enum Removal {
     /// A user's copy of a document, and the guest copy.

@@ -31,7 +31,7 @@ extern "C" {
     fn value(this: &Record) -> Result<JsValue, JsValue>;
 }
 
-/// What the last request of a range returns.
+/// The result type of a range's last request.
 enum Shape {
     /// The value of its only key.
     Value,

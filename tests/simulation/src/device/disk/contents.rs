@@ -1,4 +1,4 @@
-//! What a new connection would read from a drive. The checks use it, and it causes no transaction on the drive.
+//! A drive's data, as a new connection would read it. The checks use it, and it causes no transaction on the drive.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
