@@ -128,12 +128,13 @@ test("a schema refuses the same writes as in an open document", async () => {
 
 test("an aborted update lists exactly the unedited documents as failed", async () => {
   const [issues, controller] = [await openIssues(), new AbortController()];
-  const { updated, failed } = await issues.update(numbered(200), close, {
+  // At most 256 documents are edited before the first one is stored, so some are left.
+  const { updated, failed } = await issues.update(numbered(400), close, {
     signal: controller.signal,
     onProgress: () => controller.abort(),
   });
   expect(issues.names()).toEqual([...updated].sort());
-  expect(updated.length + failed.length).toBe(200);
+  expect(updated.length + failed.length).toBe(400);
   expect(new Set(failed.map(({ error }) => (error as { code?: string }).code))).toEqual(new Set(["ABORTED"]));
 });
 
