@@ -4,11 +4,11 @@
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { cpus, loadavg } from "node:os";
-import { join, relative, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { chromium } from "playwright-core";
+import { chromium, firefox } from "playwright-core";
 import { AREAS } from "./apps/areas.mjs";
 import { Device } from "./apps/device.mjs";
 import { report } from "./apps/report.mjs";
@@ -26,6 +26,10 @@ const { values: options } = parseArgs({
     only: { type: "string", multiple: true, default: [] },
     // The folder of another version of the npm package, with that version's driftwood-relay in it.
     released: { type: "string", multiple: true, default: [] },
+    // The path of Firefox, which then replaces Chromium. It can run only the area `start`, without the cold visit.
+    firefox: { type: "string" },
+    // The number of records.
+    records: { type: "string", default: "3000" },
     rounds: { type: "string", default: "5" },
     "limit-seconds": { type: "string", default: "60" },
     traces: { type: "string" },
@@ -64,11 +68,9 @@ function serverOf(name) {
 async function siteOf(name) {
   const [stack, folder] = STACKS[name];
   const main = `import { show } from ${JSON.stringify(here("apps/page.mjs"))}; import * as stack from "./engine.js"; globalThis.shown = show(stack);`;
-  const wasm = folder && relative(here(`node_modules/.pages/${name}`), join(folder, "dist/core.wasm"));
-  const head = wasm ? `<link rel="preload" href="${wasm}" as="fetch" crossorigin>` : "";
   const source = `export * from ${JSON.stringify(here(`apps/${stack}.mjs`))};`;
   return serveSite(
-    await bundle(name, source, mkdtempSync(join(scratch, "site-")), main, `${head}<body>`, folder),
+    await bundle(name, source, mkdtempSync(join(scratch, "site-")), main, "<body>", folder),
     options.quick ? 4 : 11,
   );
 }
@@ -82,7 +84,12 @@ function inTime(work) {
 async function measure(area, sites) {
   // A profile on disk has the HTTP cache, the code cache and the IndexedDB of a real browser.
   const launch = () =>
-    chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), { executablePath: findChromium() });
+    (options.firefox ? firefox : chromium).launchPersistentContext(
+      mkdtempSync(join(scratch, "profile-")),
+      options.firefox
+        ? { channel: "moz-firefox", executablePath: options.firefox }
+        : { executablePath: findChromium() },
+    );
   const [profiles, running, results] = [[await launch(), await launch()], new Map(), {}];
   try {
     for (const profile of profiles) profile.setDefaultTimeout(0);
@@ -110,7 +117,12 @@ async function measure(area, sites) {
 }
 
 const trace = options.traces && join(options.traces, "automerge-paper.json.gz");
-const workload = { scale: options.quick ? 0.1 : 1, patches: readTrace(trace).patches };
+const workload = {
+  scale: options.quick ? 0.1 : 1,
+  patches: readTrace(trace).patches,
+  count: Number(options.records),
+  canThrottle: !options.firefox,
+};
 const { dependencies } = manifestOf(here("."));
 const parts = [
   "# Results of `cargo xtask bench apps`\n",

@@ -34,6 +34,7 @@ export async function bundle(engine, engineSource, folder, main = `import { load
       alias: [
         ...ALIASES,
         { find: /^driftwood-sync$/, replacement: join(driftwood, "dist/index.js") },
+        { find: /^driftwood-sync\/core\.wasm/, replacement: join(driftwood, "dist/core.wasm") },
         { find: /^driftwood-sync\/(\w+)$/, replacement: join(driftwood, "dist/$1.js") },
       ],
       dedupe: ["@codemirror/state", "@codemirror/view"],

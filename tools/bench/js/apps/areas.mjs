@@ -4,7 +4,7 @@
  * @typedef {import("./device.mjs").Device} Device
  * @typedef {import("playwright-core").Page} Page
  * @typedef {{ writer: Device, reader: Device, served: () => { brotli: number, gzip: number } }} Contender
- * @typedef {{ scale: number, patches: import("../typing.mjs").Patch[] }} Workload
+ * @typedef {{ scale: number, patches: import("../typing.mjs").Patch[], count: number, canThrottle: boolean }} Workload
  * @typedef {(contender: Contender, workload: Workload) => Promise<() => Promise<Record<string, number>>>} Area
  */
 import assert from "node:assert/strict";
@@ -45,41 +45,43 @@ const drawnMs = (page, count, fields) =>
   page.evaluate(async (args) => (await app.drawn(...args)) - performance.timeOrigin, [count, fields]);
 
 /** @type {Area} */
-async function start({ writer, served }, { scale, patches }) {
+async function start({ writer, served }, { scale, patches, canThrottle }) {
   const paragraphs = Array.from({ length: 50 }, (_, index) => [[0, 0, textOf(index)]]);
   const edits = patches.slice(0, 100_000 * scale);
   const sittings = Array.from({ length: 100 }, (_, index) =>
     edits.slice((index * edits.length) / 100, ((index + 1) * edits.length) / 100),
   );
   const [note, edited] = [await create(writer, "note", paragraphs), await create(writer, "note", sittings)];
+  const previewed = await create(writer, "preview", paragraphs);
   const bytes = served();
   /** @param {string} name @param {import("../typing.mjs").Patch[]} all @param {{ isCold: boolean }} [options] */
   async function visit(name, all, options) {
-    const page = await writer.visit("note", name, options);
+    const page = await writer.visit(name === previewed ? "preview" : "note", name, options);
     const { shownMs, liveMs, text } = await page.evaluate(() => ({
       shownMs: app.shownMs,
       liveMs: app.liveMs,
       text: app.shown(),
     }));
     assert.ok(text === textAfter(all), "the page shows the stored note");
-    await settled(page);
+    const syncedMs = await page.evaluate(() => app.syncedMs);
     await page.close();
-    return { shownMs, liveMs };
+    return { shownMs, liveMs, syncedMs };
   }
   return async () => {
-    const cold = await visit(note, paragraphs.flat(), { isCold: true });
-    const [visits, long] = [[], []];
+    const cold = canThrottle && (await visit(note, paragraphs.flat(), { isCold: true }));
+    const [visits, long, previews] = [[], [], []];
     while (visits.length < 3) {
       visits.push(await visit(note, paragraphs.flat()));
       long.push((await visit(edited, edits)).liveMs);
+      previews.push((await visit(previewed, paragraphs.flat())).shownMs);
     }
     return {
       "Download with Brotli (KB)": bytes.brotli / 1e3,
       "Download with gzip (KB)": bytes.gzip / 1e3,
-      "Cold visit, until live (ms)": cold.liveMs,
-      "Returning visit, until the first render (ms)": median(visits.map(({ shownMs }) => shownMs)),
+      ...(cold && { "Cold visit, until live (ms)": cold.liveMs, "Cold visit, until synced (ms)": cold.syncedMs }),
       "Returning visit, until live (ms)": median(visits.map(({ liveMs }) => liveMs)),
       "The same for a long-edited note (ms)": median(long),
+      "Returning visit with a preview, until that appears (ms)": median(previews),
     };
   };
 }
@@ -148,8 +150,8 @@ async function canvas({ writer, reader }, { scale }) {
 }
 
 /** @type {Area} */
-async function records({ writer, reader }, { scale }) {
-  const ids = Array.from({ length: 3_000 * scale }, (_, index) => String(index));
+async function records({ writer, reader }, { scale, count }) {
+  const ids = Array.from({ length: count * scale }, (_, index) => String(index));
   const fieldsOf = (/** @type {string} */ id) => ({
     title: `Issue ${id} of the tracker`,
     state: "open",

@@ -1,14 +1,16 @@
 /** The apps on Driftwood. The package's main entry is a separate chunk, so that a preview can appear before it. */
+import url from "driftwood-sync/core.wasm?url";
 import { preview } from "driftwood-sync/preview";
 
+const wasm = WebAssembly.compileStreaming(fetch(url));
 const load = () => import("./driftwood-main.mjs");
 
 /** @type {import("./page.mjs").Stack["previewNote"]} */
 export const previewNote = async (name, relay) => (await preview(name, { relay, fromRelay: false }))?.value.body;
 
 /** @type {import("./page.mjs").Stack["openNote"]} */
-export async function openNote(name, relay) {
-  const doc = await (await load()).open(name, { relay, view: true });
+export async function openNote(name, relay, view = false) {
+  const doc = await (await load()).open(name, { relay, wasm, view });
   const text = doc.text("body");
   return {
     name,
@@ -26,7 +28,7 @@ export async function openNote(name, relay) {
 
 /** @type {import("./page.mjs").Stack["openCanvas"]} */
 export async function openCanvas(name, relay) {
-  const doc = await (await load()).open(name, { relay });
+  const doc = await (await load()).open(name, { relay, wasm });
   const shapes = doc.map("shapes");
   return {
     name,
@@ -47,7 +49,7 @@ export async function openCanvas(name, relay) {
 /** @type {import("./page.mjs").Stack["openRecords"]} */
 export async function openRecords(name, relay) {
   const prefix = `${name}/`;
-  const issues = await (await load()).workspace(prefix, { relay, summarize: ({ fields }) => fields });
+  const issues = await (await load()).workspace(prefix, { relay, wasm, summarize: ({ fields }) => fields });
   /** @param {string[]} ids @param {(id: string) => import("./page.mjs").Fields} fieldsOf */
   async function update(ids, fieldsOf) {
     await issues.update(

@@ -19,7 +19,7 @@
  * @property {(listener: (id: string, fields: Fields) => void) => void} onChange
  *
  * @typedef {object} Stack
- * @property {(name: string, server: string) => Promise<Shared & NoteCalls>} openNote
+ * @property {(name: string, server: string, hasPreview?: boolean) => Promise<Shared & NoteCalls>} openNote
  * @property {(name: string, server: string) => Promise<Shared & BoardCalls>} openCanvas
  * @property {(name: string, server: string) => Promise<Shared & BoardCalls>} openRecords
  * @property {(name: string, server: string) => Promise<string | undefined>} [previewNote]
@@ -39,18 +39,19 @@ for (const method of ["instantiate", "instantiateStreaming"]) {
   };
 }
 
-/** @param {Stack} stack @param {string} name @param {string} server */
-async function showNote({ openNote, previewNote }, name, server) {
+/** @param {Stack} stack @param {string} name @param {string} server @param {boolean} [hasPreview] */
+async function showNote({ openNote, previewNote }, name, server, hasPreview = false) {
   const field = document.body.appendChild(document.createElement("textarea"));
   const render = (/** @type {string} */ text) => {
     if (field.value !== text) field.value = text;
     return performance.now();
   };
-  const early = await previewNote?.(name, server);
+  const early = hasPreview ? await previewNote?.(name, server) : undefined;
   const previewMs = early && render(early);
-  const note = await openNote(name, server);
+  const note = await openNote(name, server, hasPreview);
   const liveMs = render(note.read());
-  return { shared: note, shownMs: previewMs || liveMs, liveMs, shown: () => field.value };
+  const syncedMs = note.settled().then(() => performance.now());
+  return { shared: note, shownMs: previewMs || liveMs, liveMs, syncedMs, shown: () => field.value };
 }
 
 /** @param {Stack} stack @param {string} name @param {string} server */
@@ -143,6 +144,8 @@ async function showRecords({ openRecords }, name, server) {
 /** Shows the app that the URL names. @param {Stack} stack */
 export async function show(stack) {
   const { app, name, server } = Object.fromEntries(new URLSearchParams(location.search));
-  const apps = { note: showNote, editor: showEditor, canvas: showCanvas, records: showRecords };
+  /** @type {typeof showNote} */
+  const preview = (...args) => showNote(args[0], args[1], args[2], true);
+  const apps = { note: showNote, preview, editor: showEditor, canvas: showCanvas, records: showRecords };
   return { ...(await apps[app](stack, name, server)), now, moduleBytes: () => memory?.buffer.byteLength ?? 0 };
 }
