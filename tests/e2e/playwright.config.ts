@@ -24,6 +24,7 @@ export default defineConfig({
         "issue-tracker.spec.ts",
         "mcp-server.spec.ts",
         "packages.spec.ts",
+        "starting-offline.spec.ts",
         "whiteboard.spec.ts",
       ],
     },

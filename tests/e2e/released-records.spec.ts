@@ -78,7 +78,7 @@ for (const version of ["0.1.2", "0.1.3"]) {
       ).rejects.toThrow("`frames` is set aside");
     });
 
-    test("the first visit restores the previews of views and summaries", async ({ project, app }) => {
+    test("the first visit keeps the stored views, and restores the summaries", async ({ project, app }) => {
       const { previews } = unpack<{ previews: object }>(project, `${version}-records`);
       await app.evaluate(restoreIndexedDb, project.read("indexeddb.json"));
       const options = { namespace: "account", summaryVersion: 1, timeoutMs: 120_000 };
@@ -92,7 +92,6 @@ for (const version of ["0.1.2", "0.1.3"]) {
         }, options);
       expect(await shown()).toEqual({ view: undefined, summaries: [] });
       await app.evaluate(async ({ namespace, summaryVersion }) => {
-        await window.driftwood.open("plan", { namespace, view: true });
         const team = await window.driftwood.workspace("team/", {
           namespace,
           summaryVersion,

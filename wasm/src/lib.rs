@@ -22,7 +22,8 @@ use talc::wasm::{WasmDynamicTalc, new_wasm_dynamic_allocator};
 
 pub use bindings::attachments::{RawQueue, poll_pause, retry_delay, retry_rule_of};
 pub use bindings::client::{
-    RawClient, check_links, on_restart, on_upload, set_adapter_opener, set_shared_socket_opener,
+    RawClient, check_links, on_restart, on_upload, set_adapter_opener, set_preloader,
+    set_shared_socket_opener,
 };
 pub use bindings::device::{destroy_stored, list_stored, list_unsent, upload_unsent, wipe_stored};
 pub use bindings::document::{RawDocument, on_panic, open_with};

@@ -5,7 +5,7 @@
 import type { Blame, Conflict, DocStats, NamedVersion, Status } from "./types.js";
 
 /** An instantiable module, or where to get one. */
-export type Source = string | URL | Response | Promise<Response> | BufferSource | WebAssembly.Module;
+export type Source = string | URL | Response | BufferSource | WebAssembly.Module | Promise<Response | WebAssembly.Module>;
 
 export default function init(options: { module_or_path: Source | Promise<Source> }): Promise<{ memory: WebAssembly.Memory }>;
 
@@ -109,6 +109,7 @@ export interface Cipher {
 
 export function checkLinks(): void;
 export function setAdapterOpener(open: (database: string) => Promise<unknown>): void;
+export function setPreloader(take: (database: string) => Promise<unknown> | undefined): void;
 export function setSharedSocketOpener(open: (url: string, database: string) => EventTarget | undefined): void;
 /** `listener` is called from inside the module. */
 export function onRestart(inherit: (client: RawClient, previous: RawClient | undefined) => void): void;

@@ -1,9 +1,12 @@
 import { startUploads } from "./attachment-hooks.js";
-import init, { checkLinks, initSync, onPanic, onRestart, onUpload, setAdapterOpener, setSharedSocketOpener, type Source } from "./core.js";
+import init, { checkLinks, initSync, onPanic, onRestart, onUpload, setAdapterOpener, setPreloader, setSharedSocketOpener, type Setup, type Source } from "./core.js";
 import { inheritVaults } from "./encryption-hooks.js";
 import { DriftwoodError } from "./error.js";
 import { openHatch } from "./hatch.js";
-import { openSharedSocket } from "./shared-socket/socket.js";
+import { databaseName } from "./preview/database.js";
+import { dialEarly } from "./shared-socket/early-socket.js";
+import { canShareSockets, groupName, openSharedSocket } from "./shared-socket/socket.js";
+import { preload, takePreloaded } from "./storage/preload.js";
 import { openAdapter } from "./storage/setup.js";
 import { checkSound, fromModule, poisonWith } from "./trap.js";
 import { isWorkerd } from "./workerd.js";
@@ -12,6 +15,15 @@ import { isWorkerd } from "./workerd.js";
 export type Locate = () => Source | Promise<Source>;
 
 let loading: Promise<void> | undefined;
+let isLoaded = false;
+
+/** Reads IndexedDB and dials the relays while the module loads. The client takes over whatever has succeeded. */
+export function startEarly({ namespace, relays = [], memory, adapter }: Pick<Setup, "namespace" | "relays" | "memory" | "adapter">): void {
+  if (isLoaded || adapter !== undefined || !canShareSockets()) return;
+  const database = databaseName(namespace);
+  if (memory !== true) preload(database);
+  for (const relay of relays) void dialEarly(relay, groupName(relay, database), () => !isLoaded);
+}
 
 /** Loads the WebAssembly once; a failed attempt can be repeated. */
 export function load(locate: Locate, source: Source | undefined): Promise<void> {
@@ -33,9 +45,11 @@ async function instantiate(found: Source, isLocated: boolean): Promise<void> {
   // document takes. In workerd, other requests must not wait for this one. Browsers do not compile or start a large module at once.
   const startsAtOnce = (isLocated || isWorkerd) && found instanceof WebAssembly.Module;
   const { memory } = startsAtOnce ? initSync({ module: found }) : await init({ module_or_path: found });
+  isLoaded = true;
   openHatch(memory);
   onPanic(poisonWith);
   setAdapterOpener(openAdapter);
+  setPreloader(takePreloaded);
   setSharedSocketOpener(openSharedSocket);
   onUpload(startUploads);
   onRestart(inheritVaults);

@@ -4,7 +4,7 @@ import { type Login, openWith, type RawDocument, type Setup, type Sink } from ".
 import { DocumentFace } from "./document.js";
 import { prepareEncryption } from "./encryption-hooks.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
-import { guardedAsync, load, type Locate } from "./load.js";
+import { guardedAsync, load, type Locate, startEarly } from "./load.js";
 import { firstLogin, fixedLogin, parseToken, verification } from "./login.js";
 import { claimFreshName } from "./random-id.js";
 import { relayKey } from "./relay-url.js";
@@ -12,7 +12,6 @@ import { isRemovedWith } from "./reserved-names.js";
 import { prepareSchema } from "./schema-hooks.js";
 import type { SchemaOptions } from "./schema-types.js";
 import { storageSetup } from "./storage/setup.js";
-import { warmUpStorage } from "./storage/warm-up.js";
 import { checkSound } from "./trap.js";
 import type { Doc, OpenOptions } from "./types.js";
 import { newScope } from "./workerd.js";
@@ -86,7 +85,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   const namespace = checkedNamespace(options.namespace);
   const storage = storageSetup(options.storage);
   const scope = workspace?.scope ?? newScope(relays);
-  warmUpStorage(storage);
+  startEarly({ namespace, relays, ...storage });
   const { token, view = false } = options;
   if (typeof view !== "boolean") checkedFunction(view, "view, unless it is true or false,");
   const first = typeof token === "function" ? await firstLogin(token, namespace, load(locate, options.wasm)) : fixedLogin(token);

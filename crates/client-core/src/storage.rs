@@ -33,6 +33,7 @@ mod log;
 pub mod memory;
 mod migration;
 pub mod namespace_move;
+pub mod preloading;
 pub mod provenance;
 pub mod queries;
 pub mod record;

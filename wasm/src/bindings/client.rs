@@ -29,6 +29,7 @@ use crate::runtime::shell::host::UPLOAD_LISTENER;
 use crate::runtime::status;
 use crate::setup::{Selection, has_adapter};
 use crate::storage::adapter;
+use crate::storage::indexeddb::preloading;
 use crate::storage::opening::has_backend;
 use crate::storage::rows::{key_from_js, key_to_js, value_from_js, value_to_js};
 
@@ -36,6 +37,12 @@ use crate::storage::rows::{key_from_js, key_to_js, value_from_js, value_to_js};
 #[wasm_bindgen(js_name = setAdapterOpener)]
 pub fn set_adapter_opener(open: Function) {
     adapter::OPENER.set(Some(open));
+}
+
+/// Registers the function that hands over the rows which were read while this module was loading.
+#[wasm_bindgen(js_name = setPreloader)]
+pub fn set_preloader(take: Function) {
+    preloading::TAKE.set(Some(take));
 }
 
 /// Registers the function that opens a relay connection for all tabs.

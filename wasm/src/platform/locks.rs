@@ -24,6 +24,13 @@ pub(crate) struct Lock {
     release: Function,
 }
 
+impl Lock {
+    /// Wraps the function that releases a lock.
+    pub(crate) fn new(release: Function) -> Self {
+        Self { release }
+    }
+}
+
 impl Drop for Lock {
     fn drop(&mut self) {
         // Resolving a promise cannot fail.
@@ -91,9 +98,9 @@ pub(crate) async fn try_lock_with(manager: JsValue, name: &str) -> LockResult {
         }
     });
     match JsFuture::from(answer).await {
-        Ok(release) if release.is_function() => LockResult::Held(Lock {
-            release: release.unchecked_into(),
-        }),
+        Ok(release) if release.is_function() => {
+            LockResult::Held(Lock::new(release.unchecked_into()))
+        }
         Ok(_) => LockResult::Busy,
         Err(_) => LockResult::Unsupported,
     }

@@ -9,6 +9,7 @@
 mod connection;
 mod opening;
 pub(crate) mod page_cache;
+pub(crate) mod preloading;
 mod requests;
 pub(crate) mod timeout;
 
@@ -19,9 +20,11 @@ use std::time::Duration;
 use driftwood_client_core::storage::backend::{
     self, Backend, Decide, FENCED, Fetched, Key, LockResult, Loss, Pending, Range, Step, Write,
 };
+use driftwood_client_core::storage::preloading::Preloaded;
 use js_sys::Promise;
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
+use web_sys::IdbDatabase;
 
 use self::connection::{Connection, Transaction};
 pub(crate) use self::opening::{exists, is_denial};
@@ -54,13 +57,24 @@ impl IndexedDb {
     pub(crate) async fn open(name: &str, extra_time: Duration) -> Result<Handle, Failure> {
         page_cache::watch();
         let db = opening::open(name, extra_time.as_millis() as f64).await?;
-        Ok(Handle(Rc::new_cyclic(|me| Self {
+        Ok(Self::wrap(name, db))
+    }
+
+    /// Takes over the connection that the page has opened while this module was loading, if there is one.
+    pub(crate) async fn preloaded(name: &str) -> Option<(Handle, Preloaded)> {
+        let (db, preloaded) = preloading::take(name).await?;
+        page_cache::watch();
+        Some((Self::wrap(name, db), preloaded))
+    }
+
+    fn wrap(name: &str, db: IdbDatabase) -> Handle {
+        Handle(Rc::new_cyclic(|me| Self {
             name: name.to_owned(),
             connection: RefCell::new(Connection::new(db, on_lost(me.clone()))),
             reconnecting: RefCell::default(),
             is_outdated: Cell::new(false),
             observer: OnceCell::new(),
-        })))
+        }))
     }
 
     fn report(&self, loss: Loss) {
@@ -123,8 +137,10 @@ impl IndexedDb {
         let (mut transaction, stores) = self.connection().begin()?;
         let fence = fence.map(|key| Fence::new(&transaction.raw, &stores.rows, &key_to_js(key)));
         transaction.fence = fence.transpose().map_err(|error| failure(&error))?;
-        stores.write(writes)?;
-        let readings = stores.read(&[then_read]).unwrap_or_default();
+        let readings = match stores.write(writes)? {
+            Some(appended) => vec![appended],
+            None => stores.read(&[then_read]).unwrap_or_default(),
+        };
         if matches!(transaction.fence, Some(Fence::Read(_))) {
             abort_on_hiding(&transaction.raw);
         } else {

@@ -56,6 +56,19 @@ pub(crate) async fn connect(name: &str, extra_time: Duration) -> Result<Rc<Datab
     Ok(Database::new(backend, Rc::new(Host { has_adapter })))
 }
 
+/// As [`connect`], for a client. It continues from the rows that the page has read while this module was loading.
+pub(crate) async fn connect_client(
+    name: &str,
+    extra_time: Duration,
+) -> Result<Rc<Database>, Failure> {
+    let Some((backend, preloaded)) = IndexedDb::preloaded(name).await else {
+        return connect(name, extra_time).await;
+    };
+    let database = Database::new(Box::new(backend), Rc::new(Host { has_adapter: false }));
+    database.preload(preloaded);
+    Ok(database)
+}
+
 /// Opens or creates a database for a call that needs no client.
 pub(crate) async fn open(name: &str) -> Result<Rc<Database>, Failure> {
     let database = connect(name, Duration::ZERO).await?;
@@ -78,7 +91,8 @@ pub(crate) async fn move_source(
     let Some(user) = setup.namespace.as_deref().filter(is_users) else {
         return Ok(None);
     };
-    if target.read(namespace_move::is_done).await? {
+    let was_done = target.read_preloaded(namespace_move::is_done) == Some(true);
+    if was_done || target.read(namespace_move::is_done).await? {
         return Ok(None);
     }
     let name = default_database(setup);

@@ -20,6 +20,12 @@ impl HostValue for Js {
             None => self.0.as_string().unwrap_or_default().into_bytes(),
         }
     }
+
+    fn convert_view(&self, revision: &[u8], version: &[u8]) -> Option<Value> {
+        let row = self.0.dyn_ref::<Array>()?;
+        let converted = Array::of2(&Uint8Array::from(version), &row.get(1));
+        (row.get(0).as_string()?.as_bytes() == revision).then(|| value_from_js(converted.into()))
+    }
 }
 
 pub(crate) fn value_from_js(value: JsValue) -> Value {
@@ -49,6 +55,7 @@ pub(crate) fn key_to_js(key: &Key) -> JsValue {
 pub(crate) fn key_from_js(key: &JsValue) -> Key {
     let part = |part: JsValue| match part.as_f64() {
         Some(number) => Part::Number(number as u64),
+        None if Array::is_array(&part) => Part::End,
         None => Part::Text(part.as_string().unwrap_or_default().into()),
     };
     Key(key.unchecked_ref::<Array>().iter().map(part).collect())

@@ -19,18 +19,29 @@ export interface Stores {
   readonly commits: IDBObjectStore;
 }
 
+/** The version of the database. `src/storage/indexeddb/opening.rs` has it too. */
+export const VERSION = 2;
+
+export const databaseName = (namespace: string | undefined): string =>
+  namespace === undefined ? "driftwood" : `driftwood:${namespace}`;
+
+/** Opens a database of any version. Rejects if it does not exist, and does not create it. */
+export function connect(name: string): Promise<IDBDatabase> {
+  const request = indexedDB.open(name);
+  request.onupgradeneeded = () => request.transaction?.abort();
+  return result(request);
+}
+
 /** Starts a transaction on a namespace's database, unless that does not exist. Rejects if another release's layout is stored. */
 export async function begin(namespace: string | undefined): Promise<Stores | undefined> {
   let database: IDBDatabase;
   try {
-    const request = indexedDB.open(namespace === undefined ? "driftwood" : `driftwood:${namespace}`);
-    request.onupgradeneeded = () => request.transaction?.abort();
-    database = await result(request);
+    database = await connect(databaseName(namespace));
   } catch {
     return undefined;
   }
   try {
-    if (database.version !== 2) throw new RangeError("unknown layout");
+    if (database.version !== VERSION) throw new RangeError("unknown layout");
     // A read-write transaction queues behind the earlier writes of all tabs, including the last one of a closing page.
     const transaction = database.transaction(["records", "commits"], "readwrite");
     // In WebKit's back/forward cache it would stay open, and block every tab.

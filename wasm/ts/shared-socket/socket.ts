@@ -6,6 +6,7 @@
  * flight, and two leaders are harmless.
  */
 import { Batcher } from "./batches.js";
+import { closeEarlySocket, takeEarlySocket } from "./early-socket.js";
 import { type FollowerMessage, type GroupMessage, type LeaderMessage, PREFIX, uniqueName } from "./messages.js";
 import { Multiplexer } from "./multiplexer.js";
 
@@ -33,13 +34,15 @@ interface Ending {
   readonly thrown?: unknown;
 }
 
+export const canShareSockets = (): boolean =>
+  typeof indexedDB === "object" && typeof BroadcastChannel === "function" && globalThis.navigator?.locks !== undefined;
+
+/** The name of the channel and of the leader's lock. */
+export const groupName = (url: string, database: string): string => `${PREFIX}\n${url}\n${database}`;
+
 /** Starts a connection attempt that the tabs of `database` share. Returns `undefined` where there are no tabs or no Web Locks. */
 export function openSharedSocket(url: string, database: string): EventTarget | undefined {
-  const canShare =
-    typeof indexedDB === "object" &&
-    typeof BroadcastChannel === "function" &&
-    globalThis.navigator?.locks !== undefined;
-  return canShare ? new SharedSocket(url, `${PREFIX}\n${url}\n${database}`) : undefined;
+  return canShareSockets() ? new SharedSocket(url, groupName(url, database)) : undefined;
 }
 
 /** The part of the `WebSocket` interface that `net/socket.rs` uses. */
@@ -131,6 +134,7 @@ class SharedSocket extends EventTarget {
   }
 
   #follow(leader: string): void {
+    closeEarlySocket(this.name);
     const follower = uniqueName();
     this.#leader = new BroadcastChannel(follower);
     this.#leader.onmessage = ({ data }: MessageEvent<LeaderMessage>) => {
@@ -159,7 +163,7 @@ class SharedSocket extends EventTarget {
     clearInterval(this.#pings);
     let socket: WebSocket;
     try {
-      socket = this.#socket = new WebSocket(this.url);
+      socket = this.#socket = takeEarlySocket(this.name) ?? new WebSocket(this.url);
     } catch (thrown) {
       this.#end({ thrown });
       return undefined;
@@ -196,6 +200,7 @@ class SharedSocket extends EventTarget {
   #release(reason: "close" | "handover"): void {
     if (this.#closing.signal.aborted) return;
     clearInterval(this.#pings);
+    closeEarlySocket(this.name);
     this.#multiplexer?.close(reason);
     this.#post("close");
     this.#leader?.close();

@@ -12,7 +12,7 @@ import type { RawCall, WorkspaceAction } from "../core.js";
 import { DocumentFace } from "../document.js";
 import { missingVaultError, prepareEncryption } from "../encryption-hooks.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
-import { guardedAsync, load, type Locate } from "../load.js";
+import { guardedAsync, load, type Locate, startEarly } from "../load.js";
 import { firstLogin, fixedLogin, parseToken, requestLogin, verification } from "../login.js";
 import { afterRemovals, drafts, openAt, relayAddresses } from "../open.js";
 import { claimFreshName } from "../random-id.js";
@@ -20,7 +20,6 @@ import { companionOf } from "../reserved-names.js";
 import { checkTransactions, prepareSchema } from "../schema-hooks.js";
 import type { SchemaOptions } from "../schema-types.js";
 import { storageSetup } from "../storage/setup.js";
-import { warmUpStorage } from "../storage/warm-up.js";
 import { callBack } from "../trap.js";
 import type { Doc, OpenOptions } from "../types.js";
 import { newScope } from "../workerd.js";
@@ -91,7 +90,7 @@ export async function workspaceAt<S, T>(
   const schema = prepareSchema(connection);
   const [namespace, relays] = [checkedNamespace(connection.namespace), relayAddresses(connection.relay)];
   const storage = storageSetup(connection.storage);
-  warmUpStorage(storage);
+  startEarly({ namespace, relays, ...storage });
 
   const errors: unknown[] = [];
   if (relays.length > 0 && typeof WebSocket === "undefined") {

@@ -155,6 +155,9 @@ impl Range {
 pub trait HostValue: Any {
     /// Returns the bytes. A value of another type, such as an attachment's state, has none.
     fn to_bytes(&self) -> Vec<u8>;
+
+    /// Converts a view of version 0.1 into one that quotes `version`. Returns `None` unless it quotes `revision`.
+    fn convert_view(&self, revision: &[u8], version: &[u8]) -> Option<Value>;
 }
 
 /// The value of a row.
@@ -220,7 +223,8 @@ pub enum Transaction {
         writes: Vec<Write>,
         /// If this key exists, nothing is written and the result is [`FENCED`].
         fence: Option<Key>,
-        /// A range to read after the writes. The backend may leave it out of the result.
+        /// The commits to read after the writes. The backend may leave them out of the result, or return only the range that begins
+        /// with its last append.
         then_read: Range,
         /// How much longer than usual the transaction may take.
         extra_time: Duration,

@@ -15,6 +15,7 @@ use super::backend::{
 };
 use super::changes::Changes;
 use super::log::{BUCKETS, Log, Stamps};
+use super::preloading::Preloaded;
 use super::record::{self, Unreadable};
 use super::view::{BucketCache, Needs, View};
 use super::{fold, migration};
@@ -50,10 +51,11 @@ pub struct Database {
     me: Weak<Self>,
     pub(super) backend: Box<dyn Backend>,
     pub(super) environment: Rc<dyn Environment>,
-    log: RefCell<Log>,
+    pub(super) log: RefCell<Log>,
     /// The entries that the migration will append once the disk has room. Queries see it, and only removals can write meanwhile.
     pub(super) unconverted: RefCell<BTreeMap<Vec<u8>, Vec<u8>>>,
     cache: BucketCache,
+    pub(super) preloaded: RefCell<Preloaded>,
     /// How often the host has deleted all data. Results from before that do not belong to the log.
     resets: Cell<u32>,
     /// The number of writing transactions that have begun, and how many of them the log includes.
@@ -86,6 +88,7 @@ impl Database {
                 log: RefCell::default(),
                 unconverted: RefCell::default(),
                 cache: BucketCache::default(),
+                preloaded: RefCell::default(),
                 resets: Cell::new(0),
                 begun: Cell::new(0),
                 included: Cell::new(None),
@@ -135,6 +138,7 @@ impl Database {
         if loss == Loss::Data {
             self.log.take();
             self.unconverted.take();
+            self.preloaded.take();
             self.included.take();
             self.resets.set(self.resets.get() + 1);
         }
@@ -172,7 +176,7 @@ impl Database {
     }
 
     /// Applies the commits in a result. Returns the last commit of that transaction, unless the result does not continue the log.
-    fn catch_up(&self, fetched: &Fetched) -> Result<Option<u64>> {
+    pub(super) fn catch_up(&self, fetched: &Fetched) -> Result<Option<u64>> {
         let mut log = self.log.borrow_mut();
         for (range, rows) in fetched.iter().filter(|it| it.0.lower.text(0) == COMMITS) {
             let before = range.lower.number(1).unwrap_or(1) - 1;
@@ -235,7 +239,7 @@ impl Database {
         }
     }
 
-    fn evaluate(
+    pub(super) fn evaluate(
         &self,
         fetched: &Fetched,
         is_prediction: bool,

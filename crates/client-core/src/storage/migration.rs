@@ -12,7 +12,8 @@
 //! ["batch", user, key]   one outbox entry for many documents
 //! ["rev", name]          a marker, or "=" and the digest of a version that a relay has once no outbox entry lists the document
 //! ["erased", name]       the records still hold erased content
-//! ["idx", …], ["pack", …], ["view", …]   caches, which are dropped
+//! ["view", name]         a view, which quotes that marker
+//! ["idx", …], ["pack", …]   the summaries, which a workspace computes again
 //! ["id", …], ["id:EPOCH", …], ["worker-id", …]   the replica ID pools, which are dropped
 //! ```
 
@@ -24,7 +25,7 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::DocumentName;
 
 use super::adoption::Entries;
-use super::backend::{FULL, Key, Part, Range, Result, Write};
+use super::backend::{FULL, Key, Part, Range, Result, Value, Write};
 use super::changes::{Changes, Rewrite, SMALL_RECORD_BYTES_MAX};
 use super::copy::{self, CONTENT, HEAD, Head, OUTSTANDING, Outstanding, decode_metadata};
 use super::database::Database;
@@ -49,14 +50,20 @@ fn of_all(kind: &str) -> Range {
 }
 
 pub(super) async fn run(database: &Database) -> Result<()> {
-    let list = |view: &View<'_>| {
+    let list = |view: &View<'_>| -> Vec<CopyId> {
         let keys = [METADATA, ORIGINS, REVISIONS].map(|it| view.keys(of_all(it)));
         keys.into_iter()
             .flatten()
             .filter_map(CopyId::of_row)
             .collect()
     };
-    let mut copies: Vec<CopyId> = database.read(list).await?;
+    if database
+        .read_preloaded(list)
+        .is_some_and(|it| it.is_empty())
+    {
+        return Ok(());
+    }
+    let mut copies = database.read(list).await?;
     ordered::sort_by(&mut copies, |a, b| {
         let name = |it: &CopyId| it.name.as_str().encode_utf16().collect::<Vec<_>>();
         a.owner.cmp(&b.owner).then_with(|| name(a).cmp(&name(b)))
@@ -122,7 +129,8 @@ struct OldCopy {
     head: Head,
     records: loading::Records,
     work: Outstanding,
-    receipt: Option<u64>,
+    revision: Vec<u8>,
+    view: Option<Value>,
     /// Whether the rows are still there. Another tab may have converted them, and the large records then belong to the table.
     is_present: bool,
 }
@@ -130,7 +138,7 @@ struct OldCopy {
 fn convert(view: &View<'_>, copies: &[CopyId], is_last: bool) -> Changes {
     let (first, last, mut changes) = (&copies[0], &copies[copies.len() - 1], Changes::default());
     let span = |kind| Range::new(first.row(kind), last.row(kind).with(Part::End));
-    let kinds = [METADATA, ORIGINS, OUTBOX, REVISIONS, ERASED, RECORDS];
+    let kinds = [METADATA, ORIGINS, OUTBOX, REVISIONS, ERASED, RECORDS, VIEWS];
     let (rows, batches) = (
         kinds.map(|it| view.rows(span(it))),
         view.rows(of_all(BATCHES)),
@@ -142,7 +150,7 @@ fn convert(view: &View<'_>, copies: &[CopyId], is_last: bool) -> Changes {
     for (kind, rows) in kinds.into_iter().zip(rows) {
         for (key, value) in rows {
             if let Some(id) = CopyId::of_row(key) {
-                old.entry(id).or_default().add(kind, key, &value.bytes());
+                old.entry(id).or_default().add(kind, key, value);
             }
         }
     }
@@ -156,8 +164,14 @@ fn convert(view: &View<'_>, copies: &[CopyId], is_last: bool) -> Changes {
             }
         }
     }
+    if old.values().any(|it| it.is_present) {
+        changes.push(Write::Delete(span(VIEWS)));
+    }
     for (id, copy) in old.into_iter().filter(|it| it.1.is_present) {
-        let entries = copy.into_entries();
+        let (entries, view) = copy.convert();
+        if view.is_some() {
+            changes.copy(&id).set_row(VIEWS, view);
+        }
         if !entries.head.has_large_records {
             changes.push(Write::Delete(Range::under(id.row(RECORDS))));
         }
@@ -171,7 +185,7 @@ fn convert(view: &View<'_>, copies: &[CopyId], is_last: bool) -> Changes {
         }
         entries.add_to(changes.copy(&id));
     }
-    let converted = [METADATA, ORIGINS, OUTBOX, REVISIONS, ERASED, INDEX, VIEWS].map(span);
+    let converted = [METADATA, ORIGINS, OUTBOX, REVISIONS, ERASED, INDEX].map(span);
     let pools = [
         sections("id", "", ";"),
         layout::section_range("worker-id", None),
@@ -189,9 +203,9 @@ fn convert(view: &View<'_>, copies: &[CopyId], is_last: bool) -> Changes {
 }
 
 impl OldCopy {
-    fn add(&mut self, kind: &str, key: &Key, bytes: &[u8]) {
-        let last_part = || Rc::from(key.text(2));
-        self.is_present |= kind != RECORDS;
+    fn add(&mut self, kind: &str, key: &Key, value: &Value) {
+        let (last_part, bytes) = (|| Rc::from(key.text(2)), &*value.bytes());
+        self.is_present |= kind != RECORDS && kind != VIEWS;
         match kind {
             METADATA => {
                 let record = record::decode(bytes)
@@ -208,35 +222,37 @@ impl OldCopy {
             OUTBOX => {
                 (self.work.outbox).extend(destination::decode(bytes).map(|it| (last_part(), it)));
             }
-            REVISIONS => {
-                let digest = str::from_utf8(bytes)
-                    .ok()
-                    .and_then(|it| it.strip_prefix('='));
-                self.receipt = digest.and_then(|it| it.parse().ok());
-            }
+            REVISIONS => self.revision = bytes.to_vec(),
+            VIEWS => self.view = Some(value.clone()),
             ERASED => self.work.has_erased = true,
             _ => self.records.push((last_part(), bytes.to_vec())),
         }
     }
 
-    fn into_entries(self) -> Entries {
+    /// Returns the copy's entries, and its view if that is current.
+    fn convert(self) -> (Entries, Option<Value>) {
         let (mut head, mut records, work) = (self.head, self.records, self.work);
         let loaded = loading::load(ReplicaId::new(0), &records, &VersionVector::new());
         head.version = loaded.map_or_default(|it| it.doc.version().clone());
         if let Some((acks, _)) = &mut head.metadata
             && work.outbox.is_empty()
-            && self.receipt == Some(head.version.digest())
+            && self.revision == format!("={}", head.version.digest()).as_bytes()
         {
             acks.relay.merge(&head.version);
         }
         let count = records.len();
         records.retain(|it| it.1.len() <= SMALL_RECORD_BYTES_MAX);
         head.has_large_records = records.len() < count;
-        Entries {
+        let view = match self.view {
+            Some(Value::Host(view)) => view.convert_view(&self.revision, &head.version.encode()),
+            _ => None,
+        };
+        let entries = Entries {
             head,
             records,
             work,
-        }
+        };
+        (entries, view)
     }
 }
 

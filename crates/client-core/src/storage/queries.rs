@@ -7,7 +7,7 @@ use driftwood_sync::{DocumentName, KeyUse};
 use super::backend::{Key, Range, Result};
 use super::copy::{Head, StoredCopy, small_records};
 use super::database::Freshness;
-use super::layout::{CopyId, KEY_HISTORY};
+use super::layout::{CopyId, KEY_HISTORY, RECORDS};
 use super::loading::Records;
 use super::store::Store;
 use super::view::View;
@@ -77,6 +77,10 @@ impl Store {
                     && (Head::read(view, &guest).metadata.is_some()
                         || !small_records(view, &guest).is_empty()),
             };
+            if !view.is_complete() {
+                // The head is still unknown, and asking for its large records only then would take a second transaction.
+                view.rows(Range::under(id.row(RECORDS)));
+            }
             let history = is_reserved(id.name.as_str()).then(|| key_history(view));
             (found, history)
         };

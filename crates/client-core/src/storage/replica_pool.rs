@@ -14,6 +14,7 @@ use super::changes::Changes;
 use super::database::Database;
 use super::layout::POOL;
 use super::record::{self, Kind};
+use super::view::View;
 
 /// The right to write under a replica ID, until this is dropped.
 pub type Lease = crate::driver::Lease<Lock>;
@@ -53,16 +54,19 @@ fn section(database: &Database) -> String {
 /// # Errors
 /// When the pool cannot be read.
 pub async fn ids(database: &Database) -> Result<Vec<ReplicaId>> {
-    let range = Range::under(Key::new(&[&section(database)]));
-    let parse = |key: &Key| {
-        u64::from_str_radix(key.text(1), 16)
-            .ok()
-            .map(ReplicaId::new)
-    };
-    let read = database.read(|view| view.keys(range.clone()).filter_map(parse).collect());
-    let mut ids: Vec<_> = read.await?;
-    ids.retain(|it| database.environment.is_retired(*it) != Some(true));
-    Ok(ids)
+    database.read(|view| read_ids(database, view)).await
+}
+
+fn read_ids(database: &Database, view: &View<'_>) -> Vec<ReplicaId> {
+    let keys = view.keys(Range::under(Key::new(&[&section(database)])));
+    let is_usable = |it: &ReplicaId| database.environment.is_retired(*it) != Some(true);
+    keys.filter_map(id_of).filter(is_usable).collect()
+}
+
+/// Returns the ID that a key of the pool names.
+pub fn id_of(key: &Key) -> Option<ReplicaId> {
+    let id = u64::from_str_radix(key.text(1), 16);
+    id.ok().map(ReplicaId::new)
 }
 
 async fn lease_pooled(database: &Database, wanted: Option<ReplicaId>) -> Result<Option<Lease>> {
@@ -72,6 +76,13 @@ async fn lease_pooled(database: &Database, wanted: Option<ReplicaId>) -> Result<
         is_retired: false,
         is_unique,
     };
+    let detects_copies = database.backend.epoch().is_some();
+    let preloaded_pool = database.read_preloaded(|view| read_ids(database, view));
+    if let Some((replica, lock)) = database.preloaded.take().locked
+        && preloaded_pool.is_some_and(|it| it.contains(&replica))
+    {
+        return Ok(Some(lease(replica, lock, detects_copies)));
+    }
     let mut pool = ids(database).await?;
     if let Some(place) = wanted.and_then(|wanted| pool.iter().position(|&id| id == wanted)) {
         pool.swap(0, place);
@@ -80,7 +91,6 @@ async fn lease_pooled(database: &Database, wanted: Option<ReplicaId>) -> Result<
         match database.backend.try_lock(&lock_name(replica)).await {
             // The ID may have been retired between reading the pool and taking the lock.
             LockResult::Held(lock) if ids(database).await?.contains(&replica) => {
-                let detects_copies = database.backend.epoch().is_some();
                 return Ok(Some(lease(replica, lock, detects_copies)));
             }
             LockResult::Held(_) | LockResult::Busy => {}

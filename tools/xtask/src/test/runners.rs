@@ -268,7 +268,7 @@ pub(super) fn firefox(workspace: &Workspace) -> Result<()> {
     let firefox = browser::FIREFOX.find()?;
     let mut test = end_to_end_tests(workspace);
     test.args(["--", "fields", "offline", "presence", "reload", "tabs"])
-        .args(["package/accounts", "package/bursts"])
+        .args(["package/accounts", "package/bursts", "package/slow-module"])
         .env("DRIFTWOOD_BROWSER", "firefox")
         .env("FIREFOX_PATH", firefox);
     process::run(&mut test)

@@ -117,7 +117,7 @@ impl Storage for Client {
         if self.is_connected() {
             return Ok(());
         }
-        let database = opening::connect(&self.database(), extra).await?;
+        let database = opening::connect_client(&self.database(), extra).await?;
         database.migrate().await.map_err(|error| match error.code {
             // That code would tell the app that a write is retried, but its documents are only in memory.
             "STORAGE_FAILED" => Failure::new("STORAGE_UNAVAILABLE", error.message),
@@ -367,7 +367,11 @@ impl Storage for Client {
         };
         loop {
             // A page that was hidden meanwhile may have lost the lock.
-            let hidings = page_cache::hidings();
+            let hidings = if store.database().has_preloaded_lock() {
+                0
+            } else {
+                page_cache::hidings()
+            };
             let lease = replica_pool::lease(store.database(), wanted).await;
             if lease.lock.is_none() || hidings == page_cache::hidings() {
                 return lease;

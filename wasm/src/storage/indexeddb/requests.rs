@@ -2,7 +2,9 @@
 //!
 //! The commits lie in an object store of their own, whose key generator numbers them. A tab thus appends without reading.
 
-use driftwood_client_core::storage::backend::{COMMITS, Fetched, Key, Part, Range, Write};
+use std::rc::Rc;
+
+use driftwood_client_core::storage::backend::{COMMITS, Fetched, Key, Part, Range, Value, Write};
 use js_sys::{Array, Object, Uint8Array};
 use wasm_bindgen::prelude::*;
 use web_sys::{IdbKeyRange, IdbObjectStore, IdbRequest};
@@ -39,6 +41,8 @@ enum Shape {
     /// The values, whose keys the other request returns.
     Values(IdbRequest),
     Records,
+    /// The number of the commit that was appended with these bytes.
+    Appended(Rc<[u8]>),
 }
 
 /// A range that is being read.
@@ -100,8 +104,9 @@ impl Stores {
         readings.map_err(|error| failure(&error))
     }
 
-    /// Queues writes, and aborts the transaction if one is refused.
-    pub(super) fn write(&self, writes: &[Write]) -> Result<(), Failure> {
+    /// Queues writes, and aborts the transaction if one is refused. The result gives the last appended commit, without another request.
+    pub(super) fn write(&self, writes: &[Write]) -> Result<Option<Reading>, Failure> {
+        let mut appended = None;
         for write in writes {
             let request = match write {
                 Write::Put(key, value) => {
@@ -110,28 +115,42 @@ impl Stores {
                 Write::Delete(range) => self.locate(range).and_then(|it| it.0.delete(&it.1)),
                 Write::Append(bytes) => self.commits.add(&Uint8Array::from(&**bytes)),
             };
-            if let Err(error) = request {
+            let request = request.map_err(|error| {
                 let _ = self.rows.transaction().abort();
-                return Err(failure(&error));
+                failure(&error)
+            })?;
+            if let Write::Append(bytes) = write {
+                appended = Some(Reading {
+                    range: Range::numbered_from(COMMITS, 0),
+                    shape: Shape::Appended(bytes.clone()),
+                    request,
+                });
             }
         }
-        Ok(())
+        Ok(appended)
     }
 }
 
+/// Converts a key of either object store.
 #[allow(clippy::cast_sign_loss, reason = "commits are numbered from 1")]
+pub(super) fn stored_key(key: &JsValue) -> Key {
+    match key.as_f64() {
+        Some(number) => Key::new(&[COMMITS]).with(Part::Number(number as u64)),
+        None => key_from_js(key),
+    }
+}
+
 pub(super) fn collect(readings: &[Reading]) -> Result<Fetched, Failure> {
     let mut fetched = Fetched::new();
     for reading in readings {
         let (results, mut found) = (result(&reading.request)?, Vec::new());
-        let mut add = |key: JsValue, value| {
-            let key = match key.as_f64() {
-                Some(number) => Key::new(&[COMMITS]).with(Part::Number(number as u64)),
-                None => key_from_js(&key),
-            };
-            found.push(rows::row(key, value));
-        };
+        let mut range = reading.range.clone();
+        let mut add = |key: JsValue, value| found.push(rows::row(stored_key(&key), value));
         match &reading.shape {
+            Shape::Appended(bytes) => {
+                range.lower = stored_key(&results);
+                found.push((range.lower.clone(), Value::Bytes(bytes.clone())));
+            }
             Shape::Value if results.is_undefined() => {}
             Shape::Value => add(key_to_js(&reading.range.lower), results.into()),
             Shape::Keys => results.iter().for_each(|key| add(key, JsValue::UNDEFINED)),
@@ -144,7 +163,7 @@ pub(super) fn collect(readings: &[Reading]) -> Result<Fetched, Failure> {
                 }
             }
         }
-        fetched.push((reading.range.clone(), found));
+        fetched.push((range, found));
     }
     Ok(fetched)
 }

@@ -119,8 +119,10 @@ impl Drive {
         if is_broken && !self.rng.one_in(8) {
             return Err(broken());
         }
+        let is_blind = matches!(transaction, Transaction::Write { .. });
         let prepared = self.memory.borrow().prepare(transaction);
         let (writes, ranges) = prepared.map_err(|it| if is_broken { broken() } else { it })?;
+        let has_appended = is_blind && writes.iter().any(|it| matches!(it, Write::Append(_)));
         if fault == Some(DiskFault::Full) {
             self.take_room(&writes)?;
         }
@@ -132,7 +134,14 @@ impl Drive {
         if is_broken {
             return Err(broken());
         }
-        Ok(self.memory.borrow().read(ranges))
+        let mut fetched = self.memory.borrow().read(ranges);
+        if has_appended {
+            // IndexedDB returns only the write's own commit.
+            let (range, rows) = &mut fetched[0];
+            rows.drain(..rows.len() - 1);
+            range.lower = rows[0].0.clone();
+        }
+        Ok(fetched)
     }
 
     /// Admits writes to a full disk. Only a transaction that does nothing but delete makes room.
