@@ -43,6 +43,8 @@ pub(crate) enum Notice {
     Removed(String),
     /// The stored copies of the named documents have changed.
     Written(Vec<String>),
+    /// A tab leaves before its last writes have ended, so no [`Self::Written`] will name them.
+    StillWriting(bool),
     /// A tab has changed a journal. Each tab stores its whole journal, so all must repeat the change.
     Journal(JournalChange),
     /// `Replacement(document, owner, state)`: the relay's state of a copy whose unsent changes are about to be discarded.
@@ -107,6 +109,7 @@ impl FromJs for Notice {
             .or_else(|| field(notice, "Encrypted").map(Self::Encrypted))
             .or_else(|| field(notice, "Rotation").map(Self::Rotation))
             .or_else(|| field(notice, "KeyUse").map(Self::KeyUse))
+            .or_else(|| field(notice, "StillWriting").map(Self::StillWriting))
             .or_else(|| field(notice, "Written").map(Self::Written))
     }
 }

@@ -417,7 +417,8 @@ impl<S: Shell> Driver<S> {
         }
     }
 
-    pub(super) fn rescan_workspaces(&self) {
+    /// Makes the workspaces compare their lists with the storage, because a change may have gone unannounced.
+    pub fn rescan_workspaces(&self) {
         for workspace in self.workspaces() {
             workspace.rescan();
         }

@@ -1,6 +1,7 @@
 //! Joins and leaves the channel between the tabs that share a database, and handles its events.
 
 use driftwood_client_core::driver::Removal as _;
+use driftwood_client_core::driver::io::Storage as _;
 use driftwood_client_core::storage::record::Format;
 use driftwood_client_core::storage::removal::Removal;
 use driftwood_sync::{DocumentName, KeyUse};
@@ -40,6 +41,9 @@ pub(super) fn join(client: &Client) {
 pub(crate) fn leave(client: &Client) {
     announce_written(client);
     if let Some(tabs) = client.tabs.take() {
+        if !client.is_idle() {
+            tabs.notify(&Notice::StillWriting(true));
+        }
         tabs.leave();
     }
 }
@@ -125,6 +129,7 @@ fn on_notice(client: &Client, notice: Notice) {
         Notice::Rotation(rotation) => encryption::add_rotation(client, &rotation),
         Notice::KeyUse(text) => client.merge_key_history(KeyUse::parse(&text).as_slice(), false),
         Notice::Written(names) => names.iter().for_each(|name| client.on_copy_written(name)),
+        Notice::StillWriting(_) => client.rescan_workspaces(),
         Notice::Journal(change) => {
             if let Some(document) = open(&change.document) {
                 document.repeat_journal_change(&change);

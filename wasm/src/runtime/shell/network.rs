@@ -4,6 +4,7 @@ use driftwood_client_core::driver::io::Network;
 use driftwood_sync::{Channel, ErrorCode, Frame, LinkId};
 
 use crate::net::socket::Socket;
+use crate::platform::host;
 use crate::runtime::client::links::Endpoint;
 use crate::runtime::client::{Client, connections, siblings};
 
@@ -34,7 +35,12 @@ impl Network for Client {
             (Some(Endpoint::Relay(index)), _) => {
                 self.links.sockets[index].disconnect(code, reason.as_str());
             }
-            (Some(Endpoint::Tab(tab)), Some(tabs)) => tabs.drop_link(&tab),
+            (Some(Endpoint::Tab(tab)), Some(tabs)) => {
+                tabs.drop_link(&tab);
+                // The tab may have crashed before it announced its last writes.
+                let client = self.shell();
+                host::spawn(async move { client.rescan_workspaces() });
+            }
             _ => {}
         }
     }
