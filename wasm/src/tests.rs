@@ -1,5 +1,6 @@
 //! Tests that run in a real browser, with its IndexedDB, Web Locks and BroadcastChannel.
 
+mod backends;
 mod clock;
 mod convert;
 mod documents;

@@ -231,6 +231,9 @@ pub(super) fn types(workspace: &Workspace) -> Result<()> {
 }
 
 pub(super) fn wasm(workspace: &Workspace) -> Result<()> {
+    // The contract suite of the storage backends imports this file.
+    let mut bundle = workspace.npm(&["exec", "--workspace", "wasm", "--", "rolldown"]);
+    process::run(bundle.args(["ts/storage/bridge.ts", "--file", "pkg/test/bridge.js"]))?;
     let mut test = workspace.cargo("test", &WASM);
     test.env("CHROMEDRIVER", browser::CHROMEDRIVER.find()?)
         // The timeout, in seconds, for a test page that prints nothing. The default is too short for a busy machine.
