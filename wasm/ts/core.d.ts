@@ -292,7 +292,8 @@ export class RawWorkspace {
   owner(): string | undefined;
   references(name: string): Promise<[sha256: string, size: number, key?: string][]>;
   storedNames(): Promise<string[]>;
-  readIndex(names: string[]): Promise<[name: string, version: Uint8Array, row: string][]>;
+  /** The text has the JSON `[index in names, end of the version in versions, row]` of each current row, with commas between them. */
+  readIndex(names: string[]): Promise<[text: string, versions: Uint8Array]>;
   isOpen(name: string): boolean;
   covers(name: string): boolean;
   isStoring(): boolean;

@@ -85,10 +85,6 @@ impl RawWorkspace {
     #[wasm_bindgen(js_name = readIndex)]
     pub fn read_index(&self, names: Vec<String>) -> Promise {
         let workspace = self.0.clone();
-        let names: Vec<_> = names
-            .into_iter()
-            .flat_map(|it| document_name(&it))
-            .collect();
         host::promise(async move { Ok(workspace.read_index(&names).await?.into()) })
     }
 

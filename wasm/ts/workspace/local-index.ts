@@ -207,9 +207,12 @@ export class LocalIndex {
   async #readIndex(names: string[]): Promise<Map<string, Row>> {
     this.signal.throwIfAborted();
     const rows = new Map<string, Row>();
-    for (const [name, version, text] of names.length > 0 ? await this.raw.readIndex(names) : []) {
-      const [bytes, summarizer, summary] = JSON.parse(text) as StoredRow;
-      rows.set(name, { version, bytes, summarizer, summary });
+    if (names.length === 0) return rows;
+    const [text, versions] = await this.raw.readIndex(names);
+    let start = 0;
+    for (const [index, end, [bytes, summarizer, summary]] of JSON.parse(`[${text}]`) as [number, number, StoredRow][]) {
+      rows.set(names[index]!, { version: versions.subarray(start, end), bytes, summarizer, summary });
+      start = end;
     }
     return rows;
   }

@@ -10,6 +10,7 @@
 //! | `h` | The [`Head`] | Lists and workspaces too |
 //! | `o` | The [`Outstanding`] work. Most copies have none, so this section is short. | Each upload round |
 
+use std::borrow::Cow;
 use std::rc::Rc;
 
 use driftwood_crdt::codec::{Reader, Writer};
@@ -116,39 +117,59 @@ pub(super) fn decode_metadata(bytes: &[u8]) -> Option<(Acks, u64)> {
     Some((Acks { relay, replicated }, input.u64_le().ok()?))
 }
 
-/// The fields of a head that have not been overridden.
-#[derive(Default)]
+/// The fields of a head that have not been overridden. A workspace reads thousands of heads, so each is decoded only on demand.
 struct HeadFields<'a> {
-    version: VersionVector,
+    value: &'a [u8],
+    /// The encoded version, unless it is empty.
+    version: Option<Cow<'a, [u8]>>,
     /// The metadata, the origin and the mark for large records, in the order of their tags.
     last: [Option<&'a [u8]>; 3],
-    /// Each workspace's summary of exactly that version.
-    summaries: Vec<&'a [u8]>,
+}
+
+fn decode_version(bytes: &[u8]) -> VersionVector {
+    VersionVector::decode(bytes).unwrap_or_default()
 }
 
 impl<'a> HeadFields<'a> {
     fn new(value: &'a [u8]) -> Self {
-        let mut head = Self::default();
+        let (mut first, mut merged, mut last) = (None, None, [None; 3]);
         for (tag, bytes) in fields(value) {
-            match tag {
-                tag::VERSION => head
-                    .version
-                    .merge(&VersionVector::decode(bytes).unwrap_or_default()),
-                tag::METADATA..=tag::LARGE => {
-                    head.last[usize::from(tag - tag::METADATA)] = Some(bytes);
+            match (tag, first) {
+                (tag::VERSION, None) => first = Some(bytes),
+                (tag::VERSION, Some(first)) => {
+                    let merged = merged.get_or_insert_with(|| decode_version(first));
+                    merged.merge(&decode_version(bytes));
+                }
+                (tag::METADATA..=tag::LARGE, _) => {
+                    last[usize::from(tag - tag::METADATA)] = Some(bytes);
                 }
                 _ => {}
             }
         }
-        let version = head.version.encode();
-        for (_, field) in fields(value).filter(|it| it.0 == tag::SUMMARY) {
+        let version = (merged.map(|it| Cow::Owned(it.encode()))).or(first.map(Cow::Borrowed));
+        Self {
+            value,
+            version,
+            last,
+        }
+    }
+
+    /// Returns the encoded version.
+    fn version(&self) -> &[u8] {
+        self.version.as_deref().unwrap_or(&[0])
+    }
+
+    /// Returns each workspace's summary of exactly this version.
+    fn summaries(&self) -> Vec<&'a [u8]> {
+        let mut summaries = Vec::new();
+        for (_, field) in fields(self.value).filter(|it| it.0 == tag::SUMMARY) {
             let (prefix, rest) = split_key(field);
-            if rest.starts_with(&version) {
-                head.summaries.retain(|it| split_key(it).0 != prefix);
-                head.summaries.push(field);
+            if rest.starts_with(self.version()) {
+                summaries.retain(|it: &&[u8]| split_key(it).0 != prefix);
+                summaries.push(field);
             }
         }
-        head
+        summaries
     }
 }
 
@@ -165,10 +186,10 @@ pub struct Head {
 }
 
 impl Head {
-    fn new(name: &DocumentName, fields: HeadFields<'_>) -> Self {
+    fn new(name: &DocumentName, fields: &HeadFields<'_>) -> Self {
         let [metadata, origin, large] = fields.last;
         Self {
-            version: fields.version,
+            version: decode_version(fields.version()),
             metadata: (metadata.and_then(decode_metadata)).map(|it| (it.0, mask(it.1, name))),
             origin: origin.and_then(destination::decode),
             has_large_records: large.is_some(),
@@ -177,7 +198,7 @@ impl Head {
 
     /// Reads the head of a copy. That of a missing copy is the default.
     pub fn read(view: &View<'_>, id: &CopyId) -> Self {
-        Self::new(&id.name, HeadFields::new(&view.get(&key(HEAD, id))))
+        Self::new(&id.name, &HeadFields::new(&view.get(&key(HEAD, id))))
     }
 
     /// Visits the heads of an owner's copies whose names begin with `prefix`.
@@ -201,7 +222,7 @@ impl Head {
 pub(super) fn scan_heads(view: &View<'_>, prefix: &[u8], visit: &mut dyn FnMut(CopyId, Head)) {
     view.scan(prefix, &mut |key, value| {
         if let Some(id) = id_of(key) {
-            let head = Head::new(&id.name, HeadFields::new(value));
+            let head = Head::new(&id.name, &HeadFields::new(value));
             visit(id, head);
         }
     });
@@ -218,18 +239,29 @@ pub fn names(view: &View<'_>, owner: Option<&str>, prefix: &str) -> Vec<Document
     names
 }
 
-/// Returns the version of a copy and a workspace's summary of it, unless the copy has changed since that was stored.
+/// Returns whether a copy is stored. It is faster than [`Head::read`].
+pub fn exists(view: &View<'_>, id: &CopyId) -> bool {
+    fields(&view.get(&key(HEAD, id))).any(|it| it.0 == tag::METADATA)
+}
+
+/// Returns [`Head::acknowledged`] of a copy, without decoding the rest.
+pub(super) fn acknowledged(view: &View<'_>, id: &CopyId) -> VersionVector {
+    let value = view.get(&key(HEAD, id));
+    let metadata = fields(&value).filter(|it| it.0 == tag::METADATA).last();
+    metadata.map_or_default(|it| VersionVector::read(&mut Reader::new(it.1)).unwrap_or_default())
+}
+
+/// Returns the encoded version of a copy and a workspace's summary of it, unless the copy has changed since that was stored.
 ///
 /// A repair outdates all summaries. The workspace then loads each document, and finds those that it must download again.
-pub fn summary(view: &View<'_>, id: &CopyId, prefix: &str) -> Option<(VersionVector, Vec<u8>)> {
+pub fn summary(view: &View<'_>, id: &CopyId, prefix: &str) -> Option<(Vec<u8>, Vec<u8>)> {
     let value = view.get(&key(HEAD, id));
     let head = HeadFields::new(&value);
-    let mut summaries = head.summaries.iter().map(|it| split_key(it));
-    let mut input = Reader::new(summaries.find(|it| it.0 == prefix)?.1);
-    let version = VersionVector::read(&mut input).ok()?;
+    let mut summaries = head.summaries().into_iter().map(split_key);
+    let mut input = Reader::new(&summaries.find(|it| it.0 == prefix)?.1[head.version().len()..]);
     let is_current = input.varint().ok()? == view.log.directory.stamps.repair;
     let summary = input.raw(input.remaining()).ok()?;
-    is_current.then(|| (version, summary.to_vec()))
+    is_current.then(|| (head.version().to_vec(), summary.to_vec()))
 }
 
 /// The work that is left to do for a copy.
@@ -313,13 +345,13 @@ pub(super) fn reduce(key: &[u8], value: &[u8]) -> Vec<u8> {
     match key[0] {
         HEAD => {
             let head = HeadFields::new(value);
-            if !head.version.is_empty() {
-                push_field(&mut reduced, tag::VERSION, &head.version.encode());
+            if let Some(version) = &head.version {
+                push_field(&mut reduced, tag::VERSION, version);
             }
             for (tag, field) in (tag::METADATA..).zip(head.last) {
                 field.inspect(|it| push_field(&mut reduced, tag, it));
             }
-            for field in head.summaries {
+            for field in head.summaries() {
                 push_field(&mut reduced, tag::SUMMARY, field);
             }
         }

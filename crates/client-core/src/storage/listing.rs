@@ -14,7 +14,7 @@ use driftwood_sync::{DocumentName, DocumentState, WorkspaceEntry};
 use super::backend::Key;
 use super::block;
 use super::changes::Changes;
-use super::copy::Head;
+use super::copy::{self, HEAD};
 use super::layout::{self, CopyId, LISTINGS};
 use super::record::{self, Kind};
 use super::view::View;
@@ -65,10 +65,11 @@ pub fn read(
     prefix: &str,
     relays: &[String],
 ) -> Option<Listing> {
-    let row = view.row(key(owner, prefix, relays))?;
-    decode(&row.bytes(), &|name| {
-        let head = Head::read(view, &CopyId::new(owner, name));
-        head.acknowledged().digest()
+    let row = view.row(key(owner, prefix, relays));
+    // The heads then arrive together with the row, and it is decoded only once.
+    view.scan(&copy::key_prefix(HEAD, owner, prefix), &mut |_, _| {});
+    decode(&row.filter(|_| view.is_complete())?.bytes(), &|name| {
+        copy::acknowledged(view, &CopyId::new(owner, name)).digest()
     })
 }
 

@@ -4,7 +4,7 @@ use driftwood_client_core::Acks;
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::driver::io::Storage as _;
 use driftwood_client_core::storage::changes::Changes;
-use driftwood_client_core::storage::copy::{self, Head, StoredCopy};
+use driftwood_client_core::storage::copy::{self, StoredCopy};
 use driftwood_client_core::storage::inventory;
 use driftwood_client_core::storage::layout::{self, CopyId, EXPIRED};
 use driftwood_client_core::storage::loading::{self, Loaded, corrupt};
@@ -104,37 +104,43 @@ impl Workspace {
         Ok(names)
     }
 
-    /// Reads the current index rows of some documents, each as `[name, version, row]`.
-    pub(crate) async fn read_index(&self, names: &[DocumentName]) -> Result<Array, Failure> {
-        let (user, rows) = (self.user.borrow().clone(), Array::new());
-        let query = |view: &View<'_>| {
-            let row = |name| {
-                let (own, guest) = (CopyId::new(user.as_deref(), name), CopyId::new(None, name));
-                let exists = |id| Head::read(view, id).metadata.is_some();
-                // No row describes two copies, which are merged when the document opens.
-                let id = match user.is_some() && exists(&guest) {
-                    true if exists(&own) => return None,
-                    true => &guest,
-                    false => &own,
-                };
-                copy::summary(view, id, &self.prefix)
+    /// Reads the current index rows of some documents; see `readIndex` in `ts/core.d.ts`.
+    pub(crate) async fn read_index(&self, names: &[String]) -> Result<Array, Failure> {
+        let user = self.user.borrow().clone();
+        let find = |view: &View<'_>, name: &str| {
+            let name = DocumentName::new(name).ok()?;
+            let (own, guest) = (
+                CopyId::new(user.as_deref(), &name),
+                CopyId::new(None, &name),
+            );
+            // No row describes two copies, which are merged when the document opens.
+            let id = match user.is_some() && copy::exists(view, &guest) {
+                true if copy::exists(view, &own) => return None,
+                true => &guest,
+                false => &own,
             };
-            names.iter().map(row).collect::<Vec<_>>()
+            copy::summary(view, id, &self.prefix)
         };
-        if self.store().is_some() {
-            for (name, found) in names.iter().zip(self.client.query(query).await?) {
-                if let Some((version, row)) = found {
-                    let (version, row) =
-                        (version.encode(), str::from_utf8(&row).unwrap_or_default());
-                    rows.push(&Array::of3(
-                        &name.as_str().into(),
-                        &Uint8Array::from(&*version),
-                        &row.into(),
-                    ));
+        // One text and one array cross into JavaScript much faster than a pair for each document.
+        let query = |view: &View<'_>| {
+            let (mut text, mut versions) = (Vec::new(), Vec::new());
+            for (index, name) in names.iter().enumerate() {
+                if let Some((version, row)) = find(view, name) {
+                    versions.extend(version);
+                    let comma = if text.is_empty() { "" } else { "," };
+                    text.extend(format!("{comma}[{index},{},", versions.len()).bytes());
+                    text.extend(row);
+                    text.push(b']');
                 }
             }
-        }
-        Ok(rows)
+            (text, versions)
+        };
+        let (text, versions) = match self.store() {
+            Some(_) => self.client.query(query).await?,
+            None => Default::default(),
+        };
+        let text = str::from_utf8(&text).unwrap_or_default();
+        Ok(Array::of2(&text.into(), &Uint8Array::from(&*versions)))
     }
 
     /// Adds index rows to some changes; see `IndexWrite` in `ts/core.d.ts`. Returns their copies.
