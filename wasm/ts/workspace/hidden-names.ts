@@ -19,30 +19,36 @@ export class HiddenNames {
   /** The names that were last written, unless that has failed. */
   #names: string[] | undefined;
   #owner: string | undefined;
+  #hasRemote = false;
 
   constructor(
     private readonly raw: RawWorkspace,
     private readonly summaries: readonly [HiddenRow[0], HiddenRow[1]],
+    /** Whether each listed document is about to get a copy. Naming them all would then only fill the disk. */
+    private readonly downloadsAll: () => boolean,
   ) {}
 
   /** Writes the row if the hidden names have changed. O(hidden names) if they have not. */
   update(catalog: Catalog): void {
-    const { copies, live, stored } = catalog;
+    if (this.#hasChanged(catalog)) void this.write(catalog);
+  }
+
+  #hasChanged({ copies, live, stored }: Catalog): boolean {
     const isHidden = (name: string): boolean => copies.has(name) && !live.has(name);
-    if (
-      this.raw.owner() !== this.#owner ||
-      this.#names?.length !== copies.size - stored ||
-      !this.#names.every(isHidden)
-    )
-      void this.write(catalog);
+    return (
+      this.raw.owner() !== this.#owner || this.#names?.length !== copies.size - stored || !this.#names.every(isHidden)
+    );
   }
 
   /** O(documents). */
-  write({ copies, live }: Catalog): Promise<void> {
-    const [{ raw }, owner] = [this, this.raw.owner()];
-    [this.#names, this.#owner] = [[...copies.keys()].filter((name) => !live.has(name)), owner];
-    const row: HiddenRow = [...this.summaries, this.#names, [...live].filter((name) => !copies.has(name))];
-    return raw.storeHiddenNames(row).catch(() => {
+  async write(catalog: Catalog): Promise<void> {
+    const { copies, live } = catalog;
+    const remote = this.downloadsAll() ? [] : [...live].filter((name) => !copies.has(name));
+    if (remote.length === 0 && !this.#hasRemote && !this.#hasChanged(catalog)) return;
+    this.#names = [...copies.keys()].filter((name) => !live.has(name));
+    [this.#owner, this.#hasRemote] = [this.raw.owner(), remote.length > 0];
+    const row: HiddenRow = [...this.summaries, this.#names, remote];
+    await this.raw.storeHiddenNames(row).catch(() => {
       this.#names = undefined;
     });
   }

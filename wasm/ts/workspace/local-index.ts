@@ -15,8 +15,8 @@ import { batches, forEachLimited, nextTask, SLICE_MS } from "./scheduling.js";
 import type { WorkspaceOptions } from "./types.js";
 
 const ROWS_PER_SCAN = 1_024;
-/** The limits of one transaction of downloads. */
-const DOWNLOADS_MAX = 512;
+/** The limits of one transaction of downloads. So many small records fill a bucket. */
+const DOWNLOADS_MAX = 1_024;
 const DOWNLOAD_BYTES_MAX = 256 << 10;
 const PARALLEL_READS = 32;
 /** An open document of up to this size is summarized faster than a task is scheduled. */

@@ -99,8 +99,9 @@ export class Publisher implements WorkspaceSink {
     this.attachments = attachmentHooks.forWorkspace?.(this.raw, keepsAttachments, this);
     this.catalog.onCopy = (name) => this.attachments?.copyChanged(name);
     this.#index = new LocalIndex(this.raw, this.prefix, options, this.catalog, this.#work.signal, this);
+    const downloadsAll = (): boolean => this.keepsAll && this.#isRunning && this.raw.status().pending > 0;
     if (this.setup.adapter === undefined)
-      this.#hidden = new HiddenNames(this.raw, [options.summaryVersion, this.#index.summarizer]);
+      this.#hidden = new HiddenNames(this.raw, [options.summaryVersion, this.#index.summarizer], downloadsAll);
     await untilPoisoned(this.raw.load(expectsMemory));
     await nextTask();
     this.checkOpen();
