@@ -158,6 +158,8 @@ async function records({ writer, reader }, { scale, count }) {
     assignee: `user-${id % 20}`,
     priority: id % 5,
   });
+  /** Returns so many IDs, at equal distances. @param {number} wanted */
+  const spread = (wanted) => ids.filter((id) => id % Math.floor(count / wanted) === 0);
   const name = await create(writer, "records", [ids.map((id) => [id, fieldsOf(id)])]);
   return async () => {
     await reader.forget();
@@ -180,16 +182,16 @@ async function records({ writer, reader }, { scale, count }) {
     }
     const single = [];
     for (const id of ids.slice(0, 5)) single.push(await edit([id]));
-    const bulkMs = await edit(ids.filter((id) => id % 6 === 0));
+    const bulkMs = await edit(spread(500));
     await settled(there);
     await there.close();
-    const [missed, fields] = [ids.filter((id) => id % 3 === 0), { state: crypto.randomUUID() }];
+    const [missed, fields] = [spread(1_000), { state: crypto.randomUUID() }];
     for (let day = 0; day < 5; day++) {
       await here.evaluate(
         async (args) => {
           await app.shared.set(...args);
         },
-        [missed.filter((id) => id % 5 === day), fields],
+        [missed.filter((_, index) => index % 5 === day), fields],
       );
       await settled(here);
     }
@@ -199,7 +201,7 @@ async function records({ writer, reader }, { scale, count }) {
     await settled(there);
     const { memory, disk } = await megabytes(there);
     return {
-      "First sync of 3,000 records (ms)": firstSyncMs,
+      [`First sync of ${count.toLocaleString("en")} records (ms)`]: firstSyncMs,
       "First paint after a reload (ms)": paintMs,
       "One edit, until another device draws it (ms)": median(single),
       "The same for 500 edits (ms)": bulkMs,
