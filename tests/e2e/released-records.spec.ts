@@ -78,7 +78,10 @@ for (const version of ["0.1.2", "0.1.3"]) {
       ).rejects.toThrow("`frames` is set aside");
     });
 
-    test("the first visit keeps the stored views, and restores the summaries", async ({ project, app }) => {
+    test("stored views and summaries are previewed after the first call has converted the database", async ({
+      project,
+      app,
+    }) => {
       const { previews } = unpack<{ previews: object }>(project, `${version}-records`);
       await app.evaluate(restoreIndexedDb, project.read("indexeddb.json"));
       const options = { namespace: "account", summaryVersion: 1, timeoutMs: 120_000 };
@@ -91,16 +94,8 @@ for (const version of ["0.1.2", "0.1.3"]) {
           return { view: note?.value, summaries: [...(list?.summaries ?? [])] };
         }, options);
       expect(await shown()).toEqual({ view: undefined, summaries: [] });
-      await app.evaluate(async ({ namespace, summaryVersion }) => {
-        const team = await window.driftwood.workspace("team/", {
-          namespace,
-          summaryVersion,
-          summarize: ({ body = "" }: { body?: string }) => body.split("\n", 1)[0],
-        });
-        await team.synced();
-        await team.close();
-      }, options);
-      await expect.poll(shown).toEqual(previews);
+      await app.evaluate(({ namespace }) => window.driftwood.list({ namespace }), options);
+      expect(await shown()).toEqual(previews);
     });
 
     test("a ProseMirror page shows a block that two users moved once", async ({ project }) => {

@@ -5,7 +5,7 @@
 import type { Blame, Conflict, DocStats, NamedVersion, Status } from "./types.js";
 
 /** An instantiable module, or where to get one. */
-export type Source = string | URL | Response | BufferSource | WebAssembly.Module | Promise<Response | WebAssembly.Module>;
+export type Source = string | URL | Response | Promise<Response> | BufferSource | WebAssembly.Module;
 
 export default function init(options: { module_or_path: Source | Promise<Source> }): Promise<{ memory: WebAssembly.Memory }>;
 

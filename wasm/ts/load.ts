@@ -26,9 +26,12 @@ export function startEarly({ namespace, relays = [], memory, adapter }: Pick<Set
 }
 
 /** Loads the WebAssembly once; a failed attempt can be repeated. */
-export function load(locate: Locate, source: Source | undefined): Promise<void> {
+export function load(locate: Locate, source: Source | Promise<Source | undefined> | undefined): Promise<void> {
   let found: Source | undefined;
-  const instantiated = async () => instantiate((found = source ?? (await locate())), source === undefined);
+  const instantiated = async () => {
+    const given = source instanceof Promise ? await source : source;
+    return instantiate((found = given ?? (await locate())), given === undefined);
+  };
   loading ??= instantiated().catch((cause: unknown) => {
     loading = undefined;
     const from = typeof found === "string" || found instanceof URL ? ` from ${found}` : "";

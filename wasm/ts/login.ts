@@ -80,14 +80,17 @@ export async function firstLogin(
   loading: Promise<unknown>,
 ): Promise<FirstLogin> {
   const request = requestLogin(token);
-  let [login, hasAnswered]: [Login | undefined, boolean] = [undefined, false];
+  let [login, hasAnswered, answeredMs] = [undefined as Login | undefined, false, 0];
   const answer = request
     .catch(() => undefined)
     .then((result) => {
-      hasAnswered = true;
+      [hasAnswered, answeredMs] = [true, Date.now()];
       return (login = result);
     });
   await Promise.all([loading, Promise.race(namespace === undefined ? [request] : [answer, patienceFor(request)])]);
+  const expiresMs = (login?.expiresMs ?? Infinity) - (login?.clockLagMs ?? 0);
+  // A cached token can expire during a slow download.
+  if (answeredMs < expiresMs && expiresMs <= Date.now()) return firstLogin(token, namespace, loading);
   const failure = request.then(() => undefined, asDriftwoodError);
   return {
     login,

@@ -14,6 +14,7 @@ import type { SchemaOptions } from "./schema-types.js";
 import { storageSetup } from "./storage/setup.js";
 import { checkSound } from "./trap.js";
 import type { Doc, OpenOptions } from "./types.js";
+import { beginWipe, WipeWatch } from "./wipe-watch.js";
 import { newScope } from "./workerd.js";
 
 /** A document that is open in this page, and how many have opened it. */
@@ -74,6 +75,20 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   checkedCharacters(name, "the document name");
   checkOptions("open", given, OPTIONS);
   const options = given ?? {};
+  // A workspace notices a wipe itself.
+  const watch = workspace ? undefined : watchWipes(options);
+  try {
+    return await openChecked(locate, name, options, workspace, watch);
+  } finally {
+    watch?.end();
+  }
+}
+
+export const watchWipes = ({ namespace, storage }: Pick<OpenOptions, "namespace" | "storage">): WipeWatch =>
+  new WipeWatch(databaseOf({ namespace: checkedNamespace(namespace), ...storageSetup(storage) }));
+
+async function openChecked(locate: Locate, name: string, options: OpenOptions & SchemaOptions, workspace: Opener | undefined, watch: WipeWatch | undefined): Promise<Doc> {
+  const checkAccount = (): void => (workspace ? workspace.checkAccount() : watch?.check());
   const inherited = workspace?.provider;
   const storesFirst = checkedFlag(options.storeFirst ?? false, "storeFirst");
   const isFresh = claimFreshName(name);
@@ -107,11 +122,11 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   const removal = () => [...removals].find((other) => other.database === database && isRemovedWith(other.name, name) && !(workspace && other.awaitsCalls));
   // It is being closed or deleted: what is stored last must be there before it is read again.
   for (let busy; (busy = held()?.ending ?? removal()?.done) !== undefined;) await busy.catch(() => undefined);
-  workspace?.checkAccount();
+  checkAccount();
   const shared = held();
   const holding: Holding = shared ?? {
     name, database, route, identity, holders: 0, unanswered: login === undefined ? provider : undefined,
-    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, provider, lateLogin, scope, configure, ...flags, ...storage })),
+    document: load(locate, options.wasm).then(() => (watch?.check(), begin(holding, { namespace, relays, login, provider, lateLogin, scope, configure, ...flags, ...storage }))),
   };
   if (shared === undefined) {
     holdings.set(name, [...(holdings.get(name) ?? []), holding]);
@@ -123,7 +138,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
     const document = await holding.document;
     checkSound();
     try {
-      workspace?.checkAccount();
+      checkAccount();
     } catch (error) {
       // Reading the copy has revealed a wipe. The relay's answer must not store the document again.
       if (holding.holders === 1 && asDriftwoodError(error).code === "DESTROYED") DocumentFace.sessionOf(document).isDestroyed = true;
@@ -279,10 +294,11 @@ function forget(holding: Holding): void {
 /** Closes one document of a namespace, or all of them, and runs `remove`, unless `check` rejects. Calls of `open` wait until it has finished. */
 export async function whileRemoving(setup: Setup, name: string | undefined, check: Promise<void> | undefined, remove: () => Promise<void>): Promise<void> {
   const database = databaseOf(setup);
+  const onRemoved = name === undefined ? beginWipe(database) : undefined;
   const closeAndRemove = (): Promise<void> => {
     const open = allHoldings().filter((holding) => holding.database === database && isRemovedWith(name, holding.name));
     for (const { document } of open) document.then((it) => { DocumentFace.sessionOf(it).isDestroyed = true; }, () => undefined);
-    return Promise.allSettled(open.map(closeForAll)).then(remove);
+    return Promise.allSettled(open.map(closeForAll)).then(remove).then(onRemoved);
   };
   const afterCheck = (): Promise<void> => {
     removal.awaitsCalls = false;

@@ -520,8 +520,8 @@ export interface OpenOptions<P = unknown> {
    * A function returns other plain data, or `undefined` for no view. It must be synchronous and must not write.
    */
   readonly view?: boolean | ((doc: Doc<any, any>) => unknown);
-  /** Where the WebAssembly comes from, when not from beside this package: an address, bytes, a compiled module or the promise of `WebAssembly.compileStreaming`. */
-  readonly wasm?: string | URL | BufferSource | WebAssembly.Module | Promise<WebAssembly.Module>;
+  /** Where the WebAssembly comes from, when not from beside this package: an address, bytes, a compiled module or the promise of `WebAssembly.compileStreaming`. If that resolves to `undefined`, the package loads its own file. */
+  readonly wasm?: string | URL | BufferSource | WebAssembly.Module | Promise<WebAssembly.Module | undefined>;
 }
 
 /** The result of {@link Doc.stats}. */

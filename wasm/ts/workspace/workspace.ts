@@ -14,7 +14,7 @@ import { missingVaultError, prepareEncryption } from "../encryption-hooks.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { guardedAsync, load, type Locate, startEarly } from "../load.js";
 import { firstLogin, fixedLogin, parseToken, requestLogin, verification } from "../login.js";
-import { afterRemovals, drafts, openAt, relayAddresses } from "../open.js";
+import { afterRemovals, drafts, openAt, relayAddresses, watchWipes } from "../open.js";
 import { claimFreshName } from "../random-id.js";
 import { companionOf } from "../reserved-names.js";
 import { checkTransactions, prepareSchema } from "../schema-hooks.js";
@@ -22,6 +22,7 @@ import type { SchemaOptions } from "../schema-types.js";
 import { storageSetup } from "../storage/setup.js";
 import { callBack } from "../trap.js";
 import type { Doc, OpenOptions } from "../types.js";
+import type { WipeWatch } from "../wipe-watch.js";
 import { newScope } from "../workerd.js";
 import { internals, type WorkspaceInternals } from "./internals.js";
 import type { IndexOptions } from "./local-index.js";
@@ -44,6 +45,21 @@ export async function workspaceAt<S, T>(
   prefix: string,
   options?: WorkspaceOptions<S, T> & SchemaOptions,
   isNode = false,
+): Promise<Workspace<S, T>> {
+  const watch = watchWipes(options ?? {});
+  try {
+    return await startWorkspace(locate, prefix, options, isNode, watch);
+  } finally {
+    watch.end();
+  }
+}
+
+async function startWorkspace<S, T>(
+  locate: Locate,
+  prefix: string,
+  options: (WorkspaceOptions<S, T> & SchemaOptions) | undefined,
+  isNode: boolean,
+  watch: WipeWatch,
 ): Promise<Workspace<S, T>> {
   if (new TextEncoder().encode(checkedCharacters(prefix, "the prefix")).length > PREFIX_BYTES_MAX) {
     throw new DriftwoodError("LIMIT_NAME", `the prefix is longer than ${PREFIX_BYTES_MAX} bytes`);
@@ -108,6 +124,7 @@ export async function workspaceAt<S, T>(
     load(locate, connection.wasm),
   );
   await afterRemovals({ namespace, ...storage });
+  watch.check();
   const scope = newScope(relays);
   const verifiesLogins = verification.verify !== undefined;
   const setup = { namespace, relays, scope, configure, newRelay, verifiesLogins, ...login, ...storage };
@@ -118,6 +135,7 @@ export async function workspaceAt<S, T>(
   await guardedAsync(() =>
     publisher.start({ summarize, summaryVersion, schema } as IndexOptions, keepAttachments, expectsMemory),
   );
+  if (watch.isWiped) await publisher.close().finally(() => watch.check());
   if (storesFirst) publisher.raw.client().storeFirst();
   if (typeof token === "function") publisher.raw.setTokenProvider(requestLogin.bind(undefined, token));
   await guardedAsync(() => publisher.finishOpening(waitForDownload));

@@ -25,7 +25,10 @@ async function openSlowly(tab, name, options) {
           resolve(WebAssembly.compileStreaming(fetch("/core.wasm")));
         };
       });
-      window.opening = openDoc(name, { ...options, wasm }).then(() => ({ text: doc.text("body").toString(), waits }));
+      window.opening = openDoc(name, { ...options, wasm }).then(
+        () => ({ text: doc.text("body").toString(), waits }),
+        ({ code }) => ({ code }),
+      );
       await hasRead;
     },
     [name, options],
@@ -81,7 +84,6 @@ const removals = {
     await other.close();
   },
   destroyed: (other) => other.call("destroy", "note", { discardUnsent: true }),
-  wiped: (other) => other.call("wipe", { discardUnsent: true }),
   "deleted with the database": (other) =>
     other.run(
       () =>
@@ -116,15 +118,57 @@ test("a guest does not get the copy that a user has adopted meanwhile", async ({
   expect(await other.text()).toBe("draft of user 2");
 });
 
-test("a user's copy stays gone after a sign-out and another user's sign-in", async ({ tab, newTab, team }) => {
-  await team.relay.kill();
-  await tab.edit("note", team.first, "secret");
+/** Resolves when a tab has had the messages that were sent so far. */
+const receiveMessages = async (tab, sender) => {
+  await tab.run(() => {
+    const channel = (window.barrier = new BroadcastChannel("barrier"));
+    window.received = new Promise((resolve) => (channel.onmessage = () => resolve(undefined)));
+  });
+  await sender.run(() => new BroadcastChannel("barrier").postMessage(0));
+  await tab.run(() => received);
+};
+
+test("a sign-out in another tab ends the call, and the next user's call works", async ({ tab, newTab, team }) => {
+  await tab.open("note", team.first);
+  await tab.write("secret", "relay");
   const [finish, other] = [await openSlowly(tab, "note", team.first), await newTab(tab)];
   await other.call("wipe", { discardUnsent: true });
-  await other.edit("note", team.second, "second");
-  expect((await finish()).text).toBe("");
-  await tab.close();
+  await other.edit("own", team.second, "second");
+  await receiveMessages(tab, other);
+  expect(await finish()).toEqual({ code: "DESTROYED" });
   expect(await tab.dump()).not.toContain("secret");
+  await tab.open("own", team.second);
+  expect(await tab.text()).toBe("second");
+});
+
+test("a wipe ends the calls of its own tab that wait, and no later one", async ({ tab, team }) => {
+  const codes = await tab.run(async ({ relay, token }) => {
+    const { promise, resolve } = Promise.withResolvers();
+    const earlier = [dw.workspace("notes/", { relay, token }), dw.open("note", { relay, token: () => promise })];
+    const wiping = dw.wipe();
+    const results = Promise.allSettled([...earlier, dw.open("later"), dw.workspace("later/")]);
+    await wiping;
+    resolve(token);
+    return (await results).map(({ reason }) => reason?.code);
+  }, team.first);
+  expect(codes).toEqual(["DESTROYED", "DESTROYED", undefined, undefined]);
+});
+
+test("a token that expires during the download is renewed before it is sent", async ({ tab, team }) => {
+  const exp = Math.ceil(Date.now() / 1000) + 2;
+  const tokens = [team.relay.sign({ sub: "user-1", exp }), team.first.token];
+  await tab.run(
+    ([relay, tokens, exp]) => {
+      // On a slow machine the first token may have expired already.
+      if (Date.now() > exp * 1000 - 500) tokens.shift();
+      const wasm = new Promise((resolve) => {
+        setTimeout(() => resolve(undefined), exp * 1000 + 50 - Date.now());
+      });
+      return openDoc("note", { relay, wasm, token: () => (tokens.length > 1 ? tokens.shift() : tokens[0]) });
+    },
+    [team.relay.url, tokens, exp],
+  );
+  expect([await tab.synced(), await tab.codes()]).toEqual(["synced", []]);
 });
 
 test("a hidden page gives up the lock, and starts all the same", async ({ tab }) => {

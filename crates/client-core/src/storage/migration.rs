@@ -13,7 +13,8 @@
 //! ["rev", name]          a marker, or "=" and the digest of a version that a relay has once no outbox entry lists the document
 //! ["erased", name]       the records still hold erased content
 //! ["view", name]         a view, which quotes that marker
-//! ["idx", …], ["pack", …]   the summaries, which a workspace computes again
+//! ["idx", name, prefix]  a summary: the JSON [1, marker, version, …], whose rest is today's row
+//! ["pack", …]            copies of those rows, which are dropped
 //! ["id", …], ["id:EPOCH", …], ["worker-id", …]   the replica ID pools, which are dropped
 //! ```
 
@@ -26,7 +27,7 @@ use driftwood_sync::DocumentName;
 
 use super::adoption::Entries;
 use super::backend::{FULL, Key, Part, Range, Result, Value, Write};
-use super::changes::{Changes, Rewrite, SMALL_RECORD_BYTES_MAX};
+use super::changes::{Changes, CopyChanges, Rewrite, SMALL_RECORD_BYTES_MAX};
 use super::copy::{self, CONTENT, HEAD, Head, OUTSTANDING, Outstanding, decode_metadata};
 use super::database::Database;
 use super::layout::{self, CopyId, RECORDS, VIEWS, sections};
@@ -131,6 +132,8 @@ struct OldCopy {
     work: Outstanding,
     revision: Vec<u8>,
     view: Option<Value>,
+    /// The index rows, with their workspaces' prefixes.
+    summaries: Vec<(Rc<str>, Vec<u8>)>,
     /// Whether the rows are still there. Another tab may have converted them, and the large records then belong to the table.
     is_present: bool,
 }
@@ -138,7 +141,9 @@ struct OldCopy {
 fn convert(view: &View<'_>, copies: &[CopyId], is_last: bool) -> Changes {
     let (first, last, mut changes) = (&copies[0], &copies[copies.len() - 1], Changes::default());
     let span = |kind| Range::new(first.row(kind), last.row(kind).with(Part::End));
-    let kinds = [METADATA, ORIGINS, OUTBOX, REVISIONS, ERASED, RECORDS, VIEWS];
+    let kinds = [
+        METADATA, ORIGINS, OUTBOX, REVISIONS, ERASED, RECORDS, VIEWS, INDEX,
+    ];
     let (rows, batches) = (
         kinds.map(|it| view.rows(span(it))),
         view.rows(of_all(BATCHES)),
@@ -168,10 +173,7 @@ fn convert(view: &View<'_>, copies: &[CopyId], is_last: bool) -> Changes {
         changes.push(Write::Delete(span(VIEWS)));
     }
     for (id, copy) in old.into_iter().filter(|it| it.1.is_present) {
-        let (entries, view) = copy.convert();
-        if view.is_some() {
-            changes.copy(&id).set_row(VIEWS, view);
-        }
+        let entries = copy.convert(changes.copy(&id), view.log.directory.stamps.repair);
         if !entries.head.has_large_records {
             changes.push(Write::Delete(Range::under(id.row(RECORDS))));
         }
@@ -205,7 +207,7 @@ fn convert(view: &View<'_>, copies: &[CopyId], is_last: bool) -> Changes {
 impl OldCopy {
     fn add(&mut self, kind: &str, key: &Key, value: &Value) {
         let (last_part, bytes) = (|| Rc::from(key.text(2)), &*value.bytes());
-        self.is_present |= kind != RECORDS && kind != VIEWS;
+        self.is_present |= ![RECORDS, VIEWS, INDEX].contains(&kind);
         match kind {
             METADATA => {
                 let record = record::decode(bytes)
@@ -223,14 +225,15 @@ impl OldCopy {
                 (self.work.outbox).extend(destination::decode(bytes).map(|it| (last_part(), it)));
             }
             REVISIONS => self.revision = bytes.to_vec(),
+            INDEX => self.summaries.push((last_part(), bytes.to_vec())),
             VIEWS => self.view = Some(value.clone()),
             ERASED => self.work.has_erased = true,
             _ => self.records.push((last_part(), bytes.to_vec())),
         }
     }
 
-    /// Returns the copy's entries, and its view if that is current.
-    fn convert(self) -> (Entries, Option<Value>) {
+    /// Adds the view and the summaries that are current to `changes`, and returns the copy's other entries.
+    fn convert(self, changes: &mut CopyChanges, repair_stamp: u64) -> Entries {
         let (mut head, mut records, work) = (self.head, self.records, self.work);
         let loaded = loading::load(ReplicaId::new(0), &records, &VersionVector::new());
         head.version = loaded.map_or_default(|it| it.doc.version().clone());
@@ -243,16 +246,31 @@ impl OldCopy {
         let count = records.len();
         records.retain(|it| it.1.len() <= SMALL_RECORD_BYTES_MAX);
         head.has_large_records = records.len() < count;
-        let view = match self.view {
-            Some(Value::Host(view)) => view.convert_view(&self.revision, &head.version.encode()),
-            _ => None,
-        };
-        let entries = Entries {
+        let version = head.version.encode();
+        if let Some(Value::Host(view)) = self.view {
+            changes.set_row(VIEWS, view.convert_view(&self.revision, &version));
+        }
+        let numbers: Vec<_> = version.iter().map(u8::to_string).collect();
+        let numbers = numbers.join(",");
+        let start = [
+            b"[1,\"",
+            &*self.revision,
+            b"\",[",
+            numbers.as_bytes(),
+            b"],",
+        ]
+        .concat();
+        for (prefix, row) in self.summaries {
+            if let Some(rest) = row.strip_prefix(&*start) {
+                let of = (&head.version, repair_stamp);
+                changes.set_summary(&prefix, of, &[b"[", rest].concat());
+            }
+        }
+        Entries {
             head,
             records,
             work,
-        };
-        (entries, view)
+        }
     }
 }
 
