@@ -3,12 +3,14 @@ import init, { checkLinks, initSync, onPanic, onRestart, onUpload, setAdapterOpe
 import { inheritVaults } from "./encryption-hooks.js";
 import { DriftwoodError } from "./error.js";
 import { openHatch } from "./hatch.js";
+import { requestLogin } from "./login.js";
 import { databaseName } from "./preview/database.js";
 import { dialEarly } from "./shared-socket/early-socket.js";
 import { canShareSockets, groupName, openSharedSocket } from "./shared-socket/socket.js";
 import { preload, takePreloaded } from "./storage/preload.js";
 import { openAdapter } from "./storage/setup.js";
 import { checkSound, fromModule, poisonWith } from "./trap.js";
+import type { OpenOptions } from "./types.js";
 import { isWorkerd } from "./workerd.js";
 
 /** How a host gets at `core.wasm`. */
@@ -18,11 +20,14 @@ let loading: Promise<void> | undefined;
 let isLoaded = false;
 
 /** Reads IndexedDB and dials the relays while the module loads. The client takes over whatever has succeeded. */
-export function startEarly({ namespace, relays = [], memory, adapter }: Pick<Setup, "namespace" | "relays" | "memory" | "adapter">): void {
+export function startEarly({ namespace, relays = [], memory, adapter }: Pick<Setup, "namespace" | "relays" | "memory" | "adapter">, token: OpenOptions["token"]): void {
   if (isLoaded || adapter !== undefined || !canShareSockets()) return;
   const database = databaseName(namespace);
   if (memory !== true) preload(database);
-  for (const relay of relays) void dialEarly(relay, groupName(relay, database), () => !isLoaded);
+  const dial = (): void => relays.forEach((relay) => void dialEarly(relay, groupName(relay, database), () => !isLoaded));
+  // A socket is of no use without the token. The caller shares this call of the function, and reports its failure.
+  if (typeof token === "function") requestLogin(token).then(dial, () => undefined);
+  else dial();
 }
 
 /** Loads the WebAssembly once; a failed attempt can be repeated. */

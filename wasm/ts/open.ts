@@ -100,9 +100,9 @@ async function openChecked(locate: Locate, name: string, options: OpenOptions & 
   const namespace = checkedNamespace(options.namespace);
   const storage = storageSetup(options.storage);
   const scope = workspace?.scope ?? newScope(relays);
-  startEarly({ namespace, relays, ...storage });
   const { token, view = false } = options;
   if (typeof view !== "boolean") checkedFunction(view, "view, unless it is true or false,");
+  startEarly({ namespace, relays, ...storage }, token);
   const first = typeof token === "function" ? await firstLogin(token, namespace, load(locate, options.wasm)) : fixedLogin(token);
   let { login, provider = inherited, lateLogin } = first;
   if (login === undefined && provider !== inherited && unanswered.size >= UNANSWERED_MAX && !unanswered.has(provider!)) {

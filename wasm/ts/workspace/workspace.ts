@@ -106,7 +106,7 @@ async function startWorkspace<S, T>(
   const schema = prepareSchema(connection);
   const [namespace, relays] = [checkedNamespace(connection.namespace), relayAddresses(connection.relay)];
   const storage = storageSetup(connection.storage);
-  startEarly({ namespace, relays, ...storage });
+  startEarly({ namespace, relays, ...storage }, token);
 
   const errors: unknown[] = [];
   if (relays.length > 0 && typeof WebSocket === "undefined") {

@@ -44,21 +44,21 @@ for (const [size, text] of [
   ["a short", "Milk"],
   ["a long", noise()],
 ]) {
-  test(`${size} note opens one transaction after the module, under the last visit's replica ID`, async ({
-    tab,
-    team,
-  }) => {
+  test(`${size} note opens one transaction after the module, and takes no new replica ID`, async ({ tab, team }) => {
     const options = { ...team.first, namespace: "user-1" };
     await tab.open("note", options);
     await tab.write(text, "relay");
-    const before = await tab.run(author);
     await tab.close();
     // A removal folds the log into buckets.
     await tab.edit("other", options, "Bread");
     await tab.call("destroy", "other", { ...options, discardUnsent: true });
+    await expect.poll(() => heldLocks(tab)).toEqual([]);
+    const pool = async () => (await tab.rows("driftwood:user-1")).filter(([key]) => key[0] === "ids");
+    const before = await pool();
+    expect(before).not.toEqual([]);
     expect(await (await openSlowly(tab, "note", options))()).toEqual({ text, waits: 1 });
     await tab.write("!", "relay");
-    expect([await tab.run(author), await tab.codes()]).toEqual([before, []]);
+    expect([await pool(), await tab.codes()]).toEqual([before, []]);
   });
 }
 

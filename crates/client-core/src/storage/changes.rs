@@ -227,6 +227,12 @@ impl Changes {
         self.copies.is_empty() && self.rows.is_empty() && self.cleared.is_empty()
     }
 
+    /// Returns whether the changes add to a guest copy, which another tab may have moved to a user.
+    pub(super) fn extends_guest_copy(&self) -> bool {
+        let mut copies = self.copies.values();
+        copies.any(|it| it.id.owner.is_none() && !it.version.is_empty() && !it.is_whole)
+    }
+
     /// Takes the changes, and leaves none.
     #[must_use]
     pub fn take(&mut self) -> Self {

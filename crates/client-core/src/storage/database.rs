@@ -355,13 +355,24 @@ impl Database {
             then_read,
             extra_time,
         });
-        let me = self.shared();
+        let (me, needs_stamps) = (self.shared(), changes.extends_guest_copy());
         Box::pin(async move {
-            if written.await?.1.is_none() {
+            if written.await?.1.is_some() {
+                me.fold_if_due();
+                return Ok(());
+            }
+            let environment = me.environment.clone();
+            let catch_up = Box::pin(async move {
                 // The write has succeeded even if this read fails.
                 let _ = me.fetch(Vec::new(), false).await;
+                me.fold_if_due();
+            });
+            // Only the commits that were missed can show an adoption. Otherwise the next write need not wait for them.
+            if needs_stamps {
+                catch_up.await;
+            } else {
+                environment.spawn(catch_up);
             }
-            me.fold_if_due();
             Ok(())
         })
     }

@@ -75,12 +75,6 @@ impl Batch {
         let copies = self.changes.copies.iter();
         copies.filter_map(|(id, it)| (!it.version.is_empty()).then_some((id, &it.version)))
     }
-
-    /// Returns whether the batch adds to a guest copy, which another tab may have moved to a user.
-    fn extends_guest_copy(&self) -> bool {
-        let mut copies = self.changes.copies.values();
-        copies.any(|it| it.id.owner.is_none() && !it.version.is_empty() && !it.is_whole)
-    }
 }
 
 fn drop_removed(changes: &mut Changes, removal: &Removal) {
@@ -491,7 +485,8 @@ impl Store {
                 self.is_repeating.set(false);
                 self.written.set(batch.count);
                 let stamp = self.database.stamps().adoption;
-                if batch.extends_guest_copy() && self.adoption_stamp.replace(stamp) != stamp {
+                if batch.changes.extends_guest_copy() && self.adoption_stamp.replace(stamp) != stamp
+                {
                     self.failures.set(failures + 1);
                     self.next.borrow_mut().put_before(batch.changes);
                     (self.emit)(StoreEvent::Emptied);

@@ -69,9 +69,9 @@ impl Client {
         let removal;
         self.on_storage_event(match event {
             StoreEvent::Flushed(versions) => {
-                let store = self.store().expect("an idle store reports nothing");
                 let mut host = self.host();
-                if store.failure().is_none() {
+                // The client may have closed its store when it heard of the same write's recovery.
+                if self.store().is_none_or(|it| it.failure().is_none()) {
                     host.disk.on_written(host.now);
                 }
                 for (name, version) in &versions {
