@@ -69,9 +69,11 @@ impl Client {
         let removal;
         self.on_storage_event(match event {
             StoreEvent::Flushed(versions) => {
-                let mut host = self.host();
                 // The client may have closed its store when it heard of the same write's recovery.
-                if self.store().is_none_or(|it| it.failure().is_none()) {
+                let store = self.host().disk.store.upgrade();
+                let store = store.expect("the store is reporting this");
+                let mut host = self.host();
+                if store.failure().is_none() {
                     host.disk.on_written(host.now);
                 }
                 for (name, version) in &versions {
