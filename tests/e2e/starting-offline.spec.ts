@@ -8,7 +8,13 @@ const guide = (name: string): string => readFileSync(join(repository, "docs/guid
 
 test("an app with vite-plugin-pwa starts and edits after its server has stopped", async ({ project, page }) => {
   project.write("package.json", '{ "private": true, "type": "module" }');
-  project.write("vite.config.js", /```js\n(.*?)```/s.exec(guide("starting-offline.md"))![1]!);
+  const recipe = guide("starting-offline.md");
+  project.write(
+    "vite.config.js",
+    `import { VitePWA } from "vite-plugin-pwa";
+    ${/^const workbox = .*/m.exec(recipe)![0]}
+    export default { plugins: [${/VitePWA\(.*?\)/.exec(recipe)![0]}] };`,
+  );
   project.write(
     "index.html",
     '<!doctype html><head></head><body><script type="module" src="/main.js"></script></body>',
@@ -34,7 +40,7 @@ test("an app with vite-plugin-pwa starts and edits after its server has stopped"
   };
   await page.goto(server.url);
   await write("High tide");
-  await page.evaluate(async () => void (await navigator.serviceWorker.ready));
+  await page.evaluate(() => navigator.serviceWorker.ready.then(() => undefined));
   await server.stop();
   // This also turns the HTTP cache off.
   await page.context().route("**", (route) => route.abort());

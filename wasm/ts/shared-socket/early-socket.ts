@@ -69,10 +69,10 @@ export function closeEarlySocket(group: string): void {
 
 /** Hands over the group's socket. It repeats its events so far in a microtask, so add the listeners at once. */
 export function takeEarlySocket(group: string): WebSocket | undefined {
+  if (Date.now() >= (sockets.get(group)?.dueMs ?? 0)) closeEarlySocket(group);
   const early = remove(group);
   if (early === undefined) return undefined;
-  const { socket, events, dueMs } = early;
-  if (Date.now() >= dueMs) return void socket.close();
+  const { socket, events } = early;
   queueMicrotask(() => events.forEach((event) => socket.dispatchEvent(event)));
   return socket;
 }

@@ -7,7 +7,8 @@ async function openSlowly(tab, name, options) {
   await tab.run(
     async ([name, options]) => {
       const { promise: hasRead, resolve: onRead } = Promise.withResolvers();
-      const [{ transaction }, { getAll }] = [IDBDatabase.prototype, IDBObjectStore.prototype];
+      const transaction = Reflect.get(IDBDatabase.prototype, "transaction");
+      const getAll = Reflect.get(IDBObjectStore.prototype, "getAll");
       IDBObjectStore.prototype.getAll = function (...args) {
         this.transaction.addEventListener("complete", onRead);
         return getAll.apply(this, args);
@@ -198,7 +199,7 @@ test("the client syncs over the socket that opened before the module", async ({ 
   await recordSockets(tab);
   // The socket must not expire, however slow the machine is.
   await tab.page.addInitScript(() => {
-    const [{ setTimeout }, now] = [window, Date.now()];
+    const [setTimeout, now] = [window.setTimeout.bind(window), Date.now()];
     window.setTimeout = (run, ms, ...args) => setTimeout(run, ms === 3000 ? 1e6 : ms, ...args);
     Date.now = () => now;
   });

@@ -6,7 +6,7 @@ test.use({ serviceWorkers: "allow" });
 
 test("with the manual's service worker, a page opens its documents after its server has stopped", async ({ page }) => {
   const guide = await readFile(new URL("../../../docs/guides/starting-offline.md", import.meta.url), "utf8");
-  const worker = { contentType: "text/javascript", body: /```ts\n(.*?)```/s.exec(guide)[1] };
+  const worker = { contentType: "text/javascript", body: /```ts\n([^`]*const CACHE[^`]*)```/.exec(guide)[1] };
   const server = createServer(({ url }, response) => {
     void Promise.resolve(url === "/sw.js" ? worker : respond(url)).then(({ contentType, body }) => {
       response.writeHead(200, { "content-type": contentType, "cache-control": "no-store" }).end(body);
