@@ -90,7 +90,8 @@ await describe("what a device knows", { concurrency: 3 }, () => {
   void it("a wipe during a bulk edit leaves no document, and ends the status of an open one", async (t) => {
     const [relay, account] = [await startRelay(t), stored()];
     const notes = await device(t, relay, account);
-    const names = Array.from({ length: 150 }, (_, index) => `notes/${index}`);
+    // Up to 256 documents are edited before the first report of progress, and the wipe must come before the last.
+    const names = Array.from({ length: 1000 }, (_, index) => `notes/${index}`);
     await notes.update(names, (note) => note.counter("edits").add(1));
     const note = await notes.open("notes/open");
     await note.synced();
