@@ -55,9 +55,9 @@ test("a relay that turns everybody away is asked less and less often", async ({ 
     void socket.close({ code: 4401 });
   });
   await page.goto(pageAddress(relay));
-  await expect.poll(() => dialled.length).toBeGreaterThanOrEqual(5);
-  // At least half of 250, 500, 1000 and 2000 ms.
-  expect(dialled[4]! - dialled[0]!).toBeGreaterThanOrEqual(1_875);
+  await expect.poll(() => dialled.length).toBeGreaterThanOrEqual(6);
+  // At least half of 250, 500, 1000 and 2000 ms. The first attempt may precede the module, and does not count for the backoff.
+  expect(dialled[5]! - dialled[1]!).toBeGreaterThanOrEqual(1_875);
 });
 
 /** What an element shows from now on, until that is asked for. */
