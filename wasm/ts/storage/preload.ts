@@ -49,8 +49,12 @@ function read(database: IDBDatabase, ranges: readonly Range[]): Promise<Preloade
     ]);
     return { ...range, keys, values };
   });
-  // Otherwise other tabs would wait until this busy page has handled the results.
-  transaction.commit();
+  try {
+    // Otherwise other tabs would wait until this busy page has handled the results.
+    transaction.commit();
+  } catch {
+    // It has been aborted, which the reads report.
+  }
   return Promise.all(reads);
 }
 
