@@ -137,7 +137,7 @@ impl IndexedDb {
         let (mut transaction, stores) = self.connection().begin()?;
         let fence = fence.map(|key| Fence::new(&transaction.raw, &stores.rows, &key_to_js(key)));
         transaction.fence = fence.transpose().map_err(|error| failure(&error))?;
-        // Only Chromium spares the read. In WebKit, later saves hang if a page enters the cache with the append as its last request.
+        // Skip the read only in Chromium. In WebKit, saves hang after a page enters the back/forward cache during a write without it.
         let readings = match stores.write(writes)?.filter(|_| !Fence::delays_commit()) {
             Some(appended) => vec![appended],
             None => stores.read(&[then_read]).unwrap_or_default(),

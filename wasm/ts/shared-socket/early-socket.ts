@@ -1,7 +1,7 @@
 /**
  * A WebSocket that connects while the WebAssembly module loads.
  *
- * It sends nothing and leads no other tab, so a slow download holds nobody up. Any failure only makes the client dial as usual.
+ * The socket is idle and unshared until the client takes it, so a slow download does not delay other tabs. If it fails, the client dials again.
  */
 
 /** A relay closes a connection whose `Hello` has not arrived within five seconds. */

@@ -15,7 +15,7 @@ import { batches, forEachLimited, nextTask, SLICE_MS } from "./scheduling.js";
 import type { WorkspaceOptions } from "./types.js";
 
 const ROWS_PER_SCAN = 1_024;
-/** The limits of one transaction of downloads. So many small records fill a bucket. */
+/** The limits of one transaction of downloads. This number of small records fills about one bucket. */
 const DOWNLOADS_MAX = 1_024;
 const DOWNLOAD_BYTES_MAX = 256 << 10;
 const PARALLEL_READS = 32;

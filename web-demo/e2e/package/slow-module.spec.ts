@@ -1,4 +1,4 @@
-/** What a tab reads and dials while its WebAssembly module is still loading. */
+/** Tests of the storage preload and the early socket, with a delayed WebAssembly module. */
 import { expect, onRelay, test } from "./fixtures";
 
 /** Calls `open` in a new page, whose module is held back. Resolves when the page has read its database, with a function that lets the module load. */
