@@ -100,7 +100,7 @@ pub use base::config::{Config, Role};
 pub use base::credit::{AuthoredRange, Authors, Authorship, Credit};
 pub use base::deletion;
 pub use base::encryption;
-pub use base::error::{Denial, ErrorCode, ProtocolError, Reporter};
+pub use base::error::{Denial, ErrorCode, ProtocolError, Reason, Reporter};
 pub use base::expiry;
 pub use base::family;
 pub use base::ids::{Channel, DocumentName, LinkId, NAME_BYTES_MAX, NameError, NodeId, PeerId};

@@ -12,6 +12,7 @@ mod purge;
 mod shared;
 mod subscribe;
 mod uploads;
+mod withdrawal;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +52,7 @@ use crate::relay::notice::Notices;
 use crate::relay::purge::Purges;
 use crate::relay::revocations::Revocations;
 use crate::relay::state_budget::{ENTRY_BYTES, StateBudget};
+use crate::relay::withdrawals::Withdrawals;
 use crate::relay::{access, anti_entropy, ownership, recovery};
 use crate::replication::{ack_requests, acks, catch_up, incoming, opens, presence, uplink};
 use crate::state::context::Context;
@@ -79,6 +81,7 @@ pub struct Node {
     notices: Notices,
     mismatches: Mismatches,
     revocations: Revocations,
+    withdrawals: Withdrawals,
     listings: Listings,
     workspaces: Workspaces,
     uploads: Uploads,
@@ -130,6 +133,7 @@ impl Node {
             notices: Notices::default(),
             mismatches: Mismatches::default(),
             revocations: Revocations::default(),
+            withdrawals: Withdrawals::default(),
             listings: Listings::default(),
             workspaces: Workspaces::default(),
             uploads: Uploads::default(),

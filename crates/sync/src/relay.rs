@@ -24,3 +24,4 @@ pub(crate) mod reconcile;
 pub(crate) mod recovery;
 pub(crate) mod revocations;
 pub(crate) mod state_budget;
+pub(crate) mod withdrawals;

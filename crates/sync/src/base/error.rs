@@ -136,6 +136,8 @@ codes! {
     /// The server's certificate is invalid (value 0), has an untrusted issuer (1), is out of date (2), is for another host (3) or
     /// is a CA's (4). Or the address has the wrong scheme, because the server lacks TLS (5) or needs it (6).
     TLS_FAILED = 29;
+    /// A change breaks one of the relay's rules. A [`Reason`] comes with it.
+    RULE_REFUSED = 30;
     /// A write would exceed the document size limit; the value is the limit in bytes.
     LIMIT_DOCUMENT_SIZE = 43;
     /// A write would exceed a quota on stored bytes; the value is the quota.
@@ -204,6 +206,15 @@ pub struct ProtocolError {
     pub value: u64,
     /// The side that detected the error.
     pub reporter: Reporter,
+}
+
+/// Why a relay's rules refuse a change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reason {
+    /// The rule's message, for users.
+    pub message: String,
+    /// The places in the document that the rule objects to, such as `meta.author`.
+    pub paths: Vec<String>,
 }
 
 /// Why a relay refused or ended a login: the value of `UNAUTHENTICATED` and `FORBIDDEN`.
@@ -349,6 +360,7 @@ impl ProtocolError {
                 }
                 _ => "the server's certificate is invalid; replace it",
             },
+            ErrorCode::RULE_REFUSED => "the relay's rules do not allow this change",
             ErrorCode::NOT_REPLICATED => {
                 "the relay has no peer, or its database has no synchronous standby; add one, or wait for the level `relay`"
             }

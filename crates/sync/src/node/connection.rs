@@ -254,7 +254,7 @@ impl Node {
         self.cx.arm_link(link);
     }
 
-    /// Handles a control message. It is ignored unless it comes from a relay.
+    /// Handles a control message. It is ignored unless it fits the sender's role.
     fn on_control(&mut self, link: LinkId, control: Control) {
         match control {
             Control::Status {
@@ -288,6 +288,19 @@ impl Node {
                 }
             }
             Control::Epoch { epoch, runs } => self.on_epoch(link, epoch, &runs),
+            Control::Refusal { about, to, reason } if self.cx.is_uplink(link) => {
+                if let Some(document) = self.cx.documents.get(about).map(|it| it.name.clone()) {
+                    self.cx.events.push(Event::Refusal {
+                        document,
+                        to,
+                        reason,
+                    });
+                }
+            }
+            Control::Withdraw { channel, dots } if RELAY => {
+                self.withdrawals.add(&mut self.cx, link, channel, &dots);
+            }
+            Control::Withdrawn { about, version } => self.on_withdrawn(link, about, version),
             Control::Notice {
                 id,
                 ttl_ms,
@@ -491,6 +504,7 @@ impl Node {
             ErrorCode::LIMIT_DOCUMENT_SIZE
             | ErrorCode::QUOTA_BYTES
             | ErrorCode::QUOTA_DOCUMENTS
+            | ErrorCode::RULE_REFUSED
             | ErrorCode::UNDELIVERABLE
                 if self.cx.is_uplink(link) =>
             {

@@ -206,6 +206,7 @@ impl Node {
         let is_relay = self.cx.config.role() == Role::Relay;
         if !is_encrypted && !is_sealed || !is_relay && !self.cx.is_uplink(link) {
             if let Some(decoded) = self.decode_delta(link, (channel, key), &bytes) {
+                self.pass_download(link, key, &bytes);
                 self.ingest(link, key, decoded, bytes, came);
             }
         } else if !is_relay {
@@ -253,6 +254,7 @@ impl Node {
                 Err(_) => break,
             };
             self.cx.keyring.note_read(&name, link);
+            self.pass_download(link, key, &plain);
             let log = self.cx.sealed_log(link, key).ok_or(NO_KEY)?;
             // The size that the relay has stated includes the download.
             if log.is_verified && log.key_check != KeyCheck::Running {

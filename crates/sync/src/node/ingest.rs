@@ -122,6 +122,8 @@ impl Node {
         if !self.has_anchors(link, key, (&delta, &bytes), came)
             || !self.has_room(link, key, (&delta, &bytes, decoded_bytes), came)
             || !self.check_ownership(link, key, to)
+            // This comes last, so that a client that uploads a withdrawn change again learns the first reason again.
+            || RELAY && self.withdrawals.refuse(&mut self.cx, link, key, to)
         {
             return;
         }

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::DecodeError;
 use driftwood_crdt::codec::{Reader, Writer};
+use driftwood_crdt::{DecodeError, Dot, VersionVector};
 
 use crate::base::config::RELAY;
-use crate::base::error::ErrorCode;
+use crate::base::error::{ErrorCode, Reason};
 use crate::base::ids::Channel;
 use crate::base::rights::Right;
 use crate::protocol::output::Frame;
-use crate::protocol::wire::read_code;
+use crate::protocol::wire::{read_code, read_dots, write_dots};
 
 /// The largest payload of a [`Control::Notice`], in bytes.
 pub const NOTICE_BYTES_MAX: usize = 4 << 10;
@@ -18,10 +18,16 @@ pub const NOTICE_BYTES_MAX: usize = 4 << 10;
 /// The most runs in a [`Control::Epoch`].
 pub const RUNS_MAX: usize = 16;
 
+/// The most paths in a [`Control::Refusal`].
+pub(crate) const PATHS_MAX: usize = 64;
+
 const STATUS: u8 = 0x16;
 const WARNING: u8 = 0x17;
 const NOTICE: u8 = 0x18;
 const EPOCH: u8 = 0x1e;
+const REFUSAL: u8 = 0x2b;
+const WITHDRAW: u8 = 0x2c;
+const WITHDRAWN: u8 = 0x2d;
 
 /// Access levels by their byte on the wire.
 const RIGHTS: [Option<Right>; 4] = [
@@ -31,7 +37,7 @@ const RIGHTS: [Option<Right>; 4] = [
     Some(Right::Admin),
 ];
 
-/// A message that only a relay sends.
+/// A message about access, limits and refusals. Only a relay sends these, except for [`Control::Withdraw`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Control {
@@ -72,6 +78,29 @@ pub enum Control {
         epoch: u64,
         /// See [`Node::set_store_runs`](crate::Node::set_store_runs).
         runs: Vec<u64>,
+    },
+    /// The reason for the [`ErrorCode::RULE_REFUSED`] that follows.
+    Refusal {
+        /// The receiver's channel for the document.
+        about: Channel,
+        /// The version entries that the refused delta would have raised.
+        to: VersionVector,
+        /// The rule's objection.
+        reason: Reason,
+    },
+    /// A client gives up the first of these changes that the relay lacks. See [`Node::withdraw`](crate::Node::withdraw).
+    Withdraw {
+        /// The sender's channel for the document.
+        channel: Channel,
+        /// The first dot of each commit, in the order of their upload.
+        dots: Vec<Dot>,
+    },
+    /// Answers [`Control::Withdraw`].
+    Withdrawn {
+        /// The receiver's channel for the document.
+        about: Channel,
+        /// The relay's version.
+        version: VersionVector,
     },
 }
 
@@ -118,6 +147,24 @@ impl Control {
                     out.u64_le(run);
                 }
             }
+            Self::Refusal { about, to, reason } => {
+                out.byte(REFUSAL);
+                out.varint(*about);
+                to.write(&mut out);
+                for text in std::iter::once(&reason.message).chain(&reason.paths) {
+                    out.str(text);
+                }
+            }
+            Self::Withdraw { channel, dots } => {
+                out.byte(WITHDRAW);
+                out.varint(*channel);
+                write_dots(dots, &mut out);
+            }
+            Self::Withdrawn { about, version } => {
+                out.byte(WITHDRAWN);
+                out.varint(*about);
+                version.write(&mut out);
+            }
         }
         out.into_vec().into()
     }
@@ -160,6 +207,23 @@ impl Control {
                 }
                 Self::Epoch { epoch, runs }
             }
+            REFUSAL => {
+                let (about, to) = (input.varint()?, VersionVector::read(&mut input)?);
+                let (message, mut paths) = (input.str()?.to_owned(), Vec::new());
+                while input.remaining() > 0 && paths.len() < PATHS_MAX {
+                    paths.push(input.str()?.to_owned());
+                }
+                let reason = Reason { message, paths };
+                Self::Refusal { about, to, reason }
+            }
+            WITHDRAW if RELAY => Self::Withdraw {
+                channel: input.varint()?,
+                dots: read_dots(&mut input)?,
+            },
+            WITHDRAWN => Self::Withdrawn {
+                about: input.varint()?,
+                version: VersionVector::read(&mut input)?,
+            },
             _ => return Ok(None),
         };
         input.finish()?;

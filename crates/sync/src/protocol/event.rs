@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use driftwood_crdt::{Dot, VersionVector};
 
-use crate::base::error::ErrorCode;
+use crate::base::error::{ErrorCode, Reason};
 use crate::base::ids::{DocumentName, LinkId};
 use crate::base::protocol_version::VersionMismatch;
 use crate::base::revocation::RevocationEntry;
@@ -221,6 +221,29 @@ pub enum Event {
         document: DocumentName,
         /// SHA-256 hashes in hexadecimal. Some may be other data.
         hashes: Vec<Arc<str>>,
+    },
+    /// A relay's rules have refused an upload. An [`ErrorCode::RULE_REFUSED`] follows.
+    Refusal {
+        /// The document.
+        document: DocumentName,
+        /// The version entries that the refused delta would have raised.
+        to: VersionVector,
+        /// The rule's objection.
+        reason: Reason,
+    },
+    /// All relays have answered [`Node::withdraw`](crate::Node::withdraw).
+    Withdrawn {
+        /// The document.
+        document: DocumentName,
+        /// The changes that at least one of them has.
+        version: VersionVector,
+    },
+    /// A part of the download that [`Node::download_again`](crate::Node::download_again) has started.
+    Downloaded {
+        /// The document.
+        document: DocumentName,
+        /// The next delta. The first starts at the empty version.
+        delta: Arc<[u8]>,
     },
     /// A relay keeps a state of an encrypted document that has crossed an erasure or a discard. A writer should
     /// [reseal](crate::deletion::reseal) the document.

@@ -113,11 +113,7 @@ impl Message {
             Self::NeedSkeleton { channel, dots } => {
                 out.byte(NEED_SKELETON);
                 out.varint(*channel);
-                out.varint(dots.len() as u64);
-                for dot in dots {
-                    out.u64_le(dot.replica.get());
-                    out.varint(dot.seq);
-                }
+                write_dots(dots, &mut out);
             }
             Self::Since { .. }
             | Self::Changes(_)
@@ -313,7 +309,15 @@ fn read_hello(input: &mut Reader<'_>) -> Result<Hello, WireError> {
     })
 }
 
-fn read_dots(input: &mut Reader<'_>) -> Result<Vec<Dot>, DecodeError> {
+pub(crate) fn write_dots(dots: &[Dot], out: &mut Writer) {
+    out.varint(dots.len() as u64);
+    for dot in dots {
+        out.u64_le(dot.replica.get());
+        out.varint(dot.seq);
+    }
+}
+
+pub(crate) fn read_dots(input: &mut Reader<'_>) -> Result<Vec<Dot>, DecodeError> {
     let count = input.count(usize::MAX, "dots", 9)?;
     let mut dots = Vec::with_capacity(count);
     for _ in 0..count {

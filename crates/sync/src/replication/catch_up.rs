@@ -281,7 +281,8 @@ pub(crate) fn on_gap(cx: &mut Context, link: LinkId, channel: Channel, version: 
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
-    if let Some(peer) = document.peers.get_mut(&link) {
+    let peer = document.peers.get_mut(&link);
+    if let Some(peer) = peer.filter(|it| it.withdrawal().is_none()) {
         if let Some((loading, theirs)) = peer.loading.as_mut().zip(peer.theirs.as_ref())
             && !version.includes(&theirs.version())
         {

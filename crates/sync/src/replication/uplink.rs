@@ -335,7 +335,8 @@ pub(crate) fn retry_due(cx: &mut Context, key: DocumentKey) {
             .subscription
             .as_mut()
             .and_then(|it| it.retry_at.take_if(|at| cx.now >= *at));
-        if retry.is_some() && (peer.theirs.is_none() || !peer.synced) {
+        if retry.is_some() && peer.withdrawal().is_none() && (peer.theirs.is_none() || !peer.synced)
+        {
             due.push(link);
         }
     }

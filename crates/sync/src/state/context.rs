@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use driftwood_crdt::VersionVector;
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
 use crate::algo::timer::{Alarm, Timers};
 use crate::base::capacity::Charge;
 use crate::base::config::{Config, RELAY, Role};
-use crate::base::error::ErrorCode;
+use crate::base::error::{ErrorCode, Reason};
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::memory::{MemoryLimits, User};
 use crate::base::purge_record::RelayId;
 use crate::base::rights::Right;
 use crate::base::time::Time;
+use crate::protocol::control::{Control, PATHS_MAX};
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
@@ -284,6 +286,26 @@ impl Context {
             peer.gap = Some(now);
         }
         self.reject(link, key, code, limit);
+    }
+
+    /// Refuses a client's delta that reaches the version `to`, because it breaks a rule.
+    pub(crate) fn refuse_delta(
+        &mut self,
+        link: LinkId,
+        key: DocumentKey,
+        to: &VersionVector,
+        reason: &Reason,
+    ) {
+        let Some(document) = self.documents.get(key) else {
+            return;
+        };
+        if let Some(about) = document.peers.get(&link).and_then(|it| it.their_channel) {
+            let (to, mut reason) = (to.difference(&document.version).collect(), reason.clone());
+            reason.paths.truncate(PATHS_MAX);
+            let frame = Control::Refusal { about, to, reason }.encode();
+            self.outputs.send_frame(link, Some(key), frame);
+        }
+        self.reject_for_now(link, key, ErrorCode::RULE_REFUSED, 0);
     }
 
     /// The link, if it leads to another relay.

@@ -121,6 +121,10 @@ impl Peer {
         })
     }
 
+    pub(crate) fn withdrawal(&self) -> Option<&Withdrawal> {
+        self.subscription.as_ref()?.withdrawal.as_ref()
+    }
+
     /// Whether both sides opened the document on this link.
     pub(crate) fn is_subscribed(&self) -> bool {
         self.open_sent && self.theirs.is_some()
@@ -267,11 +271,23 @@ pub(crate) struct UplinkState {
     pub(crate) refused_at: Time,
     pub(crate) retry_delay: Duration,
     pub(crate) retry_at: Option<Time>,
+    /// Set while the upload rests because the client withdraws a change.
+    pub(crate) withdrawal: Option<Withdrawal>,
     /// The newest delta of each writer that the relay has sent and not acknowledged, with the version that it reaches.
     pub(crate) unacknowledged: Vec<(VersionVector, Arc<[u8]>)>,
     /// When the client may next request an acknowledgement, and its own sequence number at the last request. After a change
     /// of its own, it may do so at once.
     pub(crate) next_ack_request: (Time, u64),
+}
+
+/// How far a withdrawal has come on one link.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Withdrawal {
+    Asked,
+    /// The relay has answered with this version.
+    Answered(VersionVector),
+    /// The relay sends the whole document, which has reached this version.
+    Downloading(VersionVector),
 }
 
 impl UplinkState {
