@@ -81,7 +81,7 @@ pub use container::{ChangeKind, Changes, Expand, ListPatch, Segment, TextPatch, 
 #[cfg(feature = "serde")]
 pub use doc::serde;
 pub use doc::{ChangesSince, CounterEdit, CounterRef, Cursor, DeltaError, DeltaOp, Difference};
-pub use doc::{Conflict, HiddenEdit, UndoManager, UndoOptions, Undone};
+pub use doc::{Conflict, Footprint, HiddenEdit, UndoManager, UndoOptions, Undone};
 pub use doc::{Doc, Edit, Item, ItemRef, ListEdit, ListRef, MapEdit, MapRef, NodeEdit, NodeRef};
 #[doc(hidden)]
 pub use doc::{GapMark, LateEdits, Lineage};

@@ -596,6 +596,15 @@ impl<S: DotStore> Replicated<S> {
         self.trim();
     }
 
+    /// Returns the dots that a merge of the delta would remove, if they are live.
+    pub(crate) fn removed_by(&self, delta: &Delta<S::Items>) -> DotSet {
+        let mut removed = self.missing_from(delta);
+        for run in delta.removals.values().flat_map(|removal| &removal.runs) {
+            removed.insert_run(*run);
+        }
+        removed
+    }
+
     /// Returns the locally live dots that are in the delta's version range but not in its payload. The
     /// sender has deleted them.
     fn missing_from(&self, delta: &Delta<S::Items>) -> DotSet {

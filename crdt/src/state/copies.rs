@@ -78,6 +78,11 @@ impl Copies {
         self.links.is_empty()
     }
 
+    /// Whether a run of copies starts at this dot.
+    pub(crate) fn has_link(&self, copy: Dot) -> bool {
+        self.links.contains_key(&copy)
+    }
+
     /// Returns the runs of copies that overlap `run`, in order, each with its originals.
     pub(crate) fn overlapping(&self, run: DotRun) -> Vec<(DotRun, &[DotRun])> {
         let before = self.links.range(..run.start).next_back();

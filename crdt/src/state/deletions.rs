@@ -241,6 +241,11 @@ impl ContainerTree {
         container.live > 0 && sights == (Sight::Shown, Sight::Hidden)
     }
 
+    /// Iterates over the containers that have content and lack a link, or that a later generation hides.
+    pub(crate) fn remains(&self) -> impl Iterator<Item = ContainerId> + '_ {
+        self.deletions.remains.iter().copied()
+    }
+
     /// Returns the outermost containers with hidden content.
     pub(crate) fn hidden(&self) -> Vec<ContainerId> {
         let remains = self.deletions.remains.iter().copied();

@@ -81,12 +81,17 @@ impl Markers {
         self.elements.contains(element)
     }
 
+    /// Returns those of `elements` that have no marker.
+    pub(crate) fn unmarked(&self, elements: &DotSet) -> DotSet {
+        elements.difference(&self.elements)
+    }
+
     pub(super) fn has_names(&self) -> bool {
         !self.names.is_empty()
     }
 
     /// Returns the greatest deleted generation of a name, with the time and dot of its deletion.
-    pub(super) fn of_name(&self, hash: u64) -> Option<(u32, Minute, Dot)> {
+    pub(crate) fn of_name(&self, hash: u64) -> Option<(u32, Minute, Dot)> {
         self.names.get(&hash).copied()
     }
 

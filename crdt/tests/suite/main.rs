@@ -13,6 +13,7 @@ mod docs;
 mod document;
 mod erase;
 mod figures;
+mod footprint;
 mod gc;
 mod journal;
 mod limits;
@@ -38,6 +39,7 @@ mod timeline;
 mod tombstones;
 mod transactions;
 mod undo;
+mod users;
 mod vectors;
 
 #[cfg(target_arch = "wasm32")]
@@ -47,6 +49,10 @@ mod vectors;
 )]
 #[path = "../model/mod.rs"]
 mod model;
+#[allow(dead_code, reason = "schedules need more of it")]
+#[allow(clippy::duplicate_mod, reason = "WebAssembly also has the schedules")]
+#[path = "../schedule/rng.rs"]
+mod rng;
 #[cfg(target_arch = "wasm32")]
 #[allow(dead_code, unused_imports, reason = "as above")]
 #[path = "../schedule/mod.rs"]
