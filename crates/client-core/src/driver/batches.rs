@@ -268,6 +268,7 @@ impl<S: Shell> Driver<S> {
         document.on_draft_stored();
         self.core_mut().edited_closed(name, &member.version);
         document.on(Stage::DraftStored);
+        self.on_document_closed(name);
         if self.has_tab_link() {
             self.shell().on(HostEvent::EditedClosed(name));
         }
