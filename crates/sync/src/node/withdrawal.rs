@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, Dot, VersionVector};
 
+use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::time::Time;
 use crate::node::Node;
@@ -11,12 +12,13 @@ use crate::protocol::control::Control;
 use crate::protocol::event::Event;
 use crate::protocol::message::Message;
 use crate::protocol::output::Output;
-use crate::replication::{catch_up, transfer};
+use crate::replication::{catch_up, transfer, uplink};
+use crate::state::header_compression::HeaderTable;
 use crate::state::peer::Withdrawal;
 
 impl Node {
-    /// Stops uploading a document, and asks each connected relay never to accept the first of `dots` that it lacks. With no dots,
-    /// this only asks for their versions. [`Event::Withdrawn`] follows, unless a link or the document closes first.
+    /// Stops uploading a document, and asks each connected relay not to accept any of `dots` that it lacks. With no dots, this
+    /// only asks for their versions. [`Event::Withdrawn`] follows, unless a link or the document closes first.
     ///
     /// The upload rests until [`Self::resume_upload`], or until the document is opened anew.
     pub fn withdraw(
@@ -29,7 +31,7 @@ impl Node {
         for (link, channel) in self.subscriptions(document) {
             transfer::end_transfer(&mut self.cx, link, channel);
             if let Some(peer) = self.cx.peer_mut(link, channel) {
-                peer.theirs = None;
+                (peer.theirs, peer.headers_sent) = (None, HeaderTable::default());
                 peer.subscription.get_or_insert_default().withdrawal = Some(Withdrawal::Asked);
             }
             let dots = dots.to_vec();
@@ -67,30 +69,35 @@ impl Node {
         self.finish_call()
     }
 
-    /// Uploads again what the relays lacked when they answered [`Self::withdraw`].
+    /// Ends a withdrawal. With a `refusal`, or if a relay has not answered, the upload is retried later. Otherwise it continues at once.
     pub fn resume_upload(
         &mut self,
         now: Time,
         document: &DocumentName,
+        refusal: Option<ErrorCode>,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         for (link, key) in self.subscriptions(document) {
-            let (
-                Some(Withdrawal::Answered(version) | Withdrawal::Downloading(version)),
-                Some(peer),
-            ) = (
-                self.set_withdrawal(link, key, None),
-                self.cx.peer_mut(link, key),
-            )
-            else {
-                continue;
-            };
-            peer.refused = None;
-            if let Some(channel) = peer.their_channel {
-                catch_up::on_gap(&mut self.cx, link, channel, version);
+            match (self.set_withdrawal(link, key, None), refusal) {
+                (None, _) => {}
+                (Some(Withdrawal::Answered(version)), None) => {
+                    if let Some(peer) = self.cx.peer_mut(link, key) {
+                        (peer.refused, peer.theirs) = (None, Some(version.into()));
+                    }
+                    catch_up::schedule(&mut self.cx, link, key);
+                }
+                (Some(_), _) => {
+                    let code = refusal.unwrap_or(ErrorCode::RULE_REFUSED);
+                    uplink::retry_later(&mut self.cx, link, key, code);
+                }
             }
         }
         self.finish_call()
+    }
+
+    /// Returns whether a connected relay takes part in a [withdrawal](Self::withdraw).
+    pub fn is_withdrawing(&self, document: &DocumentName) -> bool {
+        uplink::relay_peers(&self.cx, document).any(|it| it.withdrawal().is_some())
     }
 
     pub(super) fn on_withdrawn(&mut self, link: LinkId, key: DocumentKey, version: VersionVector) {

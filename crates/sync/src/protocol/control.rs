@@ -88,11 +88,11 @@ pub enum Control {
         /// The rule's objection.
         reason: Reason,
     },
-    /// A client gives up the first of these changes that the relay lacks. See [`Node::withdraw`](crate::Node::withdraw).
+    /// A client gives up a commit. See [`Node::withdraw`](crate::Node::withdraw).
     Withdraw {
         /// The sender's channel for the document.
         channel: Channel,
-        /// The first dot of each commit, in the order of their upload.
+        /// The commit's first dot under each of its replica IDs.
         dots: Vec<Dot>,
     },
     /// Answers [`Control::Withdraw`].

@@ -5,6 +5,7 @@
 //! commit first, and the relay refuses it from then on. The list is in memory, because such uploads end with their connections.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{Dot, VersionVector};
@@ -13,19 +14,23 @@ use crate::base::deletion;
 use crate::base::error::Reason;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::memory::User;
+use crate::base::time::Time;
 use crate::protocol::control::Control;
 use crate::state::context::Context;
 
-/// The relay remembers the withdrawals of this many documents, and this many in each.
-const DOCUMENTS_MAX: usize = 4_096;
-const PER_DOCUMENT_MAX: usize = 64;
+/// The relay remembers this many withdrawn dots, for this long. Initial content has the same dots each time that an app writes it, and
+/// may be allowed later.
+const DOTS_MAX: usize = 4_096;
+const LIFETIME: Duration = Duration::from_mins(5);
+/// The most dots that count in one message.
+const DOTS_PER_MESSAGE_MAX: usize = 16;
 
 /// A withdrawal applies only to the uploads of the user who made it, so nobody can block another user's changes.
 #[derive(Debug, Default)]
 pub(crate) struct Withdrawals {
     documents: BTreeMap<DocumentName, VecDeque<(User, Dot)>>,
-    /// The keys of `documents`, oldest first.
-    order: VecDeque<DocumentName>,
+    /// The end and the document of each withdrawal, oldest first.
+    order: VecDeque<(Time, DocumentName)>,
 }
 
 impl Withdrawals {
@@ -34,45 +39,48 @@ impl Withdrawals {
         let Some((key, user)) = cx.key_of(link, channel).zip(cx.user(link)) else {
             return;
         };
-        let Some(document) = cx.documents.get(key) else {
+        let Some(document) = cx.documents.get_mut(key) else {
             return;
         };
-        let version = document.version.clone();
-        let first = dots.iter().find(|it| version.get(it.replica) < it.seq);
         // Under a shared ID, the same dot can stand for a later change that is allowed.
-        if let Some(&dot) = first.filter(|it| !deletion::is_shared_id(it.replica)) {
-            self.insert(&document.name, (user, dot));
+        let own = dots.iter().filter(|it| !deletion::is_shared_id(it.replica));
+        for &dot in own.take(DOTS_PER_MESSAGE_MAX) {
+            let list = self.documents.entry(document.name.clone()).or_default();
+            list.push_back((user.clone(), dot));
+            self.order
+                .push_back((cx.now + LIFETIME, document.name.clone()));
         }
-        cx.clear_gap(link, key);
-        let about = channel;
+        if let Some(peer) = document.peers.get_mut(&link) {
+            (peer.gap, peer.owes_gap) = (None, true);
+        }
+        let (about, version) = (channel, document.version.clone());
         let frame = Control::Withdrawn { about, version }.encode();
         cx.outputs.send_frame(link, Some(key), frame);
+        self.forget_old(cx.now);
     }
 
-    fn insert(&mut self, name: &DocumentName, withdrawal: (User, Dot)) {
-        if !self.documents.contains_key(name) {
-            self.order.push_back(name.clone());
-        }
-        let list = self.documents.entry(name.clone()).or_default();
-        if !list.contains(&withdrawal) {
-            list.push_back(withdrawal);
-            list.drain(..list.len().saturating_sub(PER_DOCUMENT_MAX));
-        }
-        if self.order.len() > DOCUMENTS_MAX
-            && let Some(oldest) = self.order.pop_front()
+    fn forget_old(&mut self, now: Time) {
+        while let Some((end, name)) = self.order.front()
+            && (now >= *end || self.order.len() > DOTS_MAX)
         {
-            self.documents.remove(&oldest);
+            if let Some(list) = self.documents.get_mut(name).filter(|it| it.len() > 1) {
+                list.pop_front();
+            } else {
+                self.documents.remove(name);
+            }
+            self.order.pop_front();
         }
     }
 
     /// Refuses a delta that reaches the version `to` if it has a withdrawn change. Returns whether it did.
     pub(crate) fn refuse(
-        &self,
+        &mut self,
         cx: &mut Context,
         link: LinkId,
         key: DocumentKey,
         to: &VersionVector,
     ) -> bool {
+        self.forget_old(cx.now);
         let Some(document) = cx.documents.get(key) else {
             return false;
         };
