@@ -181,7 +181,7 @@ impl Trace {
         {
             if let Body::List(_) | Body::Tree(_) = state.get(id).body {
                 self.report(&place_of(state, id), None);
-                unknown.remove_run(part);
+                unknown.subtract_run(part);
             }
         }
         // No other replica can have written in an element that the delta both creates and deletes.

@@ -46,6 +46,11 @@ pub struct DotRun {
 }
 
 impl DotRun {
+    /// Returns the run of a single dot.
+    pub(crate) const fn of(start: Dot) -> Self {
+        Self { start, len: 1 }
+    }
+
     /// Given that the dot `from` corresponds to `to`, returns the run that corresponds to this one.
     pub(crate) fn translate(self, from: Dot, to: Dot) -> Self {
         let start = to.plus(self.start.seq - from.seq);
@@ -153,6 +158,13 @@ impl DotSet {
         self.insert_run(DotRun { len, ..whole });
         let (start, len) = (run.start.plus(run.len), whole.end() - run.end());
         self.insert_run(DotRun { start, len });
+    }
+
+    /// Removes those dots of a run that the set contains.
+    pub(crate) fn subtract_run(&mut self, run: DotRun) {
+        for part in self.parts_in(run).collect::<Vec<_>>() {
+            self.remove_run(part);
+        }
     }
 
     /// Returns the last run in the map that starts at or before `dot`.

@@ -108,6 +108,22 @@ fn an_edit_in_a_deleted_container_is_reported() {
 }
 
 #[test]
+fn a_repeated_deletion_of_an_element_reports_only_its_list() {
+    let [mut relay, mut ada, mut ben] = issue();
+    let tasks = write(&mut ada, 2, |edit| {
+        for _ in 0..3 {
+            edit.list("tasks").insert_child(0, Kind::Map).unwrap();
+        }
+    });
+    ben.merge(&tasks).unwrap();
+    assert_paths(&mut relay, &tasks, &["tasks"]);
+    for (doc, range) in [(&mut ada, 1..2), (&mut ben, 0..3)] {
+        let deletion = write(doc, 3, |edit| edit.list("tasks").delete(range).unwrap());
+        assert_paths(&mut relay, &deletion, &["tasks"]);
+    }
+}
+
+#[test]
 fn a_whole_state_reports_only_its_news() {
     let [mut relay, mut ada, _] = issue();
     assert_paths(&mut relay, &ada.whole(), &[]);

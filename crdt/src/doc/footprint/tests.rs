@@ -48,10 +48,6 @@ fn marking(doc: &Doc, deleted: Deleted) -> Delta {
     delta
 }
 
-fn one(start: Dot) -> DotRun {
-    DotRun { start, len: 1 }
-}
-
 fn owner_id(doc: &Doc) -> Dot {
     Dot::new(doc.replica(), 1)
 }
@@ -70,9 +66,12 @@ fn a_lone_marker_reports_its_target() {
     let mut named = edited(&doc, |edit| drop(edit.map("meta").delete("owner")));
     named.removals.clear();
     assert_paths(&mut doc.clone(), &named, &[&["meta", "owner"]]);
-    let element = Deleted::Elements(one(doc.list("tasks").id(0).unwrap()));
+    let element = Deleted::Elements(DotRun::of(doc.list("tasks").id(0).unwrap()));
     assert_paths(&mut doc.clone(), &marking(&doc, element), &[&["tasks"]]);
-    let future = marking(&doc, Deleted::Elements(one(Dot::new(doc.replica(), 99))));
+    let future = marking(
+        &doc,
+        Deleted::Elements(DotRun::of(Dot::new(doc.replica(), 99))),
+    );
     assert_paths(&mut doc, &future, &[&[]]);
 }
 
@@ -136,12 +135,12 @@ fn an_erasure_or_link_that_names_live_content_reports_it() {
     erasure
         .items
         .erasures
-        .push((Dot::new(EVE, 1), vec![one(owner_id(&doc))]));
+        .push((Dot::new(EVE, 1), vec![DotRun::of(owner_id(&doc))]));
     assert_paths(&mut doc.clone(), &erasure, &[&["meta", "owner", "id"]]);
 
     let mut link = doc.whole();
     link.to.advance(EVE, 1);
-    let (minute, runs) = (Minute::default(), vec![one(Dot::new(EVE, 1)); 2]);
+    let (minute, runs) = (Minute::default(), vec![DotRun::of(Dot::new(EVE, 1)); 2]);
     link.removals
         .insert(owner_id(&doc), Removal { minute, runs });
     assert_paths(&mut doc.clone(), &link, &[&["meta", "owner", "id"]]);
