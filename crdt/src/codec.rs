@@ -8,6 +8,7 @@ mod compact;
 mod compression;
 mod containers;
 mod delta;
+pub(crate) mod dots;
 mod entries;
 mod map_chunk;
 mod markers;
@@ -21,7 +22,7 @@ pub mod sealed;
 mod size;
 mod snapshot;
 mod validate;
-mod value;
+pub(crate) mod value;
 
 pub use crate::bytes::{DecodeError, Reader, Writer};
 pub(crate) use chunk::{build_chunk, write_chunk};

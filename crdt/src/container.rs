@@ -32,7 +32,7 @@ pub(crate) use payload::{BodyPayload, TableEntry};
 pub(crate) use payload_view::{EntriesView, PayloadView, RunsView};
 pub(crate) use rollback::SavedItem;
 pub(crate) use text::mark_positions::MarkPositions;
-pub(crate) use text::{CHUNK_REVIVALS_MAX, Revival, is_of_page};
+pub(crate) use text::{CHUNK_REVIVALS_MAX, Revival, is_of_page, parse_runs, push_dot, push_run};
 pub(crate) use text::{EMBED, EMBED_CHAR, TextBody, TextPayload, names_dots};
 pub use text::{Expand, Segment};
 pub(crate) use tree::TreeBody;

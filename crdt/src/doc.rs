@@ -11,9 +11,11 @@ mod hidden;
 mod inspect;
 mod moves;
 mod read;
+mod replay;
 mod seed;
 #[cfg(feature = "serde")]
 pub mod serde;
+mod set_aside;
 mod snapshot;
 mod text_delta;
 mod transaction;
@@ -42,7 +44,9 @@ pub use hidden::HiddenEdit;
 pub use moves::{GapMark, Lineage};
 pub use read::Conflict;
 pub use read::{CounterRef, Item, ItemRef, ListRef, MapRef, NodeRef, SetRef, TextRef, TreeRef};
+pub use replay::{Fate, Replay, Replayed};
 pub use seed::SeedError;
+pub use set_aside::SetAside;
 pub use text_delta::{DeltaError, DeltaOp};
 pub use undo::{UndoManager, UndoOptions, Undone};
 

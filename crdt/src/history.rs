@@ -1,5 +1,6 @@
 //! Optional document history: a journal of every delta, or a timeline of coarse versions.
 
+mod after_replay;
 mod compare;
 mod overlap;
 mod redact;

@@ -49,6 +49,7 @@
 //! - Rich text, movable lists and trees: [`TextEdit::mark`], [`ListEdit::move_to`], [`TreeEdit`]
 //! - Stable positions and undo: [`Cursor`], [`UndoManager`]
 //! - History: [`Doc::changes_since`], [`Journal`], [`Timeline`], [`Edit::erase`]
+//! - Judging and refusing changes: [`Doc::merge_traced`], [`Replay`], [`SetAside`]
 //! - Initial content: [`Doc::seed`]
 //! - Standalone CRDTs: [`primitives`]
 //!
@@ -83,6 +84,7 @@ pub use doc::serde;
 pub use doc::{ChangesSince, CounterEdit, CounterRef, Cursor, DeltaError, DeltaOp, Difference};
 pub use doc::{Conflict, Footprint, HiddenEdit, UndoManager, UndoOptions, Undone};
 pub use doc::{Doc, Edit, Item, ItemRef, ListEdit, ListRef, MapEdit, MapRef, NodeEdit, NodeRef};
+pub use doc::{Fate, Replay, Replayed, SetAside};
 #[doc(hidden)]
 pub use doc::{GapMark, LateEdits, Lineage};
 pub use doc::{SeedError, SetEdit, SetRef, TextDelta, TextEdit, TextRef, TreeEdit, TreeRef};

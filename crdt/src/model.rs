@@ -21,7 +21,7 @@ pub use error::{EditError, ImportError, LoadError, MergeError};
 pub(crate) use local_id::{Agent, Agents, LocalId};
 pub(crate) use mark::{Anchor, MarkSpan};
 pub use mark::{Marks, Side};
-pub(crate) use marker::{Deleted, Marker};
+pub(crate) use marker::{Deleted, Marker, NameHash};
 pub(crate) use path::KeyRef;
 pub use path::{Key, Kind, Path, PathSegment};
 pub use timestamp::{Minute, Timestamp};

@@ -7,7 +7,7 @@ use crate::causal::DotStore;
 use crate::model::{
     Dot, DotRun, DotSet, Key, Kind, Marker, PathSegment, ReplicaId, Slot, Timestamp, Value,
 };
-use crate::model::{DotSorter, VersionVector};
+use crate::model::{DotSorter, NameHash, VersionVector};
 use crate::sequence::{Content, RunItem, RunItems, Sequence};
 use crate::types::{LwwMap, MapItem, OrSet, Tally};
 use crate::util::ordered::BTreeMap;
@@ -26,6 +26,21 @@ impl TableEntry {
     pub(crate) fn slot(&self) -> Slot {
         let (kind, generation) = (self.segment.kind, self.generation);
         Slot { kind, generation }
+    }
+
+    /// Hashes the address of the containers of one kind at a key of the map with this index.
+    pub(crate) fn name_hash(table: &[Self], mut map: u32, name: &str, kind: Kind) -> u64 {
+        let mut hash = NameHash::new(name, kind);
+        while let Some(at) = map.checked_sub(1) {
+            let entry = &table[at as usize];
+            hash.add(
+                entry.segment.key.borrowed(),
+                entry.segment.kind,
+                entry.generation,
+            );
+            map = entry.parent;
+        }
+        hash.finish()
     }
 }
 

@@ -28,9 +28,9 @@ use crate::sequence::{Chars, Content, Extent, NewRun, Patch, Prebuilt, RunItems,
 use crate::types::{LwwMap, MapItem, Text};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::plain;
-pub(crate) use link::is_of_page;
+pub(crate) use link::{is_of_page, parse_runs};
 use marks::AnchorIndex;
-pub(crate) use relink::names_dots;
+pub(crate) use relink::{names_dots, push_dot, push_run};
 use revivals::Revivals;
 pub(crate) use revivals::{CHUNK_REVIVALS_MAX, Revival};
 

@@ -22,6 +22,18 @@ pub(crate) struct Anchor {
     pub(crate) side: Side,
 }
 
+impl Anchor {
+    /// Returns the position after an element, or the start for `None`.
+    pub(crate) fn after(at: Option<Dot>) -> Self {
+        let side = if at.is_some() {
+            Side::Right
+        } else {
+            Side::Left
+        };
+        Self { at, side }
+    }
+}
+
 /// The name, range and level of a formatting mark. Among overlapping marks with the same name, the highest level
 /// wins.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -11,10 +11,10 @@ use super::events::EventLog;
 use super::markers::Markers;
 use super::{ContainerId, DocState, ROOT};
 use crate::model::{
-    Address, Deleted, Dot, DotRun, DotSet, Key, KeyRef, Kind, Marker, Minute, PathSegment,
+    Address, Deleted, Dot, DotRun, DotSet, Key, KeyRef, Kind, Marker, Minute, NameHash, PathSegment,
 };
+use crate::util::ordered;
 use crate::util::ordered::{BTreeMap, BTreeSet};
-use crate::util::{hash, ordered};
 
 /// Whether a deletion hid a container or one of its ancestors when the last edit or merge ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,30 +56,15 @@ impl ContainerTree {
         }
     }
 
-    /// Hashes the address of the containers of one kind at a key. The encoding specifies this.
+    /// Hashes the address of the containers of one kind at a key.
     pub(crate) fn name_hash(&self, map: ContainerId, name: &str, kind: Kind) -> u64 {
-        let mut bytes = Vec::with_capacity(64);
-        let mut add = |key: KeyRef<'_>, kind: Kind, generation: u32| {
-            bytes.push(kind as u8);
-            bytes.extend(generation.to_le_bytes());
-            match key {
-                KeyRef::Name(name) => {
-                    bytes.extend((name.len() as u32).to_le_bytes());
-                    bytes.extend(name.as_bytes());
-                }
-                KeyRef::Element(dot) => {
-                    bytes.extend(dot.replica.get().to_le_bytes());
-                    bytes.extend(dot.seq.to_le_bytes());
-                }
-            }
-        };
-        add(name.into(), kind, 0);
+        let mut hash = NameHash::new(name, kind);
         for container in self.ancestors(map) {
             if let Some(segment) = &container.segment {
-                add(segment.key.borrowed(), segment.kind, container.generation);
+                hash.add(segment.key.borrowed(), segment.kind, container.generation);
             }
         }
-        hash(&bytes)
+        hash.finish()
     }
 
     /// Returns the generation that a path leads to: the latest linked one, or else the first that no marker covers.

@@ -23,6 +23,7 @@ mod packed_records;
 mod packed_text;
 mod primitives;
 mod regressions;
+mod replay;
 mod retype;
 mod revert;
 mod rich;

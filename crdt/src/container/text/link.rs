@@ -24,7 +24,7 @@ struct Link<'a> {
 }
 
 /// Parses runs such as `1f:7+3,20+1`. A run without a replica has that of the previous one.
-pub(super) fn parse_runs(value: &Value) -> Option<Vec<DotRun>> {
+pub(crate) fn parse_runs(value: &Value) -> Option<Vec<DotRun>> {
     let (mut runs, mut replica) = (Vec::new(), None);
     for mut run in value.as_str()?.split_terminator(',') {
         if let Some((id, rest)) = run.split_once(':') {

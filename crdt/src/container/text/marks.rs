@@ -372,7 +372,7 @@ impl AnchorIndex {
 }
 
 impl MarkSpan {
-    fn expand(&self) -> Expand {
+    pub(crate) fn expand(&self) -> Expand {
         let before = (self.start.side == Side::Right) == self.start.at.is_some();
         let after = (self.end.side == Side::Left) == self.end.at.is_some();
         match (before, after) {

@@ -109,17 +109,23 @@ impl Renamed {
 }
 
 /// Appends a run to a list that [`parse_runs`] reads.
-fn push_run(list: &mut String, DotRun { start, len }: DotRun) {
+pub(crate) fn push_run(list: &mut String, DotRun { start, len }: DotRun) {
     if !list.is_empty() {
         list.push(',');
     }
+    push_dot(list, start);
+    list.push('+');
+    list.push_str(&len.to_string());
+}
+
+/// Appends a dot in the form of a tree node's ID.
+pub(crate) fn push_dot(text: &mut String, dot: Dot) {
     for digit in (0..16).rev() {
-        let digit = (start.replica.get() >> (4 * digit)) & 0xf;
-        list.extend(char::from_digit(digit as u32, 16));
+        let digit = (dot.replica.get() >> (4 * digit)) & 0xf;
+        text.extend(char::from_digit(digit as u32, 16));
     }
-    for part in [":", &start.seq.to_string(), "+", &len.to_string()] {
-        list.push_str(part);
-    }
+    text.push(':');
+    text.push_str(&dot.seq.to_string());
 }
 
 /// Returns whether the values of the marks with this name hold dots.

@@ -69,7 +69,7 @@ impl TreeEdit<'_> {
     }
 
     /// Deletes nodes with their data, as one change.
-    pub(super) fn delete_all(&mut self, nodes: &[Dot]) -> Result<(), EditError> {
+    pub(in crate::doc) fn delete_all(&mut self, nodes: &[Dot]) -> Result<(), EditError> {
         self.0.check_writable()?;
         self.0.restore_remains(nodes);
         let dots = tree(&self.0).dots_of_nodes(nodes);

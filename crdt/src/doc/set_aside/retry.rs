@@ -1,0 +1,225 @@
+//! Makes the steps of work that is set aside again, as an ordinary edit.
+
+use super::SetAside;
+use super::skipped::UNPLACED;
+use super::step::{Step, Verb, without_erased};
+use crate::container::Body;
+use crate::doc::edit::list::list;
+use crate::doc::edit::tree::tree;
+use crate::doc::replay::Renumbering;
+use crate::doc::{CounterEdit, Doc, ListEdit, MapEdit, NodeEdit, SetEdit, TextEdit, TreeEdit};
+use crate::limits::Limit;
+use crate::model::{Dot, DotRun, EditError, Kind, MergeError, ReplicaId, Side};
+use crate::replica::Delta;
+use crate::sequence::Unit;
+use crate::state::{ROOT, Visible, check_key};
+use crate::util::ordered::BTreeMap;
+
+/// The new dots of the inserted characters, elements and nodes, by the first of their old dots.
+type NewDots = BTreeMap<Dot, DotRun>;
+
+fn first_part(new: &NewDots, run: DotRun) -> DotRun {
+    if let Some((old, new)) = new.range(..=run.start).next_back()
+        && (DotRun {
+            start: *old,
+            ..*new
+        })
+        .contains(run.start)
+    {
+        let skipped = run.start.seq - old.seq;
+        let (start, len) = (new.start.plus(skipped), run.len.min(new.len - skipped));
+        return DotRun { start, len };
+    }
+    let next = new.range(run.start..run.start.plus(run.len)).next();
+    let len = next.map_or(run.len, |it| it.0.seq - run.start.seq);
+    DotRun { len, ..run }
+}
+
+impl SetAside {
+    /// Returns the delta that makes these changes again under the unused ID `replica`, as a new edit at `now_ms`. The caller merges
+    /// it. It leaves out the changes that `doc` already has, and may be empty. O(document).
+    ///
+    /// # Errors
+    /// [`MergeError::MissingAnchors`] if a change writes in a list element or tree node that `doc` lacks,
+    /// [`MergeError::DotConflict`] if `doc` has changes of `replica`, or [`MergeError::Limit`].
+    pub fn retry(&self, doc: &Doc, replica: ReplicaId, now_ms: u64) -> Result<Delta, MergeError> {
+        let dot = Dot::new(replica, 1);
+        if doc.version().contains(dot) {
+            return Err(MergeError::DotConflict { dot });
+        }
+        let mut steps = without_erased(&self.steps, doc.inner.store().erased_dots());
+        steps.retain(|it| !doc.version().contains(it.by));
+        // A value can name a node that a later step creates. A first attempt finds the new IDs.
+        let has_nodes = steps.iter().any(|it| it.path.kind() == Kind::Tree);
+        let (mut new, mut delta) = (NewDots::new(), Delta::empty());
+        for _ in 0..=u8::from(has_nodes) {
+            let mut copy = doc.clone();
+            copy.set_replica(replica);
+            delta = self
+                .write(&mut copy, &steps, &mut new, now_ms)
+                .map_err(|error| {
+                    let anchors = Vec::new();
+                    (error.exceeded())
+                        .map_or(MergeError::MissingAnchors { anchors }, Limit::merge_error)
+                })?;
+        }
+        Ok(delta)
+    }
+
+    fn write(
+        &self,
+        doc: &mut Doc,
+        steps: &[Step],
+        new: &mut NewDots,
+        now_ms: u64,
+    ) -> Result<Delta, EditError> {
+        let erased = self.erased.difference(doc.inner.store().erased_dots());
+        let mut edit = doc.edit(now_ms);
+        edit.mix_kinds();
+        // Deletions come first, because a write of an equal value would otherwise leave the old dot to be deleted.
+        for step in steps.iter().filter(|it| it.verb <= Verb::Remove) {
+            let node = edit.at(&step.path);
+            if node.is_found() {
+                remove(node, step)?;
+            }
+        }
+        edit.delete_dots(&self.removed)?;
+        for old in steps.iter().filter(|it| it.verb > Verb::Remove) {
+            let mut step = old.clone();
+            step.renumber(&mut Renumbering::new(&|run| first_part(new, run)));
+            if step
+                .path
+                .segments()
+                .first()
+                .is_some_and(|it| it.key.is_name(UNPLACED))
+            {
+                return Err(EditError::Deleted);
+            }
+            let node = edit.at(&step.path);
+            // A skipped undo has nothing to bring back if the deletion was skipped too.
+            let is_there = match &node.state.get(node.at).body {
+                Body::Text(text) => text.chars.is_alive(old.dots.start),
+                Body::List(list) => list.is_alive(old.dots.start),
+                Body::Tree(tree) => tree.is_alive(old.dots.start),
+                _ => false,
+            };
+            if (step.verb != Verb::Insert || !is_there)
+                && let Some(start) = write(node, &step)?
+            {
+                new.insert(old.dots.start, DotRun { start, ..old.dots });
+            }
+        }
+        edit.try_erase_dots(&erased)?;
+        Ok(edit.commit())
+    }
+}
+
+/// Deletes a key, a list element or a tree node with all that it holds now. Other content is deleted by its dots.
+fn remove(node: NodeEdit<'_>, step: &Step) -> Result<(), EditError> {
+    let id = step.dots.start;
+    match (step.verb, step.path.kind()) {
+        (Verb::Delete, Kind::Map) => MapEdit(node).delete(&step.text).map(drop),
+        (Verb::Remove, Kind::List) if list(&node).by_dot(id).is_some() => {
+            let index = list(&node).index_of(id);
+            ListEdit(node).delete(index.map_or(0..0, |it| it..it + 1))
+        }
+        (Verb::Remove, Kind::Tree) if tree(&node).shape().has(id) => {
+            TreeEdit(node).delete_all(&[id])
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Makes a step that is no removal. Returns the first dot of the content if it is an insertion into a sequence.
+fn write(node: NodeEdit<'_>, step: &Step) -> Result<Option<Dot>, EditError> {
+    match (step.verb, step.path.kind()) {
+        (Verb::Set, Kind::Map) => set(MapEdit(node), step)?,
+        (Verb::Insert, Kind::Set) => SetEdit(node).add(step.value.clone())?,
+        (Verb::Add | Verb::Reach, Kind::Counter) => {
+            let amount = match &node.state.get(node.at).body {
+                Body::Counter(counter) if step.verb == Verb::Reach => {
+                    let share = step.range[0].wrapping_sub(step.range[1]).cast_signed();
+                    share.saturating_sub(counter.share(step.dots.start.replica))
+                }
+                _ => step.value.as_int().unwrap_or(0),
+            };
+            CounterEdit(node).add(amount)?;
+        }
+        (Verb::Insert | Verb::Format, Kind::Text) => return in_text(TextEdit(node), step),
+        (Verb::Insert | Verb::Move, Kind::List) => return in_list(ListEdit(node), step),
+        (Verb::Insert | Verb::Move, Kind::Tree) => return in_tree(TreeEdit(node), step),
+        _ => {}
+    }
+    Ok(None)
+}
+
+fn set(mut map: MapEdit<'_>, step: &Step) -> Result<(), EditError> {
+    let (state, is_nested) = (&map.0.state, map.0.at != ROOT);
+    let Some(kind) = step.child else {
+        return if is_nested {
+            map.set(&step.text, step.value.clone())
+        } else {
+            Err(EditError::BadPath)
+        };
+    };
+    // Roots of different kinds are unrelated.
+    if let Some(Visible::Container(there)) = state.containers.visible_at(map.0.at, &step.text)
+        && is_nested
+        && state.get(there).body.kind() != kind
+    {
+        map.delete(&step.text)?;
+    }
+    map.create(&step.text, kind)
+}
+
+fn in_text(mut text: TextEdit<'_>, step: &Step) -> Result<Option<Dot>, EditError> {
+    let [start, end] = step.anchors.map(|it| text.body().resolve(it));
+    if step.verb == Verb::Format {
+        if let Some(range) = start.zip(end).filter(|it| it.0 < it.1) {
+            check_key(&step.text)?;
+            text.put_mark_between(range, step.anchors.into(), &step.text, step.value.clone())?;
+        }
+        return Ok(None);
+    }
+    let chars = &text.body().chars;
+    let start = start.or_else(|| chars.resolve(Unit::Utf16, step.range[0] as usize).ok());
+    let offset = start.unwrap_or(chars.extent()).chars;
+    text.insert(offset, &step.text)?;
+    Ok(text.body().chars.dot_at(offset))
+}
+
+fn in_list(mut edit: ListEdit<'_>, step: &Step) -> Result<Option<Dot>, EditError> {
+    let (body, id) = (list(&edit.0), step.dots.start);
+    let after = |left| body.edge_of(left, Side::Right);
+    let index = step.anchors[0].at.map_or(Some(0), after);
+    let index = index.unwrap_or(step.range[0] as usize).min(body.len());
+    if step.verb == Verb::Move {
+        if let Some(from) = body.index_of(id) {
+            edit.move_to(from, index - usize::from(from < index))?;
+        }
+        return Ok(None);
+    }
+    match step.child {
+        Some(kind) => drop(edit.insert_child(index, kind)?),
+        None => edit.insert(index, step.value.clone())?,
+    }
+    Ok(list(&edit.0).get(index).map(|it| it.0))
+}
+
+fn in_tree(mut edit: TreeEdit<'_>, step: &Step) -> Result<Option<Dot>, EditError> {
+    let (shape, id) = (tree(&edit.0).shape(), step.dots.start);
+    let parent = step.anchors[1].at.filter(|&it| shape.has(it));
+    let is_move = step.verb == Verb::Move;
+    let mut siblings = shape.children(parent).to_vec();
+    siblings.retain(|&it| it != id);
+    let after = |left| Some(siblings.iter().position(|&it| it == left)? + 1);
+    let index = step.anchors[0].at.map_or(Some(0), after);
+    let index = index.unwrap_or(step.range[0] as usize).min(siblings.len());
+    if !is_move {
+        return edit.create(parent, index).map(Some);
+    }
+    if shape.has(id) && !shape.is_within(parent, id) {
+        edit.move_to(id, parent, index)?;
+    }
+    Ok(None)
+}
