@@ -16,6 +16,7 @@ pub(crate) mod list;
 pub(crate) mod map;
 pub(crate) mod moves;
 pub(crate) mod observe;
+pub(crate) mod refused;
 pub(crate) mod set;
 pub(crate) mod snapshot;
 pub(crate) mod text;

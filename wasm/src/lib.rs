@@ -27,6 +27,7 @@ pub use bindings::client::{
 };
 pub use bindings::device::{destroy_stored, list_stored, list_unsent, upload_unsent, wipe_stored};
 pub use bindings::document::{RawDocument, on_panic, open_with};
+pub use bindings::refused::{on_refused, retain_client};
 pub use bindings::verification::{check_stored_login, verify_login};
 pub use bindings::workspace::{RawCall, RawWorkspace, open_workspace};
 pub use platform::error::Failure;

@@ -18,7 +18,7 @@ use crate::command::{Command, Notice};
 use crate::comparison::{Comparison, Epoch};
 use crate::comparison_state::ComparisonState;
 use crate::outbox::OutboxEntry;
-use crate::problem::{Impact, MergeRefusal, is_over_capacity};
+use crate::problem::{Impact, MergeRefusal, is_over_capacity, leaves_document};
 use crate::progress::{Access, Acks, Fault, LocalCopy, Progress};
 use crate::scheduler::Scheduler;
 use crate::session::{Call, Session, earliest};
@@ -141,6 +141,11 @@ impl Core {
                                 .on_refusal(&self.session, now, (link, name), error);
                             Impact::None
                         }
+                        None if self.session.sets_aside
+                            && leaves_document(error, link.is_some()) =>
+                        {
+                            Impact::None
+                        }
                         None => self.on_fault(name, error),
                     };
                     return Some(command);
@@ -150,7 +155,7 @@ impl Core {
         }
     }
 
-    fn on_fault(&mut self, name: &DocumentName, error: ProtocolError) -> Impact {
+    pub(crate) fn on_fault(&mut self, name: &DocumentName, error: ProtocolError) -> Impact {
         let is_limit = error.code == ErrorCode::LimitDocuments;
         if is_limit
             && self
@@ -446,6 +451,26 @@ impl Core {
         if let Some(progress) = self.session.update(name) {
             progress.is_loaded = true;
         }
+    }
+
+    /// Leaves it to the driver to act on the refusals that [leave their document](leaves_document).
+    pub(crate) fn set_aside_refusals(&mut self) {
+        self.session.sets_aside = true;
+    }
+
+    /// Retries an open document's refused upload at this time.
+    pub(crate) fn retry_upload(&mut self, name: &DocumentName, at: Time) {
+        self.session.node.retry_upload_at(name, at);
+    }
+
+    /// Queues a step of a [withdrawal](Node::withdraw).
+    pub(crate) fn call(&mut self, call: Call) {
+        self.session.call(call);
+    }
+
+    /// See [`Session::was_acknowledged`].
+    pub(crate) fn was_acknowledged(&self, name: &DocumentName, dot: Dot) -> bool {
+        self.session.was_acknowledged(name, dot)
     }
 
     /// Makes all changes of an open document count as unsent again.

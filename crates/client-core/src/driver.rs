@@ -41,11 +41,14 @@ mod outbox;
 mod probe;
 mod provenance;
 mod recovery;
+mod refused;
 mod removal;
 mod repair;
+mod replacement;
 mod restart;
 mod retained;
 mod saving;
+mod set_aside;
 mod setup;
 mod tasks;
 mod timers;
@@ -77,6 +80,7 @@ pub use self::options::{Follow, Options};
 pub use self::outbox::{has_local_changes, marks_empty_copy};
 use self::probe::Probes;
 use self::provenance::Provenance;
+pub use self::refused::{RefusedWork, Selection};
 pub use self::removal::{Removal, RemovalKind};
 pub use self::restart::Restart;
 pub use self::retained::Process;
@@ -115,6 +119,8 @@ pub struct Driver<S: Shell> {
     provenance: Provenance,
     /// The login that the client uses once a relay has accepted it.
     unverified: RefCell<Option<Login>>,
+    /// The document and the refusal of each commit that was set aside since the client started.
+    set_aside: RefCell<Vec<(DocumentName, S::Error)>>,
     storage: StorageState<S>,
     lifetime: Lifetime,
     timers: Timers,
@@ -134,6 +140,7 @@ impl<S: Shell> Driver<S> {
         options.settings.has_relay = !setup.relays.is_empty();
         let mut core = Core::new(config, options.settings);
         core.set_root_queries(!options.has_outbox());
+        core.set_aside_refusals();
         Self {
             shell,
             core: RefCell::new(core),
@@ -152,6 +159,7 @@ impl<S: Shell> Driver<S> {
             probes: Probes::default(),
             provenance: Provenance::default(),
             unverified: RefCell::default(),
+            set_aside: RefCell::default(),
             storage: StorageState::default(),
             lifetime: Lifetime::default(),
             timers: Timers::default(),

@@ -11,8 +11,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use driftwood_crdt::{
-    Changes, Delta, Doc, EditError, Journal, JournalError, LoadError, MergeError, VersionVector,
+    Changes, Delta, Doc, EditError, Journal, JournalError, LoadError, MergeError, Replay,
+    VersionVector,
 };
+
+use crate::refused::NewCopy;
 
 /// The number of deltas in a [`Backlog`] at which a short journal is stored.
 const BACKLOG_MIN: usize = 1_024;
@@ -55,6 +58,20 @@ pub fn resume_from(
             let journal = own.unwrap_or_else(|| Journal::new(doc));
             Ok((journal, other.and_then(Result::err)))
         }
+    }
+}
+
+/// Returns the journal of a copy that has lost a refused commit. It keeps the stored versions from before that commit.
+pub fn restart(stored: Option<&[u8]>, new: &NewCopy) -> Journal {
+    let mut doc = new.base.clone();
+    for commit in &new.commits {
+        let _it_was_merged_before = doc.merge_without_events(commit);
+    }
+    let total = || Replay::new(new.base.version(), new.plan.refused, 0);
+    let replay = Replay::decode(&new.plan.replay).unwrap_or_else(|_| total());
+    match stored.map(Journal::from_bytes) {
+        Some(Ok(journal)) => journal.after_replay(&replay, &doc),
+        _ => Journal::new(&doc),
     }
 }
 

@@ -46,6 +46,8 @@ pub mod journal;
 mod outbox;
 mod problem;
 mod progress;
+#[doc(hidden)]
+pub mod refused;
 pub mod restore;
 mod scheduler;
 mod session;

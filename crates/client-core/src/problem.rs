@@ -45,6 +45,31 @@ pub fn is_over_capacity(code: ErrorCode) -> bool {
     )
 }
 
+/// Returns whether an upload was refused for a reason that waiting cannot end. `is_from_link` is whether the error concerns a link.
+pub(crate) fn leaves_document(error: ProtocolError, is_from_link: bool) -> bool {
+    use ErrorCode as E;
+    let is_final = matches!(
+        error.code,
+        E::RULE_REFUSED
+            | E::LimitDelta
+            | E::LimitDepth
+            | E::LimitKey
+            | E::LimitValue
+            | E::LimitCounter
+    );
+    // A client reports the limits that a download exceeds with the same codes.
+    is_final && (error.reporter == Reporter::Peer || !is_from_link)
+}
+
+/// Returns whether an upload was refused for a reason that may end, so that its changes stay until the app gives them up.
+pub(crate) fn stays_in_document(code: ErrorCode) -> bool {
+    is_over_capacity(code)
+        || matches!(
+            code,
+            ErrorCode::Forbidden | ErrorCode::Purged | ErrorCode::LimitReplicas
+        )
+}
+
 /// Why a document rejected a delta, in the protocol's terms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MergeRefusal {

@@ -17,8 +17,8 @@ use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::Cipher;
 use driftwood_sync::{
-    Config, DocumentName, DocumentUpload, Event, Input, Keep, LinkId, LinkKind, Liveness, Node,
-    Output, Time, WorkspaceEntry,
+    Config, DocumentName, DocumentUpload, ErrorCode, Event, Input, Keep, LinkId, LinkKind,
+    Liveness, Node, Output, Time, WorkspaceEntry,
 };
 
 use self::deferral::Deferred;
@@ -43,6 +43,9 @@ pub(crate) enum Call {
     JobDone(DocumentName, bool),
     RequeueJobs(Vec<DocumentName>),
     WithdrawAcks(DocumentName),
+    Withdraw(DocumentName, Vec<Dot>),
+    DownloadAgain(DocumentName),
+    ResumeUpload(DocumentName, Option<ErrorCode>),
     StateTime(LinkId, Time),
     CheckLinks,
     Probe(u64),
@@ -86,6 +89,8 @@ pub(crate) struct Session {
     pub(crate) has_made_room: bool,
     /// Whether the empty prefix stands for all stored documents, and not only for those of a workspace.
     pub(crate) has_root_queries: bool,
+    /// Whether the driver sets aside the changes that [leave their document](crate::problem::leaves_document).
+    pub(crate) sets_aside: bool,
     /// Whether the token has changed since the connections were last confirmed.
     pub(crate) awaits_rights: bool,
     /// The number of [probes](Node::probe) that have been requested.
@@ -116,6 +121,7 @@ impl Session {
             refused: BTreeSet::new(),
             has_made_room: false,
             has_root_queries: false,
+            sets_aside: false,
             awaits_rights: false,
             probes: 0,
             links: Vec::new(),
@@ -200,6 +206,9 @@ impl Session {
             Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
             Call::RequeueJobs(names) => keep(&mut node.requeue_workspace_jobs(now, &names)),
             Call::WithdrawAcks(name) => keep(&mut node.withdraw_acks(now, &name)),
+            Call::Withdraw(name, dots) => keep(&mut node.withdraw(now, &name, &dots)),
+            Call::DownloadAgain(name) => keep(&mut node.download_again(now, &name)),
+            Call::ResumeUpload(name, code) => keep(&mut node.resume_upload(now, &name, code)),
             Call::StateTime(link, time) => keep(&mut node.state_time(now, link, time)),
             Call::SetCipher(scope, cipher) => keep(&mut node.set_cipher(now, &scope, cipher)),
             Call::SetOverwrites(name, is_set) => keep(&mut node.set_overwrites(now, &name, is_set)),

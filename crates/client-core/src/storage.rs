@@ -39,5 +39,6 @@ pub mod queries;
 pub mod record;
 pub mod removal;
 pub mod replica_pool;
+pub mod set_aside;
 pub mod store;
 pub mod view;

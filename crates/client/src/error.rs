@@ -237,6 +237,12 @@ impl From<driver::Error<Self>> for Error {
                 value: 0,
                 reporter: Reporter::Here,
             }),
+            E::SetAside(code, _) => Self::Protocol(ProtocolError {
+                code,
+                value: 0,
+                reporter: Reporter::Peer,
+            }),
+            E::NoRefusedWork(name) | E::NotSetAside(name) => Self::NotFound(name),
             E::Unreadable(cause)
             | E::OutboxUnreadable(cause)
             | E::UploadFailed(_, cause)

@@ -112,7 +112,7 @@ pub(super) async fn configured_client(selection: Selection) -> Result<Rc<Client>
 pub struct RawClient(Weak<Client>);
 
 impl RawClient {
-    fn of(client: &Client) -> JsValue {
+    pub(super) fn of(client: &Client) -> JsValue {
         let create = || Self(client.weak()).into();
         client.js_handle.get_or_init(create).clone()
     }

@@ -373,8 +373,11 @@ impl RawDocument {
     }
 
     /// Whether the edit that returned the number `receipt` is saved at a durability level: 0 local, 1 relay, 2 replicated.
+    ///
+    /// # Errors
+    /// The refusal for which the edit was set aside.
     #[wasm_bindgen(js_name = isSaved)]
-    pub fn is_saved(&self, level: u8, receipt: f64) -> bool {
+    pub fn is_saved(&self, level: u8, receipt: f64) -> Result<bool, Failure> {
         self.is_saved_at(level, &|level| self.0.is_saved(level, receipt))
     }
 
@@ -387,16 +390,23 @@ impl RawDocument {
     /// Whether a version is saved at a level.
     ///
     /// # Errors
-    /// `BAD_BYTES`.
+    /// `BAD_BYTES`, or the refusal for which one of its changes was set aside.
     #[wasm_bindgen(js_name = isVersionSaved)]
     pub fn is_version_saved(&self, level: u8, version: &[u8]) -> Result<bool, Failure> {
         let version = VersionVector::decode(version)?;
-        Ok(self.is_saved_at(level, &|level| self.0.is_version_saved(level, &version)))
+        if self::level(level) != Level::Local {
+            self.0.check_version(&version)?;
+        }
+        self.is_saved_at(level, &|level| Ok(self.0.is_version_saved(level, &version)))
     }
 
-    fn is_saved_at(&self, level: u8, is_saved: &dyn Fn(Level) -> bool) -> bool {
+    fn is_saved_at(
+        &self,
+        level: u8,
+        is_saved: &dyn Fn(Level) -> Result<bool, Failure>,
+    ) -> Result<bool, Failure> {
         let level = self::level(level);
-        is_saved(level) && (!self.0.awaits_disk(level) || is_saved(Level::Local))
+        Ok(is_saved(level)? && (!self.0.awaits_disk(level) || is_saved(Level::Local)?))
     }
 
     /// Starts the writes that wait for a retry. Returns the argument of [`Self::check_save`].

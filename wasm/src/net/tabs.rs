@@ -39,8 +39,10 @@ thread_local! {
 /// A message to all tabs of a namespace.
 #[derive(serde::Serialize)]
 pub(crate) enum Notice {
-    /// Stored copies were removed. The text is an encoded entry of the removal log.
+    /// Stored copies were removed. The text is an encoded entry of the removal log, with an empty plan if it has one.
     Removed(String),
+    /// The refused work of the named document has changed.
+    Refused(String),
     /// The stored copies of the named documents have changed.
     Written(Vec<String>),
     /// A tab leaves before its last writes have ended, so no [`Self::Written`] will name them.
@@ -106,6 +108,7 @@ impl FromJs for Notice {
         }
         field(notice, "Removed")
             .map(Self::Removed)
+            .or_else(|| field(notice, "Refused").map(Self::Refused))
             .or_else(|| field(notice, "Encrypted").map(Self::Encrypted))
             .or_else(|| field(notice, "Rotation").map(Self::Rotation))
             .or_else(|| field(notice, "KeyUse").map(Self::KeyUse))

@@ -182,6 +182,7 @@ impl From<ProtocolError> for Failure {
 }
 
 impl From<driver::Error<Self>> for Failure {
+    #[expect(clippy::too_many_lines, reason = "one arm for each error")]
     fn from(error: driver::Error<Self>) -> Self {
         use driver::Error as E;
         let not_uploaded = |what: &str, cause: Self| {
@@ -249,6 +250,17 @@ impl From<driver::Error<Self>> for Failure {
             E::Forbidden(name) => {
                 let message = format!("this user has no write access to \"{name}\"");
                 return Self::new("FORBIDDEN", message);
+            }
+            E::SetAside(code, message) => return Self::new(code.as_str(), message),
+            E::NoRefusedWork(_) => (
+                "INVALID_ARGUMENT",
+                "this refused work was already retried or dropped",
+            ),
+            E::NotSetAside(name) => {
+                let message = format!(
+                    "the refused work stays in \"{name}\", because taking it out needs a relay connection"
+                );
+                return Self::new("OFFLINE", message);
             }
             E::Unreadable(cause) => return Self::new("STORAGE_UNAVAILABLE", cause.message),
             E::OutboxUnreadable(cause) => {

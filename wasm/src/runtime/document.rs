@@ -32,7 +32,7 @@ use driftwood_client_core::storage::loading::{self, Loaded};
 use driftwood_client_core::storage::record::Format;
 use driftwood_client_core::storage::store::Store;
 use driftwood_client_core::undo::UndoManagers;
-use driftwood_crdt::{Delta, Doc, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId};
+use driftwood_crdt::{Delta, Doc, Dot, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId};
 use driftwood_sync::Level;
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
@@ -538,25 +538,34 @@ impl Document {
         true
     }
 
-    /// Whether the edit that returned the number `receipt` is saved at a durability level.
-    pub(crate) fn is_saved(&self, level: Level, receipt: f64) -> bool {
-        self.last_dot(receipt).is_some_and(|(replica, seq)| {
-            let saved = self.progress().saved(level).get(replica);
-            seq <= if self.is_in_doubt(level) { 0 } else { saved }
-        })
+    /// Whether the edit that returned the number `receipt` is saved at a durability level. One that was set aside is stored with its entry.
+    ///
+    /// # Errors
+    /// The refusal for which it was set aside, unless the level is `Local`.
+    pub(crate) fn is_saved(&self, level: Level, receipt: f64) -> Result<bool, Failure> {
+        match self.last_dot(receipt) {
+            Some(Ok(Dot { replica, seq })) => {
+                let saved = self.progress().saved(level).get(replica);
+                Ok(seq <= if self.is_in_doubt(level) { 0 } else { saved })
+            }
+            Some(Err(_)) if level == Level::Local => Ok(self.persistent.get()),
+            Some(Err(refusal)) => Err(refusal),
+            None => Ok(false),
+        }
     }
 
     /// Whether the document was replaced with a relay's state that lacks that edit.
     pub(crate) fn is_discarded(&self, receipt: f64) -> bool {
-        let lacks = |(replica, seq)| self.version().get(replica) < seq;
+        let lacks = |dot: Dot| self.version().get(dot.replica) < dot.seq;
         !self.seeding.get()
-            && self.last_dot(receipt).is_some_and(lacks)
+            && self.last_dot(receipt).is_some_and(|it| it.is_ok_and(lacks))
             && self.progress().is_loaded
     }
 
-    fn last_dot(&self, receipt: f64) -> Option<(ReplicaId, u64)> {
+    fn last_dot(&self, receipt: f64) -> Option<Result<Dot, Failure>> {
         let (index, seq) = parse_receipt(receipt)?;
-        Some((*self.ids.borrow().used().get(index)?, seq))
+        let replica = *self.ids.borrow().used().get(index)?;
+        Some(self.locate(Dot { replica, seq }))
     }
 }
 

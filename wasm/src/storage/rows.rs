@@ -68,10 +68,11 @@ pub(super) fn row(key: Key, value: JsValue) -> Row {
             all: field(&value, "all")?,
             copies: field(&value, "copies")?,
             is_discard: field(&value, "is_discard")?,
+            plan: None,
         })
     };
     match (key.text(0) == removal::SECTION).then(entry).flatten() {
-        Some(removal) => (key, removal.encode().as_bytes().into()),
+        Some(removal) => (key, (*removal.encode()).into()),
         None => (key, value_from_js(value)),
     }
 }

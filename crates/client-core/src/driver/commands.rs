@@ -1,5 +1,6 @@
 //! Executes the commands of the core.
 
+use driftwood_crdt::{Delta, Dot, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, ProtocolError};
 
 use super::io::{Content as _, Event, HostEvent, Record, Shell, Stage, Write};
@@ -29,11 +30,17 @@ impl<S: Shell> Driver<S> {
                 self.disconnected(link);
             }
             Command::Merge {
-                document, delta, ..
+                document,
+                delta,
+                link,
             } => {
                 let Some(document) = self.document(&document) else {
                     return;
                 };
+                if self.relay_of(link).is_none() && document.brings_refused_commit(&delta) {
+                    document.merge_stored_soon();
+                    return (self.core_mut()).refuse(ErrorCode::RULE_REFUSED.into(), None);
+                }
                 match document.merge_remote(&delta) {
                     Ok(()) => document.report_hidden_edits(),
                     Err(refusal) => self.core_mut().refuse(refusal, None),
@@ -50,6 +57,10 @@ impl<S: Shell> Driver<S> {
                     return;
                 };
                 document.emit(Event::Status);
+                document.keep_commit(&delta, is_unsent);
+                if self.options.settings.has_relay && Delta::is_erasing(&delta) {
+                    document.erase_from_entries(&delta);
+                }
                 if document.persistent.get() {
                     let (delta, from, to) = (&delta, &from, &to);
                     document.store_record(Write::Delta { delta, from, to });
@@ -66,22 +77,11 @@ impl<S: Shell> Driver<S> {
                 document.repair_soon();
             }
             Command::Export {
-                document: name,
+                document,
                 link,
                 since,
                 anchors,
-            } => {
-                if let Some(document) = self.document(&name) {
-                    document.commit();
-                    let is_sealed = document.is_encrypted() && self.relay_of(link).is_some();
-                    let (version, deltas) = if is_sealed {
-                        document.export_with_anchors(&since)
-                    } else {
-                        document.export(&since, &anchors)
-                    };
-                    self.core_mut().exported(&name, link, version, deltas);
-                }
-            }
+            } => self.export(&document, link, since, &anchors),
             Command::ReadOutbox => self.read_outbox(),
             Command::Load { document, goal } => self.load_in_background(document, goal),
             Command::Unload { document, goal } => self.unload(&document, goal),
@@ -106,6 +106,23 @@ impl<S: Shell> Driver<S> {
                 shell.on(HostEvent::Notice(notice));
             }
         }
+    }
+
+    fn export(&self, name: &DocumentName, link: LinkId, since: VersionVector, anchors: &[Dot]) {
+        let Some(document) = self.document(name) else {
+            return;
+        };
+        document.commit();
+        let is_upload = self.relay_of(link).is_some();
+        if is_upload && anchors.is_empty() && document.sends_singly() {
+            return document.export_singly(link, since);
+        }
+        let (version, deltas) = if is_upload && document.is_encrypted() {
+            document.export_with_anchors(&since)
+        } else {
+            document.export(&since, anchors)
+        };
+        self.core_mut().exported(name, link, version, deltas);
     }
 
     fn act_on(&self, notice: &Notice) {
@@ -161,6 +178,15 @@ impl<S: Shell> Driver<S> {
                     document.on_erasure_crossed(version.clone());
                 }
             }
+            Notice::Event(
+                event @ (NodeEvent::Refusal { document, .. }
+                | NodeEvent::Withdrawn { document, .. }
+                | NodeEvent::Downloaded { document, .. }),
+            ) => {
+                if let Some(document) = self.document(document) {
+                    document.on_withdrawal_event(event);
+                }
+            }
             Notice::Event(NodeEvent::Liveness) => self.emit_all(&Event::Status),
             Notice::Event(NodeEvent::LoginAccepted { link }) if self.options.confirms_refusals => {
                 self.on_login_accepted(*link);
@@ -210,6 +236,14 @@ impl<S: Shell> Driver<S> {
         // Tabs have no login. One refuses another if the browser has dropped the first message between them, or if one is
         // outdated, which that tab learns from its relay.
         let is_between_tabs = link.is_some() && relay.is_none();
+        if is_between_tabs && error.code == ErrorCode::RULE_REFUSED {
+            // One of the two tabs has missed that a commit was set aside.
+            let client = self.shell();
+            return self.spawn(async move { _ = client.apply_removals().await });
+        }
+        if let Some(document) = document.as_ref().filter(|_| !is_between_tabs) {
+            document.on_refusal(error, link.is_some(), impact);
+        }
         match (impact, relay) {
             (Impact::None, _) => return,
             (Impact::Login, _) if is_between_tabs => return,

@@ -9,6 +9,8 @@ use driftwood_sync::{DocumentName, ErrorCode, Input, Level};
 
 use super::drafts::Draft;
 use super::io::{Content as _, Event, Shell};
+use super::replacement::Outcome;
+use super::set_aside::Refusals;
 use super::{Owner, State};
 use crate::account::Destination;
 use crate::command::Command;
@@ -67,6 +69,9 @@ pub struct Document<S: Shell> {
     pub(super) replacement: Cell<Option<Vec<u8>>>,
     /// The exports to relays that wait, while that state is being downloaded.
     pub(super) held_exports: RefCell<Option<Vec<Command>>>,
+    pub(super) refusals: Refusals,
+    /// What each refusal has done to this instance's changes, oldest first.
+    pub(super) outcomes: RefCell<Vec<Outcome<S::Error>>>,
 }
 
 /// A document's connection and sync state.
@@ -130,6 +135,8 @@ impl<S: Shell> Document<S> {
             origin: RefCell::default(),
             replacement: Cell::new(None),
             held_exports: RefCell::default(),
+            refusals: Refusals::default(),
+            outcomes: RefCell::default(),
         }
     }
 
@@ -185,9 +192,12 @@ impl<S: Shell> Document<S> {
         self.client.input(Input::Local { document, delta });
     }
 
-    /// Returns whether a local delta need not be encoded, because the document is neither stored nor linked to a peer.
+    /// Returns whether a local delta need not be encoded, because the document is not stored, and has neither a peer nor a relay.
+    /// A relay may need the commits one by one.
     pub fn is_alone(&self) -> bool {
-        !self.persistent.get() && !self.client.has_links()
+        !(self.persistent.get()
+            || self.client.options.settings.has_relay
+            || self.client.has_links())
     }
 
     /// Reports the new version of a document that [is alone](Self::is_alone).
@@ -196,9 +206,8 @@ impl<S: Shell> Document<S> {
         client.core_mut().applied(&self.name, &content.version());
         content.emit(Event::Status);
         client.note_written(&self.name);
-        // Only uploads and workspaces act on the version. Otherwise the report stays queued, ahead of the next input.
-        let is_awaited =
-            client.options.settings.has_relay || !client.workspaces.borrow().is_empty();
+        // Only workspaces act on the version. Otherwise the report stays queued, ahead of the next input.
+        let is_awaited = !client.workspaces.borrow().is_empty();
         if is_awaited || client.is_suspended() || client.core().has_backlog() {
             client.pump();
         }
@@ -214,6 +223,8 @@ impl<S: Shell> Document<S> {
 
     /// Returns whether a version is saved at a level.
     pub fn is_version_saved(&self, level: Level, version: &VersionVector) -> bool {
+        let successor = self.successor(version).filter(|_| level == Level::Local);
+        let version = successor.as_ref().unwrap_or(version);
         version.is_empty()
             || !self.is_in_doubt(level) && self.progress().saved(level).includes(version)
     }

@@ -216,6 +216,7 @@ impl<S: Shell> Driver<S> {
             document.merge_stored_soon();
         }
         self.core_mut().stored(name, &version);
+        document.forget_safe_commits();
         document.emit(Event::Status);
         self.pump();
         document.on(Stage::Stored);
@@ -290,7 +291,9 @@ impl<S: Shell> Document<S> {
         let (journal, version) = (content.store_journal(), content.version().clone());
         let failures = client.begin_storage_wait();
         while !(self.is_version_saved(Level::Local, &version) && client.has_written(journal)) {
-            if !self.is_open() || !content.version().includes(&version) {
+            let is_held =
+                content.version().includes(&version) || self.successor(&version).is_some();
+            if !(self.is_open() && is_held) {
                 // Another client has removed the copy meanwhile.
                 return Ok(());
             }

@@ -1,6 +1,6 @@
 //! The failures that the driver itself detects. Each shell words them for its app.
 
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, ErrorCode};
 
 /// A failure of the driver. `E` is the shell's error.
 #[derive(Clone, Debug)]
@@ -33,6 +33,12 @@ pub enum Error<E> {
     Expired(DocumentName),
     /// The user may not change the document.
     Forbidden(DocumentName),
+    /// A relay has refused the change, which has left the document. The text is the rule's message, or explains the code.
+    SetAside(ErrorCode, String),
+    /// The document has no refused work with that ID. It was retried or dropped meanwhile.
+    NoRefusedWork(DocumentName),
+    /// Refused work stays in the document, because no relay has sent the document's state.
+    NotSetAside(DocumentName),
     /// The stored copy cannot be read.
     Unreadable(E),
     /// The device may have a copy that it cannot read, so the document in memory may lack its content.

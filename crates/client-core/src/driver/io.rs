@@ -20,13 +20,14 @@ use driftwood_sync::{
     WorkspaceEntry,
 };
 
-use super::{Document, Driver, Error, Lease, Login, Owner, Setup, Workspace};
+use super::{Document, Driver, Error, Lease, Login, Owner, RefusedWork, Setup, Workspace};
 use crate::account::Destination;
 use crate::command::Notice;
 use crate::comparison_state::ComparisonState;
 use crate::identity::Trust;
 use crate::problem::MergeRefusal;
 use crate::progress::Acks;
+use crate::refused::{NewCopy, StoredCommits};
 
 /// A client's environment, and the types of its open documents and workspaces.
 pub trait Shell: Network + Storage + Deref<Target = Driver<Self>> {
@@ -95,6 +96,8 @@ pub enum HostEvent<'a> {
     UnstorableChange,
     /// All documents have moved to another replica ID. The name is that of the document that showed a fork.
     LeaseReplaced(Option<DocumentName>),
+    /// The [refused work](Driver::refused) of a document has changed, so other tabs must read it again. A new entry is included.
+    Refused(&'a DocumentName, Option<&'a RefusedWork>),
     /// The client has shut down. If it leaves unsent changes, the shell starts one with this setup after [`Restart::delay`], unless
     /// the app starts a client of the [same account](Setup::is_same_account) first.
     ///
@@ -197,6 +200,9 @@ pub enum Record<'a> {
     Related(&'a str),
     /// An outbox entry with its key.
     Outbox(&'a DocumentName, &'a Rc<str>, &'a Destination),
+    /// An encoded [entry of refused work](crate::refused::Entry) with its ID, or with `None` its deletion. It must become durable
+    /// together with the deltas that are queued right after it.
+    Refused(&'a DocumentName, u64, Option<&'a [u8]>),
 }
 
 /// The result of [`Storage::find`].
@@ -422,6 +428,35 @@ pub trait Storage: Host {
         Ok(Vec::new())
     }
 
+    /// Reads the records of a copy after its queued writes. It may leave out those that `since` includes.
+    async fn read_commits(
+        &self,
+        name: &DocumentName,
+        owner: Owner,
+        since: &VersionVector,
+    ) -> Result<StoredCommits, Self::Error> {
+        Ok(StoredCommits::default())
+    }
+
+    /// Replaces a copy, deletes its [blocked entry](crate::refused::BLOCKED), [renumbers](NewCopy::renumber) the
+    /// others and adds the new one, all or nothing. Every client that has the copy open must call [`Driver::on_copy_replaced`]
+    /// before it stores to it again, and this one before this returns.
+    ///
+    /// Returns `false`, with nothing written, if the copy has changes that the plan does not know.
+    async fn replace_copy(&self, copy: NewCopy) -> Result<bool, Self::Error> {
+        Ok(false)
+    }
+
+    /// Returns the [refused dots](crate::refused::Plan::refused) of a copy's replacements, if other tabs may still hold them.
+    fn refused_dots(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Dot> {
+        Vec::new()
+    }
+
+    /// Reads the entries of [`Record::Refused`] of a user and of the guest, after the queued writes.
+    async fn read_refused(&self, user: Owner) -> Result<Vec<(DocumentName, Vec<u8>)>, Self::Error> {
+        Ok(Vec::new())
+    }
+
     /// Applies the removals by other clients.
     async fn apply_removals(&self) -> Result<(), Self::Error> {
         Ok(())
@@ -503,8 +538,10 @@ pub enum Event<E> {
     Evicted(E),
     /// A concurrent deletion has hidden an edit of this device. The app must learn of it even if the document is closed.
     EditHidden(HiddenEdit),
-    /// The document is about to be emptied.
+    /// The document is about to be emptied, because its unsent changes are discarded.
     Resetting,
+    /// The document is about to be emptied and filled again, without a refused commit. Waits for other changes go on.
+    Restarting,
     /// The token was replaced by one with this [`Login::identity`].
     Identity(String),
 }
@@ -572,6 +609,12 @@ pub trait Content<S: Shell>: Deref<Target = Document<S>> + 'static {
     /// Replaces the content with an encoded state, or with nothing. Returns whether the state was merged.
     fn replace(&self, state: Option<&[u8]>) -> bool {
         false
+    }
+
+    /// Replaces the content with a copy that [`Storage::replace_copy`] has written.
+    fn restart(&self, decoded: S::Decoded) -> Result<(), S::Error> {
+        self.replace(None);
+        self.merge_decoded(decoded)
     }
 
     /// Returns the content for a background document that finishes the upload, unless it is too large to keep.

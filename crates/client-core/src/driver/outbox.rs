@@ -132,6 +132,8 @@ impl<S: Shell> Document<S> {
                 client.set_deadline(&client.timers.acks, delay);
             }
         }
+        self.forget_safe_commits();
+        self.end_blocked();
         self.content().emit(Event::Status);
         client.wake_workspaces();
     }

@@ -18,6 +18,8 @@ pub enum RemovalKind {
     Wipe,
     /// It removes one document's unsent changes. The open document restarts from the relay's state.
     DiscardUnsent,
+    /// It replaces one document's copy with one that lacks a refused commit. [`Driver::on_copy_replaced`] follows.
+    SetAside,
 }
 
 /// The removal of some local copies.
@@ -52,7 +54,9 @@ impl<S: Shell> Driver<S> {
         }
         if persistent {
             self.storage.removals.set(self.storage.removals.get() + 1);
-            self.remove_drafts(removal);
+            if removal.kind() != RemovalKind::SetAside {
+                self.remove_drafts(removal);
+            }
         }
         self.remove_from_workspaces(removal.kind(), persistent);
         let mut documents = self.documents_under(removal);
@@ -62,6 +66,7 @@ impl<S: Shell> Driver<S> {
         }
         for document in documents {
             match removal.kind() {
+                RemovalKind::SetAside => {}
                 RemovalKind::DiscardUnsent => document.reset(),
                 RemovalKind::Destroy | RemovalKind::Wipe => document.evict(Error::Destroyed),
             }
@@ -125,21 +130,29 @@ impl<S: Shell> Document<S> {
         self.replacement.set(Some(state));
     }
 
-    /// Empties the document in place and syncs it again.
-    fn reset(&self) {
-        let (client, content) = (&self.client, self.content());
+    /// Stops syncing the document, whose content is about to be replaced. The caller attaches it again, and then
+    /// [releases](crate::Core::release) it.
+    pub(super) fn leave_content(&self, event: Event<S::Error>) {
+        let content = self.content();
         // The core forgets a closed document that nothing holds, and would then never close a background document again.
-        client.core_mut().acquire(&self.name, Goal::Upload);
+        self.client.core_mut().acquire(&self.name, Goal::Upload);
         self.detach();
         content.commit();
-        content.emit(Event::Resetting);
-        // Another copy may have seen the discarded dots, so their replica IDs must not write again.
+        content.emit(event);
+        // Another copy may have seen the dots that are lost, so their replica IDs must not write again.
         self.restart_ids();
         self.has_metadata.set(false);
         self.origin.take();
         self.outbox.take();
         self.foreign_entries.take();
         self.held_exports.take();
+        self.refusals.reset();
+    }
+
+    /// Empties the document in place and syncs it again.
+    fn reset(&self) {
+        let (client, content) = (&self.client, self.content());
+        self.leave_content(Event::Resetting);
         let mut copy = LocalCopy {
             is_volatile: true,
             ..LocalCopy::default()

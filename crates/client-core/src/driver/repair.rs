@@ -5,7 +5,7 @@
 //!
 //! [`Edit::repair_copies`]: driftwood_crdt::Edit::repair_copies
 
-use driftwood_crdt::{Delta, Doc, EditError};
+use driftwood_crdt::{Delta, Doc, Dot, EditError};
 use driftwood_sync::deletion;
 
 use super::Document;
@@ -41,6 +41,7 @@ impl<S: Shell> Document<S> {
             self.needs_repair.set(true);
         }
         self.needs_repair.get()
+            && !self.refusals.has_refused_repair.get()
             && self.is_open()
             && self.status().access == Access::Write
             && (!client.has_relay_link() || client.node().is_synced(&self.name))
@@ -59,8 +60,13 @@ impl<S: Shell> Document<S> {
         content.commit();
         self.remembers_ids.set(true);
         self.choose_id(&content);
-        if let Err(error) = content.change(&mut |doc| Ok(repair_delta(doc, now_ms)?)) {
-            content.emit(Event::Error(error));
+        let replica = self.ids.borrow().current();
+        let seq = content.version().get(replica) + 1;
+        let result = content.change(&mut |doc| Ok(repair_delta(doc, now_ms)?));
+        match result {
+            Ok(true) => self.refusals.last_repair.set(Some(Dot { replica, seq })),
+            Ok(false) => {}
+            Err(error) => content.emit(Event::Error(error)),
         }
     }
 

@@ -57,6 +57,8 @@ pub struct Process {
     /// The IDs that must never be forgotten, the recent ones, and those before them.
     previous_ids: RefCell<[BTreeMap<String, PreviousIds>; 3]>,
     retained: RefCell<Vec<Retained>>,
+    /// The refused work of documents without storage. The `state` of each is an encoded entry.
+    refused: RefCell<Vec<(u64, Retained)>>,
     /// The accounts that the app has switched offline.
     switched_off: RefCell<Vec<Setup>>,
 }
@@ -153,6 +155,7 @@ impl Process {
     pub(super) fn end_scope(&self, setup: &Setup) {
         if setup.scope.is_some() && !setup.isolated {
             self.drop_where(&|it| it.setup.scope == setup.scope);
+            (self.refused.borrow_mut()).retain(|it| it.1.setup.scope != setup.scope);
         }
     }
 
@@ -161,9 +164,59 @@ impl Process {
         if removal.kind() == RemovalKind::Wipe {
             (self.switched_off.borrow_mut()).retain(|it| it.database != database);
         }
-        self.drop_where(&|it| {
-            it.setup.database == database && removal.covers(&it.name, it.owner.as_deref())
-        });
+        let is_removed = |it: &Retained| {
+            removal.kind() != RemovalKind::SetAside
+                && it.setup.database == database
+                && removal.covers(&it.name, it.owner.as_deref())
+        };
+        self.drop_where(&is_removed);
+        self.refused.borrow_mut().retain(|it| !is_removed(&it.1));
+    }
+
+    /// Keeps an encoded entry of refused work for the current user of a client, or with `None` drops it.
+    pub(super) fn set_refused(
+        &self,
+        setup: &Setup,
+        name: &DocumentName,
+        id: u64,
+        entry: Option<&[u8]>,
+    ) {
+        let mut all = self.refused.borrow_mut();
+        all.retain(|it| !(it.0 == id && it.1.name == *name && it.1.is_for(setup)));
+        if let Some(entry) = entry {
+            let kept = Retained {
+                setup: setup.clone(),
+                name: name.clone(),
+                owner: setup.owner(),
+                state: entry.into(),
+                is_unsent: false,
+                is_cached: false,
+            };
+            all.push((id, kept));
+        }
+    }
+
+    /// Replaces each of a document's entries for which the function has a result.
+    pub(super) fn update_refused(
+        &self,
+        setup: &Setup,
+        name: &DocumentName,
+        update: &dyn Fn(&[u8]) -> Option<Vec<u8>>,
+    ) {
+        for (_, it) in &mut *self.refused.borrow_mut() {
+            if let Some(entry) = (it.name == *name && it.is_for(setup))
+                .then(|| update(&it.state))
+                .flatten()
+            {
+                it.state = entry.into();
+            }
+        }
+    }
+
+    pub(super) fn refused(&self, setup: &Setup) -> Vec<(DocumentName, Vec<u8>)> {
+        let all = self.refused.borrow();
+        let own = all.iter().map(|it| &it.1).filter(|it| it.is_for(setup));
+        own.map(|it| (it.name.clone(), it.state.to_vec())).collect()
     }
 }
 

@@ -85,9 +85,10 @@ impl<S: Shell> Driver<S> {
     ) -> Result<(), S::Error> {
         let running = &self.lifetime.volatile_uploads;
         running.set(running.get() + 1);
+        let (names, set_aside) = (self.volatile_unsent(covers), self.set_aside_count());
         let result = self.upload_kept(&|| self.volatile_unsent(covers)).await;
         running.set(running.get() - 1);
-        result
+        result.and(self.check_set_aside(set_aside, &|it| names.contains(it)))
     }
 
     /// Repeats the failed writes of the covered documents that are closed, and uploads those documents if that fails too.

@@ -479,7 +479,9 @@ impl<S: Shell> Driver<S> {
             match kind {
                 RemovalKind::Wipe if workspace.persistent.get() != persistent => {}
                 RemovalKind::Wipe => workspace.evict(Error::Wiped),
-                RemovalKind::Destroy | RemovalKind::DiscardUnsent => workspace.rescan(),
+                RemovalKind::Destroy | RemovalKind::DiscardUnsent | RemovalKind::SetAside => {
+                    workspace.rescan();
+                }
             }
         }
     }

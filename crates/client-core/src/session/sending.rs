@@ -51,9 +51,7 @@ impl Session {
         if let Some(progress) = self.update(name) {
             progress.queued.merge(version);
             self.reconsider_upload(name);
-            if self.settings.has_relay {
-                self.mark_unsent(name, version);
-            }
+            self.mark_unsent(name, version);
             for call in self.calls.iter_mut().rev() {
                 let Call::Input(Input::Flushed {
                     document,

@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use driftwood_crdt::VersionVector;
+use driftwood_crdt::{Dot, VersionVector};
 use driftwood_sync::{DocumentName, LinkId, LinkKind};
 
 use super::{Call, Session};
@@ -81,6 +81,12 @@ impl Session {
         self.call(Call::WithdrawAcks(name.clone()));
         self.report_withdrawal(name);
         !is_confirmed
+    }
+
+    /// Returns whether a relay has acknowledged a change of an open document, even if it may have lost it since.
+    pub(crate) fn was_acknowledged(&self, name: &DocumentName, dot: Dot) -> bool {
+        (self.documents.get(name))
+            .is_some_and(|it| it.withdrawn.contains(dot) || it.progress.acks.relay.contains(dot))
     }
 
     /// Undoes [`Self::withdraw_acks`] for a purged document. The relay has dropped those changes on purpose, so they are not unsent.

@@ -31,6 +31,8 @@ const BYTES_PER_RECORD: usize = 512;
 const BYTES_MAX: usize = 128 << 10;
 /// No document may have more records. Above this count, compaction should not wait for a pause in the edits.
 pub const RECORDS_PATIENT_MAX: usize = 4_096;
+/// Deltas up to this size are kept while some are unsent.
+const UNSENT_BYTES_MAX: usize = 1 << 20;
 
 /// The keys of some records, with their sizes.
 pub type Sizes = BTreeMap<Rc<str>, usize>;
@@ -143,6 +145,17 @@ impl KnownRecords {
     pub fn are_due(&self) -> bool {
         let is_due = are_too_many(&self.records) || (self.repaired && !self.damaged.is_empty());
         is_due && self.records.len() > 2 * self.refused_at
+    }
+
+    /// Returns whether a compaction can wait for the upload of unsent changes. A relay that refuses one needs the others one by one.
+    pub fn may_await_upload(&self) -> bool {
+        let deltas = self
+            .records
+            .iter()
+            .filter(|it| !it.0.starts_with(record::SNAPSHOT));
+        !self.has_erased
+            && self.records.len() <= RECORDS_PATIENT_MAX
+            && deltas.map(|it| it.1).sum::<usize>() <= UNSENT_BYTES_MAX
     }
 
     /// Replaces the known records with a snapshot. Returns whether that has committed. It briefly needs room for both.

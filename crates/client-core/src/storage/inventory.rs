@@ -6,11 +6,11 @@ use driftwood_sync::DocumentName;
 
 use super::backend::{Key, Part, Pending, Range, Result, Write};
 use super::changes::Changes;
-use super::comparison;
 use super::copy::{self, HEAD, Head, Outstanding};
 use super::database::Database;
 use super::layout::{self, ATTACHMENT_OUTBOX, ATTACHMENTS, CopyId, VIEWS, visible_to};
 use super::view::View;
+use super::{comparison, set_aside};
 use crate::driver::io::OutboxRow;
 use crate::driver::{Owner, has_local_changes};
 
@@ -88,7 +88,7 @@ pub fn outbox(view: &View<'_>, user: Option<&str>) -> Vec<OutboxRow> {
     rows
 }
 
-/// Returns the copies of all owners whose changes or files an outbox lists.
+/// Returns the copies of all owners whose changes or files an outbox lists, or that have work which was set aside.
 pub(super) fn copies_in_outboxes(view: &View<'_>) -> Vec<CopyId> {
     let mut copies = Vec::new();
     for (id, work) in Outstanding::all(view) {
@@ -97,6 +97,7 @@ pub(super) fn copies_in_outboxes(view: &View<'_>) -> Vec<CopyId> {
     for range in layout::all_owners(ATTACHMENT_OUTBOX) {
         copies.extend(view.keys(range).filter_map(CopyId::of_row));
     }
+    copies.append(&mut set_aside::copies(view));
     copies
 }
 

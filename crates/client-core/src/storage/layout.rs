@@ -9,6 +9,7 @@
 //! ["gc", name]                the progress of garbage collection
 //! ["exp", name]               a snapshot from before the document expired
 //! ["view", name]              a version and the stored view of it
+//! ["refused", name, ID]       an entry of refused work
 //! ["att…", name, hash, …]     attachments; see `wasm/ts/attachments/store.ts`
 //! ["att-lost", user, relays]  these relays have lost data; see `wasm/ts/attachment-hooks.ts`
 //! ["ws", prefix, relays]      a workspace's listing
@@ -46,6 +47,7 @@ pub const KEY_HISTORY: &str = "keys";
 /// The section of the attachments' states.
 pub const ATTACHMENTS: &str = "att";
 pub(super) const ATTACHMENT_OUTBOX: &str = "att-out";
+pub(super) const REFUSED: &str = "refused";
 pub(super) const LISTINGS: &str = "ws";
 /// The section of the names that a workspace's preview skips.
 pub const HIDDEN_NAMES: &str = "hidden";
@@ -55,7 +57,8 @@ pub(super) const POOL: &str = "ids";
 pub(super) const DAMAGED: &str = "damaged";
 
 /// The sections whose rows belong to one copy.
-pub(super) const COPY_SECTIONS: [&str; 8] = [
+pub(super) const COPY_SECTIONS: [&str; 9] = [
+    REFUSED,
     VIEWS,
     EXPIRED,
     TOMBSTONES,

@@ -136,6 +136,7 @@ impl Store {
                 let id = CopyId::new(owner, name);
                 self.queue_for(&id, |it| it.set_outbox_entry(key, Some(entry)));
             }
+            io::Record::Refused(name, id, entry) => self.queue_refused(owner, name, *id, *entry),
         }
     }
 }

@@ -96,6 +96,8 @@ pub enum Kind {
     Bucket = 12,
     /// A workspace's listing.
     Listing = 13,
+    /// An entry of refused work.
+    Refused = 14,
 }
 
 /// Why a record cannot be used.
@@ -146,6 +148,7 @@ pub fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
         11 => Kind::Commit,
         12 => Kind::Bucket,
         13 => Kind::Listing,
+        14 => Kind::Refused,
         _ => return Err(Unreadable::Damaged),
     };
     Ok((kind, &record[HEADER..]))

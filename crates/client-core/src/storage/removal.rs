@@ -29,11 +29,14 @@ pub struct Removal {
     pub copies: Vec<String>,
     /// Whether open copies restart from the relay's state instead of closing.
     pub is_discard: bool,
+    /// The encoded [`Plan`](crate::refused::Plan), if the copy was replaced with one that lacks a refused commit.
+    pub plan: Option<Rc<[u8]>>,
 }
 
 impl driver::Removal for Removal {
     fn kind(&self) -> RemovalKind {
         match (self.all, self.is_discard) {
+            _ if self.plan.is_some() => RemovalKind::SetAside,
             (true, _) => RemovalKind::Wipe,
             (false, true) => RemovalKind::DiscardUnsent,
             (false, false) => RemovalKind::Destroy,
@@ -75,23 +78,32 @@ impl Removal {
         self.all
     }
 
-    /// Encodes the entry as words: the kind, and then the hashes.
-    pub fn encode(&self) -> String {
+    /// Encodes the entry as words: the kind, and then the hashes. A plan follows after a line break.
+    pub fn encode(&self) -> Vec<u8> {
         let kind = match self.kind() {
             RemovalKind::Wipe => "wipe ",
             RemovalKind::DiscardUnsent => "discard ",
             RemovalKind::Destroy => "destroy ",
+            RemovalKind::SetAside => "aside ",
         };
-        kind.to_owned() + &self.copies.join(" ")
+        let mut bytes = (kind.to_owned() + &self.copies.join(" ")).into_bytes();
+        if let Some(plan) = &self.plan {
+            bytes.push(b'\n');
+            bytes.extend(&**plan);
+        }
+        bytes
     }
 
     /// Decodes an entry. A damaged one covers nothing.
-    pub fn decode(text: &str) -> Self {
+    pub fn decode(bytes: &[u8]) -> Self {
+        let mut lines = bytes.splitn(2, |it| *it == b'\n');
+        let text = str::from_utf8(lines.next().unwrap_or_default()).unwrap_or_default();
         let (kind, copies) = text.split_once(' ').unwrap_or_default();
         Self {
             all: kind == "wipe",
             copies: copies.split(' ').map(str::to_owned).collect(),
             is_discard: kind == "discard",
+            plan: lines.next().map(Into::into),
         }
     }
 
@@ -165,7 +177,7 @@ impl Removal {
             }
             let mut changes = deletions.clone();
             if is_logged {
-                changes.set_row(key(index), Some(removal.encode().as_bytes().into()));
+                changes.set_row(key(index), Some((*removal.encode()).into()));
                 changes.rewrite = if removal.all {
                     Rewrite::Wipe
                 } else {
@@ -196,7 +208,7 @@ pub(super) fn key(index: usize) -> Key {
 pub fn read_log(view: &View<'_>, first: usize) -> Vec<(usize, Removal)> {
     let mut entries = Vec::new();
     for (key, value) in view.rows(Range::numbered_from(SECTION, first as u64)) {
-        let removal = Removal::decode(str::from_utf8(&value.bytes()).unwrap_or_default());
+        let removal = Removal::decode(&value.bytes());
         entries.extend(key.number(1).map(|it| (it as usize, removal)));
     }
     entries

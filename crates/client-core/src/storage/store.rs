@@ -3,7 +3,7 @@
 //! Writes use group commit: changes queued during a transaction go into the next one. A failed write stays queued until
 //! the driver retries it. A version is reported as durable only after its transaction and all earlier ones complete.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -15,10 +15,12 @@ use super::backend::{Error, FENCED, Key, Loss, Pending, Result, Value};
 use super::changes::{Changes, CopyChanges, Rewrite};
 use super::database::{Database, Freshness};
 use super::layout::CopyId;
+use super::queries::Content;
 use super::removal::{self, Removal};
-use super::replica_pool;
 use super::view::View;
+use super::{replica_pool, set_aside};
 use crate::driver::{Owner, Removal as _};
+use crate::refused::Replacement;
 
 /// A large write gets a longer timeout, as if the disk wrote this many bytes per millisecond.
 const SLOW_DISK_BYTES_PER_MS: usize = 1_000;
@@ -48,6 +50,15 @@ pub enum StoreEvent {
     Emptied,
     /// A tab has deleted stored copies. Any queued changes to those copies were dropped.
     Removed(Removal),
+    /// Follows the removals that have replaced a selected copy; see [`Driver::on_copy_replaced`](crate::driver::Driver::on_copy_replaced).
+    Replaced(Box<Replacement<Content>>),
+}
+
+/// A part of the removal log, and the selected copies that it has replaced, from one state of the database.
+#[derive(Default)]
+struct Log {
+    entries: Vec<(usize, Removal)>,
+    copies: Vec<Replacement<Content>>,
 }
 
 #[derive(Clone, Default)]
@@ -81,6 +92,8 @@ fn drop_removed(changes: &mut Changes, removal: &Removal) {
     (changes.copies).retain(|id, _| !removal.covers(&id.name, id.owner.as_deref()));
     if removal.is_wipe() {
         changes.rows.clear();
+    } else if removal.plan.is_none() {
+        (changes.rows).retain(|it| !set_aside::is_removed_entry(it, removal));
     }
 }
 
@@ -226,7 +239,10 @@ impl Store {
 
     /// Queues a row that belongs to no copy.
     pub fn queue_row(&self, key: Key, bytes: &[u8]) {
-        let value = Some(Value::from(bytes));
+        self.queue_value(key, Some(bytes.into()));
+    }
+
+    pub(super) fn queue_value(&self, key: Key, value: Option<Value>) {
         self.next.borrow_mut().changes.set_row(key, value);
         self.queued.set(self.queued.get() + 1);
     }
@@ -302,6 +318,11 @@ impl Store {
     /// Returns the number of entries of the removal log that this store has applied.
     pub fn removals_seen(&self) -> usize {
         self.removals.borrow().len()
+    }
+
+    /// Returns the entries of the removal log that this store has applied.
+    pub(super) fn removals(&self) -> Ref<'_, Vec<Removal>> {
+        self.removals.borrow()
     }
 
     /// Returns whether an entry of the removal log from `index` on has deleted a copy.
@@ -557,7 +578,7 @@ impl Store {
         self.spawn(async |store| {
             let opened = async {
                 store.database.reconnect(store.patience.get()).await?;
-                store.database.read(|view| removal::read_log(view, 0)).await
+                store.database.read(|view| store.read_log(view, 0)).await
             };
             let opened = opened.await;
             store.running.set(store.running.get() - 1);
@@ -567,7 +588,7 @@ impl Store {
             };
             store.is_stale.set(false);
             // If the host has cleared the database, its removal log is shorter than the part that was applied.
-            store.removals.borrow_mut().truncate(log.len());
+            store.removals.borrow_mut().truncate(log.entries.len());
             store.apply(log);
             store.adoption_stamp.set(store.database.stamps().adoption);
             (store.emit)(StoreEvent::Emptied);
@@ -592,13 +613,13 @@ impl Store {
     }
 
     async fn run(&self, freshness: Freshness, query: &mut dyn FnMut(&View<'_>)) -> Result<()> {
-        let (mut log, mut stamp) = (Vec::new(), None);
+        let (mut log, mut stamp) = (Log::default(), None);
         let query = &mut |view: &View<'_>| {
             query(view);
             stamp = Some(view.log.directory.stamps.removal);
-            log.clear();
+            log = Log::default();
             if stamp != self.removal_stamp.get() {
-                log = removal::read_log(view, self.removals_seen());
+                log = self.read_log(view, self.removals_seen());
             }
         };
         self.database.run(freshness, query).await?;
@@ -615,8 +636,23 @@ impl Store {
         self.run(Freshness::Latest, &mut |_| {}).await
     }
 
-    fn apply(&self, log: Vec<(usize, Removal)>) {
-        for (index, removal) in log {
+    fn read_log(&self, view: &View<'_>, first: usize) -> Log {
+        let (entries, mut copies) = (removal::read_log(view, first), Vec::new());
+        let is_new = |it: &&(usize, Removal)| it.0 >= self.removals_seen() && it.1.plan.is_some();
+        let replacing: Vec<_> = entries.iter().filter(is_new).collect();
+        for (name, owner) in &*self.owners.borrow() {
+            if replacing
+                .iter()
+                .any(|it| it.1.covers(name, owner.as_deref()))
+            {
+                copies.push(set_aside::read(view, &CopyId::new(owner.as_deref(), name)));
+            }
+        }
+        Log { entries, copies }
+    }
+
+    fn apply(&self, mut log: Log) {
+        for (index, removal) in log.entries {
             if index != self.removals_seen() {
                 continue;
             }
@@ -631,7 +667,20 @@ impl Store {
                     self.removed.borrow_mut().insert(name.clone());
                 }
             }
+            for it in &mut log.copies {
+                match (
+                    removal.covers(&it.name, it.copy.owner.as_deref()),
+                    &removal.plan,
+                ) {
+                    (true, Some(plan)) => it.plans.push(plan.clone()),
+                    (true, None) => it.plans.clear(),
+                    (false, _) => {}
+                }
+            }
             (self.emit)(StoreEvent::Removed(removal));
+        }
+        for replacement in log.copies.into_iter().filter(|it| !it.plans.is_empty()) {
+            (self.emit)(StoreEvent::Replaced(Box::new(replacement)));
         }
     }
 }

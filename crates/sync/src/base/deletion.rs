@@ -87,6 +87,11 @@ pub fn may_change_state(to: &VersionVector) -> bool {
         .any(|(replica, _)| tags.contains(&tag_of(replica)))
 }
 
+/// Whether a delta that raises these entries only deletes or restores its document. O(entries).
+pub fn only_changes_state(to: &VersionVector) -> bool {
+    to.iter().all(|(replica, _)| has_no_content(replica))
+}
+
 /// The delta that deletes a document at this version; `None` if it is empty or already deleted.
 /// The content stays stored.
 pub fn delete(version: &VersionVector) -> Option<Delta> {

@@ -1,5 +1,7 @@
 //! Removes a document's unsent changes, and tells all clients of a database about removed copies.
 
+use std::rc::Rc;
+
 use driftwood_client_core::driver::State;
 use driftwood_client_core::storage::record::Format;
 use driftwood_client_core::storage::removal::Removal;
@@ -89,7 +91,16 @@ pub(crate) fn announce(database: &str, removal: &Removal) {
         restarts::cancel(&|it| it.database == database);
     }
     key_history::on_removal(database, removal);
-    tabs::broadcast(database, &Notice::Removed(removal.encode()));
+    let plan = removal.plan.as_ref().map(|_| Rc::default());
+    let entry = Removal {
+        plan,
+        ..removal.clone()
+    }
+    .encode();
+    tabs::broadcast(
+        database,
+        &Notice::Removed(String::from_utf8(entry).unwrap_or_default()),
+    );
     for client in registry::clients_of(database) {
         siblings::on_removal(&client, removal);
     }

@@ -7,6 +7,7 @@ use driftwood_client_core::storage::removal::Removal;
 use driftwood_sync::{DocumentName, KeyUse};
 use js_sys::Uint8Array;
 
+use crate::bindings::refused;
 use crate::net::tabs::{self, Notice, Tabs};
 use crate::platform::host;
 use crate::runtime::client::inbox::Message;
@@ -144,6 +145,7 @@ fn on_notice(client: &Client, notice: Notice) {
                 it.set_replacement(Uint8Array::new(&state).to_vec());
             }
         }
-        Notice::Removed(removal) => on_removal(client, &Removal::decode(&removal)),
+        Notice::Removed(removal) => on_removal(client, &Removal::decode(removal.as_bytes())),
+        Notice::Refused(name) => refused::tell(client, &name, None),
     }
 }

@@ -117,8 +117,15 @@ impl Document {
         self.stored.borrow().are_due()
     }
 
+    pub(crate) fn awaits_upload(&self) -> bool {
+        self.needs_single_commits() && self.stored.borrow().may_await_upload()
+    }
+
     /// Compacts the records, unless another tab is doing so.
     pub(crate) fn compact(self: &Rc<Self>) {
+        if self.is_open() && self.awaits_upload() {
+            return self.compaction.set(DELAY_MS);
+        }
         if self.compacting.replace(true) {
             return;
         }

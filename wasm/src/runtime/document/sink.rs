@@ -38,8 +38,8 @@ pub(crate) enum Event {
     Warning(Failure),
     /// The document was closed without the app asking for it.
     Evicted(Failure),
-    /// The document is about to be emptied.
-    Resetting,
+    /// The document is about to be emptied. The flag is whether it only loses a refused commit, and is filled again at once.
+    Resetting(bool),
     /// The token was replaced. The value is the new token's `Login::identity`.
     Identity(String),
     /// A local change with the hash of a file is about to be stored.
@@ -68,7 +68,7 @@ impl Sink {
             Event::Delta(delta) => (5, delta.into(), none),
             Event::Warning(failure) => of(6, failure),
             Event::Evicted(failure) => of(7, failure),
-            Event::Resetting => (8, JsValue::UNDEFINED, none),
+            Event::Resetting(is_restart) => (8, is_restart.into(), none),
             Event::Identity(identity) => (9, identity.into(), none),
             Event::Hashes => (10, JsValue::UNDEFINED, none),
             Event::EditHidden(edit) => (11, edit.into(), none),

@@ -121,6 +121,18 @@ impl Content<Client> for Document {
         is_merged
     }
 
+    fn restart(&self, mut decoded: Box<Decoded>) -> Result<(), Failure> {
+        let had_journal = self.journal.take().is_some();
+        let (journal, records) = (decoded.journal.take(), std::mem::take(&mut decoded.records));
+        self.replace(None);
+        self.collector.backups.take();
+        self.merge_decoded(decoded)?;
+        if had_journal {
+            self.start_journal(journal.as_deref(), None, &records)?;
+        }
+        Ok(())
+    }
+
     fn copy_for_upload(&self) -> Option<Box<Decoded>> {
         let mut stored = self.stored.borrow().clone();
         if stored.bytes() > CONTINUED_UPLOAD_BYTES_MAX || self.compacting.get() {
@@ -194,7 +206,10 @@ impl Content<Client> for Document {
     async fn tidy(&self) {
         self.finish_collection().await;
         // A background document closes before its compaction timer fires.
-        let is_due = self.is_background() && self.is_open() && self.needs_compaction();
+        let is_due = self.is_background()
+            && self.is_open()
+            && self.needs_compaction()
+            && !self.awaits_upload();
         if is_due || self.stored.borrow().has_erased {
             self.replace_records().await;
         }
@@ -219,7 +234,8 @@ impl Content<Client> for Document {
             DriverEvent::Error(failure) => Event::Error(failure),
             DriverEvent::Evicted(failure) => Event::Evicted(failure),
             DriverEvent::EditHidden(edit) => return self.warn_of_hidden_edit(&edit),
-            DriverEvent::Resetting => Event::Resetting,
+            DriverEvent::Resetting => Event::Resetting(false),
+            DriverEvent::Restarting => Event::Resetting(true),
             DriverEvent::Identity(identity) => Event::Identity(identity),
         });
     }

@@ -10,6 +10,8 @@ use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Time};
 use js_sys::Uint8Array;
 use wasm_bindgen::JsValue;
 
+use crate::bindings::refused;
+use crate::net::tabs;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::{Client, registry, siblings, stashing, tokens};
@@ -89,6 +91,12 @@ impl Host for Client {
                 .tabs()
                 .iter()
                 .for_each(|it| it.announce_stored(name.as_str())),
+            HostEvent::Refused(name, work) => {
+                refused::tell(self, name.as_str(), work);
+                if let Some(tabs) = self.tabs().filter(|_| self.store().is_some()) {
+                    tabs.notify(&tabs::Notice::Refused(name.to_string()));
+                }
+            }
             HostEvent::UnstorableChange if !self.has_ended() => stashing::save(self),
             HostEvent::End(next) => registry::remove(self, next.map(|it| *it)),
             HostEvent::UnstorableChange | HostEvent::LeaseReplaced(_) => {}

@@ -9,6 +9,7 @@ use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::StorageEvent;
 use driftwood_client_core::driver::io::{self, Content as _, Found, OutboxRow, Record, Storage};
 use driftwood_client_core::identity::Trust;
+use driftwood_client_core::refused::{NewCopy, StoredCommits};
 use driftwood_client_core::storage::backend::Lock;
 use driftwood_client_core::storage::compaction::{KnownRecords, is_plain};
 use driftwood_client_core::storage::copy::StoredCopy;
@@ -21,12 +22,13 @@ use driftwood_client_core::storage::view::View;
 use driftwood_client_core::storage::{
     adoption, comparison, destination, grants, inventory, listing, loading, provenance,
 };
-use driftwood_crdt::ReplicaId;
+use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
 use crate::platform::error::Failure;
 use crate::platform::{host, local_storage, memory};
+use crate::runtime::client::removal::announce;
 use crate::runtime::client::{Client, encryption, key_history, stashing};
 use crate::runtime::document::Decoded;
 use crate::runtime::document::sink::Event;
@@ -65,6 +67,7 @@ fn on_store_event(client: &Client, event: StoreEvent) {
             }
             return;
         }
+        StoreEvent::Replaced(replacement) => return client.on_copy_replaced(*replacement),
         StoreEvent::Emptied => StorageEvent::Emptied,
         StoreEvent::Removed(it) => {
             removal = it;
@@ -339,6 +342,38 @@ impl Storage for Client {
     async fn list_origins(&self, prefix: &str) -> Result<Vec<io::CopyOrigin>, Failure> {
         let owner = self.account().0;
         (self.query(|view| provenance::origins(view, owner.as_deref(), prefix))).await
+    }
+
+    async fn read_commits(
+        &self,
+        name: &DocumentName,
+        owner: Owner,
+        _: &VersionVector,
+    ) -> Result<StoredCommits, Failure> {
+        let id = CopyId::new(owner.as_deref(), name);
+        Ok(self.connected_store()?.read_commits(&id).await?)
+    }
+
+    async fn replace_copy(&self, copy: NewCopy) -> Result<bool, Failure> {
+        let (store, format) = (self.connected_store()?, self.format_of(&copy.name));
+        let Some(removal) = store.replace_copy(copy, format).await? else {
+            return Ok(false);
+        };
+        announce(&self.database(), &removal);
+        store.apply_removals().await?;
+        Ok(true)
+    }
+
+    fn refused_dots(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Dot> {
+        self.store()
+            .map_or_default(|it| it.refused_dots(name, owner))
+    }
+
+    async fn read_refused(&self, user: Owner) -> Result<Vec<(DocumentName, Vec<u8>)>, Failure> {
+        Ok(self
+            .connected_store()?
+            .read_refused(user.as_deref())
+            .await?)
     }
 
     async fn apply_removals(&self) -> Result<(), Failure> {

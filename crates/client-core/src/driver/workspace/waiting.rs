@@ -76,11 +76,12 @@ impl<S: Shell> Workspace<S> {
     }
 
     /// Waits until everything that exists now is downloaded, uploaded and indexed, or cannot be. It stays pending while offline.
+    /// It fails if a commit was set aside meanwhile.
     pub async fn synced(self: &Rc<Self>) -> Result<SyncState<S::Error>, S::Error> {
         let waiters = &self.indexing.waiters;
         waiters.set(waiters.get() + 1);
         // The relay delays the news of changes, and sends it before it answers.
-        let probe = self.client.ask_relays();
+        let (probe, set_aside) = (self.client.ask_relays(), self.client.set_aside_count());
         self.hurry();
         if self.is_stored()
             && self.client.options.has_outbox()
@@ -95,7 +96,8 @@ impl<S: Shell> Workspace<S> {
         }
         let result = self.wait_until_synced(probe).await;
         waiters.set(waiters.get() - 1);
-        result
+        let covers = |name: &DocumentName| self.client.core().covers(&self.prefix, name);
+        self.client.check_set_aside(set_aside, &covers).and(result)
     }
 
     async fn wait_until_synced(

@@ -1,0 +1,303 @@
+//! Moves an open document to the copy from which a refused commit was [set aside](super::set_aside), by this client or another.
+
+use std::sync::Arc;
+
+use driftwood_crdt::{Delta, Doc, Dot, Fate, Replay, Replayed, SetAside, VersionVector};
+use driftwood_sync::{ProtocolError, Reporter, deletion};
+
+use super::io::{Content as _, Event, Shell, Write};
+use super::set_aside::{Refusal, within};
+use super::{Document, Driver, Error};
+use crate::progress::LocalCopy;
+use crate::refused::{Action, BLOCKED, Commit, Entry, NewCopy, Plan, Replacement, StoredCommits};
+
+/// What one replacement has done to the changes of an open document.
+pub(super) struct Outcome<E> {
+    plan: Plan,
+    /// `None` if all unsent changes were set aside.
+    replay: Option<Replay>,
+    /// The changes of the second version that the first lacks were set aside, whatever the replay says.
+    lost: (VersionVector, VersionVector),
+    /// The document's version right afterwards.
+    successor: VersionVector,
+    error: E,
+}
+
+impl<E> Outcome<E> {
+    fn new(plan: Plan, entry: &Entry) -> Self
+    where
+        E: From<Error<E>>,
+    {
+        Self {
+            replay: Replay::decode(&plan.replay).ok(),
+            plan,
+            lost: Default::default(),
+            successor: VersionVector::new(),
+            error: Error::SetAside(entry.code, entry.reason.message.clone()).into(),
+        }
+    }
+
+    fn affects(&self, version: &VersionVector) -> bool {
+        let (kept, all) = &self.lost;
+        version.contains(self.plan.refused) || !kept.includes(&within(version, all))
+    }
+}
+
+/// Returns the entry of a plan, or one without work if there is none.
+fn entry_of(plan: &Plan, entries: &[Entry], time_ms: u64) -> Entry {
+    let (id, code, value, reporter) = (plan.entry, plan.code, 0, Reporter::Peer);
+    let found = entries.iter().find(|it| it.id == id).cloned();
+    found.unwrap_or_else(|| Entry {
+        id,
+        time_ms,
+        code,
+        reason: Refusal::from(ProtocolError {
+            code,
+            value,
+            reporter,
+        })
+        .reason,
+        action: Action::Edit,
+        work: Vec::new(),
+    })
+}
+
+/// Rewrites a commit of the oldest copy for the newest one, and merges it there.
+fn replay<E>(outcomes: &mut [Outcome<E>], doc: &mut Doc, commit: &Commit) -> Option<Replayed> {
+    let mut delta = Delta::decode(&commit.bytes).ok()?;
+    let last = outcomes.len() - 1;
+    for (index, outcome) in outcomes.iter_mut().enumerate() {
+        if outcome.plan.known.includes(delta.to()) || doc.version().includes(delta.to()) {
+            return Some(Replayed::Present);
+        }
+        let is_portable =
+            !deletion::may_change_state(delta.to()) || doc.version().includes(delta.from());
+        let replay = outcome.replay.as_mut().filter(|_| is_portable)?;
+        if index == last {
+            return Some(replay.apply(doc, &delta));
+        }
+        delta = replay.translate(&delta)?;
+    }
+    None
+}
+
+impl<S: Shell> Driver<S> {
+    /// Handles the replacement of a stored copy. The shell has dropped its queued writes to the old one.
+    pub fn on_copy_replaced(&self, replacement: Replacement<S::Records>) {
+        self.open_draft(&replacement.name);
+        let document = self.document(&replacement.name);
+        let is_affected = |it: &&std::rc::Rc<S::Content>| {
+            it.persistent.get() && *it.owner.borrow() == replacement.copy.owner
+        };
+        if let Some(document) = document.as_ref().filter(is_affected)
+            && let Err(error) = document.restart_from_storage(replacement)
+        {
+            document.evict(Error::Unreadable(error));
+        }
+        self.activity.wake();
+    }
+}
+
+impl<S: Shell> Document<S> {
+    fn restart_from_storage(&self, replacement: Replacement<S::Records>) -> Result<(), S::Error> {
+        let (client, content) = (&self.client, self.content());
+        let Replacement {
+            mut copy,
+            plans,
+            entries,
+            ..
+        } = replacement;
+        let time_ms = client.system_time().as_millis();
+        let stored: Vec<_> = entries
+            .iter()
+            .filter_map(|it| Entry::decode(it).ok())
+            .collect();
+        let (mut outcomes, mut entries) = (Vec::new(), Vec::new());
+        for plan in plans.iter().filter_map(|it| Plan::decode(it).ok()) {
+            let entry = entry_of(&plan, &stored, time_ms);
+            outcomes.push(Outcome::new(plan, &entry));
+            entries.push(entry);
+        }
+        let known = outcomes
+            .first()
+            .ok_or(Error::Incomplete)?
+            .plan
+            .known
+            .clone();
+        let unstored = self.commits(StoredCommits::default(), &known)?;
+        let old = self.read(|it| (!unstored.is_empty()).then(|| it.clone()))?;
+        let old_version = content.version().clone();
+        let replica = self.ids.borrow().current();
+        let decoded = client.decode(replica, std::mem::take(&mut copy.records))?;
+
+        self.leave_content(Event::Restarting);
+        let restarted = content.restart(decoded.content);
+        let (version, acks, is_volatile) = (decoded.version, copy.acks(), false);
+        if let Some((_, salt)) = copy.metadata {
+            self.ids.borrow_mut().set_salt(salt);
+        }
+        self.has_metadata.set(copy.metadata.is_some());
+        self.origin.replace(copy.origin);
+        self.inherit_outbox(copy.outbox);
+        content.store(Write::Owner);
+        self.attach(
+            &LocalCopy {
+                version: version.clone(),
+                acks,
+                is_volatile,
+            },
+            false,
+        );
+        if restarted.is_err() {
+            client.update(|core| core.release(&self.name));
+            return restarted;
+        }
+        if outcomes[0].replay.is_none() {
+            outcomes[0].lost = (version, old_version.clone());
+        }
+
+        // A commit that cannot be replayed takes the later ones with it. Usually there are none, because commits are stored within milliseconds.
+        let (mut reached, mut deltas) = (known, Vec::new());
+        if let Some(old) = old {
+            let mut doc = self.read(Doc::clone)?;
+            for commit in &unstored {
+                match replay(&mut outcomes, &mut doc, commit) {
+                    Some(Replayed::Merged(delta)) => deltas.push(delta.encode().into()),
+                    Some(Replayed::Present) => {}
+                    Some(Replayed::Skipped) | None => break,
+                }
+                reached.merge(&commit.to);
+            }
+            // The tab that wrote a commit lists it.
+            let is_own = |it: &(_, u64)| self.ids.borrow().used().contains(&it.0);
+            let action = Action::between(&reached, &old_version);
+            if action != Action::Edit || old_version.difference(&reached).any(|it| is_own(&it)) {
+                let work = SetAside::of_copy(&old, &reached).encode();
+                let entry = Entry {
+                    id: client.random() | 1,
+                    action,
+                    work,
+                    ..entries[0].clone()
+                };
+                self.store_entry(entry.id, Some(&entry));
+                entries.push(entry);
+            }
+            if outcomes[0].replay.is_some() {
+                outcomes[0].lost = (reached, old_version);
+            }
+        }
+        self.finish_restart(&deltas, outcomes, &entries);
+        Ok(())
+    }
+
+    /// Replaces the content of a document without storage.
+    pub(super) fn restart_in_memory(&self, new: &NewCopy) {
+        let (content, time_ms) = (self.content(), self.client.system_time().as_millis());
+        let entry = entry_of(&new.plan, new.entry.as_slice(), time_ms);
+        let mut outcome = Outcome::new(new.plan.clone(), &entry);
+        if outcome.replay.is_none() {
+            outcome.lost = (new.base.version().clone(), new.plan.known.clone());
+        }
+        self.leave_content(Event::Restarting);
+        self.forget_retained();
+        content.replace(Some(&new.base.encode_whole()));
+        let (version, acks) = (content.version().clone(), new.metadata.0.clone());
+        self.attach(
+            &LocalCopy {
+                version,
+                acks,
+                is_volatile: true,
+            },
+            false,
+        );
+        self.store_entry(BLOCKED, None);
+        (self.client.process).update_refused(&self.client.setup.borrow(), &self.name, &|it| {
+            new.renumber(it)
+        });
+        self.store_entry(entry.id, new.entry.as_ref());
+        self.finish_restart(&new.commits, vec![outcome], &[entry]);
+        self.client.rescan_workspaces();
+    }
+
+    /// Writes the replayed commits, and tells the app.
+    fn finish_restart(
+        &self,
+        deltas: &[Arc<[u8]>],
+        outcomes: Vec<Outcome<S::Error>>,
+        entries: &[Entry],
+    ) {
+        let (client, content) = (&self.client, self.content());
+        client.core_mut().mark_loaded(&self.name);
+        let merged: Vec<_> = deltas
+            .iter()
+            .take_while(|it| content.merge_remote(it).is_ok())
+            .collect();
+        // Submitting a delta reports the status, and the waits must find the outcomes by then.
+        let successor = content.version().clone();
+        for mut outcome in outcomes {
+            outcome.successor.clone_from(&successor);
+            (client.set_aside.borrow_mut()).push((self.name.clone(), outcome.error.clone()));
+            self.outcomes.borrow_mut().push(outcome);
+        }
+        for delta in merged {
+            self.submit_local(delta.clone());
+        }
+        client.update(|core| core.release(&self.name));
+        for entry in entries {
+            client.announce_entry(&self.name, entry);
+        }
+        client.note_written(&self.name);
+        content.emit(Event::Status);
+    }
+
+    /// Returns the dot that a change of this instance has now.
+    ///
+    /// # Errors
+    /// The refusal for which it was set aside.
+    pub fn locate(&self, mut dot: Dot) -> Result<Dot, S::Error> {
+        for outcome in &*self.outcomes.borrow() {
+            let is_lost = outcome.lost.1.contains(dot) && !outcome.lost.0.contains(dot);
+            match outcome
+                .replay
+                .as_ref()
+                .map_or(Fate::Kept, |it| it.fate(dot))
+            {
+                Fate::Moved(moved) if !is_lost => dot = moved,
+                Fate::Kept if !is_lost => {}
+                _ => return Err(outcome.error.clone()),
+            }
+        }
+        Ok(dot)
+    }
+
+    /// Checks that a relay can still acknowledge an earlier version of this instance.
+    ///
+    /// # Errors
+    /// The refusal for which one of its changes was set aside.
+    pub fn check_version(&self, version: &VersionVector) -> Result<(), S::Error> {
+        let outcomes = self.outcomes.borrow();
+        let is_gone =
+            |it: &&Outcome<_>| it.affects(version) && !self.content().version().includes(version);
+        outcomes
+            .iter()
+            .find(is_gone)
+            .map_or(Ok(()), |it| Err(it.error.clone()))
+    }
+
+    /// Returns the version that has taken the place of one from which a change was set aside.
+    pub(super) fn successor(&self, version: &VersionVector) -> Option<VersionVector> {
+        self.check_version(version).err()?;
+        self.outcomes.borrow().last().map(|it| it.successor.clone())
+    }
+
+    /// Returns whether a sibling tab's delta has a commit that was set aside. That tab has not learned of it yet.
+    pub(super) fn brings_refused_commit(&self, delta: &[u8]) -> bool {
+        let mut dots = self
+            .client
+            .refused_dots(&self.name, self.owner.borrow().as_deref());
+        dots.extend(self.outcomes.borrow().iter().map(|it| it.plan.refused));
+        dots.retain(|it| !self.content().version().contains(*it));
+        !dots.is_empty()
+            && Delta::span(delta).is_ok_and(|(_, to)| dots.iter().any(|it| to.contains(*it)))
+    }
+}
