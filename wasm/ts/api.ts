@@ -5,6 +5,7 @@ export { DriftwoodError, UnsentError } from "./error.js";
 export type { AssignOptions, ChangePath, InsertMapsOptions, ObservedChange, Observer, ObserverEvent, TransactOptions } from "./observe-types.js";
 export { persist } from "./persistence.js";
 export { randomId } from "./random-id.js";
+export { onRefused, type Refused, type RefusedChange, type RefusedSource } from "./refused.js";
 export type { Schema, SchemaIssue, SchemaOptions, SchemaStatus } from "./schema-types.js";
 export type { StorageAdapter, StorageChanges, StorageConnection, StorageReader } from "./storage/types.js";
 export type {

@@ -2,6 +2,7 @@
  * The part of wasm-bindgen's glue (`core.js`) that the facade uses, written by hand: the generated types need a
  * newer `lib` than many users have. It must agree with `wasm/src`.
  */
+import type { Refused } from "./refused.js";
 import type { Blame, Conflict, DocStats, NamedVersion, Status } from "./types.js";
 
 /** An instantiable module, or where to get one. */
@@ -26,7 +27,8 @@ export function onPanic(report: (message: string) => void): void;
  * - `delta`: a delta of what was written here, where `tellDeltas` asked for them
  * - `warning`: code, message
  * - `evicted`: the module has closed the document: code, message
- * - `resetting`: the document is about to be emptied; it may be read during this call
+ * - `resetting`: the document is about to be emptied; it may be read during this call. With `true`, it only loses a refused commit,
+ *   and is filled again in the same task
  * - `identity`: the connection's token has a new identity: the identity
  * - `hidden`: a concurrent deletion has hidden an edit of this device: a {@link RawHiddenEdit}
  * - `hashes`: a local change with the hash of a file is about to be stored
@@ -130,6 +132,13 @@ export interface ClientInfo {
   readonly adapter: boolean;
 }
 
+export type RawRefused = Omit<Refused, "retry" | "drop" | "setAside">;
+
+/** `listener` is called from inside the module whenever a document's refused work changes. `entry` is a new entry. */
+export function onRefused(listener: (client: RawClient, name: string, entry: RawRefused | undefined) => void): void;
+/** Finds or starts a client, which the caller must release. */
+export function retainClient(setup: Setup): Promise<RawClient>;
+
 export type RowKey = readonly (string | number)[];
 export type Row = readonly [RowKey, unknown];
 
@@ -156,6 +165,10 @@ export class RawClient {
   /** The joined hashes that a document refers to, or `undefined` if it has erased nothing. */
   unerasedHashes(document: string): Promise<string | undefined>;
   noteUnsentFiles(): void;
+  /** The refused work of one document, of those under a prefix, or of all. The oldest comes first. */
+  refused(name: string | undefined, prefix: string | undefined): Promise<RawRefused[]>;
+  /** 0 retries an entry, 1 drops it, and 2 sets it aside. */
+  resolveRefused(name: string, id: string, action: 0 | 1 | 2): Promise<void>;
   retain(): void;
   release(): void;
   read(prefixes: readonly RowKey[]): Promise<Row[]>;
@@ -217,6 +230,8 @@ export function verifyLogin(setup: Setup, digest: string, wasAccepted: boolean):
 export function checkStoredLogin(setup: Setup, tokenHash: string): Promise<void>;
 export function listStored(setup: Setup): Promise<string[]>;
 export function listUnsent(setup: Setup, ofAllUsers: boolean): Promise<string[]>;
+/** The documents with refused work that has left them. */
+export function listSetAside(setup: Setup, ofAllUsers: boolean): Promise<string[]>;
 export function uploadUnsent(setup: Setup, name: string): boolean;
 /** With `keepsUnsent`, these two delete nothing while an outbox lists a document, and resolve to the names of those. */
 export function destroyStored(name: string, setup: Setup, keepsUnsent: boolean): Promise<string[]>;
@@ -542,7 +557,7 @@ export class RawDocument {
   importChanges(bytes: Uint8Array): void;
   /** -1 if it was not done; the container in which something changed, where that is in the hatch and not told yet; or -2. */
   importShort(length: number): number;
-  /** 0 local, 1 relay, 2 replicated. */
+  /** 0 local, 1 relay, 2 replicated. Above 0, this and `isVersionSaved` throw the refusal of a change that was set aside. */
   isSaved(level: number, mark: Mark): boolean;
   download(): Promise<void> | undefined;
   checkAccess(): Promise<void> | undefined;

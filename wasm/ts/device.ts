@@ -1,14 +1,25 @@
-/** `list`, `unsent`, `destroy` and `wipe`. They are documented in the package's entry. */
+/** `list`, `unsent`, `refused`, `destroy` and `wipe`. They are documented in the package's entry. */
 import { attachmentHooks } from "./attachment-hooks.js";
 import { checkedCharacters, checkedFlag, checkedNamespace, checkOptions } from "./check.js";
-import { destroyStored, listStored, listUnsent, type Setup, uploadUnsent, wipeStored } from "./core.js";
+import {
+  destroyStored,
+  listSetAside,
+  listStored,
+  listUnsent,
+  retainClient,
+  type Setup,
+  uploadUnsent,
+  wipeStored,
+} from "./core.js";
 import { asDriftwoodError, DriftwoodError, UnsentError } from "./error.js";
 import { guarded, guardedAsync, load, type Locate } from "./load.js";
-import { parseToken, requestLogin, verification } from "./login.js";
-import { OPTIONS, relayAddresses, whileRemoving } from "./open.js";
+import { firstLogin, fixedLogin, parseToken, requestLogin, verification } from "./login.js";
+import { afterRemovals, OPTIONS, relayAddresses, whileRemoving } from "./open.js";
+import { listRefused, type Refused, type WithClient } from "./refused.js";
 import { companionOf, isRemovedWith } from "./reserved-names.js";
 import { isInAdapter, storageSetup } from "./storage/setup.js";
 import type { RemovalOptions, StorageOptions } from "./types.js";
+import { newScope } from "./workerd.js";
 
 const REMOVAL_OPTIONS = [...OPTIONS, "discardUnsent"];
 /** How long a removal waits for uploads. It polls, because no event tells of the acknowledgements that other tabs receive. */
@@ -71,26 +82,54 @@ export async function unsentAt(locate: Locate, options?: StorageOptions): Promis
   return unsentOf(await prepare(locate, checked("unsent", options)), false);
 }
 
-function unsentError(names: string[]): UnsentError {
-  const what = names.length > 1 ? `"${names[0]}" and ${names.length - 1} more have` : `"${names[0]}" has`;
-  return new UnsentError(
-    `${what} changes that no relay has acknowledged, so nothing was deleted; sync first, or pass { discardUnsent: true }`,
-    names,
-  );
+export async function refusedAt(locate: Locate, given?: StorageOptions): Promise<Refused[]> {
+  const options = checked("refused", given);
+  const { namespace, token, wasm } = options;
+  const [location, relays] = [locationOf(options), relayAddresses(options.relay)];
+  // An entry can outlive the client that has listed it, so each call selects one as `open` does.
+  const withClient: WithClient = async (call) => {
+    const loading = load(locate, wasm);
+    const [login] = await Promise.all([
+      typeof token === "function" ? firstLogin(token, namespace, loading) : fixedLogin(token),
+      loading,
+    ]);
+    const verifiesLogins = verification.verify !== undefined;
+    const setup = { ...location, ...login, relays, scope: newScope(relays), verifiesLogins };
+    await verification.verify?.(setup, () => loading);
+    await afterRemovals(setup);
+    const client = await retainClient(setup);
+    try {
+      return await call(client);
+    } finally {
+      client.release();
+    }
+  };
+  return listRefused(withClient);
 }
 
-/** Waits briefly for the upload of one document, or of all users' documents, and rejects if anything remains unsent. */
+function unsentError(names: string[], isRefused = false): UnsentError {
+  const what = names.length > 1 ? `"${names[0]}" and ${names.length - 1} more have` : `"${names[0]}" has`;
+  const [work, remedy] = isRefused
+    ? ["work that a relay has refused", "retry or drop the entries of refused()"]
+    : ["changes that no relay has acknowledged", "sync first"];
+  return new UnsentError(`${what} ${work}, so nothing was deleted; ${remedy}, or pass { discardUnsent: true }`, names);
+}
+
+/** Waits briefly for the upload of one document, or of all users' documents, and rejects if anything remains unsent or was set aside. */
 async function checkSent(setup: Setup, name: string | undefined): Promise<void> {
   const deadlineMs = performance.now() + UPLOAD_WAIT_MS;
+  const isRemoved = (other: string): boolean => isRemovedWith(name, other);
   for (let pauseMs = POLL_MIN_MS; ; pauseMs = Math.min(2 * pauseMs, POLL_MAX_MS)) {
     await attachmentHooks.finishCopies?.();
-    const names = (await unsentOf(setup, name === undefined)).filter((other) => isRemovedWith(name, other));
-    if (names.length === 0) return;
+    const names = (await unsentOf(setup, name === undefined)).filter(isRemoved);
     if (
       performance.now() >= deadlineMs ||
       !names.some((other) => guarded(() => uploadUnsent(setup, other), undefined))
     ) {
-      throw unsentError(names);
+      // These are read last, because an upload may have ended in a refusal.
+      const setAside = (await guardedAsync(() => listSetAside(setup, name === undefined))).filter(isRemoved);
+      if (names.length + setAside.length === 0) return;
+      throw unsentError(sorted([...names, ...setAside]), names.length === 0);
     }
     await new Promise((resolve) => {
       setTimeout(resolve, pauseMs);

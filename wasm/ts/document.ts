@@ -16,6 +16,7 @@ import { type AnyNode, ContainerNode, KINDS } from "./node.js";
 import { opaque } from "./opaque.js";
 import { watchPersistence } from "./persistence.js";
 import { PresenceState } from "./presence.js";
+import { listRefused, type Refused, watchRefused } from "./refused.js";
 import { checkTransactions } from "./schema-hooks.js";
 import { type Batch, Session } from "./session.js";
 import { put } from "./snapshot.js";
@@ -53,6 +54,7 @@ export class DocumentFace implements Doc {
     presence: new Listeners(),
     storage: new Listeners(),
     warning: new Listeners(),
+    refused: new Listeners(),
     error: new Listeners(),
   };
   readonly #subscribers = new Listeners<[DocSnapshot, DocChange]>(this.#audience);
@@ -64,6 +66,7 @@ export class DocumentFace implements Doc {
   readonly #deltas: Uint8Array[] = [];
   readonly #forget: () => void;
   readonly #unwatch = watchPersistence(() => this.#statusMoved());
+  #unwatchRefused: Unsubscribe | undefined;
   #view: ViewWriter | undefined;
   #snapshot: DocSnapshot | undefined;
   #stale = true;
@@ -123,7 +126,7 @@ export class DocumentFace implements Doc {
     else if (event === "warning") queueMicrotask(() => this.#events.warning.call(new DriftwoodError(a as string, b as string)));
     else if (event === "hidden") this.#editHidden(a as RawHiddenEdit);
     else if (event === "evicted") this.#evicted(new DriftwoodError(a as string, b as string));
-    else if (event === "resetting") this.#resetting();
+    else if (event === "resetting") this.#resetting(a === true);
     else if (event === "hashes") (this.#session.closed ? this.#session.attachments : this.attachments())?.review();
     else this.report(linkError(a as string, b as string));
   }
@@ -141,11 +144,16 @@ export class DocumentFace implements Doc {
     this.#statusMoved();
   }
 
-  /** The module is about to replace the content with the relay's. */
-  #resetting(): void {
-    this.#session.saving.end(new DriftwoodError("DISCARDED", "the change was discarded by discardUnsent()"));
-    this.#session.recordEmptying();
-    queueMicrotask(() => void this.#session.attachments?.removed());
+  /** The module is about to replace the content with the relay's. A restart keeps all but a refused commit, and also that commit's files. */
+  #resetting(isRestart: boolean): void {
+    if (isRestart) {
+      this.#session.saving.restarted();
+      this.#session.status.restarted();
+    } else {
+      this.#session.saving.end(new DriftwoodError("DISCARDED", "the change was discarded by discardUnsent()"));
+    }
+    this.#session.recordEmptying(isRestart);
+    if (!isRestart) queueMicrotask(() => void this.#session.attachments?.removed());
     queueMicrotask(() => { if (!this.#session.closed) this.#presence.set(this.#presence.self); });
   }
 
@@ -245,6 +253,7 @@ export class DocumentFace implements Doc {
   on<E extends keyof DocEvents>(event: E, fn: (event: DocEvents[E]) => void): Unsubscribe {
     checkedName(event, Object.keys(this.#events), "the event");
     const end = this.#events[event].add(fn);
+    if (event === "refused" && !this.#session.closed) this.#unwatchRefused ??= watchRefused(this, () => this.#session.raw.client(), this.#events.refused);
     if (event !== "delta") return end;
     this.#session.ask((raw) => raw.tellDeltas(true));
     return () => {
@@ -333,6 +342,10 @@ export class DocumentFace implements Doc {
 
   async loadAttachments(): Promise<void> {
     if (!this.#session.closed) await this.attachments().loaded;
+  }
+
+  refused(): Promise<Refused[]> {
+    return listRefused((call) => call(this.#session.raw.client()), this.name);
   }
 
   async discardUnsent(): Promise<void> {
@@ -471,6 +484,7 @@ export class DocumentFace implements Doc {
     this.#session.closed = true;
     this.#forget();
     this.#unwatch();
+    this.#unwatchRefused?.();
     this.#session.status.end(closed);
     this.ended();
   }
@@ -484,6 +498,7 @@ export class DocumentFace implements Doc {
     this.#session.closed = true;
     this.#forget();
     this.#unwatch();
+    this.#unwatchRefused?.();
     try {
       const files = this.#session.attachments?.close();
       const companions = Promise.all([...this.#session.companions].map((companion) => companion.close()));

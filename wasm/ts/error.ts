@@ -17,7 +17,7 @@ export class DriftwoodError extends Error implements DriftwoodErrorShape {
 export class UnsentError extends DriftwoodError {
   constructor(
     message: string,
-    /** The documents with changes or files that no relay has acknowledged. */
+    /** The documents with refused work, or with changes or files that no relay has acknowledged. */
     readonly names: readonly string[],
   ) {
     super("UNSENT_CHANGES", message);
@@ -39,7 +39,7 @@ export function asDriftwoodError(error: unknown): DriftwoodError {
 /** What to do about what a relay answers most. */
 const ADVICE: { readonly [code: string]: string } = {
   UNAUTHENTICATED: "pass a valid token to open() or doc.setToken()",
-  FORBIDDEN: "doc.discardUnsent() drops changes that the relay refuses",
+  FORBIDDEN: "refused() lists the changes that the relay refuses",
 };
 
 /** A problem with a relay or another tab, and what was said of it. */

@@ -1,7 +1,8 @@
 import { installAttachments } from "./attachments/install.js";
-import { destroyAt, listAt, unsentAt, wipeAt } from "./device.js";
+import { destroyAt, listAt, refusedAt, unsentAt, wipeAt } from "./device.js";
 import { readModule } from "./module-file.js";
 import { openAt } from "./open.js";
+import type { Refused } from "./refused.js";
 import type { SchemaOptions } from "./schema-types.js";
 import { installSchemas } from "./schema/install.js";
 import type { Doc, DocSnapshot, OpenOptions, RemovalOptions, StorageOptions } from "./types.js";
@@ -40,7 +41,10 @@ export const destroy: {
 /** The names of the documents in this process with changes that no relay has acknowledged. */
 export const unsent = (options?: StorageOptions): Promise<string[]> => unsentAt(locate, options);
 
-/** Closes and deletes all documents of a namespace. Unsent changes make it reject; see the browser's entry. */
+/** The refused work of all documents of a namespace, oldest first. See the browser's entry. */
+export const refused = (options?: StorageOptions): Promise<Refused[]> => refusedAt(locate, options);
+
+/** Closes and deletes all documents of a namespace. Unsent changes and refused work make it reject; see the browser's entry. */
 export const wipe = (options?: RemovalOptions): Promise<void> => wipeAt(locate, options);
 
 /** Lists and syncs all documents whose names start with `prefix`; see the browser's entry. */

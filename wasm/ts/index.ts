@@ -1,5 +1,6 @@
-import { destroyAt, listAt, unsentAt, wipeAt } from "./device.js";
+import { destroyAt, listAt, refusedAt, unsentAt, wipeAt } from "./device.js";
 import { openAt } from "./open.js";
+import type { Refused } from "./refused.js";
 import type { SchemaOptions } from "./schema-types.js";
 import type { Doc, DocSnapshot, OpenOptions, RemovalOptions, StorageOptions } from "./types.js";
 import { foundByVite } from "./vite.js";
@@ -43,7 +44,7 @@ export const list: {
 
 /**
  * Deletes a document and its suggestions from this device; it is closed first if it is open in this page. What relays and other devices
- * have stays. Other tabs close their copies and emit an `error` with the code `DESTROYED`. Unsent changes make it reject, as in {@link wipe}.
+ * have stays. Other tabs close their copies and emit an `error` with the code `DESTROYED`. Unsent changes and refused work make it reject, as in {@link wipe}.
  */
 export const destroy: {
   (name: string, options?: RemovalOptions): Promise<void>;
@@ -55,10 +56,16 @@ export const destroy: {
 export const unsent = (options?: StorageOptions): Promise<string[]> => unsentAt(locate, options);
 
 /**
+ * The refused work of all documents of a namespace, open or closed, oldest first. It works offline. Pass the options of {@link open}:
+ * they select the user, and the relay that a retry uploads to.
+ */
+export const refused = (options?: StorageOptions): Promise<Refused[]> => refusedAt(locate, options);
+
+/**
  * Deletes all documents of a namespace from this device. Call it at sign-out. Every tab closes its copies. Without `namespace`,
  * it deletes the default namespace for all users.
  *
- * It waits up to five seconds for uploads and for the changes of workspace calls. If anything is then unfinished or {@link unsent},
+ * It waits up to five seconds for uploads and for the changes of workspace calls. If anything is then unfinished, {@link unsent} or {@link refused},
  * it deletes nothing and rejects with an `UnsentError`, unless `discardUnsent` is set.
  */
 export const wipe = (options?: RemovalOptions): Promise<void> => wipeAt(locate, options);

@@ -1,10 +1,11 @@
 import { startUploads } from "./attachment-hooks.js";
-import init, { checkLinks, initSync, onPanic, onRestart, onUpload, setAdapterOpener, setPreloader, setSharedSocketOpener, type Setup, type Source } from "./core.js";
+import init, { checkLinks, initSync, onPanic, onRefused, onRestart, onUpload, setAdapterOpener, setPreloader, setSharedSocketOpener, type Setup, type Source } from "./core.js";
 import { inheritVaults } from "./encryption-hooks.js";
 import { DriftwoodError } from "./error.js";
 import { openHatch } from "./hatch.js";
 import { requestLogin } from "./login.js";
 import { databaseName } from "./preview/database.js";
+import { tellRefused } from "./refused.js";
 import { dialEarly } from "./shared-socket/early-socket.js";
 import { canShareSockets, groupName, openSharedSocket } from "./shared-socket/socket.js";
 import { preload, takePreloaded } from "./storage/preload.js";
@@ -61,6 +62,7 @@ async function instantiate(found: Source, isLocated: boolean): Promise<void> {
   setSharedSocketOpener(openSharedSocket);
   onUpload(startUploads);
   onRestart(inheritVaults);
+  onRefused(tellRefused);
   // The check must start before the app's own listener calls `synced()`, so these listeners capture.
   for (const event of ["visibilitychange", "resume", "online"]) {
     globalThis.document?.defaultView?.addEventListener(event, checkLinks, true);

@@ -3,6 +3,7 @@ import { useCallback, useEffect, useState, useSyncExternalStore } from "react";
 
 import { onSaving, type SavingState } from "./badge.js";
 import type { Preview } from "./preview/types.js";
+import { onRefused, type Refused, type RefusedSource } from "./refused.js";
 import type { Doc, Status, Unsubscribe } from "./types.js";
 import type { Workspace, WorkspaceStatus } from "./workspace/types.js";
 
@@ -115,6 +116,15 @@ export function useSaving(doc: Pick<Doc, "on" | "saved" | "status">): SavingStat
   const [state, setState] = useState<SavingState>("saved");
   useEffect(() => onSaving(doc, setState), [doc]);
   return state;
+}
+
+const NOTHING_REFUSED: readonly Refused[] = [];
+
+/** The refused work of a document or workspace, oldest first. It is empty until it is read, and follows the changes of every tab. */
+export function useRefused(source: RefusedSource): readonly Refused[] {
+  const [read, setRead] = useState<{ source: RefusedSource; entries: readonly Refused[] }>();
+  useEffect(() => onRefused(source, (entries) => setRead({ source, entries })), [source]);
+  return read?.source === source ? read.entries : NOTHING_REFUSED;
 }
 
 /** What the others say about themselves, by id. */

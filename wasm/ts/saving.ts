@@ -29,6 +29,7 @@ export class Saving {
   #waiting = new Set<Waiting>();
   /** How many versions were waited for: each includes those before it. */
   #versions = 0;
+  #hasRestarted = false;
 
   constructor(private readonly session: Session) {}
 
@@ -53,13 +54,20 @@ export class Saving {
     return this.#wait(level, ALL_WRITERS, this.#versions++, (n) => this.session.raw.isVersionSaved(n, version), options);
   }
 
+  /** A commit is being set aside. Its waits must reject even while earlier ones are pending, so the next look asks about each. */
+  restarted(): void {
+    this.#hasRestarted = true;
+  }
+
   /** Something was saved: resolves those who waited for it. */
   look(): void {
+    const asksEach = this.#hasRestarted;
+    this.#hasRestarted = false;
     if (this.#waiting.size === 0) return;
     // Away from the relays there may be one for every keystroke of a day: the module is not asked about each.
     const unsaved = new Map<string, number>();
     for (const waiting of this.#waiting) {
-      if (waiting.place >= (unsaved.get(waiting.line) ?? Infinity)) continue;
+      if (!asksEach && waiting.place >= (unsaved.get(waiting.line) ?? Infinity)) continue;
       try {
         if (!waiting.isSaved()) {
           unsaved.set(waiting.line, waiting.place);

@@ -53,6 +53,8 @@ export class Session {
   readonly aroundUndo = new Map<object, (step: () => boolean) => boolean>();
   /** How many undo managers there are. */
   recorders = 0;
+  /** How often the document has restarted without a refused commit. The later edits then have new IDs, so cursors lose them. */
+  restarts = 0;
   closed = false;
   /** Whether the document is end-to-end encrypted. It does not change while the document is open. */
   isEncrypted = false;
@@ -400,11 +402,15 @@ export class Session {
   }
 
   /** Records that every container is about to be emptied. It is called from inside the module. */
-  recordEmptying(): void {
+  recordEmptying(isRestart: boolean): void {
+    if (isRestart) this.restarts += 1;
     const roots = this.ask((raw) => raw.roots());
     for (let i = 1; i < roots.length; i += 2) this.node(roots[i] as Handle);
     const emptied = this.nodes.all().filter((node) => node.outer === undefined).flatMap((root) => root.emptying());
-    for (const [node, detail] of emptied) this.record("remote", node, detail);
+    for (const [node, detail] of emptied) {
+      if (isRestart && node instanceof TextNode) node.expectRefill(detail);
+      this.record("remote", node, detail);
+    }
     this.#deliverLater();
   }
 

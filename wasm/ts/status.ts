@@ -1,5 +1,5 @@
 /** A document's status, and the promises that wait for it to change. */
-import type { RawStatus } from "./core.js";
+import type { RawDocument, RawStatus } from "./core.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { microtask } from "./microtask.js";
 import { isEvictable } from "./persistence.js";
@@ -31,6 +31,8 @@ export class StatusTracker {
   #ofChanges: RawStatus | undefined;
   #amend: ((status: RawStatus) => RawStatus) | undefined;
   #ended: DriftwoodError | undefined;
+  /** The document's version before its last restart. */
+  #restartedFrom: Uint8Array | undefined;
 
   constructor(session: Session) {
     this.#session = session;
@@ -70,8 +72,14 @@ export class StatusTracker {
     let probe: number | undefined;
     const isCurrent = (): boolean =>
       session.askState((raw) => probe !== undefined && raw.hasAnswer(probe) && !raw.client().liveness());
+    const earlierRestart = this.#restartedFrom;
+    const setAside = (): DriftwoodError | undefined =>
+      this.#restartedFrom === earlierRestart
+        ? undefined
+        : this.#thrownBy((raw) => raw.isVersionSaved(RELAY_LEVEL, this.#restartedFrom!));
     const wait = this.#until(
-      (status) => (status.synced && (status.state === "local" || isCurrent())) || (refusalOf(status) ?? false),
+      (status) =>
+        setAside() ?? ((status.synced && (status.state === "local" || isCurrent())) || (refusalOf(status) ?? false)),
     );
     // The call would commit a transaction that is still open.
     microtask(() =>
@@ -82,6 +90,11 @@ export class StatusTracker {
       }),
     );
     return wait;
+  }
+
+  /** A commit is being set aside, which rejects the pending calls of {@link synced}. It is called from inside the module. */
+  restarted(): void {
+    this.#restartedFrom = this.#session.raw.version();
   }
 
   /** Waits for the first download, unless no relay can be reached. */
@@ -121,8 +134,12 @@ export class StatusTracker {
   /** Unlike the status, this leaves out a refused login that the token function may still end. */
   #uploadRefusal(): DriftwoodError | undefined {
     if (this.current.refusal === undefined) return undefined;
+    return this.#thrownBy((raw) => raw.checkSave(RELAY_LEVEL, false, undefined));
+  }
+
+  #thrownBy(check: (raw: RawDocument) => unknown): DriftwoodError | undefined {
     try {
-      this.#session.askState((raw) => raw.checkSave(RELAY_LEVEL, false, undefined));
+      this.#session.askState(check);
       return undefined;
     } catch (error) {
       return asDriftwoodError(error);

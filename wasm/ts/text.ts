@@ -24,6 +24,9 @@ const FEW = 16;
 /** So many changes are kept until somebody asks for the delta again. */
 const AMENDED_MAX = 256;
 
+/** For each patch with which a restart has emptied a text, the content that it had. */
+const refills = new WeakMap<object, string>();
+
 /** A text; its snapshot is a string. */
 export class TextNode extends ContainerNode<string, TextChange> implements DocText {
   readonly kind = "text";
@@ -212,11 +215,26 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
     return replaced(0, this.length, "");
   }
 
+  /** Has subscribers told only what differs once this emptying is refilled, so that editors keep their selections. */
+  expectRefill({ patches }: Detail): void {
+    if (patches?.[0] && this.isWatched) refills.set(patches[0], this.toJSON());
+  }
+
   protected change(origin: Origin, detail: Detail): TextChange {
-    const patches = (detail.patches ?? []) as readonly TextPatch[];
+    let patches = (detail.patches ?? []) as readonly TextPatch[];
+    if (origin === "remote" && this.session.restarts > 0) patches = withoutRefill(patches);
     if (!patches.some(isMarks)) return { origin, patches };
     return { origin, patches: patches.every(isMarks) ? [] : patches, marked: covering(patches) };
   }
+}
+
+/** Replaces the patches from a restart on with their net effect. Any mark may have changed. */
+function withoutRefill(patches: readonly TextPatch[]): readonly TextPatch[] {
+  const first = patches.findIndex((patch) => refills.has(patch));
+  if (first < 0) return patches;
+  const now = patches.slice(first + 1).reduce((text, { at, deleted, inserted }) => text.slice(0, at) + inserted + text.slice(at + deleted), "");
+  const differences = diffText(refills.get(patches[first]!)!, now).map(({ fromA, toA, fromB, toB }) => ({ at: fromB, deleted: toA - fromA, inserted: now.slice(fromB, toB) }));
+  return [...patches.slice(0, first), ...differences, ...marksIn(0, now.length)];
 }
 
 /** What a replacement changes. */

@@ -10,6 +10,7 @@ import type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 import type { Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree } from "./container-types.js";
 import type { Vault } from "./encryption/vault.js";
 import type { Observer, TransactOptions } from "./observe-types.js";
+import type { Refused } from "./refused.js";
 import type { AsElement, AsMap, AsNode, KeyOf, Shown } from "./shape.js";
 import type { StorageAdapter } from "./storage/types.js";
 import type { Range } from "./text-types.js";
@@ -55,7 +56,8 @@ export type Unsubscribe = () => void;
 export interface Write {
   /**
    * Resolves when the change is saved at `level`. It stays pending while no relay can be reached. It rejects with the relay's
-   * refusal or, at the level `"local"`, with the storage's failure. The change stays queued, and the client keeps trying.
+   * refusal or, at the level `"local"`, with the storage's failure. The change stays queued, and the client keeps trying,
+   * unless the refusal is final, as `RULE_REFUSED` is: the change then moves to {@link Doc.refused}.
    *
    * It also rejects with a {@link DriftwoodErrorShape} of code `NOT_PERSISTENT` (level `"local"`, but the document lives in
    * memory only), `FORMAT_TOO_NEW` (level `"local"`, but a later release has upgraded the database),
@@ -69,7 +71,7 @@ export interface Write {
 
 /** The options of {@link Write.saved}. */
 export interface SavedOptions {
-  /** With `false`, the promise stays pending while the relay refuses the changes or the storage fails, until a retry succeeds. */
+  /** With `false`, the promise stays pending while the relay refuses the changes or the storage fails, until a retry succeeds. A change that was set aside still rejects it. */
   readonly rejectOnRefusal?: boolean;
 }
 
@@ -264,6 +266,8 @@ export interface DocEvents<P = unknown> {
   presence: ReadonlyMap<string, P>;
   storage: StorageReport;
   warning: Warning;
+  /** A new entry of {@link Doc.refused}, made in this tab or another. */
+  refused: Refused;
   error: DriftwoodErrorShape;
 }
 
@@ -339,7 +343,7 @@ export interface Doc<S = DocSnapshot, P = unknown> {
   saved(level?: Level, options?: SavedOptions): Promise<void>;
   /**
    * Resolves when the document has everything that its relay holds now, which takes at least one round trip. It stays pending while offline.
-   * Rejects with the code of {@link Status.refusal}, or with `CLOSED`.
+   * Rejects with the code of {@link Status.refusal}, with the refusal of a change that is set aside meanwhile, or with `CLOSED`.
    */
   synced(): Promise<void>;
   /**
@@ -360,7 +364,15 @@ export interface Doc<S = DocSnapshot, P = unknown> {
    */
   attachment(ref: AttachmentRef, options?: AttachmentOptions): Promise<Blob>;
   /**
-   * Drops all changes that the relay does not have, in every tab, and returns to the relay's state. Use it after a refusal.
+   * The work that a relay has refused, oldest first. It is stored with the document, so the call works offline and after a reload.
+   *
+   * ```js
+   * for (const entry of await doc.refused()) await (confirm(`${entry.message} Try again?`) ? entry.retry() : entry.drop());
+   * ```
+   */
+  refused(): Promise<Refused[]>;
+  /**
+   * Drops all changes that the relay does not have, in every tab, and returns to the relay's state. To drop only refused work, use {@link refused}.
    * Undo stacks and the journal start again, and pending `saved()` promises reject with `DISCARDED`.
    *
    * It downloads the document first. If that fails, it rejects (`OFFLINE`, `NO_RELAY`, `FORBIDDEN`, …) and nothing is dropped.
@@ -368,7 +380,7 @@ export interface Doc<S = DocSnapshot, P = unknown> {
   discardUnsent(): Promise<void>;
   /** The version vector, encoded: what to pass to `changesSince`, and to `export` of another copy. */
   version(): Uint8Array;
-  /** The replica ID of this tab's next edit. It changes only in rare cases, such as `discardUnsent()`, so read it in the same task as the edit. */
+  /** The replica ID of this tab's next edit. It changes only in rare cases, such as a refused commit, so read it in the same task as the edit. */
   readonly replica: string;
   /** Storage and traffic figures for diagnostics. No event reports their changes. */
   stats(): DocStats;
@@ -480,14 +492,14 @@ export interface ExportOptions {
 export type TokenProvider = () => string | Promise<string>;
 
 /**
- * Selects the documents for `list`, `unsent`, `destroy` and `wipe`. Without a token, `list` names the guest's documents, and `unsent` and
+ * Selects the documents for `list`, `unsent`, `refused`, `destroy` and `wipe`. Without a token, `list` and `refused` cover the guest's documents, and `unsent` and
  * `destroy` also cover those of the last user. In Node, `relay` verifies the token.
  */
 export type StorageOptions = Pick<OpenOptions, "relay" | "namespace" | "token" | "storage" | "wasm">;
 
 /** The options of `destroy` and `wipe`. */
 export interface RemovalOptions extends StorageOptions {
-  /** Also deletes the changes and files that no relay has acknowledged, instead of rejecting with `UNSENT_CHANGES`. */
+  /** Also deletes refused work, and the changes and files that no relay has acknowledged, instead of rejecting with `UNSENT_CHANGES`. */
   readonly discardUnsent?: boolean;
 }
 

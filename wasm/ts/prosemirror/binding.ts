@@ -15,7 +15,7 @@ import type { EditorView } from "prosemirror-view";
 import { report } from "../editors/report.js";
 import { DriftwoodError, asDriftwoodError } from "../error.js";
 import type { TextNode } from "../text.js";
-import type { Doc, DocText, Side, Unsubscribe } from "../types.js";
+import type { Doc, DocText, Side, TextPatch, Unsubscribe } from "../types.js";
 import { changedRange, mapBetween } from "./align.js";
 import { anchorAt, outsidePair, positionOf, wasMoved } from "./anchors.js";
 import type { Anchor } from "./anchors.js";
@@ -170,6 +170,8 @@ class Binding implements PluginView {
   private tracked: { selection: Selection; readonly ends: readonly (Anchor | undefined)[]; readonly id?: string | undefined } | undefined;
   private settling: { readonly delay: number; readonly timer: ReturnType<typeof setTimeout> } | undefined;
   private responses = 0;
+  /** The document's restarts that the anchors allow for. */
+  private restarts: number;
   private timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
@@ -186,8 +188,9 @@ class Binding implements PluginView {
     this.ids = new UniqueIds(this.page);
     this.hasEdited = previous?.hasEdited ?? false;
     this.footholds = new Footholds(this.page);
+    this.restarts = (text as TextNode).session.restarts;
     this.stops = [
-      (text as TextNode).watchPatches((patches) => this.page.invalidate(patches)),
+      (text as TextNode).watchPatches((patches) => this.invalidate(patches)),
       text.subscribe((_, { origin }) => {
         this.hasRemote ||= origin === "remote";
         if (!this.isWriting) this.show(origin === "remote");
@@ -217,6 +220,15 @@ class Binding implements PluginView {
     clearTimeout(this.timer);
     clearTimeout(this.settling?.timer);
     for (const stop of this.stops) stop();
+  }
+
+  /** A restart gives the replayed characters new IDs, so the selection is then mapped through the difference instead of its anchors. */
+  private invalidate(patches: readonly TextPatch[] | undefined): void {
+    const { restarts } = (this.text as TextNode).session;
+    if (restarts === this.restarts) return this.page.invalidate(patches);
+    [this.restarts, this.tracked] = [restarts, undefined];
+    this.footholds.clear();
+    this.page.invalidate(undefined);
   }
 
   current(): Page {
@@ -433,6 +445,7 @@ class Binding implements PluginView {
     if (transaction.docChanged && canWait && view.composing && !keepsElement(state.selection.$head, transaction) && this.waitForComposition()) return;
     clearTimeout(this.timer);
     [this.timer, this.polls, this.hasRemote] = [undefined, 0, false];
+    if (!isNeeded && !layer && !this.tracked) this.trackSelection();
     if (!isNeeded) return;
     const ends = layer ? undefined : this.keepSelection(transaction, isInTail && overlay.tailSize > 0);
     this.footholds.map(transaction.mapping, view.composing);

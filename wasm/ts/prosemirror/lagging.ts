@@ -31,6 +31,10 @@ export class Footholds {
     this.caret = anchor && { doc, position, anchor };
   }
 
+  clear(): void {
+    [this.caret, this.composed] = [undefined, []];
+  }
+
   /** Follows a change of the editor's document. */
   map(mapping: Mappable, isComposing: boolean): void {
     const mapped = this.composed.map(({ from, to, edges }) => ({

@@ -54,12 +54,14 @@ export class Publisher implements WorkspaceSink {
     status: new Listeners(),
     expired: new Listeners(),
     warning: new Listeners(),
+    refused: new Listeners(),
     error: new Listeners(),
   };
   readonly functions = new RunningFunctions();
   raw!: RawWorkspace;
   status!: WorkspaceStatus;
   attachments: WorkspaceAttachments | undefined;
+  unwatchRefused: (() => void) | undefined;
   #index: LocalIndex | undefined;
   #previews: Previews | undefined;
   #hidden: HiddenNames | undefined;
@@ -393,6 +395,7 @@ export class Publisher implements WorkspaceSink {
     this.#isRunning = false;
     this.#reason ??= reason;
     editWatchers.delete(this.#previews as Previews);
+    this.unwatchRefused?.();
     this.#lock.withdraw();
     this.#publishAlarm.cancel();
     for (const reject of this.#waiters) reject(this.#reason);

@@ -1,4 +1,5 @@
 import type { DriftwoodError } from "../error.js";
+import type { Refused } from "../refused.js";
 import type { Doc, DocSnapshot, OpenOptions, Status, Unsubscribe, Warning } from "../types.js";
 
 /** The options of `workspace()`. `S` is the content of a document, and `T` is its summary. */
@@ -51,7 +52,7 @@ export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "per
   readonly stored: number;
   /** The number of documents, open or closed, with an edit, deletion or attachment that no relay has acknowledged. */
   readonly unsent: number;
-  /** The documents, open or closed, whose changes the relay refuses, and the encrypted ones that the keys fail for. They are sorted by name, and each has the error's code and message. */
+  /** The documents, open or closed, that still hold changes which the relay refuses, and the encrypted ones that the keys fail for. They are sorted by name, and each has the error's code and message. */
   readonly refused: readonly { readonly name: string; readonly code: string; readonly message: string }[];
   /** The approximate size of the local copies, including deleted documents and excluding attachments. */
   readonly bytes: number;
@@ -70,6 +71,8 @@ export interface WorkspaceEvents {
   expired: string;
   /** `EDIT_HIDDEN`: a concurrent deletion has hidden an edit of this device, in an open or a closed document. */
   warning: Warning;
+  /** A new entry of {@link Workspace.refused}, made in this tab or another. */
+  refused: Refused;
   /** A connection, storage or summary error. After `DESTROYED` or `ACCOUNT_CHANGED` the workspace is closed. */
   error: DriftwoodError;
 }
@@ -143,8 +146,10 @@ export interface Workspace<S = DocSnapshot, T = never> {
    * it adds what that device's copy lacked. Resolves to false if this device has nothing to add.
    */
   recover(name: string): Promise<boolean>;
+  /** The refused work of all documents under the prefix, open or closed, oldest first. It works offline. */
+  refused(): Promise<Refused[]>;
   on<E extends keyof WorkspaceEvents>(event: E, listener: (event: WorkspaceEvents[E]) => void): Unsubscribe;
-  /** Waits until the changes that exist now are downloaded and uploaded. Stays pending while offline. Rejects if the relay refuses, or if a document cannot be synced. */
+  /** Waits until the changes that exist now are downloaded and uploaded. Stays pending while offline. Rejects if the relay refuses, if a change is set aside meanwhile, or if a document cannot be synced. */
   synced(): Promise<void>;
   /** As {@link Doc.offline}. The workspace shares its connection with its documents. */
   offline(off: boolean): void;

@@ -16,6 +16,7 @@ import { guardedAsync, load, type Locate, startEarly } from "../load.js";
 import { firstLogin, fixedLogin, parseToken, requestLogin, verification } from "../login.js";
 import { afterRemovals, drafts, openAt, relayAddresses, watchWipes } from "../open.js";
 import { claimFreshName } from "../random-id.js";
+import { listRefused, watchRefused } from "../refused.js";
 import { companionOf } from "../reserved-names.js";
 import { checkTransactions, prepareSchema } from "../schema-hooks.js";
 import type { SchemaOptions } from "../schema-types.js";
@@ -385,6 +386,10 @@ function facade<S, T>(
       return [...names].filter((name) => raw.covers(name) && !catalog.blocked.has(name)).sort();
     },
     recover: (name) => run(name, "recover"),
+    async refused() {
+      publisher.checkOpen();
+      return listRefused((call) => call(raw.client()), undefined, prefix);
+    },
     on(event, listener) {
       checkedName(event, Object.keys(events), "the event");
       return events[event].add(listener);
@@ -402,5 +407,6 @@ function facade<S, T>(
     },
     close: () => publisher.close(),
   };
+  publisher.unwatchRefused = watchRefused(workspace, () => raw.client(), events.refused);
   return { workspace, reserve };
 }
