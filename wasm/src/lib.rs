@@ -25,7 +25,9 @@ pub use bindings::client::{
     RawClient, check_links, on_restart, on_upload, set_adapter_opener, set_preloader,
     set_shared_socket_opener,
 };
-pub use bindings::device::{destroy_stored, list_stored, list_unsent, upload_unsent, wipe_stored};
+pub use bindings::device::{
+    destroy_stored, list_set_aside, list_stored, list_unsent, upload_unsent, wipe_stored,
+};
 pub use bindings::document::{RawDocument, on_panic, open_with};
 pub use bindings::refused::{on_refused, retain_client};
 pub use bindings::verification::{check_stored_login, verify_login};

@@ -9,6 +9,7 @@ use driftwood_client_core::storage::database::Database;
 use driftwood_client_core::storage::inventory;
 use driftwood_client_core::storage::layout::{self, ATTACHMENTS};
 use driftwood_client_core::storage::removal::Removal;
+use driftwood_client_core::storage::set_aside;
 use driftwood_client_core::storage::view::View;
 use driftwood_sync::DocumentName;
 use js_sys::{Array, Promise};
@@ -179,6 +180,29 @@ pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
             }
         }
         Ok(names_to_js(&unsent))
+    })
+}
+
+/// The names of the documents with work that was set aside, possibly repeated. Otherwise as [`list_unsent`].
+#[wasm_bindgen(js_name = listSetAside)]
+pub fn list_set_aside(setup: JsValue, of_all_users: bool) -> Promise {
+    host::promise(async move {
+        let setup = Selection::read(&setup)?.setup;
+        let (mut copies, mut user) = (Vec::new(), setup.owner());
+        if has_backend(&setup) {
+            let database;
+            (database, user) = connect(&setup).await?;
+            let stored = database.read(set_aside::copies).await?;
+            copies.extend(stored.into_iter().map(|it| (it.owner, it.name)));
+        }
+        copies.append(&mut registry::process().set_aside_in(&setup.database));
+        let mut names = Vec::new();
+        for (owner, name) in copies {
+            if of_all_users || owner.is_none() || user.is_none() || owner == user {
+                names.push(name);
+            }
+        }
+        Ok(names_to_js(&names))
     })
 }
 

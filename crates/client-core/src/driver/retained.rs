@@ -15,6 +15,7 @@ use super::io::{Content as _, Event, Shell, Stage};
 use super::{Document, Owner, Removal, RemovalKind, Setup, fingerprint};
 use crate::account::Destination;
 use crate::identity::PreviousIds;
+use crate::refused::BLOCKED;
 
 /// The total size of the kept documents that have no unsent changes. The oldest are dropped first.
 const CACHE_BYTES: usize = 32 << 20;
@@ -211,6 +212,15 @@ impl Process {
                 it.state = entry.into();
             }
         }
+    }
+
+    /// Returns the owners and names of a database's documents whose set-aside work exists only in memory.
+    pub fn set_aside_in(&self, database: &str) -> Vec<(Owner, DocumentName)> {
+        let all = self.refused.borrow();
+        all.iter()
+            .filter(|(id, it)| *id != BLOCKED && it.setup.database == database)
+            .map(|(_, it)| (it.owner.clone(), it.name.clone()))
+            .collect()
     }
 
     pub(super) fn refused(&self, setup: &Setup) -> Vec<(DocumentName, Vec<u8>)> {

@@ -44,7 +44,7 @@ pub(super) fn is_removed_entry(write: &Write, removal: &Removal) -> bool {
 }
 
 /// Returns the copies of all owners that have work which was set aside.
-pub(super) fn copies(view: &View<'_>) -> Vec<CopyId> {
+pub fn copies(view: &View<'_>) -> Vec<CopyId> {
     let keys = layout::all_owners(REFUSED)
         .into_iter()
         .flat_map(|it| view.keys(it));
