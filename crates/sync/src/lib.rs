@@ -127,6 +127,7 @@ pub use protocol::workspace::{
     DocumentLog, DocumentUpload, FETCH_DELTAS_MAX, ListingStatus, Summary, WorkspaceMessage,
 };
 pub use relay::recovery::RECOVERY_PERIOD;
+pub use relay::verdicts::{HeldWrite, Lineage, RuledNames, Verdict};
 pub use state::key_history::KeyUse;
 pub use state::liveness::Liveness;
 pub use workspace::entry::{ChangeKind, DocumentState, Keep, WorkspaceChange, WorkspaceEntry};

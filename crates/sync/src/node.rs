@@ -12,6 +12,7 @@ mod purge;
 mod shared;
 mod subscribe;
 mod uploads;
+mod verdicts;
 mod withdrawal;
 
 use std::sync::Arc;
@@ -52,6 +53,7 @@ use crate::relay::notice::Notices;
 use crate::relay::purge::Purges;
 use crate::relay::revocations::Revocations;
 use crate::relay::state_budget::{ENTRY_BYTES, StateBudget};
+use crate::relay::verdicts::Verdicts;
 use crate::relay::withdrawals::Withdrawals;
 use crate::relay::{access, anti_entropy, ownership, recovery};
 use crate::replication::{ack_requests, acks, catch_up, incoming, opens, presence, uplink};
@@ -73,6 +75,7 @@ pub struct Node {
     rate_limiter: RateLimiter,
     admission: Admission,
     anchors: Anchors,
+    verdicts: Verdicts,
     loans: Loans,
     /// Tracks the memory of each user's connections. Set only on a relay that limits its memory.
     state_budget: Option<Box<StateBudget>>,
@@ -126,6 +129,7 @@ impl Node {
             rate_limiter: RateLimiter::default(),
             admission: Admission::default(),
             anchors: Anchors::default(),
+            verdicts: Verdicts::default(),
             loans: Loans::default(),
             state_budget: None,
             feed: Feed::default(),

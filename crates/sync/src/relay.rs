@@ -24,4 +24,5 @@ pub(crate) mod reconcile;
 pub(crate) mod recovery;
 pub(crate) mod revocations;
 pub(crate) mod state_budget;
+pub(crate) mod verdicts;
 pub(crate) mod withdrawals;

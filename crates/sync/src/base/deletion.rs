@@ -68,6 +68,13 @@ pub fn was_discarded_between(before: &VersionVector, after: &VersionVector) -> b
     })
 }
 
+/// Whether a delta that raises the entries in `to` adds a deletion to a document at the version `before`. The deletion may be outdated,
+/// or match only a future version. O(entries).
+pub fn adds_deletion(before: &VersionVector, to: &VersionVector) -> bool {
+    to.difference(before)
+        .any(|entry| is_marker(entry) || entry.0 == COUNTED)
+}
+
 /// Whether an encoded delta erases content or discards its document. Earlier deltas must then be merged with it, or they would keep that
 /// content. For a discard this holds even if a later edit has listed the document again.
 pub fn removes_stored_content(delta: &[u8]) -> bool {

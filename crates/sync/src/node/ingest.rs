@@ -22,7 +22,7 @@ use crate::protocol::output::{Level, Output};
 use crate::relay::admission::{Arrival, HeldDelta};
 use crate::relay::recent_deltas::Change;
 use crate::relay::state_budget::ENTRY_BYTES;
-use crate::relay::{clock, credits, exchanges, ownership, recovery};
+use crate::relay::{clock, credits, exchanges, ownership, recovery, verdicts};
 use crate::replication::{
     ack_requests, acks, catch_up, fork_detection, forward, incoming, opens, sealing, uplink,
 };
@@ -32,7 +32,7 @@ use crate::state::peer::{Loading, Peer};
 use crate::state::recovery::NOTE_PREFIX;
 
 /// The wire code for a limit that a delta exceeds.
-fn limit_code(limit: Option<Limit>) -> ErrorCode {
+pub(super) fn limit_code(limit: Option<Limit>) -> ErrorCode {
     match limit {
         Some(Limit::ContainerDepth | Limit::ValueDepth) => ErrorCode::LimitDepth,
         Some(Limit::KeyBytes) => ErrorCode::LimitKey,
@@ -84,6 +84,10 @@ impl Node {
         if !self.cx.may_write(link, key) {
             return ownership::on_read_only_delta(&mut self.cx, link, key, to);
         }
+        let is_judged = RELAY && self.is_judged(link, key);
+        if RELAY && self.waits_in_queue((link, key), (&bytes, came), is_judged) {
+            return;
+        }
         let limits = &self.cx.config.limits;
         let replicas_max = limits.replicas;
         let Some(document) = self.cx.documents.get_mut(key) else {
@@ -120,12 +124,16 @@ impl Node {
             return self.cx.reject(link, key, ErrorCode::LimitReplicas, max);
         }
         if !self.has_anchors(link, key, (&delta, &bytes), came)
+            || is_judged && !self.is_allowed((link, key), (to, &bytes, decoded_bytes), came)
             || !self.has_room(link, key, (&delta, &bytes, decoded_bytes), came)
             || !self.check_ownership(link, key, to)
             // This comes last, so that a client that uploads a withdrawn change again learns the first reason again.
             || RELAY && self.withdrawals.refuse(&mut self.cx, link, key, to)
         {
             return;
+        }
+        if is_judged {
+            self.verdicts.allowed = None;
         }
         uplink::count_download(
             &mut self.cx,
@@ -222,6 +230,11 @@ impl Node {
             // Every check runs again: access and versions may have changed meanwhile.
             self.delta_arrived(link, channel, delta, came);
         }
+        if RELAY {
+            // A purge may have given the document another key.
+            let present = self.cx.documents.key(document);
+            (present.into_iter().chain([key])).for_each(|key| self.resume_queue(key));
+        }
         if let Some(key) = self.cx.documents.key(document) {
             for link in waiting {
                 if self.cx.peer_mut(link, key).is_some() {
@@ -257,9 +270,11 @@ impl Node {
             };
             self.listings.note_delta(&self.cx, document, &change);
         }
+        let is_ruled = RELAY && self.verdicts.is_ruled(&mut self.cx, key);
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
+        let may_forward = !is_ruled || !verdicts::repeats(&document.version, from, to);
         // If this delta erases content, discard the cached upload, because resuming it would send the erased content.
         document
             .resumable_upload
@@ -273,7 +288,8 @@ impl Node {
         }
         if self.cx.is_shared() {
             let authorship = (credits, local_user);
-            exchanges::enqueue(&mut self.cx, key, (from, to), bytes, origin, authorship);
+            let source = (origin, is_ruled);
+            exchanges::enqueue(&mut self.cx, key, (from, to), bytes, source, authorship);
         } else {
             if let Some(document) = self.cx.documents.get(key).filter(|_| RELAY) {
                 for (replica, principal) in credits {
@@ -284,7 +300,7 @@ impl Node {
                     });
                 }
             }
-            self.store_delta(key, (from, to), bytes, origin);
+            self.store_delta(key, (from, to), bytes, (origin, may_forward));
         }
         if let Some(link) = origin {
             self.cx.clear_gap(link, key);
@@ -302,13 +318,14 @@ impl Node {
         }
     }
 
-    /// Passes a delta to the I/O layer's own store, and forwards it now or once it is durable.
+    /// Passes a delta to the I/O layer's own store, and forwards it now or once it is durable. Unless `may_forward`, the
+    /// peers of a relay with authentication read it from the store.
     fn store_delta(
         &mut self,
         key: DocumentKey,
         (from, to): (&VersionVector, &VersionVector),
         bytes: Arc<[u8]>,
-        origin: Option<LinkId>,
+        (origin, may_forward): (Option<LinkId>, bool),
     ) {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
@@ -325,7 +342,7 @@ impl Node {
         if self.cx.config.role() == Role::Relay && origin.is_some() && !self.cx.config.is_guarded()
         {
             forward::broadcast(&mut self.cx, key, &bytes, from, to, origin);
-        } else {
+        } else if may_forward || !self.cx.config.is_guarded() {
             let unsent = Unsent {
                 delta: bytes,
                 from: from.clone(),
@@ -509,6 +526,7 @@ impl Node {
         document.version = document.durable.clone();
         document.unsent.clear();
         if RELAY {
+            document.rollbacks = document.rollbacks.wrapping_add(1);
             credits::distrust_all(document);
         }
         if RELAY && document.durable.is_empty() && !document.lost {
@@ -592,11 +610,47 @@ impl Node {
         }
     }
 
-    /// Whether the sender may upload these changes. On the first write, records the sender as the owner of its
-    /// replica ID.
+    /// Whether the sender may upload these changes. On `false`, the delta has been refused.
+    pub(super) fn may_upload(
+        &mut self,
+        link: LinkId,
+        key: DocumentKey,
+        to: &VersionVector,
+    ) -> bool {
+        let (Some(session), Some(document)) =
+            (self.cx.links.get(&link), self.cx.documents.get(key))
+        else {
+            return true;
+        };
+        if session.rights.is_none() || session.may(&document.name, Right::Admin) {
+            return true;
+        }
+        let peer = document.peers.get(&link);
+        let news = to.iter().filter(|it| it.1 > document.version.get(it.0));
+        let forged = news.filter(|it| ownership::is_forged(&self.cx, link, key, it.0));
+        let forged: VersionVector = forged.collect();
+        if (peer.and_then(|peer| peer.own)).is_some_and(|own| forged.get(own) > 0) {
+            let (name, channel) = (document.name.clone(), peer.and_then(|it| it.their_channel));
+            self.forged(link, &name, channel);
+            return false;
+        }
+        let others = recovery::without_evidence(&self.cx, link, document, &forged);
+        if !others.is_empty() {
+            ownership::withhold(&mut self.cx, link, key, others);
+            recovery::testify(&mut self.cx, link, key);
+            ownership::request_withheld(&mut self.cx, key);
+            return false;
+        }
+        true
+    }
+
+    /// Like [`Self::may_upload`]. On the first write, also records the sender as the owner of its replica ID.
     fn check_ownership(&mut self, link: LinkId, key: DocumentKey, to: &VersionVector) -> bool {
         if !RELAY {
             return true;
+        }
+        if !self.may_upload(link, key, to) {
+            return false;
         }
         let (Some(session), Some(document)) =
             (self.cx.links.get(&link), self.cx.documents.get(key))
@@ -608,26 +662,7 @@ impl Node {
         };
         let name = document.name.clone();
         let is_news = |replica| to.get(replica) > document.version.get(replica);
-        let peer = document.peers.get(&link);
-        let own = peer.and_then(|peer| peer.own);
-        if !session.may(&name, Right::Admin) {
-            let news = to.iter().filter(|&(replica, _)| is_news(replica));
-            let forged =
-                news.filter(|&(replica, _)| ownership::is_forged(&self.cx, link, key, replica));
-            let forged: VersionVector = forged.collect();
-            if own.is_some_and(|own| forged.get(own) > 0) {
-                let channel = peer.and_then(|peer| peer.their_channel);
-                self.forged(link, &name, channel);
-                return false;
-            }
-            let others = recovery::without_evidence(&self.cx, link, document, &forged);
-            if !others.is_empty() {
-                ownership::withhold(&mut self.cx, link, key, others);
-                recovery::testify(&mut self.cx, link, key);
-                ownership::request_withheld(&mut self.cx, key);
-                return false;
-            }
-        }
+        let own = document.peers.get(&link).and_then(|peer| peer.own);
         let own = own.filter(|own| is_news(*own) && !document.authors.contains_key(own));
         let own = own.filter(|&own| !deletion::is_shared_id(own));
         if let Some(replica) = own.filter(|_| !rights.principal.starts_with(NOTE_PREFIX)) {

@@ -202,9 +202,10 @@ impl Node {
         has_ended
     }
 
-    /// Returns whether a delta of this link waits until the I/O layer has measured or checked it.
+    /// Returns whether a delta of this link waits until the I/O layer has measured, checked or judged it.
     fn is_held(&self, link: LinkId, name: &DocumentName) -> bool {
         (self.admission.held_peer(name)).is_some_and(|(sender, _)| sender == link)
+            || (self.cx.documents.key(name)).is_some_and(|key| self.verdicts.holds(link, key))
     }
 
     fn answer_upload(&mut self, link: LinkId, channel: Channel, digests: Vec<Option<u64>>) {

@@ -65,7 +65,7 @@ pub(crate) fn enqueue(
     key: DocumentKey,
     (from, to): (&VersionVector, &VersionVector),
     delta: Arc<[u8]>,
-    origin: Option<LinkId>,
+    (origin, is_judged): (Option<LinkId>, bool),
     (credits, local_user): (Vec<Binding>, Option<Arc<str>>),
 ) {
     let mut queued = Queued {
@@ -77,6 +77,7 @@ pub(crate) fn enqueue(
         credits,
         local_user,
         condition: None,
+        is_judged,
         accepted: cx.now,
     };
     if let Some(store) = &mut cx.shared {
@@ -148,7 +149,7 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
     let Tracking { queue, notes, .. } = document.tracking().filter(|it| it.wants_write())?;
     let is_conditional = queue.front().is_some_and(Queued::is_exact);
     let (mut deltas, mut owners, mut raises) = (Vec::new(), Vec::new(), VersionVector::new());
-    let mut bytes = 0;
+    let (mut bytes, mut is_judged) = (0, false);
     for queued in queue {
         bytes += queued.delta.len();
         if !deltas.is_empty() && (is_conditional || bytes > BATCH_BYTES) {
@@ -158,6 +159,7 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
         owners.extend(queued.claim.clone());
         owners.extend(queued.credits.iter().cloned());
         raises.merge(&queued.to);
+        is_judged |= queued.is_judged;
     }
     owners.extend(notes.iter().map(|it| (it.id, it.note.encode())));
     // A record that holds a client's report of lost changes (see `recovery`) is appended only if this relay has read
@@ -175,7 +177,7 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
         deltas,
         raises,
         owners,
-        exact: is_conditional || takes_scarce_id || has_testimony,
+        exact: is_conditional || is_judged || takes_scarce_id || has_testimony,
         digest: version.digest(),
         deleted: deletion::is_deleted(&version),
     })

@@ -153,6 +153,10 @@ pub(crate) struct Document {
     pub(crate) size: Size,
     /// Whether a relay's copy was found corrupt. An empty version then does not mean an empty document.
     pub(crate) lost: bool,
+    /// Whether the relay's rules cover the document; `None` until a delta has arrived under the present rules.
+    pub(crate) is_ruled: Option<bool>,
+    /// How often a relay has taken back changes that it had accepted.
+    pub(crate) rollbacks: u32,
     /// The document's log position and pending store requests. Set only on a relay that uses a shared store.
     pub(crate) tracking: Option<Box<Tracking>>,
 }
@@ -196,6 +200,8 @@ impl Document {
             near_replica_limit: false,
             size: Size::default(),
             lost: false,
+            is_ruled: None,
+            rollbacks: 0,
             tracking: None,
         }
     }

@@ -72,7 +72,7 @@ pub(crate) struct Link {
     /// The anti-entropy state. Set only on links between relays.
     pub(crate) exchange: Option<Box<AntiEntropyState>>,
     pub(crate) bucket: TokenBucket,
-    /// When a delta that was refused with `CLOCK_AHEAD` becomes acceptable.
+    /// When the relay asks again for deltas that it could not take, such as one that was refused with `CLOCK_AHEAD`.
     pub(crate) early: Option<Time>,
     /// The latest timestamp that was refused with `CLOCK_AHEAD`.
     pub(crate) refused_stamp: Time,

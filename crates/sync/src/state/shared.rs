@@ -137,13 +137,15 @@ pub(crate) struct Queued {
     pub(crate) local_user: Option<Arc<str>>,
     /// Set only for deltas that the relay wrote itself.
     pub(crate) condition: Option<Box<Condition>>,
+    /// Whether the document has rules. A verdict holds only if no other relay's record comes first.
+    pub(crate) is_judged: bool,
     pub(crate) accepted: Time,
 }
 
 impl Queued {
     /// Whether other relays' records, which raise these entries, may fail the delta's condition.
     pub(crate) fn may_be_overtaken_by(&self, raised: &VersionVector) -> bool {
-        self.is_exact() || self.condition.is_some() && serial::is_in(raised)
+        self.is_judged || self.is_exact() || self.condition.is_some() && serial::is_in(raised)
     }
 
     pub(crate) fn is_exact(&self) -> bool {

@@ -17,7 +17,7 @@ use crate::protocol::event::Event;
 use crate::protocol::shared::{Broadcast, Outcome};
 use crate::relay::admission::Arrival;
 use crate::relay::recent_deltas::Change;
-use crate::relay::{access, credits, exchanges, ownership, recovery};
+use crate::relay::{access, credits, exchanges, ownership, recovery, verdicts};
 use crate::replication::{acks, catch_up, fork_detection, forward, opens};
 use crate::state::document::{Document, UNMEASURED_EXPANSION};
 use crate::state::frame_cache::FrameCache;
@@ -72,12 +72,14 @@ impl Node {
             // that was still downloading would otherwise wait forever for the lost changes.
             opens::reopen(&mut self.cx, key);
         }
+        // The deltas that wait for a verdict may depend on those that are checked again.
+        let waiting = must_recheck.then(|| self.verdicts.queues.remove(&key));
         for queued in recheck {
             committed.extend(self.check_again(name, key, queued));
         }
-        if must_recheck {
+        if let Some(waiting) = waiting {
             // Subscribers may hold changes that were dropped, or that the store has lost.
-            catch_up::request_missing(&mut self.cx, key);
+            self.requeue(key, waiting);
         }
         if has_noted || !committed.is_empty() {
             self.cx.broadcast(|| Broadcast::Changed {
@@ -144,6 +146,7 @@ impl Node {
             .resize(&mut self.cx, key, |size| size.saturating_sub(bytes));
         if let Some(document) = self.cx.documents.get_mut(key) {
             document.version = document.durable.clone();
+            document.rollbacks = document.rollbacks.wrapping_add((!queue.is_empty()).into());
             // Forget the fingerprints (hashes for fork detection) of the dropped deltas, which could conflict with
             // the deltas that the store has.
             document.fingerprints.forget(queue.iter().map(|it| &it.to));
@@ -188,6 +191,7 @@ impl Node {
         }
         let has_lost_records = outcome.reset && !outcome.version.includes(&document.durable);
         if has_lost_records {
+            document.rollbacks = document.rollbacks.wrapping_add(1);
             document.version = VersionVector::new();
             document.durable = VersionVector::new();
             document.elsewhere = VersionVector::new();
@@ -255,20 +259,33 @@ impl Node {
         appended: &[Queued],
     ) {
         self.note_committed(key, outcome, appended);
+        let is_ruled = self.verdicts.is_ruled(&mut self.cx, key);
         let cx = &mut self.cx;
+        let document = cx.documents.get(key).filter(|_| is_ruled);
+        let mut earlier = document.map(|it| it.durable.clone());
+        let mut broadcast = |cx: &mut _, bytes, from: &_, to: &_, origin| {
+            let repeats = earlier.as_mut().is_some_and(|version| {
+                let repeats = verdicts::repeats(version, from, to);
+                version.merge(to);
+                repeats
+            });
+            if !repeats {
+                forward::broadcast(cx, key, bytes, from, to, origin);
+            }
+        };
         for bytes in &outcome.deltas {
             if bytes.len() <= FINGERPRINT_BYTES_MAX && !sealed::is_sealed(bytes) {
                 if let Ok(delta) = Delta::decode(bytes) {
                     fork_detection::record_fingerprint(cx, key, &delta, bytes);
-                    forward::broadcast(cx, key, bytes, delta.from(), delta.to(), None);
+                    broadcast(cx, bytes, delta.from(), delta.to(), None);
                 }
             } else if let Ok((from, to)) = Delta::span(bytes) {
-                forward::broadcast(cx, key, bytes, &from, &to, None);
+                broadcast(cx, bytes, &from, &to, None);
             }
         }
         let mut version = outcome.version.clone();
         for it in appended {
-            forward::broadcast(cx, key, &it.delta, &it.from, &it.to, it.origin);
+            broadcast(cx, &it.delta, &it.from, &it.to, it.origin);
             version.merge(&it.to);
         }
         // Raising the durable version also retries the storage reads that have failed.
@@ -314,6 +331,13 @@ impl Node {
                 queued.delta,
                 Arrival::Measured(Growth::default()),
             );
+        } else if queued.is_judged {
+            // Only the I/O layer can judge the change again.
+            self.cx.events.push(Event::Rejected {
+                document: name.clone(),
+                version: queued.to,
+                code: ErrorCode::Gap,
+            });
         } else {
             let span = (&queued.from, &queued.to);
             self.cx.local_user = queued.local_user;
