@@ -13,9 +13,11 @@ mod sessions;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use driftwood_crdt::Value;
 use driftwood_net::clock;
 use driftwood_store::StoreError;
 use driftwood_store::postgres::Database;
@@ -29,6 +31,7 @@ pub(crate) use self::revocation::{Action, Denylist, Revocation};
 pub(crate) use self::rules::Rule;
 pub(crate) use self::sessions::{Effect, Resource, Sessions, Update};
 use crate::auth::{Fingerprint, Keys, TokenError};
+use crate::util::json::to_value;
 
 /// How often a shared database is asked for new revocations.
 const REVOCATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,6 +48,8 @@ const REVOCATION_POLL_OVERLAP: Duration = Duration::from_secs(60);
 pub(crate) struct Login {
     /// The rights that the token and the rules grant.
     pub(crate) rights: Rights,
+    /// All claims of the token, kept only if write rules may read them.
+    pub(crate) claims: Option<Arc<Value>>,
     token: Fingerprint,
     key: Fingerprint,
     issued_s: Option<u64>,
@@ -59,6 +64,7 @@ pub(crate) struct Access {
     pub(crate) keys: Keys,
     pub(crate) authorizer: Option<Authorizer>,
     rules: Vec<Rule>,
+    keeps_claims: AtomicBool,
     denylist: Mutex<Denylist>,
     requests: Requests,
     /// The revision of the denylist that was last saved. The lock keeps an older denylist from overwriting a newer one.
@@ -83,6 +89,7 @@ impl Access {
             keys,
             authorizer,
             rules,
+            keeps_claims: AtomicBool::new(false),
             denylist,
             requests: Requests::default(),
             saved: Mutex::default(),
@@ -91,6 +98,11 @@ impl Access {
         };
         access.send(Update::Started);
         Ok(Sessions::new(Arc::new(access), receiver))
+    }
+
+    /// Makes each later login keep its token's claims.
+    pub(crate) fn keep_claims(&self) {
+        self.keeps_claims.store(true, Ordering::Relaxed);
     }
 
     /// Verifies a token and applies the rules. Logs the reason for a refusal.
@@ -119,8 +131,10 @@ impl Access {
             .authorizer
             .as_ref()
             .map(|_| String::from_utf8_lossy(token));
+        let keeps_claims = self.keeps_claims.load(Ordering::Relaxed);
         let login = Login {
             rights,
+            claims: keeps_claims.then(|| Arc::new(to_value(&verified.claims))),
             token: verified.token,
             key: verified.key,
             issued_s: verified.issued_s,

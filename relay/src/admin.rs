@@ -13,8 +13,10 @@ pub(crate) mod revocations;
 #[cfg(unix)]
 mod socket;
 mod verify;
+pub(crate) mod violations;
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 
 use driftwood_store::Store;
@@ -51,6 +53,11 @@ pub(crate) enum Request {
     Histories {
         prefixes: Vec<String>,
         bytes_max: u64,
+    },
+    /// List the documents that violate the schemas of the rules file at an absolute path, as JSON.
+    Violations {
+        rules: PathBuf,
+        plain_prefixes: Vec<String>,
     },
     /// List the IDs of the relays that are linked to the running one, as a JSON array.
     LinkedRelays,
@@ -106,6 +113,10 @@ pub(crate) fn execute(
             let findings = health::examine((store, builds, shelf), &prefixes, bytes_max)?;
             Ok(serde_json::to_writer(out, &findings).map(|()| true)?)
         }
+        Request::Violations {
+            rules,
+            plain_prefixes,
+        } => violations::run((store, builds), (&rules, &plain_prefixes), out, stop),
         Request::LinkedRelays | Request::Purge { .. } => unreachable!("the caller handles it"),
     }
 }

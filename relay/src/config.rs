@@ -344,6 +344,7 @@ struct File {
     #[serde(default)]
     trusted_proxy: Vec<String>,
     outbound_ca: Option<PathBuf>,
+    rules: Option<PathBuf>,
 }
 
 impl File {
@@ -511,6 +512,7 @@ impl Settings {
             history_drop: flags.history_drop.or(file.history_drop),
             plain_prefix: listed(flags.plain_prefix, file.plain_prefix),
             trusted_proxy: listed(flags.trusted_proxy, file.trusted_proxy),
+            rules: flags.rules.or(file.rules),
             outbound_ca: flags.outbound_ca.or(file.outbound_ca),
             test_no_peer_poll: flags.test_no_peer_poll,
             otel: flags.otel,

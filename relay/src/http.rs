@@ -84,6 +84,8 @@ pub(crate) struct HttpState {
     pub(crate) origins: Arc<Origins>,
     pub(crate) proxies: Arc<TrustedProxies>,
     pub(crate) encrypted: Arc<EncryptedNames>,
+    /// Whether `--rules` is set.
+    pub(crate) has_rules: bool,
     /// Whether `--insecure-allow-anyone` is set.
     pub(crate) allow_anyone: bool,
     pub(crate) access: Option<Arc<Access>>,

@@ -32,6 +32,7 @@ mod expiry;
 mod history;
 mod http;
 mod pipeline;
+mod rules;
 mod settings;
 mod telemetry;
 mod util;

@@ -7,6 +7,7 @@ pub(crate) mod due;
 pub(crate) mod edits;
 pub(crate) mod event_loop;
 pub(crate) mod handle;
+pub(crate) mod judging;
 pub(crate) mod pending;
 pub(crate) mod purge_status;
 pub(crate) mod rollback;

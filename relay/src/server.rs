@@ -4,6 +4,7 @@ mod error;
 mod listeners;
 mod monitor;
 mod peers;
+pub(crate) mod rules;
 pub(crate) mod setup;
 mod size_review;
 mod storage;
@@ -85,6 +86,7 @@ pub struct Server {
     requests: mpsc::Receiver<Request>,
     writer: Writer,
     sessions: Option<Sessions>,
+    rules: Option<rules::Loaded>,
     webhook: Option<Webhook>,
     sweeper: Sweeper,
     monitor: Option<Monitor>,
@@ -200,6 +202,7 @@ impl Server {
         let history = peers.history(options, relay)?;
         let outbound = setup::outbound(options)?;
         let sessions = setup::sessions(config, options, &outbound, data)?;
+        let rules = rules::Loaded::read(options, sessions.is_some())?;
         let collector = setup::collector(config, options)?;
         let has_traces = collector.as_ref().is_some_and(Collector::wants_traces);
         let traces = has_traces.then(Traces::enabled).unwrap_or_default();
@@ -262,6 +265,7 @@ impl Server {
             origins,
             proxies,
             encrypted: Arc::new(encrypted),
+            has_rules: rules.is_some(),
             allow_anyone: config.insecure_allow_anyone,
             access,
             metrics,
@@ -283,6 +287,7 @@ impl Server {
             requests,
             writer,
             sessions,
+            rules,
             webhook,
             sweeper,
             monitor,
@@ -338,6 +343,10 @@ impl Server {
         );
         if !self.peers.is_empty() {
             event_loop.expect_relays();
+        }
+        if let Some(loaded) = self.rules {
+            event_loop.set_rules(Arc::clone(&loaded.rules));
+            tasks.spawn(loaded.follow(http.handle.clone()));
         }
         event_loop.keep_history(&http.api.history.edits);
         if !http.api.history.settings.prefixes.is_empty() {

@@ -10,6 +10,7 @@ mod restore;
 
 use std::collections::BTreeMap;
 use std::future::Future as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
@@ -38,7 +39,9 @@ use crate::pipeline::event_loop::{Budgets, EventLoop, Storage};
 use crate::pipeline::handle::{Handle, Request};
 use crate::pipeline::purge_status::PeerStates;
 use crate::pipeline::{rollback, startup};
+use crate::rules;
 use crate::server::setup;
+use crate::settings::encryption::EncryptedNames;
 use crate::settings::memory::Memory;
 use crate::settings::{Options, capacity};
 use crate::telemetry::metrics::Metrics;
@@ -204,6 +207,24 @@ impl Relay {
                 .enable_time()
                 .build()?,
         })
+    }
+
+    /// Gives the relay the text of a rules file, and the names and texts of its schemas. The first call must come before any login.
+    /// A restore has only the claim `sub`.
+    ///
+    /// # Errors
+    /// If the rules are invalid.
+    pub fn set_rules(&mut self, text: &str, schemas: &[(&str, &str)]) -> anyhow::Result<()> {
+        let path = "rules.toml";
+        let files = schemas.iter().copied().chain([(path, text)]);
+        let files: BTreeMap<PathBuf, String> = files.map(|it| (it.0.into(), it.1.into())).collect();
+        let read: rules::Read = Arc::new(move |path| {
+            (files.get(path).cloned()).ok_or_else(|| std::io::ErrorKind::NotFound.into())
+        });
+        let rules = rules::parse(Path::new(path), &read, &EncryptedNames::default());
+        let rules = Arc::new(rules.map_err(anyhow::Error::msg)?);
+        self.step(Step::Request(Request::Rules(rules)));
+        Ok(())
     }
 
     /// Returns the protocol state.

@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_crdt::Value;
 use driftwood_net::clock;
 use driftwood_sync::{Denial, DocumentName, LinkId, Node, RevocationEntry, Rights, Shares};
 use tokio::sync::{mpsc, oneshot};
@@ -126,6 +127,11 @@ impl Sessions {
 
     pub(crate) fn disconnected(&mut self, link: LinkId) {
         self.links.remove(&link);
+    }
+
+    /// The claims of a connection's newest token.
+    pub(crate) fn claims(&self, link: LinkId) -> Option<Arc<Value>> {
+        self.links.get(&link)?.login.as_ref()?.claims.clone()
     }
 
     /// Handles a connection's first or renewed token.

@@ -36,6 +36,10 @@ pub(crate) enum State {
     Present,
     /// The newest version of the history with this checksum.
     Recorded(u32),
+    /// The accepted changes of a document with rules. The store may lack the newest.
+    Judged,
+    /// The merged log, and an HTTP write that the rules may still refuse.
+    Unconfirmed,
 }
 
 struct Entry {
@@ -107,8 +111,8 @@ impl Kept {
         drop(entries);
     }
 
-    fn decoded_bytes(&self, name: &DocumentName) -> Option<u64> {
-        let (key, entries) = ((PurgeId::of(name), State::Present), self.entries());
+    fn decoded_bytes(&self, name: &DocumentName, state: State) -> Option<u64> {
+        let (key, entries) = ((PurgeId::of(name), state), self.entries());
         let entry = entries.iter().find(|it| it.key == key)?;
         Some(entry.merged.decoded_bytes)
     }
@@ -126,7 +130,7 @@ impl Kept {
     /// Adds a document that the caller's reservation covers. The end of that reservation evicts what does not fit.
     pub(crate) fn put(&self, name: &DocumentName, state: State, merged: Merged) {
         // A large version would displace its own document, which is used far more often.
-        if state != State::Present && merged.decoded_bytes * BUILD_FACTOR > self.share {
+        if matches!(state, State::Recorded(_)) && merged.decoded_bytes * BUILD_FACTOR > self.share {
             return;
         }
         let (key, since) = ((PurgeId::of(name), state), monotonic());
@@ -135,6 +139,13 @@ impl Kept {
         entries.push_back(Entry { key, merged, since });
         if entries.len() > DOCUMENTS_MAX {
             entries.pop_front();
+        }
+    }
+
+    /// Makes the [unconfirmed](State::Unconfirmed) document the present one, because its write is stored.
+    pub(crate) fn confirm(&self, name: &DocumentName) {
+        if let Some(merged) = self.take(name, State::Unconfirmed) {
+            self.put(name, State::Present, merged);
         }
     }
 
@@ -150,7 +161,7 @@ impl Kept {
 
 impl Merged {
     /// Merges further records. Returns `None` if they exceed a decoded size of `room`, or need a new build.
-    fn catch_up(mut self, records: &[Arc<[u8]>], mut room: u64) -> Option<Self> {
+    pub(crate) fn catch_up(mut self, records: &[Arc<[u8]>], mut room: u64) -> Option<Self> {
         for record in records {
             // A checkpoint follows such a record, and may drop tombstones.
             if deletion::removes_stored_content(record) {
@@ -196,13 +207,38 @@ impl Builds {
     }
 
     /// Ends a build, and keeps its document for the next one.
-    pub(crate) fn keep(&self, name: &DocumentName, merged: Merged, mut reservation: Reservation) {
+    pub(crate) fn keep(&self, name: &DocumentName, merged: Merged, reservation: Reservation) {
+        self.keep_as(name, State::Present, merged, reservation);
+    }
+
+    pub(crate) fn keep_as(
+        &self,
+        name: &DocumentName,
+        state: State,
+        merged: Merged,
+        mut reservation: Reservation,
+    ) {
         // Otherwise the document would count twice for a moment, and another build could evict it.
         reservation.occupied = None;
         if !merged.doc.version().is_empty() {
-            self.kept.put(name, State::Present, merged);
+            self.kept.put(name, state, merged);
             self.kept.evict();
         }
+    }
+
+    /// Returns a kept document as it is, and reserves the memory that `need` gives for its decoded size. The caller must hold no
+    /// other reservation.
+    pub(crate) fn take_kept(
+        &self,
+        name: &DocumentName,
+        state: State,
+        need: impl FnOnce(u64) -> Option<u64>,
+    ) -> Option<(Merged, Reservation)> {
+        let (lanes, need) = (&self.lanes, need(self.kept.decoded_bytes(name, state)?)?);
+        let mut reservation = (lanes.try_reserve(need)).unwrap_or_else(|| lanes.reserve(need));
+        let kept = self.kept.take(name, state)?;
+        self.occupy(&mut reservation, need);
+        Some((kept, reservation))
     }
 
     /// Returns a kept document at the store's version, and reserves the memory for it; see [`Needs::memory`](super::Needs::memory).
@@ -213,7 +249,7 @@ impl Builds {
         name: &DocumentName,
         memory: &dyn Fn(u64) -> u64,
     ) -> Result<Option<(Merged, Reservation)>, StoreError> {
-        let Some(size) = self.kept.decoded_bytes(name) else {
+        let Some(size) = self.kept.decoded_bytes(name, State::Present) else {
             return Ok(None);
         };
         let stored_bytes = store.document(name)?.map_or(0, |it| it.bytes);

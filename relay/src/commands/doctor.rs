@@ -6,6 +6,7 @@ mod histories;
 mod known_peers;
 mod memory;
 mod peer;
+mod rules;
 mod web;
 
 use std::io::Write;
@@ -137,6 +138,7 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
             near_limits(config, options, findings)?;
             encryption::check(config, options, findings)?;
             histories::check(config, options, &Shelf::in_folder(&config.data), findings)?;
+            rules::documents(config, options, findings)?;
             known_peers::check(config, findings)?;
             let place = Place::Folder(config.data.clone());
             memory::set_aside(&place, config, options, findings)?;
@@ -232,6 +234,7 @@ fn keys(
         None => {}
     }
     reach(config, keys.is_some(), findings)?;
+    rules::file(options, keys.is_some(), findings)?;
     if let (Some(_), Err(error)) = (keys, setup::check_peer_token(config, options)) {
         findings.wrong(&error.to_string())?;
     }

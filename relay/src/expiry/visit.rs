@@ -431,6 +431,7 @@ impl Sweeper {
             document: name.clone(),
             delta: change.encode().into(),
             principal: None,
+            claims: None,
             last: Dot::new(replica, seq),
             only_at: Some(at),
             serial_base: None,
@@ -438,7 +439,7 @@ impl Sweeper {
         match self.handle.commit(commit).await {
             Some(Ok(())) => tracing::info!(document = name.as_str(), "freed a deleted document"),
             // Another change came first.
-            Some(Err(error)) if error.code == ErrorCode::Gap => self.handle.due.add(name),
+            Some(Err(it)) if it.error.code == ErrorCode::Gap => self.handle.due.add(name),
             Some(Err(error)) => return Err(anyhow!("{error}")),
             None => return Err(anyhow!("the store is unavailable")),
         }

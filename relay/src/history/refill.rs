@@ -88,6 +88,7 @@ impl History {
             document: name.clone(),
             delta: newest.encode_whole().into(),
             principal: None,
+            claims: None,
             last: Dot::new(replica, seq),
             only_at: None,
             serial_base: None,

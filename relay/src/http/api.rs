@@ -45,7 +45,7 @@ use self::last_writes::LastWrites;
 use self::problem::Problem;
 use super::HttpState;
 use super::proxy::Remote;
-use crate::builds::kept::Merged;
+use crate::builds::kept::{Merged, State};
 use crate::builds::{Builds, Needs, Reservation, sealed_log};
 use crate::history::History;
 use crate::pipeline::event_loop::Budgets;
@@ -61,6 +61,9 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// The maximum number of concurrent store requests. One user may run at most `USER_TURNS` of them.
 const READERS_MAX: usize = 4;
 const USER_TURNS: usize = 2;
+
+/// A write that a rule refuses counts as this many more towards the rate limits.
+const REFUSAL_CHANGES: u64 = 100;
 
 /// How long a request waits for a document lock or a store access slot before it fails with 503.
 const TURN_TIME_MAX: Duration = Duration::from_secs(10);
@@ -344,14 +347,20 @@ async fn write(
         let request = Arc::new(Write {
             name,
             principal: principal.cloned(),
+            claims: caller.claims(),
             body: body.to_string(),
             if_match: EntityTags::read(&head.headers, &header::IF_MATCH),
             if_none_match: EntityTags::read(&head.headers, &header::IF_NONE_MATCH),
         });
         // A separate task completes the change even if the client disconnects.
         let task = tokio::spawn(async move {
-            let _charge = charge;
-            request.apply(&state).await
+            let (_charge, principal) = (charge, request.principal.clone());
+            let result = request.apply(&state).await;
+            if matches!(result, Err(Problem::Rule(_))) {
+                let who = (remote.address, principal.as_ref());
+                state.api.count_refusal(who, &state.links.limits);
+            }
+            result
         });
         task.await.map_err(|_| Problem::Busy)?
     };
@@ -441,6 +450,14 @@ impl Api {
         admitted.map_err(Problem::RateLimited)
     }
 
+    /// Charges a refused write to the rate limits, because the relay must then build its document again.
+    fn count_refusal(&self, who: (IpAddr, Option<&Arc<str>>), limits: &Limits) {
+        let burst = (limits.principal.changes.burst).min(limits.address.changes.burst);
+        let mut meters = self.meters.lock().unwrap_or_else(PoisonError::into_inner);
+        let amount = (REFUSAL_CHANGES.min(burst / 4), 0);
+        let _already_limited = meters.admit(who, amount, clock::now(), limits);
+    }
+
     async fn lock_document(&self, document: &DocumentName) -> Result<OwnedMutexGuard<()>, Problem> {
         let turn = timeout(TURN_TIME_MAX, self.writers.lock(document.clone())).await;
         turn.map_err(|_| Problem::Busy)
@@ -500,10 +517,10 @@ struct Built {
 
 impl Built {
     /// Keeps the document for the next write.
-    fn keep(self, builds: &Builds, name: &DocumentName) {
+    fn keep(self, builds: &Builds, name: &DocumentName, state: State) {
         if let Some(doc) = self.doc {
             let decoded_bytes = self.decoded_bytes;
-            builds.keep(name, Merged { doc, decoded_bytes }, self.reservation);
+            builds.keep_as(name, state, Merged { doc, decoded_bytes }, self.reservation);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Group commit: all deltas that arrive during one fsync are appended together and share the next fsync.
 //!
-//! The store blocks, so separate threads append, load, find tombstones, write checkpoints, purge, measure logs and run
-//! trial merges. A read is answered only after every write that it may have seen is durable. Otherwise readers could
+//! The store blocks, so separate threads append, load, find tombstones, write checkpoints, purge, measure logs, run
+//! trial merges and judge writes. A read is answered only after every write that it may have seen is durable. Otherwise readers could
 //! hold changes that the relay loses in a power failure.
 
 mod append;
@@ -33,6 +33,7 @@ use self::maintenance::{checkpoint, scrub};
 use self::recent::Recent;
 use self::trial::run_trials;
 pub(crate) use self::trial::{Trial, run_trial};
+use super::judging::{Job, Judged};
 use crate::builds::Builds;
 use crate::telemetry::metrics::Metrics;
 
@@ -58,6 +59,8 @@ pub(crate) enum Task {
     Purge { ids: Vec<PurgeId> },
     /// Measure how much a write near a size limit would grow its document, after all earlier appends.
     Try(Box<Trial>),
+    /// Judge a write, or build a document for that. Only a build waits for the earlier appends.
+    Judge(Box<Job>),
     /// Read whole documents for a workspace download.
     Fetch {
         link: LinkId,
@@ -149,6 +152,8 @@ pub(crate) enum Done {
     Checkpointed { document: DocumentName },
     /// The answer to [`Task::Try`].
     Tried(Box<Trial>),
+    /// The answer to [`Task::Judge`].
+    Judged(Box<Judged>),
     /// The answer to [`Task::Fetch`].
     Fetched {
         link: LinkId,
@@ -172,9 +177,13 @@ type PassOn = Box<dyn Fn(Vec<PurgeId>) + Send>;
 
 type Results = mpsc::UnboundedSender<Done>;
 
+/// Indexed by [`Job::is_large`].
+type JobQueues = [blocking::Sender<Box<Job>>; 2];
+
 /// The threads that perform all blocking operations on a store.
 pub(crate) struct Committer {
-    tasks: Option<blocking::Sender<Task>>,
+    /// The queue of the appending thread, and those of the judging threads.
+    tasks: Option<(blocking::Sender<Task>, JobQueues)>,
     threads: Vec<JoinHandle<()>>,
     stopping: Arc<AtomicBool>,
 }
@@ -185,6 +194,7 @@ impl Committer {
         store: &Arc<dyn Store>,
         builds: &Arc<Builds>,
         metrics: &Arc<Metrics>,
+        has_rules: bool,
         purge_attachments: impl Fn(&[PurgeId]) -> std::io::Result<()> + Send + 'static,
     ) -> std::io::Result<(Self, mpsc::UnboundedReceiver<Done>)> {
         let (done, results) = mpsc::unbounded_channel();
@@ -195,7 +205,10 @@ impl Committer {
         let (tombstones, to_build) = blocking::channel();
         let (measurements, to_measure) = blocking::channel();
         let (trials, to_try) = blocking::channel();
+        let [(small_jobs, small), (large_jobs, large)] = [(); 2].map(|()| blocking::channel());
+        let jobs = [small_jobs, large_jobs];
         let queues = ReadQueues {
+            jobs: jobs.clone(),
             loads: loads.clone(),
             tombstones,
             measurements,
@@ -273,9 +286,16 @@ impl Committer {
                 }),
             )?;
         }
+        for jobs in [small, large].into_iter().filter(|_| has_rules) {
+            let (stop, builds) = (Arc::clone(&stopping), Arc::clone(builds));
+            spawn(
+                "store-judge",
+                Box::new(move |store, done| run_jobs((store, &builds), &jobs, done, &stop)),
+            )?;
+        }
         Ok((
             Self {
-                tasks: Some(tasks),
+                tasks: Some((tasks, jobs)),
                 threads,
                 stopping,
             },
@@ -285,9 +305,13 @@ impl Committer {
 
     /// Queues a task.
     pub(crate) fn ask(&self, task: Task) {
-        if let Some(tasks) = &self.tasks {
-            // This fails only after `Done::Broken` was sent.
-            let _ = tasks.send(task);
+        // Sending fails only after `Done::Broken` was sent.
+        match (&self.tasks, task) {
+            (Some((_, jobs)), Task::Judge(job)) if job.question.is_some() => {
+                drop(jobs[usize::from(job.is_large)].send(job));
+            }
+            (Some((tasks, _)), task) => drop(tasks.send(task)),
+            (None, _) => {}
         }
     }
 
@@ -305,6 +329,17 @@ impl Committer {
                 tracing::error!("a store thread panicked");
             }
         }
+    }
+}
+
+fn run_jobs(
+    (store, builds): (&dyn Store, &Builds),
+    jobs: &blocking::Receiver<Box<Job>>,
+    done: &Results,
+    stopping: &AtomicBool,
+) {
+    for job in (jobs.iter()).take_while(|_| !stopping.load(Ordering::Relaxed)) {
+        let _ = done.send(Done::Judged(job.run(store, builds)));
     }
 }
 

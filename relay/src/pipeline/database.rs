@@ -23,6 +23,7 @@ use tokio::time::sleep;
 use self::checkpoints::Checkpoints;
 pub(crate) use self::health::Health;
 use super::committer::{self, Done, Extra, Trial};
+use super::judging::Job;
 use super::purge_status::{Lift, PurgeStatus};
 use crate::builds::Builds;
 use crate::builds::first_download::Download;
@@ -42,6 +43,9 @@ const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum number of concurrent document loads, so that pool connections remain for the batched reads and writes.
 const LOADS_MAX: usize = 3;
+
+/// The maximum number of concurrent small [`Job`]s. Large ones run one at a time.
+const SMALL_JOBS_MAX: usize = 2;
 
 /// The maximum bytes of deltas read at a time for one peer. The rest is read once the peer's send queue has room.
 const LOAD_BYTES: usize = 256 << 10;
@@ -142,6 +146,8 @@ struct Inner {
     tombstones: Semaphore,
     measurements: Semaphore,
     trials: Semaphore,
+    /// Indexed by [`Job::is_large`].
+    jobs: [Semaphore; 2],
     done: mpsc::UnboundedSender<Done>,
 }
 
@@ -163,6 +169,7 @@ impl Executor {
             tombstones: Semaphore::new(1),
             measurements: Semaphore::new(1),
             trials: Semaphore::new(1),
+            jobs: [SMALL_JOBS_MAX, 1].map(Semaphore::new),
             done,
         };
         (Self(Arc::new(inner)), results)
@@ -413,6 +420,16 @@ impl Executor {
                     "a trial merge panicked".into(),
                 )));
             }
+        });
+    }
+
+    pub(crate) fn judge(&self, job: Box<Job>) {
+        let this = self.clone();
+        tokio::spawn(async move {
+            let _turn = this.0.jobs[usize::from(job.is_large)].acquire().await;
+            let inner = Arc::clone(&this.0);
+            let judged = blocking(move || Ok(job.run(&*inner.connections.store, &inner.builds)));
+            this.send(judged.await.map_or_else(Done::Broken, Done::Judged));
         });
     }
 

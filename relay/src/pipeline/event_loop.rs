@@ -2,6 +2,8 @@
 //! resulting outputs before the next event.
 
 mod access;
+mod copies;
+mod judge;
 mod shared;
 mod sizes;
 #[cfg(feature = "simulation")]
@@ -24,6 +26,7 @@ use futures_util::future::Either;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use self::judge::Judge;
 pub(crate) use self::shared::Shared;
 use self::shared::Waiting;
 use self::sizes::SizeQueries;
@@ -99,6 +102,8 @@ pub(crate) struct EventLoop {
     budgets: Budgets,
     /// The logins of all connections; `None` when authentication is off.
     sessions: Option<Sessions>,
+    /// `None` without `--rules`.
+    judge: Option<Box<Judge>>,
     metrics: Arc<Metrics>,
     unreplicated: ReplicationLag,
     open_spans: OpenSpans,
@@ -135,6 +140,7 @@ impl EventLoop {
             storage,
             budgets,
             sessions,
+            judge: None,
             open_spans: OpenSpans::new(metrics.traces().clone()),
             metrics,
             unreplicated: ReplicationLag::default(),
@@ -171,6 +177,7 @@ impl EventLoop {
         let mut tick = pin!(sleep_until(Instant::now()));
         let mut armed = None;
         loop {
+            self.judge_writes();
             self.pump();
             let has_room = self.unstored_bytes() < self.budgets.unstored_bytes;
             let deadline = self.node.next_deadline();
@@ -246,7 +253,7 @@ impl EventLoop {
         self.unstored_bytes + self.node.queued_bytes()
     }
 
-    /// Passes a task to the store. With a shared database, the only tasks are reads and size checks of writes (`Task::Try`).
+    /// Passes a task to the store. With a shared database, the only tasks are reads, size checks of writes (`Task::Try`) and verdicts.
     fn ask(&mut self, task: Task) {
         match (&mut self.storage, task) {
             (Storage::Own(committer), task) => committer.ask(task),
@@ -272,6 +279,12 @@ impl EventLoop {
                     Waiting::Trial(trial),
                 );
             }
+            (Storage::Shared(shared), Task::Judge(job)) if job.question.is_some() => {
+                shared.executor.judge(job);
+            }
+            (Storage::Shared(shared), Task::Judge(job)) => {
+                shared.refresh(&mut self.node, &job.document.clone(), Waiting::Judge(job));
+            }
             (Storage::Shared(_), _) => unreachable!("writes to a shared database do not use Task"),
         }
     }
@@ -281,6 +294,7 @@ impl EventLoop {
         // the requester gets `None`.
         match (self.storage.shared(), request) {
             (_, Request::Report { answer }) => drop(answer.send(self.report())),
+            (_, Request::Rules(rules)) => self.set_rules(rules),
             (_, Request::WithNode(call)) | (None, Request::WithDocument { call, .. }) => {
                 call(&mut self.node);
             }
@@ -408,6 +422,7 @@ impl EventLoop {
             Done::Purged { ids } => self.handle(Input::Purged { ids }),
             Done::Checkpointed { document } => self.query_sizes(vec![document], None),
             Done::Tried(trial) => self.update_sizes(trial),
+            Done::Judged(judged) => self.on_judged(*judged),
             Done::Database(answer) => self.on_database(answer),
             Done::Sizes { sizes, trial } => {
                 for (document, bytes) in sizes {
@@ -596,6 +611,7 @@ impl EventLoop {
             Output::Purge { ids } => {
                 self.commits.purged(&ids);
                 self.unreplicated.forget(&ids);
+                self.judge.iter_mut().for_each(|it| it.copies.forget(&ids));
                 self.ask(Task::Purge { ids });
             }
             Output::Store {
@@ -608,6 +624,9 @@ impl EventLoop {
                 let compaction = self.compaction_after(&document, delta.len() as u64, origin);
                 self.unstored_bytes += delta.len();
                 self.due.search(&document, &delta);
+                if let Some(judge) = &mut self.judge {
+                    judge.copies.note(&document, &delta, origin.map(|_| &to));
+                }
                 self.ask(Task::Append {
                     document,
                     delta,

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::{Dot, VersionVector};
-use driftwood_sync::{DocumentName, Node, ProtocolError};
+use driftwood_sync::{DocumentName, Node};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::due::Due;
+use super::pending::{Answer, Refusal};
 use super::purge_status::{Lift, PurgeStatus};
+use crate::rules::{Claims, Rules};
 use crate::telemetry::metrics::Report;
 
 const QUEUE_CAPACITY: usize = 1024;
@@ -33,7 +35,7 @@ pub(crate) enum Request {
     },
     Commit {
         commit: Commit,
-        answer: oneshot::Sender<Result<(), ProtocolError>>,
+        answer: Answer,
     },
     Purge {
         document: DocumentName,
@@ -42,6 +44,8 @@ pub(crate) enum Request {
     },
     /// The document's stored size has changed.
     Resized(DocumentName),
+    /// The rules file has changed.
+    Rules(Arc<Rules>),
     Report {
         answer: oneshot::Sender<Report>,
     },
@@ -53,6 +57,8 @@ pub(crate) struct Commit {
     pub(crate) delta: Arc<[u8]>,
     /// The user who made the request.
     pub(crate) principal: Option<Arc<str>>,
+    /// What the rules know about that user. `None` exempts the relay's own maintenance from them.
+    pub(crate) claims: Option<Claims>,
     /// The delta's last dot.
     pub(crate) last: Dot,
     /// The commit fails with `GAP` if the document has advanced beyond this version.
@@ -131,8 +137,12 @@ impl Handle {
     }
 
     /// Applies a change and waits until it is durable or refused.
-    pub(crate) async fn commit(&self, commit: Commit) -> Option<Result<(), ProtocolError>> {
+    pub(crate) async fn commit(&self, commit: Commit) -> Option<Result<(), Refusal>> {
         self.call(|answer| Request::Commit { commit, answer }).await
+    }
+
+    pub(crate) async fn set_rules(&self, rules: Arc<Rules>) {
+        let _ = self.sender.send(Request::Rules(rules)).await;
     }
 
     /// Reports that a document was compacted.

@@ -17,6 +17,7 @@ use crate::auth::{KeySet, Keys};
 use crate::http::proxy::TrustedProxies;
 use crate::pipeline::database::Connections;
 use crate::pipeline::handle::Handle;
+use crate::rules::{Rules, RulesFile};
 use crate::settings::encryption::EncryptedNames;
 use crate::settings::expiry::Retention;
 use crate::settings::history::HistorySettings;
@@ -95,6 +96,15 @@ pub(crate) fn capacity(options: &Options) -> Result<Capacity, ServeError> {
 
 pub(crate) fn encrypted_names(options: &Options) -> Result<EncryptedNames, ServeError> {
     EncryptedNames::parse(&options.plain_prefix).map_err(|error| invalid("--plain-prefix", error))
+}
+
+pub(crate) fn rules(options: &Options) -> Result<Option<(RulesFile, Rules)>, ServeError> {
+    let Some(path) = &options.rules else {
+        return Ok(None);
+    };
+    let mut file = RulesFile::new(path, encrypted_names(options)?);
+    let rules = file.load().map_err(|error| invalid("--rules", error))?;
+    Ok(Some((file, rules)))
 }
 
 pub(crate) fn retention(options: &Options) -> Result<Retention, ServeError> {

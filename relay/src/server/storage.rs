@@ -237,7 +237,8 @@ impl Opened {
         };
         match self {
             Self::Store(store, unfinished) => {
-                let started = Committer::start(&store, builds, metrics, purge);
+                let started =
+                    Committer::start(&store, builds, metrics, options.rules.is_some(), purge);
                 let (committer, done) = started.map_err(ServeError::Thread)?;
                 for task in unfinished {
                     committer.ask(task);

@@ -119,6 +119,10 @@ pub struct Options {
     )]
     pub authorize_cache_seconds: Option<std::num::NonZeroU32>,
 
+    /// TOML file with the schemas and rules that each write must pass; it is reloaded when it changes
+    #[arg(global = true, long, value_name = "FILE", env = "DRIFTWOOD_RULES")]
+    pub rules: Option<PathBuf>,
+
     /// Largest stored size of one document, up to 512 MiB [default: 48 MiB]
     #[arg(
         global = true,

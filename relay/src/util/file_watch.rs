@@ -1,5 +1,6 @@
-//! Polls for replaced certificates, keys and tokens, and for a deleted data folder.
+//! Polls for replaced certificates, keys, tokens and rules, and for a deleted data folder.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -45,6 +46,20 @@ pub(crate) async fn watch(files: Vec<PathBuf>, mut changed: impl AsyncFnMut()) {
         }
         known = now;
         changed().await;
+    }
+}
+
+/// Resolves when a file differs from its stamp in `known`, and all have stayed the same for one poll. A file that is being
+/// written is therefore not read.
+pub(crate) async fn settled_change(known: &BTreeMap<PathBuf, Option<FileStamp>>) {
+    let (mut look, mut previous) = (poll_timer(), Vec::new());
+    loop {
+        look.tick().await;
+        let now: Vec<_> = known.keys().map(|file| stamp(file)).collect();
+        if now == previous && !now.iter().eq(known.values()) {
+            return;
+        }
+        previous = now;
     }
 }
 

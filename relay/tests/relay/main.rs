@@ -37,6 +37,7 @@ mod read_memory;
 mod reconnect;
 #[cfg(unix)]
 mod rollback;
+mod rules;
 #[cfg(target_os = "linux")]
 mod set_aside;
 mod settings;

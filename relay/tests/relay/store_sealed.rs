@@ -37,7 +37,7 @@ fn keystroke(replica: u64, seq: u64) -> Vec<u8> {
     )
 }
 
-fn state(entries: &[(u64, u64)]) -> Vec<u8> {
+pub(crate) fn state(entries: &[(u64, u64)]) -> Vec<u8> {
     seal(VersionVector::new(), version(entries), true)
 }
 

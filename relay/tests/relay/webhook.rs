@@ -20,7 +20,7 @@ use crate::loopback::http;
 use crate::support::{Guest, Program, Relay, soon, until};
 
 /// A received HTTP request.
-struct Told {
+pub(crate) struct Told {
     head: String,
     body: String,
 }
@@ -32,13 +32,13 @@ impl Told {
         found.unwrap_or_else(|| panic!("no {name}: {}", self.head))
     }
 
-    fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).expect("JSON")
     }
 }
 
 /// Accepts the next HTTP request, responds with `status`, and returns the request.
-async fn next(server: &TcpListener, status: &str) -> Told {
+pub(crate) async fn next(server: &TcpListener, status: &str) -> Told {
     answer(server, status, "").await
 }
 

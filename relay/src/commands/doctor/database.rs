@@ -79,5 +79,6 @@ pub(super) fn check(
     super::memory::set_aside(&place, config, options, findings)?;
     super::encryption::check(config, options, findings)?;
     super::histories::check(config, options, &open.shelf(), findings)?;
+    super::rules::documents(config, options, findings)?;
     super::near_limits(config, options, findings)
 }

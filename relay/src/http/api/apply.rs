@@ -16,14 +16,17 @@ use super::change::Changes;
 use super::etag::EntityTags;
 use super::last_writes::LastWrites;
 use super::{Answer, Built, Problem, TURN_TIME_MAX, change_memory, resume, tag, written};
+use crate::builds::kept::State;
 use crate::builds::{BUILD_FACTOR, Builds};
 use crate::http::HttpState;
 use crate::pipeline::handle::Commit;
+use crate::rules::Claims;
 
 /// An authorized write request.
 pub(super) struct Write {
     pub(super) name: DocumentName,
     pub(super) principal: Option<Arc<str>>,
+    pub(super) claims: Claims,
     /// The changes in JSON. They are decoded only after the memory for them is reserved.
     pub(super) body: String,
     pub(super) if_match: Option<EntityTags>,
@@ -40,9 +43,9 @@ impl Write {
         let key = LastWrites::key(&self.name, self.principal.as_ref().filter(|_| has_history));
         let (before, deadline) = (api.last.get(key), Instant::now() + TURN_TIME_MAX);
         loop {
-            let request = Arc::clone(&self);
+            let (request, has_rules) = (Arc::clone(&self), state.has_rules);
             let prepared = api.read(self.principal.clone(), move |store, builds| {
-                request.prepare(store, builds, before, is_serial)
+                request.prepare(store, builds, before, (is_serial, has_rules))
             });
             let (commit, tag) = prepared.await?;
             let Some(commit) = commit else {
@@ -53,24 +56,30 @@ impl Write {
             api.last.set(key, None);
             let last = commit.last;
             let result = state.handle.commit(commit).await;
-            let Err(error) = result.ok_or(Problem::Unconfirmed)? else {
+            let Err(refusal) = result.ok_or(Problem::Unconfirmed)? else {
                 api.last.set(key, Some(last));
+                if has_rules {
+                    api.builds.kept.confirm(&self.name);
+                }
                 return Ok(written(api, self.name.clone(), true, tag).await);
             };
             // After these refusals no peer has the change, so its replica ID can be reused.
             if matches!(
-                error.code,
-                ErrorCode::Gap | ErrorCode::LIMIT_DOCUMENT_SIZE | ErrorCode::QUOTA_BYTES
+                refusal.error.code,
+                ErrorCode::Gap
+                    | ErrorCode::LIMIT_DOCUMENT_SIZE
+                    | ErrorCode::QUOTA_BYTES
+                    | ErrorCode::RULE_REFUSED
             ) {
                 api.last.set(key, before);
             }
-            return Err(match error.code {
+            return Err(match refusal.error.code {
                 ErrorCode::Gap if self.is_exact() || !is_serial => Problem::Changed,
                 ErrorCode::Gap if Instant::now() < deadline => continue,
                 ErrorCode::Gap => Problem::Busy,
                 ErrorCode::Timeout => Problem::Unconfirmed,
                 ErrorCode::Purged => Problem::Gone,
-                _ => Problem::NotStored(error),
+                _ => refusal.into(),
             });
         }
     }
@@ -88,15 +97,18 @@ impl Write {
         store: &dyn Store,
         builds: &Builds,
         before: Option<Dot>,
-        is_serial: bool,
+        (is_serial, has_rules): (bool, bool),
     ) -> Result<(Option<Commit>, HeaderValue), Problem> {
         let extra = change_memory::estimate(&self.body);
         let memory = |size: u64| size * BUILD_FACTOR + extra;
         let mut built = resume(store, builds, &self.name, &memory)?;
         let is_stored = built.doc.is_some();
         let result = self.edit(&mut built, before, is_serial);
-        if is_stored || result.is_ok() {
-            built.keep(builds, &self.name);
+        if has_rules && matches!(result, Ok((Some(_), _))) {
+            // A client could store other content under the dots of a refused write. The kept document would then pass for the stored one.
+            built.keep(builds, &self.name, State::Unconfirmed);
+        } else if is_stored || result.is_ok() {
+            built.keep(builds, &self.name, State::Present);
         }
         result
     }
@@ -132,6 +144,7 @@ impl Write {
             document: self.name.clone(),
             delta: delta.encode().into(),
             principal: self.principal.clone(),
+            claims: Some(Arc::clone(&self.claims)),
             last: Dot::new(replica, doc.version().get(replica)),
             only_at,
             serial_base: serial_base.map(Box::new),

@@ -14,6 +14,7 @@ use crate::access::{Login, Target};
 use crate::attachments::replication::PEER_HEADER;
 use crate::http::proxy::Remote;
 use crate::http::{HttpState, bearer};
+use crate::rules::{Claims, no_claims};
 
 /// The longest wait for the authorization endpoint, queueing included.
 const AUTHORIZE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,6 +60,11 @@ impl Caller {
 
     pub(super) fn principal(&self) -> Option<&Arc<str>> {
         self.0.as_ref().map(|login| &login.rights.principal)
+    }
+
+    pub(super) fn claims(&self) -> Claims {
+        let claims = self.0.as_ref().and_then(|login| login.claims.clone());
+        claims.unwrap_or_else(no_claims)
     }
 
     /// Whether the caller has `right` on the document without a request to the authorization endpoint.

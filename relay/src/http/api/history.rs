@@ -214,10 +214,12 @@ async fn route(
     };
     let (is_prepared, checksum) = (head.method == Method::PUT, call.parameters.checksum);
     let only = call.parameters.only;
+    let (limits, user) = (state.links.limits.clone(), principal.clone());
     let restore = restore::Restore {
         state,
         name,
         principal,
+        claims: caller.claims(),
         id,
     };
     // A separate task completes the change even if the client disconnects.
@@ -231,7 +233,11 @@ async fn route(
             restore.make(roots).await
         }
     });
-    task.await.map_err(|_| Problem::Busy)?
+    let result = task.await.map_err(|_| Problem::Busy)?;
+    if matches!(result, Err(Rejection::Request(Problem::Rule(_)))) {
+        api.count_refusal((remote.address, user.as_ref()), &limits);
+    }
+    result
 }
 
 /// An authorized request. Its methods block.

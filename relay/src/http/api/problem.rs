@@ -5,11 +5,12 @@ use std::time::Duration;
 use axum::http::{HeaderValue, StatusCode, header};
 use driftwood_net::connection::BufferLimit;
 use driftwood_store::StoreError;
-use driftwood_sync::ProtocolError;
+use driftwood_sync::{ErrorCode, ProtocolError, Reason};
 use serde_json::json;
 
 use super::{Answer, change, json_response};
 use crate::builds::BuildError;
+use crate::pipeline::pending::Refusal;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Problem {
@@ -55,6 +56,8 @@ pub(super) enum Problem {
     Type,
     #[error("{0}")]
     Refused(#[from] change::Refused),
+    #[error("{}", .0.message)]
+    Rule(Reason),
     #[error("rate limit exceeded for this user or address; retry in {} s", seconds(.0))]
     RateLimited(Duration),
     #[error("this user's requests and connections hold its {} MiB of buffers; retry later, or raise the relay's --user-memory", .0 >> 20)]
@@ -98,6 +101,12 @@ impl From<BufferLimit> for Problem {
     }
 }
 
+impl From<Refusal> for Problem {
+    fn from(Refusal { error, reason }: Refusal) -> Self {
+        reason.map_or(Self::NotStored(error), Self::Rule)
+    }
+}
+
 impl From<BuildError> for Problem {
     fn from(error: BuildError) -> Self {
         match error {
@@ -121,7 +130,7 @@ impl Problem {
             Self::IncompleteBody => StatusCode::REQUEST_TIMEOUT,
             Self::Body(_) | Self::OverMax(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            Self::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::Refused(_) | Self::Rule(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::RateLimited(_) | Self::UserBuffers(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::Busy
             | Self::BuildQueue
@@ -140,6 +149,10 @@ impl Problem {
         let mut body = json!({ "error": self.to_string() });
         if let Self::Refused(refused) = self {
             body["change"] = refused.number.into();
+        }
+        if let Self::Rule(reason) = self {
+            body["code"] = ErrorCode::RULE_REFUSED.as_str().into();
+            body["paths"] = json!(reason.paths);
         }
         let mut answer = json_response(&body, None);
         *answer.status_mut() = self.status();

@@ -11,7 +11,7 @@ use driftwood_sync::{DocumentName, PurgeId};
 
 use super::groups::Groups;
 use super::recent::Recent;
-use super::{Done, Results, Task, Trial, failed};
+use super::{Done, JobQueues, Results, Task, Trial, failed};
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
 
@@ -88,7 +88,7 @@ pub(super) fn append(
                     report_sizes(store, documents, trial, done)?;
                     continue;
                 }
-                Task::Load { .. } | Task::Fetch { .. } | Task::Try(_) => {
+                Task::Load { .. } | Task::Fetch { .. } | Task::Try(_) | Task::Judge(_) => {
                     reads.push(task);
                     continue;
                 }
@@ -140,6 +140,7 @@ pub(super) struct ReadQueues {
     pub(super) tombstones: blocking::Sender<Task>,
     pub(super) measurements: blocking::Sender<Box<Trial>>,
     pub(super) trials: blocking::Sender<Box<Trial>>,
+    pub(super) jobs: JobQueues,
 }
 
 impl ReadQueues {
@@ -149,6 +150,7 @@ impl ReadQueues {
             match read {
                 Task::Try(trial) if trial.merges => drop(self.trials.send(trial)),
                 Task::Try(trial) => drop(self.measurements.send(trial)),
+                Task::Judge(job) => drop(self.jobs[usize::from(job.is_large)].send(job)),
                 Task::Load { ref extra, .. } if extra.is_slow() => {
                     drop(self.tombstones.send(read));
                 }

@@ -17,7 +17,7 @@ use super::load::load;
 use super::maintenance::{checkpoint, scrub};
 use super::recent::Recent;
 use super::trial::run_trials;
-use super::{Committer, Done, PassOn, Results, Task, Trial};
+use super::{Committer, Done, Job, PassOn, Results, Task, Trial, run_jobs};
 use crate::builds::Builds;
 use crate::telemetry::metrics::Metrics;
 
@@ -64,6 +64,7 @@ pub(crate) enum Thread {
     Checkpoint,
     Measure,
     Trial,
+    Judge { is_large: bool },
 }
 
 type PurgeHook = dyn Fn(&[PurgeId]) -> std::io::Result<()>;
@@ -84,6 +85,7 @@ pub(crate) struct Inline {
     scrubs: Queue<Vec<PurgeId>>,
     measurements: Queue<Box<Trial>>,
     trials: Queue<Box<Trial>>,
+    jobs: [Queue<Box<Job>>; 2],
     checkpoints: Queue<()>,
 }
 
@@ -109,10 +111,12 @@ impl Inline {
             scrubs: Queue::new(),
             measurements: Queue::new(),
             trials: Queue::new(),
+            jobs: [Queue::new(), Queue::new()],
             checkpoints: Queue::new(),
         };
+        let jobs = inline.jobs.each_ref().map(|it| it.sender.clone());
         let committer = Committer {
-            tasks: Some(inline.appends.sender.clone()),
+            tasks: Some((inline.appends.sender.clone(), jobs)),
             threads: Vec::new(),
             stopping: Arc::default(),
         };
@@ -129,6 +133,8 @@ impl Inline {
             (Thread::Checkpoint, self.checkpoints.has_work()),
             (Thread::Measure, self.measurements.has_work()),
             (Thread::Trial, self.trials.has_work()),
+            (Thread::Judge { is_large: false }, self.jobs[0].has_work()),
+            (Thread::Judge { is_large: true }, self.jobs[1].has_work()),
         ];
         let runnable = all.into_iter().filter(|(_, has_work)| *has_work);
         runnable.map(|(thread, _)| thread).collect()
@@ -171,6 +177,10 @@ impl Inline {
                 run_trials((store, builds), &self.measurements.take(), done, || false);
             }
             Thread::Trial => run_trials((store, builds), &self.trials.take(), done, || false),
+            Thread::Judge { is_large } => {
+                let jobs = self.jobs[usize::from(is_large)].take();
+                run_jobs((store, builds), &jobs, done, &AtomicBool::new(false));
+            }
         }
     }
 
@@ -180,6 +190,7 @@ impl Inline {
             tombstones: self.tombstones.sender.clone(),
             measurements: self.measurements.sender.clone(),
             trials: self.trials.sender.clone(),
+            jobs: self.jobs.each_ref().map(|it| it.sender.clone()),
         };
         let (wake, woken): (SyncSender<()>, _) = sync_channel(1);
         let ended = append(

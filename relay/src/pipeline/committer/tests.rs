@@ -102,8 +102,10 @@ fn load_returns_deltas_only_after_they_are_flushed() {
     let gated = Arc::new(Gated::default());
     let store: Arc<dyn Store> = Arc::clone(&gated) as Arc<dyn Store>;
     let (committer, mut results) =
-        Committer::start(&store, &Arc::new(builds()), &Arc::default(), |_| Ok(()))
-            .expect("threads start");
+        Committer::start(&store, &Arc::new(builds()), &Arc::default(), false, |_| {
+            Ok(())
+        })
+        .expect("threads start");
     let document = DocumentName::new("trip").expect("a name");
     let mut doc = Doc::new(ReplicaId::new(7));
     let mut edit = doc.edit(1_000);

@@ -15,6 +15,7 @@ use crate::pipeline::committer::Trial;
 use crate::pipeline::database::{self, Answer as DatabaseAnswer, Executor, Lane};
 use crate::pipeline::due::Due;
 use crate::pipeline::handle::Commit;
+use crate::pipeline::judging::Job;
 use crate::pipeline::pending::Answer;
 use crate::pipeline::rollback;
 use crate::telemetry::metrics::DatabaseReport;
@@ -50,6 +51,8 @@ pub(super) enum Waiting {
     /// A write near a size limit, whose effect on the size is now known. It waits for the new sizes of the documents that
     /// were compacted to make room for it.
     Tried(Box<Trial>),
+    /// A build of the judge's copy, which needs the document's queued deltas in the database.
+    Judge(Box<Job>),
 }
 
 impl Shared {
@@ -135,6 +138,10 @@ impl EventLoop {
                     shared.lanes[lane as usize].running -= 1;
                 }
                 for (document, outcome) in outcomes {
+                    if let Some((judge, outcome)) = self.judge.as_mut().zip(outcome.as_ref()) {
+                        let deltas = outcome.deltas.iter();
+                        deltas.for_each(|delta| judge.copies.note(&document, delta, None));
+                    }
                     let outputs = self.node.exchanged(clock::now(), &document, outcome);
                     self.outputs.extend(outputs);
                     self.drain();
@@ -211,6 +218,7 @@ impl EventLoop {
                     shared.executor.measure(trial, prefix);
                 }
                 Some(Waiting::Tried(trial)) => self.finish_trial(*trial),
+                Some(Waiting::Judge(job)) => shared.executor.judge(job),
                 Some(Waiting::Commit(..)) | None => {}
             },
             _ => {}

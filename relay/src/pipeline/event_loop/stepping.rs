@@ -25,6 +25,7 @@ impl EventLoop {
             Step::Link(event) => self.on_link_event(event),
             Step::Request(request) => self.on_request(request),
         }
+        self.judge_writes();
         Ok(())
     }
 

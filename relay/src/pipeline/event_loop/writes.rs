@@ -5,15 +5,15 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_net::clock;
 use driftwood_sync::{
-    AnchorCheck, DocumentName, ErrorCode, Growth, Input, LinkId, LinkKind, ProtocolError, Reporter,
-    counted_bytes,
+    AnchorCheck, DocumentName, ErrorCode, Growth, Input, LinkId, LinkKind, counted_bytes,
 };
 
 use super::EventLoop;
+use super::judge::{HttpWrite, Write};
 use super::shared::Waiting;
 use crate::pipeline::committer::{Task, Trial};
 use crate::pipeline::handle::Commit;
-use crate::pipeline::pending::{Answer, refusal};
+use crate::pipeline::pending::{Answer, Refusal, refusal};
 
 impl EventLoop {
     pub(super) fn start_trial(
@@ -118,7 +118,7 @@ impl EventLoop {
     }
 
     /// Checks an HTTP write against the document's purge state and version. Returns the decoded delta and its full size.
-    fn decode_commit(&self, commit: &Commit) -> Result<(Delta, Growth), ProtocolError> {
+    fn decode_commit(&self, commit: &Commit) -> Result<(Delta, Growth), Refusal> {
         if self.node.is_purged(&commit.document) {
             return refusal(ErrorCode::Purged);
         }
@@ -145,11 +145,7 @@ impl EventLoop {
                     },
                 ))
             }
-            Ok(None) => Err(ProtocolError {
-                code: ErrorCode::LIMIT_DOCUMENT_SIZE,
-                value: max,
-                reporter: Reporter::Here,
-            }),
+            Ok(None) => Err(Refusal::new(ErrorCode::LIMIT_DOCUMENT_SIZE, max)),
             Err(_) => refusal(ErrorCode::BadFrame),
         }
     }
@@ -157,6 +153,33 @@ impl EventLoop {
     /// Stores an HTTP write, and answers once it is durable or refused. `measured` is the document's growth, if a trial
     /// merge has already measured it.
     pub(super) fn commit(&mut self, commit: Commit, answer: Answer, measured: Option<Growth>) {
+        let is_ruled = (self.judge.as_ref()).is_some_and(|it| it.covers(&commit.document));
+        if !is_ruled || commit.claims.is_none() {
+            return self.store_commit(commit, answer, measured);
+        }
+        let decoded_bytes = match self.decode_commit(&commit) {
+            Ok((_, growth)) => growth.decoded_bytes,
+            Err(error) => return refuse(answer, error),
+        };
+        let document = commit.document.clone();
+        let write = HttpWrite {
+            commit,
+            answer,
+            decoded_bytes,
+            measured,
+        };
+        if let Some(judge) = &mut self.judge {
+            judge.add(document, Write::Http(Box::new(write)));
+        }
+    }
+
+    /// Like [`Self::commit`], for a write that the rules allow at the document's present version.
+    pub(super) fn store_commit(
+        &mut self,
+        commit: Commit,
+        answer: Answer,
+        measured: Option<Growth>,
+    ) {
         let (document, bytes) = (commit.document.clone(), Arc::clone(&commit.delta));
         let (delta, full) = match self.decode_commit(&commit) {
             Ok(decoded) => decoded,
@@ -174,7 +197,7 @@ impl EventLoop {
             if is_about_bytes && measured.is_none() {
                 return self.start_trial(document, bytes, full, Some((commit, answer)));
             }
-            return refuse(answer, error);
+            return refuse(answer, error.into());
         }
         self.commits.wait(document.clone(), commit.last, answer);
         self.node.set_local_user(commit.principal);
@@ -201,7 +224,7 @@ impl EventLoop {
     }
 }
 
-fn refuse(answer: Answer, error: ProtocolError) {
+fn refuse(answer: Answer, error: Refusal) {
     // The request may have timed out.
     let _ = answer.send(Err(error));
 }

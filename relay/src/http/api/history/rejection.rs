@@ -95,6 +95,7 @@ impl Rejection {
         let (status, code) = self.status_and_code();
         // A problem's own response has the headers for its status.
         let mut response = match &self {
+            Self::Request(problem @ Problem::Rule(_)) => return problem.answer(),
             Self::Request(problem) => problem.answer(),
             _ => json_response(&json!({}), None),
         };

@@ -21,6 +21,7 @@ use crate::http::HttpState;
 use crate::http::api::last_writes::LastWrites;
 use crate::http::api::{tag, written};
 use crate::pipeline::handle::Commit;
+use crate::rules::Claims;
 use crate::util::merge;
 
 /// The memory of a restore, as a multiple of a decoded size. It applies to the larger of the two states, and again to the content
@@ -36,6 +37,7 @@ pub(super) struct Restore {
     pub(super) state: HttpState,
     pub(super) name: DocumentName,
     pub(super) principal: Option<Arc<str>>,
+    pub(super) claims: Claims,
     pub(super) id: String,
 }
 
@@ -211,19 +213,20 @@ impl Restore {
                 document: self.name.clone(),
                 delta: Arc::clone(&bytes),
                 principal: self.principal.clone(),
+                claims: Some(Arc::clone(&self.claims)),
                 last,
                 only_at: None,
                 serial_base: handle.uses_database().then(|| Box::new(version)),
             };
-            let Err(error) = handle.commit(commit).await.ok_or(Problem::Unconfirmed)? else {
+            let Err(refusal) = handle.commit(commit).await.ok_or(Problem::Unconfirmed)? else {
                 break;
             };
-            match error.code {
+            match refusal.error.code {
                 ErrorCode::Gap if Instant::now() < deadline => sleep(ADMISSION_POLL).await,
                 ErrorCode::Gap => return Err(Problem::Busy.into()),
                 ErrorCode::Timeout => return Err(Problem::Unconfirmed.into()),
                 ErrorCode::Purged => return Err(Problem::Gone.into()),
-                _ => return Err(Problem::NotStored(error).into()),
+                _ => return Err(Problem::from(refusal).into()),
             }
         }
         Ok(())
