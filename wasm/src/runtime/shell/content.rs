@@ -106,6 +106,10 @@ impl Content<Client> for Document {
 
     fn replace(&self, state: Option<&[u8]>) -> bool {
         self.undo.borrow_mut().clear();
+        if !self.persistent.get() {
+            // Closing does not overwrite the workspace's copy if the document ends up empty.
+            self.client.memory_copies.borrow_mut().remove(&self.name);
+        }
         let mut empty = Doc::new(self.replica());
         empty.keep_tombstones(self.format == record::Format::Encrypted);
         let old = self.doc.replace(empty);
