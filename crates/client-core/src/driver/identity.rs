@@ -230,7 +230,7 @@ impl<S: Shell> Document<S> {
         }
     }
 
-    fn use_private_id(&self) {
+    pub(super) fn use_private_id(&self) {
         self.ids
             .borrow_mut()
             .use_private(&|| self.client.random_id());

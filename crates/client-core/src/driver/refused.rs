@@ -214,6 +214,10 @@ impl<S: Shell> Document<S> {
         content.commit();
         self.remembers_ids.set(true);
         self.choose_id(&content);
+        // A retry needs an ID that has not written yet.
+        if content.version().get(self.ids.borrow().current()) > 0 {
+            self.use_private_id();
+        }
         let (replica, now_ms) = (
             self.ids.borrow().current(),
             client.system_time().as_millis(),
@@ -303,7 +307,8 @@ impl<S: Shell> Document<S> {
     fn is_blocked(&self, entry: &Entry) -> bool {
         let version = VersionVector::decode(&entry.work).unwrap_or_default();
         let progress = self.progress();
-        progress.unsent() > 0
+        // A client without a relay counts nothing as unsent.
+        (progress.unsent() > 0 || !self.client.options.settings.has_relay)
             && progress.queued.includes(&version)
             && !progress.acks.relay.includes(&version)
     }
@@ -320,6 +325,9 @@ impl<S: Shell> Document<S> {
     /// Sets aside each commit that the relay refuses, until it has accepted the others.
     async fn give_up_blocked(&self) -> Result<(), S::Error> {
         let (client, refusals) = (&self.client, &self.refusals);
+        if !client.options.settings.has_relay {
+            return Err(Error::NotSetAside(self.name.clone()).into());
+        }
         let mut rounds = 0;
         while self.has_unsent() {
             if !self.is_open() {
