@@ -43,7 +43,9 @@ pub(crate) fn read_run(input: &mut Reader<'_>, end: u64) -> Result<DotRun, Decod
 
 pub(crate) fn write_runs(out: &mut Writer, runs: &[DotRun]) {
     out.varint(runs.len() as u64);
-    runs.iter().for_each(|&run| write_run(out, run));
+    for &run in runs {
+        write_run(out, run);
+    }
 }
 
 pub(crate) fn read_runs(input: &mut Reader<'_>, end: u64) -> Result<Vec<DotRun>, DecodeError> {

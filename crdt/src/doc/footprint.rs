@@ -39,7 +39,8 @@ enum Shown {
     Container(Slot),
 }
 
-/// A container on the way to a change, as it was before the merge.
+/// A container on the way to a change: its state before the merge, and what the delta does to it.
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Watch {
     shown: Shown,
     had_content: bool,

@@ -362,13 +362,15 @@ impl Replay {
         let mut tallies = std::mem::take(&mut self.tallies);
         let continued = tallies.skip(self, &mut delta, &removed, doc);
         self.tallies = tallies;
-        self.losses.add(&delta, &removed, doc);
-        let mut gone = removed;
-        for &(tally, earlier) in &continued {
-            self.losses.replace(tally, DotRun::of(earlier));
-            gone.subtract_run(DotRun::of(earlier));
+        let mut gone = removed.clone();
+        for it in &continued {
+            gone.subtract_run(DotRun::of(it.1));
         }
         gone.extend(&self.losses.replaced_by(&gone));
+        self.losses.add(&delta, &removed, &self.skipped, doc);
+        for (tally, earlier) in continued {
+            self.losses.replace(tally, DotRun::of(earlier));
+        }
         self.work.push(delta, &gone);
     }
 }

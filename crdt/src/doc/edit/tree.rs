@@ -20,7 +20,7 @@ impl TreeEdit<'_> {
     }
 
     /// Creates a node like [`Self::create`]. If `again` is the ID of a deleted node, restores that node under its original ID.
-    pub(super) fn create_as(
+    pub(in crate::doc) fn create_as(
         &mut self,
         again: Option<Dot>,
         under: Option<Dot>,

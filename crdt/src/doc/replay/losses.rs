@@ -63,8 +63,10 @@ pub(super) fn add_removal(delta: &mut Delta, by: Dot, run: DotRun, minute: Minut
     }
 }
 
-/// Visits the dot of each value and link in a delta, with its map, its key and a link's slot.
-fn for_each_entry(delta: &Delta, visit: &mut dyn FnMut(Dot, u32, &str, Option<Slot>)) {
+/// Receives the dot of a value or link, the index of its map, its key and a link's slot.
+type Visit<'a> = &'a mut dyn FnMut(Dot, u32, &str, Option<Slot>);
+
+fn for_each_entry(delta: &Delta, visit: Visit<'_>) {
     for (number, body) in &delta.items.bodies {
         if let BodyPayload::Map { values, children } = body {
             for item in values {
@@ -133,7 +135,25 @@ impl Losses {
     }
 
     pub(super) fn replace(&mut self, by: Dot, run: DotRun) {
-        self.replaced.entry(by).or_default().push(run);
+        let runs = self.replaced.entry(by).or_default();
+        if runs.last() != Some(&run) {
+            runs.push(run);
+        }
+    }
+
+    /// Records that the skipped write `by` has replaced `runs`. It takes over the entries of the skipped writes among them, so that
+    /// a long series of writes to one key has a single entry.
+    fn succeed(&mut self, by: Dot, runs: &[DotRun], skipped: &DotSet) {
+        let own: DotSet = runs.iter().copied().collect();
+        let mut all = own.difference(skipped);
+        for DotRun { start, len } in own.runs() {
+            while let Some((&earlier, _)) = self.replaced.range(start..start.plus(len)).next() {
+                for run in self.replaced.remove(&earlier).unwrap_or_default() {
+                    all.insert_run(run);
+                }
+            }
+        }
+        all.runs().for_each(|run| self.replace(by, run));
     }
 
     /// Returns all that the skipped writes and keys among `dots` have replaced, directly or through other skipped writes.
@@ -143,7 +163,9 @@ impl Losses {
             let mut next = DotSet::new();
             for DotRun { start, len } in open.runs() {
                 for (_, runs) in self.replaced.range(start..start.plus(len)) {
-                    runs.iter().for_each(|&run| next.insert_run(run));
+                    for &run in runs {
+                        next.insert_run(run);
+                    }
                 }
             }
             open = next.difference(&found);
@@ -221,7 +243,13 @@ impl Losses {
     }
 
     /// Adds a skipped commit, which has removed the dots in `removed`.
-    pub(super) fn add(&mut self, delta: &Delta, removed: &DotSet, doc: Option<&Doc>) {
+    pub(super) fn add(
+        &mut self,
+        delta: &Delta,
+        removed: &DotSet,
+        skipped: &DotSet,
+        doc: Option<&Doc>,
+    ) {
         let (items, state) = (&delta.items, doc.map(|it| it.inner.store()));
         self.lost.extend(removed);
         let (mut writes, mut texts) = (DocState::dots_of(items), items.element_dots());
@@ -246,7 +274,7 @@ impl Losses {
                     && !texts.contains(by)
                     && !self.is_revival(by, removed) =>
                 {
-                    removal.runs.iter().for_each(|&run| self.replace(by, run));
+                    self.succeed(by, &removal.runs, skipped);
                 }
                 _ => {}
             }
@@ -299,15 +327,15 @@ impl Losses {
     }
 
     /// Charges removed dots of one container to their map keys, or to the key of the outermost container that was deleted with them.
-    fn add_to_keys(&mut self, state: &DocState, id: ContainerId, part: DotRun, marked: &DotSet) {
+    fn add_to_keys(&mut self, state: &DocState, id: ContainerId, part: DotRun, deleted: &DotSet) {
         let containers = &state.containers;
         let key_dot = |map, key: &str| virtual_dot(containers.name_hash(map, key, Kind::Map), KEY);
         let marker = |map, key: &str, kind| {
             let all = generations_after(containers.name_hash(map, key, kind), 0);
-            marked.parts_in(all).next()
+            deleted.parts_in(all).next()
         };
         let (mut at, mut outermost) = (id, None);
-        while at != ROOT && !marked.is_empty() {
+        while at != ROOT && !deleted.is_empty() {
             let container = state.get(at);
             at = container.parent;
             if let Some(segment) = &container.segment

@@ -209,7 +209,9 @@ impl<'a> Renumbering<'a> {
             BodyPayload::List(runs) | BodyPayload::Tree(runs) => {
                 self.runs(runs, &|numbers, cells| {
                     if let Cells::Any(cells) = cells {
-                        cells.iter_mut().for_each(|cell| numbers.cell(cell));
+                        for cell in cells {
+                            numbers.cell(cell);
+                        }
                     }
                 });
             }

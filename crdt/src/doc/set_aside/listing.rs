@@ -77,13 +77,19 @@ pub(super) fn steps(
 }
 
 impl Listing<'_> {
-    /// Whether the work has decided which item a map shows at a key. A skipped write can also lose to an accepted one.
+    /// Whether the item that a map shows at a key is final. A skipped write that loses to an accepted one still counts.
     fn is_settled(&self, map: ContainerId, key: &str) -> bool {
-        let dots = self.state.containers.map_body(map).into_iter();
-        self.is_copy
-            || dots
-                .flat_map(|it| it.dots_at(key))
-                .all(|it| self.interval.contains(it))
+        let containers = &self.state.containers;
+        let dot =
+            containers
+                .map_body(map)
+                .and_then(|body| match containers.visible_at(map, key)? {
+                    Visible::Value(_) => Some(body.values.winner(key)?.dot),
+                    Visible::Container(id) => {
+                        Some(body.mark(key, containers.get(id).slot())?.winner()?.dot)
+                    }
+                });
+        self.is_copy || dot.is_some_and(|it| self.interval.contains(it))
     }
 
     /// Whether a container's content is no part of the work, because the work's own state does not show it.
@@ -224,12 +230,8 @@ impl Listing<'_> {
                     best
                 };
             }
-            if !self.is_settled(self.at, &best.key)
-                || matches!(
-                    containers.visible_at(self.at, &best.key),
-                    Some(Visible::Value(_))
-                )
-            {
+            let shown = containers.visible_at(self.at, &best.key);
+            if matches!(shown, Some(Visible::Value(_))) || !self.is_settled(self.at, &best.key) {
                 let step = self.push_copy(Verb::Set, best.sibling.dot);
                 (step.text, step.value) = ((&best.key).into(), best.sibling.value.clone());
             }

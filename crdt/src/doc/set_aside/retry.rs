@@ -3,7 +3,7 @@
 use super::SetAside;
 use super::skipped::UNPLACED;
 use super::step::{Step, Verb, without_erased};
-use crate::container::Body;
+use crate::container::{Body, Cell, ChangeKind, RestoreOp};
 use crate::doc::edit::list::list;
 use crate::doc::edit::tree::tree;
 use crate::doc::replay::Renumbering;
@@ -13,7 +13,7 @@ use crate::model::{Dot, DotRun, EditError, Kind, MergeError, ReplicaId, Side};
 use crate::replica::Delta;
 use crate::sequence::Unit;
 use crate::state::{ROOT, Visible, check_key};
-use crate::util::ordered::BTreeMap;
+use crate::util::ordered::{self, BTreeMap};
 
 /// The new dots of the inserted characters, elements and nodes, by the first of their old dots.
 type NewDots = BTreeMap<Dot, DotRun>;
@@ -49,6 +49,11 @@ impl SetAside {
         }
         let mut steps = without_erased(&self.steps, doc.inner.store().erased_dots());
         steps.retain(|it| !doc.version().contains(it.by));
+        // Revived characters return at their tombstones, so insertions beside them must wait.
+        let is_later = |it: &Step| !(it.inserts_text() && doc.version().contains(it.dots.start));
+        ordered::sort_by(&mut steps, |a, b| {
+            a.path.cmp(&b.path).then(is_later(a).cmp(&is_later(b)))
+        });
         // A value can name a node that a later step creates. A first attempt finds the new IDs.
         let has_nodes = steps.iter().any(|it| it.path.kind() == Kind::Tree);
         let (mut new, mut delta) = (NewDots::new(), Delta::empty());
@@ -182,6 +187,17 @@ fn in_text(mut text: TextEdit<'_>, step: &Step) -> Result<Option<Dot>, EditError
         return Ok(None);
     }
     let chars = &text.body().chars;
+    // Characters that an undo had revived return under their own IDs, and so with their marks.
+    let dead: u64 = chars.dead_in(step.dots).iter().map(|it| it.len).sum();
+    if dead == step.dots.len && dead == step.text.chars().count() as u64 {
+        return text.0.write(|body, change| {
+            let Body::Text(body) = body else {
+                unreachable!("the container is a text")
+            };
+            let patches = body.revive(step.dots, step.text.clone(), change);
+            Ok((Some(step.dots.start), ChangeKind::Text(patches)))
+        });
+    }
     let start = start.or_else(|| chars.resolve(Unit::Utf16, step.range[0] as usize).ok());
     let offset = start.unwrap_or(chars.extent()).chars;
     text.insert(offset, &step.text)?;
@@ -198,6 +214,20 @@ fn in_list(mut edit: ListEdit<'_>, step: &Step) -> Result<Option<Dot>, EditError
             edit.move_to(from, index - usize::from(from < index))?;
         }
         return Ok(None);
+    }
+    // An element that an undo had restored returns under its own ID, and so with the content that it still has.
+    if body.cells.knows(id) && !body.is_alive(id) {
+        let cell = step
+            .child
+            .map_or_else(|| Cell::Value(step.value.clone()), Cell::Child);
+        let cell = Cell::Restore(Box::new(RestoreOp { of: id, cell }));
+        return edit.0.write(|body, change| {
+            if let Body::List(list) = body {
+                let new = list.insert(index, vec![cell], change);
+                list.show_restored(new, id);
+            }
+            Ok((Some(id), ChangeKind::none(Kind::List)))
+        });
     }
     match step.child {
         Some(kind) => drop(edit.insert_child(index, kind)?),
@@ -216,7 +246,12 @@ fn in_tree(mut edit: TreeEdit<'_>, step: &Step) -> Result<Option<Dot>, EditError
     let index = step.anchors[0].at.map_or(Some(0), after);
     let index = index.unwrap_or(step.range[0] as usize).min(siblings.len());
     if !is_move {
-        return edit.create(parent, index).map(Some);
+        let body = tree(&edit.0);
+        let is_restored =
+            body.cells.knows(id) && !body.is_alive(id) && body.places_of(id).is_empty();
+        return edit
+            .create_as(is_restored.then_some(id), parent, index)
+            .map(Some);
     }
     if shape.has(id) && !shape.is_within(parent, id) {
         edit.move_to(id, parent, index)?;

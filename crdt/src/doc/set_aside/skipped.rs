@@ -33,7 +33,9 @@ impl SkippedWork {
             self.removed.insert_run(run);
         }
         for (_, runs) in std::mem::take(&mut commit.items.erasures) {
-            runs.into_iter().for_each(|run| self.erased.insert_run(run));
+            for run in runs {
+                self.erased.insert_run(run);
+            }
         }
         self.commits.push(commit);
     }
@@ -108,9 +110,9 @@ fn add_content(overlay: &mut Doc, mut commit: Delta) {
             return;
         };
         let mut known = VersionVector::new();
-        anchors
-            .iter()
-            .for_each(|it| known.advance(it.replica, it.seq));
+        for it in &anchors {
+            known.advance(it.replica, it.seq);
+        }
         let known = known.difference(overlay.version()).collect();
         let known = Delta::without_content(overlay.version().clone(), known);
         drop(overlay.merge_with_effects(&known, EventLog::silent()));

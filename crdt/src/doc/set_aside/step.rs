@@ -70,7 +70,9 @@ impl Step {
 
     pub(super) fn renumber(&mut self, numbers: &mut Renumbering<'_>) {
         let mut segments = self.path.segments().to_vec();
-        segments.iter_mut().for_each(|it| numbers.key(&mut it.key));
+        for it in &mut segments {
+            numbers.key(&mut it.key);
+        }
         self.path = Path::from_segments(segments);
         numbers.value(&mut self.shown, false);
         numbers.value(
@@ -193,7 +195,7 @@ pub(super) fn describe(steps: &[Step]) -> Value {
                 put("value", step.value.clone());
             }
             Verb::Add | Verb::Reach if step.value != Value::Null => {
-                put("value", step.value.clone())
+                put("value", step.value.clone());
             }
             _ => {}
         }

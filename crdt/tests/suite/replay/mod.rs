@@ -185,9 +185,9 @@ fn a_later_write_replaces_what_the_skipped_one_had_replaced() {
                 Client::new(set("k", "old"))
             };
             if is_deleted {
-                client.commit(delete("k"))
+                client.commit(delete("k"));
             } else {
-                client.commit(set("k", "bad"))
+                client.commit(set("k", "bad"));
             }
             client.commit(set("k", "new"));
             client.commit(delete("k"));
@@ -210,9 +210,9 @@ fn a_refused_write_does_not_defeat_a_concurrent_write_or_deletion() {
         client.undo();
         client.commit(set("z", "later"));
         if deletes {
-            client.meanwhile(2, delete("k"))
+            client.meanwhile(2, delete("k"));
         } else {
-            client.meanwhile(2, set("k", "admin"))
+            client.meanwhile(2, set("k", "admin"));
         }
         client.assert_rebuilds(&[false, false, true], expected);
     }
@@ -265,7 +265,7 @@ fn node_ids_and_page_links_follow_the_new_numbers() {
     client.commit(|edit| {
         edit.map("refs")
             .set(&id(node), Value::List(vec![id(node).into()]))
-            .unwrap()
+            .unwrap();
     });
     client.commit(type_at(1, "b"));
     let runs = |doc: &Doc| {
@@ -276,7 +276,7 @@ fn node_ids_and_page_links_follow_the_new_numbers() {
     client.commit(|edit| {
         edit.text("t")
             .mark(Unit::Chars, 1..2, "block:copy", link, Expand::None)
-            .unwrap()
+            .unwrap();
     });
     let doc = client.rebuild().doc;
     let new = id(doc.tree("tree").nodes()[0]);
@@ -298,7 +298,7 @@ fn a_marker_inside_a_moved_element_still_hides_concurrent_edits() {
             .unwrap()
             .map("in")
             .set("a", 1)
-            .unwrap()
+            .unwrap();
     });
     client.commit(|edit| edit.list("l").map(0).unwrap().delete("in").unwrap());
     let mut doc = copy_of(&client.relay, 2);
@@ -390,7 +390,7 @@ fn the_encoding_holds_no_content_and_knows_the_covered_commits() {
         edit.map("m")
             .text("secret-name")
             .insert(0, "secret")
-            .unwrap()
+            .unwrap();
     });
     let Rebuilt {
         mut doc, replay, ..
@@ -405,6 +405,24 @@ fn the_encoding_holds_no_content_and_knows_the_covered_commits() {
     assert_eq!(again, [Replayed::Skipped, Replayed::Present]);
     assert!(read.take_skipped(&doc).is_none());
     assert_eq!(read.encode(), bytes);
+}
+
+#[test]
+fn a_series_of_skipped_writes_takes_constant_space() {
+    let sizes = [5, 50].map(|count| {
+        let mut client = Client::new(set("k", "old"));
+        for step in 0..count {
+            client.commit(|edit| {
+                edit.map("m").map("shape").set("x", step).unwrap();
+                edit.map("m").set("k", step).unwrap();
+            });
+        }
+        client.commit(delete("k"));
+        let Rebuilt { doc, replay, .. } = client.rebuild();
+        assert_eq!(show(&doc.to_value()), "{m:{}}");
+        replay.encode().len()
+    });
+    assert_eq!(sizes[0], sizes[1]);
 }
 
 #[test]
