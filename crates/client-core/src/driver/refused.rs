@@ -315,10 +315,13 @@ impl<S: Shell> Document<S> {
 
     /// Returns the changes of a blocked entry, unless they were uploaded since.
     fn blocked_work(&self, entry: &Entry) -> Result<Option<SetAside>, S::Error> {
+        let acknowledged = self.progress().acks.relay.clone();
         if !self.is_blocked(entry) {
+            if VersionVector::decode(&entry.work).is_ok_and(|it| acknowledged.includes(&it)) {
+                self.store_entry(BLOCKED, None);
+            }
             return Ok(None);
         }
-        let acknowledged = self.progress().acks.relay.clone();
         self.read(|doc| Some(SetAside::of_copy(doc, &acknowledged)))
     }
 
