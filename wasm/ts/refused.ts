@@ -53,14 +53,14 @@ export interface Refused {
   /** Whether the work is still in the document, because its refusal may end. The client then retries it by itself. */
   readonly applied: boolean;
   /** Writes the changes as a new edit, and removes the entry. Applied work is uploaded again at once. */
-  retry(): Promise<void>;
+  readonly retry: () => Promise<void>;
   /** Removes the entry, and with it the work. It rejects as {@link setAside} does. */
-  drop(): Promise<void>;
+  readonly drop: () => Promise<void>;
   /**
    * Takes applied work out of the document, so that later edits can upload, and keeps it as a new entry. It rejects with `OFFLINE`
-   * without a relay's answer, unless the document is purged or the user may no longer read it.
+   * unless a relay confirms the refusal.
    */
-  setAside(): Promise<void>;
+  readonly setAside: () => Promise<void>;
 }
 
 /** Lends a client to a call. */
