@@ -114,7 +114,9 @@ test("a bulk edit changes only the shown issues, and merges with an offline edit
   }
 });
 
-test("a guest sees an issue only while it is shared, and edits it only with that right", async ({ signIn }) => {
+test("a guest sees an issue only while it is shared, and edits it only with that right and within the rules", async ({
+  signIn,
+}) => {
   const [ada, gil] = await Promise.all([signIn("ada"), signIn("gil")]);
   await expect(gil.page.getByText("Nothing is shared with you.")).toBeVisible();
   await ada.create("Translate the signs");
@@ -132,6 +134,14 @@ test("a guest sees an issue only while it is shared, and edits it only with that
   await expect(gil.field("State")).toBeEnabled();
   await gil.type(" And Dutch.");
   await expect.poll(() => ada.text()).toBe("Into Danish. And Dutch.");
+
+  await gil.field("State").selectOption("Done");
+  const refusal = gil.page.getByRole("group", { name: "Refused edits" });
+  await expect(refusal).toContainText("Only members can change an issue's state.");
+  await expect(refusal.getByRole("listitem")).toHaveText(["Set state to “Done”"]);
+  for (const device of [ada, gil]) await expect(device.card("Translate the signs", "Open")).toBeVisible();
+  await refusal.getByRole("button", { name: "Discard them" }).click();
+  await expect(refusal).toHaveCount(0);
 
   await ada.field("Share with Gil").selectOption("Not shared");
   await expect(gil.cards).toHaveCount(0);
@@ -188,6 +198,7 @@ test("a revocation holds back a guest's offline edits, until a new grant or unti
   await expect(gil.status).toHaveText("Synced");
 
   await typeDuringRevocation(" Or fifty.");
+  await expect(gil.page.getByRole("group", { name: "Refused edits" })).toContainText("Added “Or fifty.”");
   await gil.page.getByRole("button", { name: "Discard them" }).click();
   await expect(gil.status).toHaveText("Synced");
   await sharing.selectOption("Can edit");

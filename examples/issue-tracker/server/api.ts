@@ -27,7 +27,7 @@ export const api = express.Router().use(express.json());
 api.post("/token", async (request, response) => {
   const { data, error } = Login.safeParse(request.body);
   if (error) response.status(400).send(z.prettifyError(error));
-  else response.json({ token: await signToken(data.user) });
+  else response.json({ token: await signToken(data.user, { member: isMember(data.user) }) });
 });
 
 // The relay sends either `document`, or the `prefix` of a workspace.

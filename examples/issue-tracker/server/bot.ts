@@ -12,7 +12,7 @@ export async function startBot(): Promise<Issues> {
   const issues = await workspace(PREFIX, {
     ...workspaceOptions,
     relay: RELAY_URL,
-    token: () => signToken(BOT, { docs: [{ prefix: PREFIX, right: "write" }] }),
+    token: () => signToken(BOT, { member: true, docs: [{ prefix: PREFIX, right: "write" }] }),
     storage: fileStorage(`${DATA}/bot`),
   });
   issues.on("error", console.error);

@@ -8,7 +8,7 @@ export const LABELS = ["bug", "design", "docs", "urgent"] as const;
 /** Raise this when older code would misread what this code writes. */
 const SCHEMA_VERSION = 1;
 
-const Issue = z.object({
+export const Issue = z.object({
   /** The fields that the board shows. */
   meta: z.object({
     title: z.string().min(1, "An issue needs a title").max(120, "A title can have at most 120 characters"),

@@ -3,7 +3,14 @@ import type { SchemaIssue } from "driftwood-sync";
 import { type ReactNode, useSyncExternalStore } from "react";
 
 /** Other components show these conditions for as long as they last. */
-const SHOWN_AS_STATUS = new Set(["TOKEN_FAILED", "UNAUTHENTICATED", "FORBIDDEN", "UPLOAD_FAILED", "SCHEMA_TOO_NEW"]);
+const SHOWN_AS_STATUS = new Set([
+  "TOKEN_FAILED",
+  "UNAUTHENTICATED",
+  "FORBIDDEN",
+  "RULE_REFUSED",
+  "UPLOAD_FAILED",
+  "SCHEMA_TOO_NEW",
+]);
 
 let message: string | undefined;
 const listeners = new Set<() => void>();

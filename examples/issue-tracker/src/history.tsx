@@ -4,6 +4,7 @@ import { history, type Version, type VersionChange } from "driftwood-sync/histor
 import { type ReactNode, useState } from "react";
 import type { Issue } from "../shared/issue.ts";
 import { nameOf } from "../shared/users.ts";
+import { describe } from "./changes.ts";
 import { showError } from "./errors.tsx";
 
 const SHOWN = 10;
@@ -36,19 +37,6 @@ function joinTyping(changes: readonly VersionChange[]): VersionChange[] {
     } else joined.push(change);
   }
   return joined;
-}
-
-function describe(change: VersionChange): string[] {
-  const [root] = change.path;
-  if (root !== "meta" && root !== "description") return [];
-  if (change.kind === "set" && typeof change.value === "string") return [`Set ${change.key} to “${change.value}”`];
-  if (change.container === "text" && change.kind === "insert") return [`Added “${change.value.trim()}”`];
-  if (change.container === "text" && change.kind === "remove") return [`Removed “${change.removed.trim()}”`];
-  if (change.container === "set" && change.kind === "insert")
-    return change.value.map((label) => `Added the label ${label as string}`);
-  if (change.container === "set" && change.kind === "remove")
-    return change.removed.map((label) => `Removed the label ${label as string}`);
-  return change.kind === "format" ? ["Changed the formatting"] : [];
 }
 
 export function History({ doc, isEditable }: { doc: Doc<Issue>; isEditable: boolean }): ReactNode {

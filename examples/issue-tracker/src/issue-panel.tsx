@@ -33,7 +33,7 @@ export function IssuePanel({ id, onClose }: { id: string; onClose: () => void })
   );
 }
 
-/** Keeps the document open only while the issue is listed, because a user who has lost access may destroy the local copy. */
+/** Keeps the document open only while the issue is listed, because a user who has lost access may drop the local copy. */
 function OpenIssue({ row }: { row: Row }): ReactNode {
   const doc = useDoc(
     () => documents.open(PREFIX + row.id, { presence: { name: user.name, colour: user.colour } }),

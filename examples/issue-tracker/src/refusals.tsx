@@ -1,23 +1,35 @@
-/** Edits that the relay refuses, usually because a share has ended. They are uploaded if the right returns. */
-import { destroy } from "driftwood-sync";
-import { useWorkspaceStatus } from "driftwood-sync/react";
+/** Edits that the relay refuses, because they break a rule or because a share has ended. */
+import type { Refused } from "driftwood-sync";
+import { useRefused, useSummaries } from "driftwood-sync/react";
 import type { ReactNode } from "react";
+import { describe } from "./changes.ts";
 import { showError } from "./errors.tsx";
-import { user } from "./session.ts";
 import { documents } from "./store.ts";
 
-async function discard(name: string): Promise<void> {
-  // discardUnsent() downloads the relay's copy, which needs the right to read.
-  if (!documents.has(name)) return destroy(name, { namespace: user.id, discardUnsent: true });
-  const doc = await documents.open(name);
-  await doc.discardUnsent().finally(() => doc.close());
+/** A rule's message is written for users. The other messages are written for developers. */
+function reasonOf({ code, message }: Refused): string {
+  return code === "FORBIDDEN" ? "You may no longer edit it." : message;
 }
 
 export function Refusals(): ReactNode {
-  return useWorkspaceStatus(documents).refused.map(({ name, message }) => (
-    <p key={name} className="notice">
-      Your edits of an issue are only on this device: {message}
-      <button onClick={() => void discard(name).catch(showError)}>Discard them</button>
-    </p>
-  ));
+  const summaries = useSummaries(documents);
+  return useRefused(documents).map((entry) => {
+    const title = summaries.get(entry.name)?.title;
+    // Applied edits are still in the issue, and upload by themselves if the right returns.
+    const outcome = entry.applied ? "are only on this device" : "were not saved";
+    return (
+      <div key={entry.name + entry.id} className="notice" role="group" aria-label="Refused edits">
+        <div>
+          Your edits of {title ? `“${title}”` : "an issue"} {outcome}. {reasonOf(entry)}
+          <ul>
+            {[...new Set(entry.changes.flatMap(describe))].map((words) => (
+              <li key={words}>{words}</li>
+            ))}
+          </ul>
+        </div>
+        {!entry.applied && <button onClick={() => void entry.retry().catch(showError)}>Try again</button>}
+        <button onClick={() => void entry.drop().catch(showError)}>Discard them</button>
+      </div>
+    );
+  });
 }
