@@ -32,7 +32,7 @@ export const sidebar: DefaultTheme.SidebarItem[] = [
   {
     text: "Build an app",
     items: pages(
-      "getting-started/install getting-started/javascript concepts/data-model getting-started/sign-in getting-started/list getting-started/editor",
+      "getting-started/install getting-started/javascript concepts/data-model getting-started/sign-in getting-started/list getting-started/rules getting-started/editor",
     ),
   },
   { text: "Deploy a relay", items: pages("getting-started/relay relay/authentication relay/hosting relay/production") },

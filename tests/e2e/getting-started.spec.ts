@@ -82,7 +82,7 @@ test("the getting-started page ends with tabs that sync and survive a reload", a
   await privateWindow.context().close();
 });
 
-test("the tutorial ends with an app that has sign-in, a shared list and an editor", async ({
+test("the tutorial ends with an app that has sign-in, a shared list, rules and an editor", async ({
   project,
   browser,
   page: ada,
@@ -122,12 +122,14 @@ test("the tutorial ends with an app that has sign-in, a shared list and an edito
   await ada.reload();
   await expect(ada.getByRole("status")).toContainText("1 unsent");
   await expect(ada.getByRole("listitem")).toContainText(["Fix the gangway", "Paint the hull"]);
-  await project.start(relay.command);
+  const restarted = await project.start(relay.command);
   await ben.getByRole("listitem").filter({ hasText: "Paint the hull" }).getByRole("button", { name: "Delete" }).click();
   await expect(ada.getByRole("listitem")).toHaveCount(1);
 
   await app.stop();
   await Promise.all([ada.goto("about:blank"), ben.goto("about:blank")]);
+  await restarted.stop();
+  await follow(project, "rules");
   await follow(project, "editor");
   await project.run("npx tsc");
   const { url } = await project.start(app.command);
@@ -140,6 +142,24 @@ test("the tutorial ends with an app that has sign-in, a shared list and an edito
   await expect(ben.locator(".tiptap")).toContainText("It creaks");
   await expect(ben.getByRole("article")).toContainText("Ada");
   await expect(ada.locator("output")).toHaveText("saved");
+
+  await ben.getByRole("button", { name: "Delete" }).click();
+  const refusal = "Could not delete “Fix the gangway”. Only the author can delete an issue.";
+  await expect(ben.getByRole("alert")).toContainText(refusal);
+  await ben.reload();
+  await expect(ben.getByRole("alert")).toContainText(refusal);
+  for (const tab of [ada, ben]) await expect(tab.getByRole("listitem")).toHaveCount(1);
+
+  const question = ben.waitForEvent("dialog").then(async (dialog) => {
+    await dialog.dismiss();
+    return dialog.message();
+  });
+  await ben.getByRole("button", { name: "Sign out" }).click();
+  expect(await question).toContain("refused");
+  await ben.getByRole("button", { name: "Discard" }).click();
+  await expect(ben.getByRole("alert")).toHaveCount(0);
+  await ben.getByRole("button", { name: "Sign out" }).click();
+  await expect(ben.getByLabel("Name")).toBeVisible();
   await ben.context().close();
 
   const otherTab = await ada.context().newPage();
