@@ -239,6 +239,9 @@ impl Node {
     /// Puts a queue that was set aside behind the deltas that have arrived since. Its first delta needs a new verdict. The peers are
     /// asked for missing changes only afterwards, because they would send the waiting deltas again.
     pub(super) fn requeue(&mut self, key: DocumentKey, earlier: Option<Queue>) {
+        if earlier.is_none() && !self.verdicts.queues.contains_key(&key) {
+            return catch_up::request_missing(&mut self.cx, key);
+        }
         let queue = self.verdicts.queues.entry(key).or_default();
         queue
             .deltas
