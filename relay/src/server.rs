@@ -21,7 +21,7 @@ use driftwood_net::tls::Identity;
 use driftwood_net::websocket::{BATCH_SUFFIX, MULTIPLEX_SUFFIX};
 use driftwood_net::{quic, random};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{Node, NodeId, RelayId, Role};
+use driftwood_sync::{Capacity, MemoryLimits, Node, NodeId, RelayId, Role};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch as signal};
 use tokio::task::JoinSet;
@@ -232,11 +232,7 @@ impl Server {
         encrypted.apply_to(&mut node);
         let capacity = setup::capacity(options)?;
         let document_bytes = capacity.document_bytes();
-        node.set_capacity(capacity);
-        node.set_memory_limits(memory.limits);
-        if options.authorize_url.is_some() {
-            node.defer_opens();
-        }
+        limit_node(&mut node, options, capacity, memory.limits);
         let access = sessions.as_ref().map(|it| Arc::clone(&it.access));
         // The future is boxed. Otherwise its deeply nested type would exceed rustc's recursion limit in programs that
         // embed the relay.
@@ -520,6 +516,14 @@ fn log_fatal(store: &dyn Store, broken: StoreError) -> StoreError {
     let error = store.check_place().err().unwrap_or(broken);
     tracing::error!(%error, "fatal storage error; no further writes are acknowledged");
     error
+}
+
+fn limit_node(node: &mut Node, options: &Options, capacity: Capacity, memory: MemoryLimits) {
+    node.set_capacity(capacity);
+    node.set_memory_limits(memory);
+    if options.authorize_url.is_some() {
+        node.defer_opens();
+    }
 }
 
 fn node_settings(

@@ -20,7 +20,7 @@ impl PathPattern {
                 }
                 end @ (Some('.') | None) => {
                     let is_wildcard = !std::mem::take(&mut is_escaped) && key == "*";
-                    steps.push(Some(std::mem::take(&mut key)).filter(|_| !is_wildcard));
+                    steps.push((!is_wildcard).then_some(std::mem::take(&mut key)));
                     if end.is_none() {
                         return Self(steps);
                     }

@@ -35,6 +35,8 @@ fn plan(rules: &str, schema: &serde_json::Value) -> Plan {
 
 type Change<'a> = &'a dyn Fn(&mut Edit<'_>) -> Result<(), EditError>;
 
+type Set<'a> = &'a dyn Fn(&mut Edit<'_>, Value) -> Result<(), EditError>;
+
 fn edited(doc: &Doc, replica: u64, change: Change<'_>) -> Doc {
     let mut copy = Doc::new(ReplicaId::new(replica));
     copy.merge(&doc.whole()).expect("a whole state");
@@ -327,7 +329,7 @@ fn a_value_that_loses_in_a_list_or_tree_must_pass_too() {
     let node = tree.children(Some(tree.children(None)[1]))[0];
     let in_list = |it: &mut Edit<'_>, n: Value| it.list("list").map(1)?.set("n", n);
     let in_tree = |it: &mut Edit<'_>, n: Value| it.tree("tree").data(node).set("n", n);
-    let places: [(&dyn Fn(&mut Edit<'_>, Value) -> _, &str); 2] = [
+    let places: [(Set<'_>, &str); 2] = [
         (&in_list, "list.1.n"),
         (&in_tree, "tree.1.children.0.data.n"),
     ];

@@ -53,7 +53,7 @@ impl Loaded {
                     announce(&rules, has_tokens);
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the new rules are invalid; the old ones stay")
+                    tracing::error!(%error, "the new rules are invalid; the old ones stay");
                 }
             }
         }

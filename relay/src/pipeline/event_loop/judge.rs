@@ -211,9 +211,9 @@ impl EventLoop {
             return self.conclude(name, Some(finding.into_verdict(&self.budgets.builds)));
         };
         let has_write = |this: &Self| this.node.version(name).is_some_and(|it| it.includes(&to));
-        let had_write = has_write(self);
+        let is_new = !has_write(self);
         self.conclude(name, Some(Verdict::Allowed));
-        let is_accepted = !had_write && has_write(self);
+        let is_accepted = is_new && has_write(self);
         if let Some(judge) = &mut self.judge {
             let entry = judge.copies.entry(name);
             entry.lineage = self.node.lineage(name);
@@ -252,7 +252,7 @@ impl EventLoop {
             }
             (Write::Http(it), Some(verdict)) => match Refusal::of(verdict) {
                 None if self.reuses_dots(&it.commit) => {
-                    drop(it.answer.send(refusal(ErrorCode::Gap)))
+                    drop(it.answer.send(refusal(ErrorCode::Gap)));
                 }
                 None => self.store_commit(it.commit, it.answer, it.measured),
                 Some(refusal) => drop(it.answer.send(Err(refusal))),

@@ -239,7 +239,7 @@ pub(super) fn refused(message: &str) -> Result<(), Refusal> {
 
 pub(super) enum Heard {
     Open,
-    Delta(Delta),
+    Delta(Arc<[u8]>),
     Reason(Reason),
     Error(ErrorCode),
     Uploaded(Vec<Option<u64>>),
@@ -295,7 +295,7 @@ impl Socket {
             Message::Pong { .. } => return Heard::Pong,
             Message::Error { code, .. } => return Heard::Error(code),
             Message::Delta { delta, .. } => {
-                return Heard::Delta(Delta::decode(&delta).expect("a delta"));
+                return Heard::Delta(delta);
             }
             Message::Ack { version, .. } => self.acknowledged.merge(&version),
             Message::Gap { .. } => self.gaps += 1,
@@ -307,7 +307,7 @@ impl Socket {
     pub(super) async fn next_delta(&mut self) -> Delta {
         loop {
             if let Heard::Delta(delta) = self.hear().await {
-                return delta;
+                return Delta::decode(&delta).expect("a delta");
             }
         }
     }
