@@ -153,9 +153,12 @@ impl KnownRecords {
             .records
             .iter()
             .filter(|it| !it.0.starts_with(record::SNAPSHOT));
+        // The largest delta does not count. Merging an oversized paste with later edits would make them share its refusal.
+        let sizes = deltas.map(|it| *it.1);
+        let (bytes, largest) = sizes.fold((0, 0), |(sum, max), it| (sum + it, it.max(max)));
         !self.has_erased
             && self.records.len() <= RECORDS_PATIENT_MAX
-            && deltas.map(|it| it.1).sum::<usize>() <= UNSENT_BYTES_MAX
+            && bytes - largest <= UNSENT_BYTES_MAX
     }
 
     /// Replaces the known records with a snapshot. Returns whether that has committed. It briefly needs room for both.
