@@ -263,6 +263,14 @@ impl LogStore {
         StoreError::Corrupt { document, reason }
     }
 
+    /// Returns the number and the size of the records that a document's next checkpoint could merge. Returns `None` if the document
+    /// is unknown, or that checkpoint has erased content to remove.
+    pub fn unmerged(&self, document: &DocumentName) -> Option<(u64, u64)> {
+        let entry = self.entry(document)?;
+        let head = &lock(&entry.state).head;
+        (head.erasing == 0).then(|| (head.deltas(), head.bytes))
+    }
+
     fn merge_log(&self, document: &DocumentName, compaction: Compaction) -> Result<(), StoreError> {
         let _alone = lock(&self.index);
         lock(&self.due).remove(document);
