@@ -11,6 +11,7 @@ mod documents;
 mod journals;
 mod queries;
 mod references;
+mod refused;
 mod reports;
 mod scrubbing;
 mod shell;
@@ -39,6 +40,7 @@ use self::attachments::Attachments;
 use self::cache::External;
 use self::documents::{Documents, Tracked};
 use self::journals::Journals;
+pub(crate) use self::refused::{Decision, Listed};
 use self::shell::{Pool, Shell};
 pub(crate) use self::task::RunningTask;
 use self::workspaces::Workspaces;
@@ -185,9 +187,7 @@ impl Engine {
     pub(crate) fn acquire(&mut self, name: &DocumentName) -> Result<SharedReplica> {
         self.documents.touch(name);
         self.shell.hold(name);
-        // Under the folder's lock, nothing can change between the refresh and the load.
-        self.transaction()?;
-        self.refresh()?;
+        self.lock_and_refresh()?;
         let replica = self.shell.cache.borrow_mut().replica(name)?;
         ready(self.shell.share(name))?;
         self.attachments.open(name);
@@ -207,6 +207,7 @@ impl Engine {
     }
 
     pub(crate) fn set_presence(&mut self, name: &DocumentName, state: Option<Arc<[u8]>>) {
+        self.tracked(name).presence.clone_from(&state);
         let document = name.clone();
         self.shell.input(Input::Presence { document, state });
     }
@@ -324,6 +325,12 @@ impl Engine {
         self.attachments.tick();
     }
 
+    /// Refreshes the documents, which then cannot become outdated during this turn.
+    fn lock_and_refresh(&mut self) -> Result<()> {
+        self.transaction()?;
+        self.refresh()
+    }
+
     /// Picks up the documents that other processes created, edited or removed.
     fn refresh(&mut self) -> Result<()> {
         let mut cache = self.shell.cache.borrow_mut();
@@ -335,11 +342,7 @@ impl Engine {
         disk.seen = Some(disk.storage.revision());
         drop(cache);
         for name in self.documents.all.keys().cloned().collect::<Vec<_>>() {
-            let change = self.shell.cache.borrow_mut().refresh(&name);
-            match change {
-                Ok(change) => self.on_external_change(name, &change),
-                Err(error) => self.fail(name, error),
-            }
+            self.refresh_document(name);
         }
         if self.shell.pool.borrow().is_retired() {
             self.shell.replace_lease(None);
@@ -354,6 +357,13 @@ impl Engine {
         Ok(())
     }
 
+    fn refresh_document(&mut self, name: DocumentName) {
+        match self.shell.refresh(&name) {
+            Ok(change) => self.on_external_change(name, &change),
+            Err(error) => self.fail(name, error),
+        }
+    }
+
     fn on_external_change(&mut self, name: DocumentName, change: &External) {
         match change {
             External::Unchanged => {}
@@ -364,6 +374,14 @@ impl Engine {
                     }
                     shell.copy_changed(&name, copy);
                 });
+                self.on_stored(name);
+            }
+            External::Replaced => {
+                // The protocol has closed and reopened the document.
+                if let Some(state) = self.documents.touch(&name).presence.clone() {
+                    self.set_presence(&name, Some(state));
+                }
+                self.with_copy(&name, |shell, copy| shell.found_copy(&name, copy));
                 self.on_stored(name);
             }
             External::Removed => {
@@ -403,7 +421,9 @@ impl Engine {
             }
         }
         let result = self.shell.write_back().and(self.close_journals());
+        // If another process has replaced a copy, this turn replays and stores the edits.
         self.turn();
+        let result = result.and(self.shell.write_failure().map_or(Ok(()), Err));
         self.scrub();
         self.shell.cache.borrow_mut().disk.close();
         self.store_listings(true);

@@ -131,6 +131,20 @@ pub enum Error {
     /// The relay refused a login, document or change, or a protocol limit was exceeded.
     #[error("{} ({})", .0.explanation(), .0.code)]
     Protocol(ProtocolError),
+    /// The relay has refused an edit, which has left its document. [`Repo::refused`](crate::Repo::refused) lists it.
+    #[error("{message} ({code})")]
+    Refused {
+        /// The relay's error.
+        code: ErrorCode,
+        /// The rule's message, or the explanation of the code.
+        message: String,
+    },
+    /// An entry of refused work no longer exists.
+    #[error("that refused work of `{0}` was already retried or dropped; list the entries again")]
+    NoRefusedWork(DocumentName),
+    /// Refused work stays in its document, because the relay has not sent its own state of it.
+    #[error("cannot take the refused work out of `{0}` without the relay; connect and try again")]
+    NotSetAside(DocumentName),
     /// An attachment cannot be stored, transferred or read.
     #[error(transparent)]
     Attachment(AttachmentError),
@@ -153,7 +167,7 @@ pub enum Error {
     Update(Arc<UpdateResult>),
     /// [`Transaction::remove`](crate::storage::Transaction::remove) would delete the only copy of some changes or attachments.
     #[error(
-        "`{0}` has changes or attachments that no relay has acknowledged; sync it first, or delete them with `Transaction::force_remove`"
+        "`{0}` has changes or attachments that no relay has acknowledged; sync it and retry or drop its refused work, or delete them with `Transaction::force_remove`"
     )]
     Unsent(DocumentName),
     /// A name lacks the workspace's prefix.
@@ -189,6 +203,7 @@ impl Error {
         };
         match self {
             Self::Protocol(error) => Some(error.code),
+            Self::Refused { code, .. } => Some(*code),
             Self::Store { cause, .. } => cause.code(),
             Self::Reseal { cause, .. } => cause.code(),
             Self::Update(result) => result.failed.first()?.1.code(),
@@ -237,12 +252,9 @@ impl From<driver::Error<Self>> for Error {
                 value: 0,
                 reporter: Reporter::Here,
             }),
-            E::SetAside(code, _) => Self::Protocol(ProtocolError {
-                code,
-                value: 0,
-                reporter: Reporter::Peer,
-            }),
-            E::NoRefusedWork(name) | E::NotSetAside(name) => Self::NotFound(name),
+            E::SetAside(code, message) => Self::Refused { code, message },
+            E::NoRefusedWork(name) => Self::NoRefusedWork(name),
+            E::NotSetAside(name) => Self::NotSetAside(name),
             E::Unreadable(cause)
             | E::OutboxUnreadable(cause)
             | E::UploadFailed(_, cause)

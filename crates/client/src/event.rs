@@ -9,6 +9,7 @@ use driftwood_sync::{ChangeKind, DocumentName, ErrorCode, PeerId};
 use tokio::sync::mpsc;
 
 use crate::error::Error;
+use crate::refused::RefusedWork;
 use crate::status::Connection;
 
 /// The source of a change.
@@ -21,6 +22,9 @@ pub enum Origin {
     Storage,
     /// The relay.
     Relay,
+    /// The content was replaced, because a [refused](Event::Refused) commit has left the document. The patches start from an empty
+    /// document, so rebuild any view or clone of the content.
+    Refusal,
 }
 
 /// A change to an open document. It is reported once it is durable on this device.
@@ -73,6 +77,8 @@ pub enum Event {
         /// The container's path and the hidden content.
         edit: HiddenEdit,
     },
+    /// A relay has refused some changes, which [`Repo::refused`](crate::Repo::refused) now lists.
+    Refused(RefusedWork),
     /// A document's download state, durability level or upload progress changed.
     Status(DocumentName),
     /// A peer updated its presence.

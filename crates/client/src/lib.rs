@@ -7,13 +7,14 @@ pub mod driver;
 mod engine;
 mod error;
 mod event;
+mod refused;
 mod replica;
 mod status;
 pub mod storage;
 mod transfer;
 mod vault;
 
-pub use api::{Document, Options, Repo, Workspace};
+pub use api::{Document, Options, RefusedEntry, Repo, Workspace};
 pub use api::{History, HistoryChange, Version};
 pub use api::{Journal, UndoManager, UndoStep, UpdateProgress, VersionRef};
 pub use attachment::{AttachmentRef, DownloadOptions, TransferProgress};
@@ -27,5 +28,6 @@ pub use driftwood_sync::{
 };
 pub use error::{AttachmentError, EncryptionError, Error, HistoryError, Result, UpdateResult};
 pub use event::{Change, Event, Origin, Subscription, WorkspaceChange};
+pub use refused::{RefusedAction, RefusedWork};
 pub use status::{Connection, DocumentStatus, Status, WorkspaceStatus};
 pub use vault::{Vault, generate_key};

@@ -11,6 +11,7 @@
 //! tombstones/   the age of each document's unreferenced tombstones
 //! journals/     the history of each document whose journal was opened
 //! expired/      the copy of each document that a relay expired while it had unseen edits
+//! refused/      the refused work of each document, and how its copy was replaced
 //! erased/       a marker for each document whose erased content may still be in the log's files
 //! plain/        a marker for each document that is plain although its name contains `.e2ee/`
 //! workspaces/   the last known listing of each workspace
@@ -25,11 +26,14 @@ pub(crate) mod attachments;
 mod encryption;
 mod erased;
 mod expired;
+mod files;
 mod gc;
 mod journal;
 mod key_history;
 mod lock;
 mod open_log;
+mod redo;
+mod refused;
 mod replica_pool;
 mod sync_state;
 mod transaction;
@@ -42,6 +46,8 @@ use std::time::SystemTime;
 
 pub use driftwood_store::{StoreError, Stored, make_folder};
 
+pub(crate) use self::redo::Record;
+pub(crate) use self::refused::{EntryChanges, Refusals};
 pub use self::replica_pool::Lease;
 pub(crate) use self::sync_state::SyncState;
 pub use self::transaction::Transaction;

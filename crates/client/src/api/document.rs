@@ -10,11 +10,12 @@ use driftwood_net::clock;
 use driftwood_sync::encryption::PRESENCE_BYTES_MAX;
 use driftwood_sync::{DocumentName, ErrorCode, Level, Limits, PeerId, ProtocolError, Reporter};
 
-use crate::engine::Engine;
+use super::RefusedEntry;
 use crate::engine::worker::Worker;
+use crate::engine::{Engine, Listed};
 use crate::error::{Error, Result};
 use crate::event::{Change, Origin, Subscribers, Subscription, authors};
-use crate::replica::{Replica, SharedReplica};
+use crate::replica::{Replica, SharedReplica, Unconfirmed};
 use crate::status::DocumentStatus;
 
 /// An open document. All handles of one name share the same content, which stays in memory until the last is dropped.
@@ -94,12 +95,12 @@ impl Document {
 
     /// Takes the document's lock.
     pub(super) fn replica(&self) -> MutexGuard<'_, Replica> {
-        self.replica.lock()
+        self.replica.lock_for_app()
     }
 
     /// Reads the current content.
     pub fn read<T>(&self, read: impl FnOnce(&Doc) -> T) -> T {
-        read(&self.replica.lock().doc)
+        read(&self.replica().doc)
     }
 
     /// Edits the document. The edit is visible at once, and is stored and sent as one delta in the background.
@@ -120,9 +121,9 @@ impl Document {
 
     /// Merges a delta from another copy of the document, then stores and sends it like an edit.
     ///
-    /// Use it for imports, seeds, or an editor with its own [`Doc`]. A clone of the content has this
-    /// repo's replica ID: edit either the clone or the handle, never both, and follow
-    /// [`Event::ReplicaChanged`](crate::Event::ReplicaChanged).
+    /// Use it for imports, seeds, or an editor with its own [`Doc`]. A clone of the content has the
+    /// same replica ID: edit either the clone or the handle, never both. After [`Event::ReplicaChanged`](crate::Event::ReplicaChanged),
+    /// give the clone the content's new ID. After a change with [`Origin::Refusal`], make a new clone.
     ///
     /// # Errors
     /// If the repo is closed or the delta cannot be merged. The document is then unchanged.
@@ -147,7 +148,7 @@ impl Document {
         &self,
         apply: impl FnOnce(&mut Replica) -> Result<Option<(Delta, Changes)>>,
     ) -> Result<()> {
-        let mut replica = self.replica.lock();
+        let mut replica = self.replica();
         if replica.closed {
             return Err(Error::Closed);
         }
@@ -176,18 +177,28 @@ impl Document {
     /// with `NOT_REPLICATED`.
     ///
     /// # Errors
-    /// If storage fails, or if the level needs a relay and there is none or it refuses. The edits and
+    /// At the relay levels, [`Error::Refused`] if an edit since the previous such call has left the document. A call without new edits
+    /// fails if any of the content leaves while it waits.
+    ///
+    /// Also if storage fails, or if the level needs a relay and there is none or it refuses. The edits and
     /// attachments are kept.
     pub fn saved(&self, level: Level) -> impl Future<Output = Result<()>> + Send + '_ {
-        let (name, version) = (self.name().clone(), self.read(|doc| doc.version().clone()));
+        let (name, mut replica) = (self.name().clone(), self.replica());
+        let mut version = replica.doc.version().clone();
+        let own = match level {
+            Level::Local => Unconfirmed::default(),
+            _ => std::mem::take(&mut replica.unconfirmed),
+        };
+        drop(replica);
         async move {
             if level > Level::Local {
                 let name = name.clone();
                 self.worker().send(move |engine| engine.request_ack(&name));
             }
-            let changes = self
-                .worker()
-                .wait_until(move |engine| engine.is_saved(&name, level, &version));
+            let changes = self.worker().wait_until(move |engine| {
+                engine.follow_refusals(&name, level, &mut version, &own)?;
+                engine.is_saved(&name, level, &version)
+            });
             // The removal of a document also discards its files, and that error comes first.
             let changes = async {
                 match changes.await {
@@ -235,9 +246,17 @@ impl Document {
             .await
     }
 
+    /// Like [`Repo::refused`](crate::Repo::refused), for this document.
+    ///
+    /// # Errors
+    /// If the data folder cannot be read.
+    pub async fn refused(&self) -> Result<Vec<RefusedEntry>> {
+        RefusedEntry::list(self.worker(), Listed::Document(self.name().clone())).await
+    }
+
     /// Returns the latest sync progress.
     pub fn status(&self) -> DocumentStatus {
-        self.replica.lock().status.clone()
+        self.replica().status.clone()
     }
 
     /// Subscribes to local and remote changes, in the order in which they were applied.
@@ -245,7 +264,7 @@ impl Document {
     /// The content may be ahead of the change that you receive. The stream ends when the last handle is dropped.
     pub fn changes(&self) -> Subscription<Change> {
         let (subscriber, subscription) = Subscribers::channel();
-        let mut replica = self.replica.lock();
+        let mut replica = self.replica();
         if !replica.closed {
             replica.subscribers.extend(subscriber);
         }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use driftwood_sync::{DocumentName, Keep, Level};
 
 use super::document::Wait;
-use super::{Document, Options, Workspace};
-use crate::engine::Engine;
+use super::{Document, Options, RefusedEntry, Workspace};
 use crate::engine::worker::Worker;
+use crate::engine::{Engine, Listed};
 use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers, Subscription};
 use crate::status::Status;
@@ -176,11 +176,25 @@ impl Repo {
     ///
     /// # Errors
     /// If there is no relay, the login is refused or storage fails. If a document is refused, the others finish
-    /// first, and [`status`](Self::status) names it. Purged documents are skipped.
+    /// first, and [`status`](Self::status) names it. Purged documents are skipped. [`Error::Refused`] if an edit has
+    /// left its document during the wait.
     pub async fn synced(&self) -> Result<()> {
-        let probe = self.worker.ask_relay().await?;
+        let start = |it: &mut Engine| Ok((it.ask_relay(), it.set_aside_count()));
+        let (probe, set_aside) = self.worker.call(start).await?;
         let is_synced = move |it: &Engine| Ok(it.is_repo_synced()? && it.has_answer(probe));
-        self.worker.wait_until(is_synced).await
+        self.worker.wait_until(is_synced).await?;
+        (self
+            .worker
+            .call(move |it| it.check_set_aside(set_aside, None)))
+        .await
+    }
+
+    /// Lists the work that a relay has refused, oldest first. It works offline, and includes documents that are not open.
+    ///
+    /// # Errors
+    /// If the data folder cannot be read.
+    pub async fn refused(&self) -> Result<Vec<RefusedEntry>> {
+        RefusedEntry::list(&self.worker, Listed::All).await
     }
 
     /// Returns the connection state and the progress of each document, in O(documents).

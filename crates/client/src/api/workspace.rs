@@ -1,8 +1,8 @@
 //! The handle of a collection of documents.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use driftwood_client_core::driver::{SyncWait, Task};
 use driftwood_client_core::{Action, Purpose};
@@ -12,10 +12,10 @@ use driftwood_sync::{DocumentName, DocumentState, Keep, WorkspaceEntry};
 
 mod keys;
 
-use super::Document;
 use super::document::Wait;
-use crate::engine::Engine;
+use super::{Document, RefusedEntry};
 use crate::engine::worker::Worker;
+use crate::engine::{Engine, Listed};
 use crate::error::{Error, Result};
 use crate::event::{Subscribers, Subscription, WorkspaceChange};
 use crate::status::WorkspaceStatus;
@@ -172,11 +172,11 @@ impl Workspace {
     /// Runs a task of the driver. Returns whether it has changed the document.
     async fn run(&self, document: &Document, task: Task) -> Result<bool> {
         let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
-        let worker = &self.0.worker;
-        let running = worker
-            .call(move |engine| engine.start_task(&prefix, name, task))
-            .await?;
-        worker.poll(move |_| running.take().transpose()).await
+        (self
+            .0
+            .worker
+            .run(move |it| it.start_task(&prefix, name, task)))
+        .await
     }
 
     /// Deletes a document on all devices, and returns once the deletion is stored locally.
@@ -279,6 +279,14 @@ impl Workspace {
         subscription
     }
 
+    /// Like [`Repo::refused`](crate::Repo::refused), for this workspace's documents.
+    ///
+    /// # Errors
+    /// If the data folder cannot be read.
+    pub async fn refused(&self) -> Result<Vec<RefusedEntry>> {
+        RefusedEntry::list(&self.0.worker, Listed::Workspace(self.prefix().to_owned())).await
+    }
+
     /// Returns counts, sizes and progress.
     ///
     /// # Errors
@@ -311,12 +319,17 @@ impl Workspace {
         self.0
             .worker
             .send(|engine| engine.attachments.retry_prefetches());
-        let probe = self.0.worker.ask_relay().await?;
-        let wait = Mutex::new(SyncWait::default());
+        let start = |it: &mut Engine| Ok((it.ask_relay(), it.set_aside_count()));
+        let (probe, set_aside) = self.0.worker.call(start).await?;
+        let mut wait = SyncWait::default();
         let is_synced = move |engine: &Engine| {
-            let wait = &mut wait.lock().unwrap_or_else(PoisonError::into_inner);
             let is_idle = engine.is_workspace_synced(&prefix)?;
-            Ok(engine.has_answer(probe) && (is_idle || engine.has_caught_up(&prefix, wait)?))
+            if !(engine.has_answer(probe)
+                && (is_idle || engine.has_caught_up(&prefix, &mut wait)?))
+            {
+                return Ok(false);
+            }
+            (engine.check_set_aside(set_aside, Some(&prefix))).map(|()| true)
         };
         self.0.worker.wait_until(is_synced).await
     }

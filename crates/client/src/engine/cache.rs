@@ -8,17 +8,17 @@ use std::mem::take;
 use std::sync::Arc;
 
 use driftwood_client_core::driver::Download;
+use driftwood_client_core::journal::Backlog;
+use driftwood_client_core::refused::BLOCKED;
 use driftwood_client_core::{Acks, ComparisonState, LocalCopy, MergeRefusal, Notice};
-use driftwood_crdt::{Delta, Doc, Dot, HiddenEdit, VersionVector};
+use driftwood_crdt::{Changes, Delta, Doc, Dot, HiddenEdit, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, deletion, expiry};
 
 use crate::error::{Error, Result};
 use crate::event::{Change, Origin, authors};
+use crate::refused::RefusedWork;
 use crate::replica::SharedReplica;
-use crate::storage::{Revision, Storage, Transaction};
-
-/// A longer run of local commits is stored as one delta.
-const SINGLE_RECORDS_MAX: usize = 64;
+use crate::storage::{EntryChanges, Record, Refusals, Revision, Storage, Transaction};
 
 /// The engine's access to the data folder. One transaction serves a whole batch of work, and writes by other processes are
 /// detected.
@@ -31,6 +31,7 @@ pub(super) struct Disk {
 
 impl Disk {
     pub(super) fn open(&mut self) -> Result<&mut Transaction> {
+        (self.transaction).take_if(|it| it.as_ref().is_ok_and(|it| it.is_interrupted));
         let transaction = self
             .transaction
             .get_or_insert_with(|| self.storage.transaction());
@@ -72,7 +73,11 @@ pub(super) struct Entry {
     pub(super) stored: VersionVector,
     /// The version that will be durable once the `pending` deltas are written.
     pub(super) version: VersionVector,
-    pending: Vec<(Arc<[u8]>, VersionVector)>,
+    /// The copy's [salt](Refusals::salt). Nothing is written once the stored copy has another.
+    pub(super) salt: u64,
+    /// The copy that has replaced this one, while the driver moves the document there.
+    successor: Option<Box<Successor>>,
+    pending: Vec<Record>,
     /// Whether `pending` has a remote delta. Those are stored unchanged, because they may carry tombstones that a combined delta
     /// would omit.
     has_remote: bool,
@@ -90,7 +95,26 @@ pub(super) struct Entry {
     pub(super) sent: u64,
 }
 
+struct Successor {
+    entry: Entry,
+    doc: Doc,
+    /// The whole content, as changes to an empty document.
+    changes: Changes,
+}
+
 impl Entry {
+    fn read(name: &DocumentName, disk: &mut Disk) -> Result<Self> {
+        let transaction = disk.open()?;
+        let stored = transaction.version(name)?;
+        Ok(Self {
+            version: stored.clone(),
+            stored,
+            acknowledged: transaction.sync_state.acknowledged(name),
+            salt: disk.storage.salt(name)?,
+            ..Self::default()
+        })
+    }
+
     pub(super) fn is_flushed(&self) -> bool {
         self.pending.is_empty()
     }
@@ -120,28 +144,53 @@ impl Entry {
         }
     }
 
-    /// Appends the pending deltas. A retry after a failure stores nothing twice.
-    fn write(&self, name: &DocumentName, transaction: &mut Transaction) -> Result<()> {
+    /// Returns the pending deltas that a stored version lacks.
+    fn unwritten(&self, mut stored: VersionVector) -> Vec<Record> {
         let Some(replica) = self.replica.as_ref().filter(|_| !self.is_flushed()) else {
-            return Ok(());
+            return Vec::new();
         };
-        let mut stored = transaction.version(name)?;
-        let restores_tombstones =
-            self.restores_tombstones || self.has_first_download && !stored.is_empty();
         // If another process has removed the stored document, the earlier changes must be stored again, because the new ones
         // depend on them.
         let was_removed = !stored.includes(&self.stored);
-        if was_removed || (!self.has_remote && self.pending.len() > SINGLE_RECORDS_MAX) {
-            let delta = replica.lock().doc.delta_since(&stored);
-            return transaction.append(name, &delta);
+        let bytes = self.pending.iter().map(|it| it.0.len() as u64);
+        // The largest commit does not count, so that an oversized one takes no others with it.
+        let bytes = bytes.clone().sum::<u64>() - bytes.max().unwrap_or(0);
+        let is_short = Transaction::may_stay_single(self.pending.len() as u64, bytes);
+        if was_removed || !(self.has_remote || is_short) {
+            let delta = Some(replica.lock().doc.delta_since(&stored)).filter(|it| !it.is_empty());
+            return Vec::from_iter(delta.map(|it| (it.encode().into(), it.to().clone())));
         }
-        for (delta, to) in &self.pending {
-            if !stored.includes(to) {
+        let mut records = self.pending.clone();
+        records.retain(|(_, to)| {
+            let is_new = !stored.includes(to);
+            stored.merge(to);
+            is_new
+        });
+        records
+    }
+
+    /// Appends the pending deltas, together with any changes to the refused work. A retry after a failure stores nothing twice.
+    fn write(
+        &self,
+        name: &DocumentName,
+        refused: Option<&EntryChanges>,
+        transaction: &mut Transaction,
+    ) -> Result<()> {
+        if self.is_flushed() && refused.is_none() {
+            return Ok(());
+        }
+        let stored = transaction.version(name)?;
+        let restores_tombstones = !self.is_flushed()
+            && (self.restores_tombstones || self.has_first_download && !stored.is_empty());
+        let records = self.unwritten(stored);
+        if let Some(changes) = refused {
+            transaction.change_entries(name, changes, records)?;
+        } else {
+            for (delta, to) in &records {
                 transaction.append_encoded(name, delta, to)?;
-                stored.merge(to);
             }
         }
-        if restores_tombstones {
+        if let Some(replica) = self.replica.as_ref().filter(|_| restores_tombstones) {
             let state = replica.lock().doc.whole();
             transaction.restore_tombstones(name, &state)?;
         }
@@ -153,6 +202,8 @@ impl Entry {
 pub(super) enum External {
     Unchanged,
     Edited,
+    /// A refused commit was set aside. The document has moved to the new copy.
+    Replaced,
     Removed,
 }
 
@@ -164,6 +215,9 @@ pub(super) enum Report {
     /// All documents have moved to another replica ID, because of a fork in this document or for another reason.
     ReplicaChanged(Option<DocumentName>),
     External(DocumentName, External),
+    /// The stored copy was replaced, and the document has yet to move there.
+    Replaced(DocumentName),
+    Refused(RefusedWork),
     Error(Error),
     Failed(DocumentName, Error),
     /// Another transaction has removed the stored copy of a document whose content is in memory.
@@ -179,6 +233,8 @@ pub(super) struct Cache {
     pub(super) entries: BTreeMap<DocumentName, Entry>,
     /// Documents with unwritten deltas or acknowledgements.
     dirty: BTreeSet<DocumentName>,
+    /// The unwritten changes to refused work. Their documents are dirty.
+    pub(super) refused: BTreeMap<DocumentName, EntryChanges>,
     /// A relay URL to record with the next write.
     pub(super) reached: Option<String>,
     /// The state of the comparison with the relay, to record with the next write.
@@ -204,6 +260,7 @@ impl Cache {
             },
             entries: BTreeMap::new(),
             dirty: BTreeSet::new(),
+            refused: BTreeMap::new(),
             reached: None,
             comparison: None,
             reports: Vec::new(),
@@ -217,14 +274,7 @@ impl Cache {
     /// Returns a document's metadata, which is read on first use.
     pub(super) fn entry(&mut self, name: &DocumentName) -> Result<&mut Entry> {
         if !self.entries.contains_key(name) {
-            let transaction = self.disk.open()?;
-            let stored = transaction.version(name)?;
-            let entry = Entry {
-                version: stored.clone(),
-                stored,
-                acknowledged: transaction.sync_state.acknowledged(name),
-                ..Entry::default()
-            };
+            let entry = Entry::read(name, &mut self.disk)?;
             self.entries.insert(name.clone(), entry);
         }
         Ok(self
@@ -266,6 +316,85 @@ impl Cache {
             entry.acknowledged.replicated.merge(&acks.replicated);
             self.dirty.insert(name.clone());
         }
+    }
+
+    pub(super) fn set_refused(&mut self, name: &DocumentName, id: u64, entry: Option<Vec<u8>>) {
+        self.refused
+            .entry(name.clone())
+            .or_default()
+            .insert(id, entry);
+        self.dirty.insert(name.clone());
+        self.has_pending = true;
+    }
+
+    /// If a document's stored copy was replaced, returns the cached copy's salt and what has happened since.
+    pub(super) fn replacement(&mut self, name: &DocumentName) -> Result<Option<(u64, Refusals)>> {
+        self.disk.open()?;
+        let Some(entry) = self.entries.get_mut(name) else {
+            return Ok(None);
+        };
+        if self.disk.storage.salt(name)? == entry.salt {
+            return Ok(None);
+        }
+        let refusals = self.disk.open()?.refusals(name)?;
+        if refusals.plans_since(entry.salt).next().is_none() {
+            // The file was damaged or deleted, so the copy can only be treated as removed.
+            entry.salt = refusals.salt;
+            return Ok(None);
+        }
+        Ok(Some((entry.salt, refusals)))
+    }
+
+    /// Loads the copy that has replaced a document's, for [`Self::restart`].
+    pub(super) fn read_new_copy(&mut self, name: &DocumentName) -> Result<LocalCopy> {
+        let (entry, mut doc) = (
+            Entry::read(name, &mut self.disk)?,
+            Doc::new(ReplicaId::new(0)),
+        );
+        doc.keep_tombstones(true);
+        let transaction = self.disk.open()?;
+        let records = transaction.records_since(name, doc.version())?;
+        let changes = transaction.merge_records(name, &records, &mut doc)?;
+        doc.take_newly_hidden();
+        let copy = entry.copy();
+        self.entry(name)?.successor = Some(Box::new(Successor {
+            entry,
+            doc,
+            changes,
+        }));
+        Ok(copy)
+    }
+
+    /// Gives a document the content of its new copy, and drops the writes to the old one. Returns the new version, unless there is no such copy.
+    pub(super) fn restart(&mut self, name: &DocumentName) -> Option<VersionVector> {
+        let old = self.entries.get_mut(name)?;
+        let Successor {
+            entry,
+            mut doc,
+            changes,
+        } = *old.successor.take()?;
+        let shared = old.replica.clone()?;
+        let mut replica = shared.lock();
+        let _empty = doc.set_replica(replica.doc.replica());
+        replica.doc = doc;
+        replica.outbox.clear();
+        replica.undo.clear();
+        replica.journal = replica.journal.take().map(|_| Backlog::default());
+        replica.changes.push(Change {
+            document: name.clone(),
+            origin: Origin::Refusal,
+            authors: authors(&VersionVector::new(), &entry.version),
+            changes,
+        });
+        *old = Entry {
+            replica: old.replica.take(),
+            received: old.received,
+            ..entry
+        };
+        if let Some(changes) = self.refused.get_mut(name) {
+            changes.remove(&BLOCKED);
+        }
+        Some(old.version.clone())
     }
 
     /// Merges the changes that other processes stored.
@@ -324,10 +453,22 @@ impl Cache {
     }
 
     fn write_dirty(&mut self) -> Result<()> {
+        let mut replaced = BTreeSet::new();
+        for name in self.dirty.clone() {
+            if self.replacement(&name)?.is_some() {
+                self.reports.push(Report::Replaced(name.clone()));
+                replaced.insert(name);
+            }
+        }
+        let written = &self.dirty - &replaced;
         let transaction = self.disk.open()?;
-        for name in &self.dirty {
+        for name in &written {
+            let refused = self.refused.get(name);
+            if let Some(changes) = refused.filter(|_| !self.entries.contains_key(name)) {
+                transaction.change_entries(name, changes, Vec::new())?;
+            }
             if let Some(entry) = self.entries.get(name) {
-                entry.write(name, transaction)?;
+                entry.write(name, refused, transaction)?;
                 if entry.has_open_journal() {
                     // The engine removes erased content from an open journal, and keeps each change as its own version.
                     transaction.rewrites.open.insert(name.clone());
@@ -350,7 +491,9 @@ impl Cache {
         }
         self.disk.flush()?;
         (self.reached, self.comparison, self.has_pending) = (None, None, false);
-        for name in take(&mut self.dirty) {
+        self.dirty = replaced;
+        for name in written {
+            self.refused.remove(&name);
             if let Some(entry) = self.entries.get_mut(&name) {
                 if !take(&mut entry.pending).is_empty() {
                     self.flushed.push((name, entry.version.clone()));
@@ -374,6 +517,11 @@ impl Cache {
             let delta = doc.delta_with_anchors(since, anchors);
             Vec::from_iter((!delta.is_empty()).then(|| delta.encode().into()))
         };
+        if self.disk.is_stale() && self.replacement(name).is_ok_and(|it| it.is_some()) {
+            // The upload begins again once the document has moved to the new copy.
+            self.reports.push(Report::Replaced(name.clone()));
+            return Ok(Default::default());
+        }
         let entry = self.entry(name)?;
         if entry.has_lost_copy() {
             return Err(Error::NotFound(name.clone()));
@@ -450,12 +598,16 @@ impl Cache {
             entry.restores_tombstones |= refusal.code == ErrorCode::NeedSkeleton;
             refusal
         })?;
-        entry.has_remote = true;
-        entry.has_first_download |= is_first_download;
-        entry.received += delta.to().ahead_of(&entry.version);
+        // While a document moves to a new copy, the driver merges only its own replayed commits.
+        let is_replayed = replica.is_paused;
+        if !is_replayed {
+            entry.has_remote = true;
+            entry.has_first_download |= is_first_download;
+            entry.received += delta.to().ahead_of(&entry.version);
+        }
         if !authors.is_empty() {
             replica.on_applied(bytes);
-            let is_own = authors.iter().all(|it| replica.restoring.contains(it));
+            let is_own = is_replayed || authors.iter().all(|it| replica.restoring.contains(it));
             replica.changes.push(Change {
                 document: name.clone(),
                 origin: if is_own { Origin::Local } else { Origin::Relay },

@@ -5,7 +5,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use driftwood_client_core::{Fault, Status};
-use driftwood_sync::{DocumentName, ErrorCode, PeerId};
+use driftwood_sync::{DocumentName, ErrorCode, Level, PeerId};
 
 use super::attachments::Attachments;
 use super::cache::Entry;
@@ -26,6 +26,8 @@ pub(crate) struct Tracked {
     /// The limits that the app was warned about.
     pub(super) warned: BTreeSet<ErrorCode>,
     pub(crate) peers: BTreeMap<PeerId, Arc<[u8]>>,
+    /// This repo's own presence.
+    pub(super) presence: Option<Arc<[u8]>>,
     /// Change events that subscribers receive once the changes are durable.
     pub(super) unreported: Vec<Change>,
 }
@@ -61,6 +63,9 @@ impl Tracked {
         attachments.amend(name, &mut status);
         if replica.outbox.is_empty() {
             self.unreported.append(&mut replica.changes);
+            if status.saved >= Some(Level::Relay) {
+                replica.unconfirmed.edits.clear();
+            }
         } else {
             status.saved = None;
         }

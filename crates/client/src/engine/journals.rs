@@ -75,8 +75,7 @@ impl Engine {
 
     fn current_journal(&mut self, name: &DocumentName) -> Result<Current> {
         // After a refresh under the folder's lock, the document has every change that another process could have recorded.
-        self.transaction()?;
-        self.refresh()?;
+        self.lock_and_refresh()?;
         let replica = self.loaded(name).ok_or(Error::Closed)?;
         // The journal is built from copies, so that edits do not wait for it.
         let (doc, deltas) = {

@@ -21,6 +21,8 @@ impl Engine {
                 }
             }
             Report::External(name, change) => self.on_external_change(name, &change),
+            Report::Replaced(name) => self.refresh_document(name),
+            Report::Refused(work) => self.events.send(&Event::Refused(work)),
             Report::Error(error) => self.events.send(&Event::Error {
                 document: None,
                 error,

@@ -3,6 +3,7 @@
 //! Storage blocks, so each of its futures is ready when it is first polled. The driver must not be called while the cache is borrowed.
 
 mod content;
+mod replacement;
 mod storage;
 mod vaults;
 
@@ -32,6 +33,7 @@ use super::uplink::Uplink;
 use crate::driver::connections::{Connections, Incoming};
 use crate::error::{Error, Result};
 use crate::event::{Change, Subscribers, WorkspaceChange};
+use crate::refused::RefusedWork;
 use crate::status::Connection;
 use crate::storage::Storage;
 
@@ -205,6 +207,9 @@ impl io::Host for Shell {
             HostEvent::Notice(notice) => self.report(Report::Notice(notice)),
             HostEvent::UploadRound => self.report(Report::UploadRound),
             HostEvent::LeaseReplaced(forked) => self.report(Report::ReplicaChanged(forked)),
+            HostEvent::Refused(_, Some(work)) => {
+                self.report(Report::Refused(RefusedWork::new(work.clone())));
+            }
             _ => {}
         }
     }

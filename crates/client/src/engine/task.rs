@@ -7,13 +7,13 @@ use driftwood_client_core::driver::Tasks;
 use crate::error::Result;
 
 /// The result of a task, once it has ended. Dropping this cancels the task.
-pub(crate) struct RunningTask(Arc<Mutex<Option<Result<bool>>>>);
+pub(crate) struct RunningTask<T = bool>(Arc<Mutex<Option<Result<T>>>>);
 
-impl RunningTask {
+impl<T: 'static> RunningTask<T> {
     /// Starts a task, which receives a function that tells whether it was cancelled.
     pub(super) fn spawn(
         tasks: &Tasks,
-        task: impl AsyncFnOnce(&dyn Fn() -> bool) -> Result<bool> + 'static,
+        task: impl AsyncFnOnce(&dyn Fn() -> bool) -> Result<T> + 'static,
     ) -> Self {
         let running = Self(Arc::default());
         let slot = Arc::downgrade(&running.0);
@@ -26,7 +26,7 @@ impl RunningTask {
         running
     }
 
-    pub(crate) fn take(&self) -> Option<Result<bool>> {
+    pub(crate) fn take(&self) -> Option<Result<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }

@@ -92,7 +92,7 @@ impl Worker {
     /// Runs a query after each batch of the engine's work, until it returns a value or fails.
     pub(crate) async fn poll<T: Send + 'static>(
         &self,
-        query: impl Fn(&Engine) -> Result<Option<T>> + Send + 'static,
+        mut query: impl FnMut(&Engine) -> Result<Option<T>> + Send + 'static,
     ) -> Result<T> {
         let (reply, result) = oneshot::channel();
         let mut reply = Some(reply);
@@ -107,10 +107,19 @@ impl Worker {
 
     pub(crate) async fn wait_until(
         &self,
-        condition: impl Fn(&Engine) -> Result<bool> + Send + 'static,
+        mut condition: impl FnMut(&Engine) -> Result<bool> + Send + 'static,
     ) -> Result<()> {
         self.poll(move |engine| Ok(condition(engine)?.then_some(())))
             .await
+    }
+
+    /// Starts a task and returns its result.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        start: impl FnOnce(&mut Engine) -> Result<RunningTask<T>> + Send + 'static,
+    ) -> Result<T> {
+        let running = self.call(start).await?;
+        self.poll(move |_| running.take().transpose()).await
     }
 
     /// Waits for the end of the engine's current batch of work, and of a task if there is one.

@@ -88,6 +88,7 @@ impl Storage {
         {
             return Ok(());
         }
+        store.drop_plans()?;
         let started = Instant::now();
         for document in store.documents()? {
             if encryption::is_reserved(document.name.as_str()) {

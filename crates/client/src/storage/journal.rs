@@ -7,23 +7,21 @@
 //! crash, a different change could get the same dot.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write as _};
+use std::fs;
+use std::io::ErrorKind;
 use std::mem::take;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use driftwood_client_core::journal;
 use driftwood_crdt::{Doc, Journal, JournalError};
-use driftwood_store::{make_folder, sync_folder};
 use driftwood_sync::{DocumentName, PurgeId};
 
 use super::Transaction;
+use super::files::{remove_file, write_file};
 use crate::error::{Error, Result};
 
 const FOLDER: &str = "journals";
-/// The extension of a journal that is being written. The name is fixed so that a file left by a crash is replaced or removed.
-const PARTIAL: &str = "partial";
 
 /// Tracks the stored journals that a flush must rewrite.
 #[derive(Default)]
@@ -43,16 +41,7 @@ impl Transaction {
     /// # Errors
     /// If the folder cannot be written.
     pub fn remove_journal(&mut self, name: &DocumentName) -> Result<()> {
-        let path = self.journal_path(name);
-        for file in [path.with_extension(PARTIAL), path] {
-            match fs::remove_file(&file) {
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                removed => removed
-                    .and_then(|()| sync_folder(&self.storage.folder.join(FOLDER)))
-                    .map_err(Error::io("remove", &file))?,
-            }
-        }
-        Ok(())
+        remove_file(&self.journal_path(name))
     }
 
     /// Returns the bytes of a document's journal, or `None` if it has no journal.
@@ -101,28 +90,15 @@ impl Transaction {
         journal: &Journal,
         stored: Option<&[u8]>,
     ) -> Result<()> {
-        let mut bytes = journal.to_bytes();
-        bytes.extend(file_name(name).bytes());
+        let bytes = encode(name, journal);
         if stored == Some(&bytes) {
             return Ok(());
         }
-        let (folder, path) = (self.storage.folder.join(FOLDER), self.journal_path(name));
-        let partial = path.with_extension(PARTIAL);
-        let write = || -> io::Result<()> {
-            if stored.is_none() {
-                make_folder(&folder)?;
-                sync_folder(&self.storage.folder)?;
-            }
-            let mut file = File::create(&partial)?;
-            file.write_all(&bytes)?;
-            file.sync_all()?;
-            drop(file);
-            fs::rename(&partial, &path)?;
-            sync_folder(&folder)
-        };
-        write()
-            .inspect_err(|_| drop(fs::remove_file(&partial)))
-            .map_err(Error::io("write", &path))
+        self.write_journal_file(name, &bytes)
+    }
+
+    pub(super) fn write_journal_file(&self, name: &DocumentName, bytes: &[u8]) -> Result<()> {
+        write_file(&self.journal_path(name), bytes)
     }
 
     /// Adds the flushed deltas to the journals that cannot wait: those that may hold erased content, and those whose log is about
@@ -151,6 +127,13 @@ impl Transaction {
     fn journal_path(&self, name: &DocumentName) -> PathBuf {
         self.storage.folder.join(FOLDER).join(file_name(name))
     }
+}
+
+/// Returns the content of a journal's file.
+pub(super) fn encode(name: &DocumentName, journal: &Journal) -> Vec<u8> {
+    let mut bytes = journal.to_bytes();
+    bytes.extend(file_name(name).bytes());
+    bytes
 }
 
 fn file_name(name: &DocumentName) -> String {

@@ -30,7 +30,7 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Returns the ID.
+    /// Returns the ID. A document from which a refused commit was set aside is [loaded](super::Transaction::load) under another.
     pub fn replica(&self) -> ReplicaId {
         self.replica
     }

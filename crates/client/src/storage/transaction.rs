@@ -6,6 +6,7 @@ use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use driftwood_client_core::identity::salted;
 use driftwood_crdt::{Changes, Delta, Doc, MergeError, ReplicaId, VersionVector};
 use driftwood_net::clock::now;
 use driftwood_store::{LogStore, Store as _, StoreOptions, Stored};
@@ -16,11 +17,17 @@ use super::gc::TIME_BUDGET;
 use super::journal::Rewrites;
 use super::lock::FolderLock;
 use super::open_log::{OpenLog, Turn};
+use super::redo::Redo;
 use super::sync_state::SyncState;
 use super::{Lease, Storage, replica_pool};
 use crate::error::{Error, Result};
 
 const LOCK_WAIT: Duration = Duration::from_secs(5);
+
+/// Up to this many unsent commits stay records of their own, because a relay refuses a combined record as a whole.
+const SINGLE_RECORDS_MAX: u64 = 4_096;
+/// The same limit for their size.
+const SINGLE_RECORDS_BYTES_MAX: u64 = 1 << 20;
 
 /// Exclusive access to a data folder, until dropped.
 ///
@@ -32,6 +39,8 @@ pub struct Transaction {
     pub(crate) sync_state: SyncState,
     pub(crate) rewrites: Rewrites,
     appended: bool,
+    /// Whether a failure has interrupted a [`Redo`]. The transaction must then end, so that the next one finishes that.
+    pub(crate) is_interrupted: bool,
     /// The documents with an appended delta that may have discarded them.
     maybe_discarded: BTreeSet<DocumentName>,
     /// Whether the folder may be a restored backup, whose replica IDs have been used since.
@@ -46,7 +55,7 @@ pub struct Transaction {
 impl Drop for Transaction {
     fn drop(&mut self) {
         // With unwritten changes, the state in memory differs from what the next transaction would read.
-        let is_written = !self.appended && !self.sync_state.dirty;
+        let is_written = !(self.appended || self.sync_state.dirty || self.is_interrupted);
         if let Some(turn) = self.turn.as_ref().filter(|_| is_written) {
             turn.keep(OpenLog {
                 store: Arc::clone(&self.store),
@@ -70,29 +79,54 @@ impl Transaction {
                 })?,
             None => (None, None),
         };
-        let log = kept.map_or_else(|| Self::open_log(storage), Ok)?;
-        Ok(Self {
+        let log = kept.map_or_else(|| Self::lock_and_open(storage), Ok)?;
+        Ok(Self::new(storage, log, turn))
+    }
+
+    fn new(storage: &Storage, log: OpenLog, turn: Option<Turn>) -> Self {
+        Self {
             store: log.store,
             sync_state: log.sync_state,
             rewrites: Rewrites::default(),
             appended: false,
+            is_interrupted: false,
             maybe_discarded: BTreeSet::new(),
             may_be_restored: log.may_be_restored,
             storage: storage.clone(),
             lock: log.lock,
             turn,
             time_to_open: log.time_to_open,
-        })
+        }
     }
 
-    fn open_log(storage: &Storage) -> Result<OpenLog> {
+    fn lock_and_open(storage: &Storage) -> Result<OpenLog> {
         let lock = FolderLock::take(&storage.folder.join("lock"), &storage.label, LOCK_WAIT)?;
-        let began = Instant::now();
+        let lock = Arc::new(lock);
         let options = StoreOptions {
             lock_wait: LOCK_WAIT,
             ..StoreOptions::default()
         };
-        let store = storage.check(LogStore::open_with(&storage.folder.join("store"), &options))?;
+        if let Some(redo) = Redo::find(storage)? {
+            // Nothing can be read until this is done, so it may use the disk's reserve.
+            let options = StoreOptions {
+                free_bytes_min: 0,
+                ..options
+            };
+            let log = Self::open_log(storage, Arc::clone(&lock), &options)?;
+            let mut transaction = Self::new(storage, log, None);
+            transaction.finish(&redo)?;
+            transaction.flush()?;
+        }
+        Self::open_log(storage, lock, &options)
+    }
+
+    fn open_log(
+        storage: &Storage,
+        lock: Arc<FolderLock>,
+        options: &StoreOptions,
+    ) -> Result<OpenLog> {
+        let began = Instant::now();
+        let store = storage.check(LogStore::open_with(&storage.folder.join("store"), options))?;
         let sync_state = SyncState::read(&storage.sync_state_path());
         let changes = total_changes(&storage.check(store.documents())?);
         Ok(OpenLog {
@@ -100,7 +134,7 @@ impl Transaction {
             may_be_restored: !sync_state.matches(changes),
             sync_state,
             time_to_open: began.elapsed(),
-            lock: Arc::new(lock),
+            lock,
         })
     }
 
@@ -188,7 +222,7 @@ impl Transaction {
     /// # Errors
     /// If the document is damaged or the log cannot be read.
     pub fn load(&self, name: &DocumentName, lease: &Lease) -> Result<Doc> {
-        self.load_as(name, lease.replica())
+        self.load_as(name, salted(lease.replica(), self.storage.salt(name)?))
     }
 
     /// Returns the stored deltas of a document, each after those that it depends on. A checkpoint replaces the older ones with one delta.
@@ -290,6 +324,15 @@ impl Transaction {
         to: &VersionVector,
     ) -> Result<()> {
         self.record_encryption(name)?;
+        self.append_unchecked(name, delta, to)
+    }
+
+    pub(super) fn append_unchecked(
+        &mut self,
+        name: &DocumentName,
+        delta: &[u8],
+        to: &VersionVector,
+    ) -> Result<()> {
         let is_erasing = Delta::is_erasing(delta);
         if is_erasing {
             self.mark_erased(name)?;
@@ -306,37 +349,50 @@ impl Transaction {
         Ok(())
     }
 
-    /// Durably removes the local copy of a document, with its journal and attachments. Other devices keep
+    /// Durably removes the local copy of a document, with its journal, attachments and refused work. Other devices keep
     /// their copies. A repo that has the document open keeps its content until the last handle is dropped, and reports
     /// [`Error::NotFound`](crate::Error::NotFound) for it. A change stores it again.
     ///
     /// # Errors
-    /// [`Error::Unsent`] if no relay has acknowledged some of its changes or attachments, or if it is too damaged to tell. Also if the
-    /// folder cannot be written.
+    /// [`Error::Unsent`] if no relay has acknowledged some of its changes or attachments, if it has [refused work](Storage::refused),
+    /// or if it is too damaged to tell. Also if the folder cannot be written.
     pub fn remove(&mut self, document: &Stored) -> Result<()> {
         let name = &document.name;
         if document.damaged
             || !self.acknowledged(name).includes(&document.version)
             || self.storage.unsent_attachments()?.contains_key(name)
+            || self.has_set_aside_work(name)?
         {
             return Err(Error::Unsent(name.clone()));
         }
         self.force_remove(document)
     }
 
-    /// Like [`remove`](Self::remove), and also deletes unsent changes and attachments.
+    /// Like [`remove`](Self::remove), and also deletes unsent changes, unsent attachments and refused work.
     ///
     /// # Errors
     /// If the folder cannot be written.
     pub fn force_remove(&mut self, document: &Stored) -> Result<()> {
+        let salt = self.remove_entries(&document.name)?;
         // In a new document of the same name, these IDs would repeat their sequence numbers.
-        self.retire(|replica| document.version.get(replica) > 0)?;
+        self.retire(|replica| document.version.get(salted(replica, salt)) > 0)?;
         // The journal and the files go first, because the removal can be repeated after a crash only while the document is listed.
         self.remove_journal(&document.name)?;
         self.remove_expired(&document.name)?;
         AttachmentStore::new(&self.storage).delete(&document.name, |_| true, false)?;
+        self.remove_log(&document.name)?;
+        // The document is now durably removed. The remaining files are only caches, so failures to update them are ignored.
+        self.sync_state.remove(&document.name);
+        let _ = self.remove_plain_marker(&document.name);
+        let _ = fs::remove_file(self.storage.ages_path(&document.name));
+        let _ = self.write_sync_state();
+        Ok(())
+    }
+
+    /// Durably removes a document's records.
+    pub(super) fn remove_log(&self, name: &DocumentName) -> Result<()> {
         let record = PurgeRecord {
-            id: PurgeId::of(&document.name),
+            id: PurgeId::of(name),
             // An odd count would mark the name as purged. An even one lets a new document use it.
             count: 2,
             time: now(),
@@ -346,13 +402,7 @@ impl Transaction {
         self.storage.check(self.store.mark(&record))?;
         self.storage
             .check(self.store.purge(&BTreeSet::from([record.id])))?;
-        self.storage.check(self.store.flush())?;
-        // The document is now durably removed. The remaining files are only caches, so failures to update them are ignored.
-        self.sync_state.remove(&document.name);
-        let _ = self.remove_plain_marker(&document.name);
-        let _ = fs::remove_file(self.storage.ages_path(&document.name));
-        let _ = self.write_sync_state();
-        Ok(())
+        self.storage.check(self.store.flush())
     }
 
     /// Rewrites the log files that still contain bytes of removed documents or erased content. A repo does this for
@@ -388,8 +438,29 @@ impl Transaction {
             self.compact();
         } else if self.sync_state.dirty {
             self.write_sync_state()?;
+            // An acknowledgement may have ended a checkpoint's wait.
+            if !self.checkpoints_due().is_empty() {
+                self.compact();
+            }
         }
         Ok(())
+    }
+
+    /// Returns whether so many unsent commits may stay records of their own.
+    pub(crate) fn may_stay_single(records: u64, bytes: u64) -> bool {
+        records <= SINGLE_RECORDS_MAX && bytes <= SINGLE_RECORDS_BYTES_MAX
+    }
+
+    /// Lists the documents that need a checkpoint, without those whose checkpoint can wait for their upload.
+    fn checkpoints_due(&self) -> Vec<DocumentName> {
+        let awaits_upload = |name: &DocumentName| {
+            let unmerged = self.store.unmerged(name);
+            unmerged.is_some_and(|(records, bytes)| Self::may_stay_single(records, bytes))
+                && (self.version(name)).is_ok_and(|it| !self.acknowledged(name).includes(&it))
+        };
+        let mut due = self.store.due();
+        due.retain(|name| !awaits_upload(name));
+        due
     }
 
     /// Merges long logs, and removes the content of discarded documents from theirs. Garbage collection catches up on the
@@ -400,7 +471,7 @@ impl Transaction {
             self.version(name)
                 .is_ok_and(|it| deletion::is_discarded(&it))
         });
-        let due = self.store.due();
+        let due = self.checkpoints_due();
         let merged: Vec<_> = due.iter().chain(&discarded).cloned().collect();
         self.rewrite_journals(&merged);
         for document in due {
@@ -420,7 +491,7 @@ impl Transaction {
 
     /// Writes `ledger.json`. That destroys the evidence that the folder was restored from a backup, so in that case all replica
     /// IDs are retired first.
-    fn write_sync_state(&mut self) -> Result<()> {
+    pub(super) fn write_sync_state(&mut self) -> Result<()> {
         if self.may_be_restored {
             self.retire(|_| true)?;
             self.may_be_restored = false;

@@ -18,6 +18,7 @@ mod reconnects;
 mod refill;
 mod refusals;
 mod repo;
+mod rules;
 mod shares;
 mod support;
 mod undo;

@@ -28,7 +28,7 @@ struct Pending<'a>(&'a Document, VersionVector);
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        let mut replica = self.0.replica.lock();
+        let mut replica = self.0.replica();
         replica.restoring.retain(|&id| self.1.get(id) == 0);
     }
 }

@@ -100,12 +100,19 @@ impl io::Content<Shell> for Content {
         Ok(())
     }
 
+    fn restart(&self, _: VersionVector) -> Result<()> {
+        let version = self.client.cache.borrow_mut().restart(&self.name);
+        self.version.replace(version.ok_or(Error::Closed)?);
+        Ok(())
+    }
+
     fn change(&self, make: MakeChange<'_, Error>) -> Result<bool> {
         let shared = self.load()?;
         let id = self.ids.borrow().current();
         self.set_replica(id);
         let mut replica = shared.lock();
-        if replica.closed {
+        // A repo that is closing still has to move its last edits to a replaced copy.
+        if replica.closed && !replica.is_paused {
             return Err(Error::Closed);
         }
         let Some(delta) = make(&replica.doc)? else {

@@ -6,6 +6,7 @@ use driftwood_client_core::driver::io::{
     self, CopyOrigin, Decoded, Found, KnownRelays, Record, StoredCopy,
 };
 use driftwood_client_core::driver::{self, Owner, StorageEvent};
+use driftwood_client_core::refused::{Entry, NewCopy, StoredCommits};
 use driftwood_client_core::{Acks, ComparisonState};
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_net::random;
@@ -95,8 +96,7 @@ impl io::Storage for Shell {
         let mut cache = self.cache.borrow_mut();
         let own = cache.entry(name).map(|entry| StoredCopy {
             exists: !entry.version.is_empty(),
-            // All documents use the leased ID as it is.
-            metadata: Some((entry.acknowledged.clone(), 0)),
+            metadata: Some((entry.acknowledged.clone(), entry.salt)),
             records: (entry.stored.clone(), entry.version.clone()),
             ..StoredCopy::default()
         });
@@ -110,8 +110,7 @@ impl io::Storage for Shell {
 
     /// Merges what other processes have stored, which leaves nothing to decode.
     async fn read(&self, name: &DocumentName, owner: Owner) -> Result<StoredCopy<Versions>> {
-        let change = self.cache.borrow_mut().refresh(name);
-        match change {
+        match self.refresh(name) {
             Ok(External::Unchanged) => {}
             Ok(change) => self.report(Report::External(name.clone(), change)),
             Err(error) => self.report(Report::Failed(name.clone(), error)),
@@ -177,6 +176,9 @@ impl io::Storage for Shell {
         match record {
             Record::Comparison(state) => self.cache.borrow_mut().comparison = Some(state),
             Record::Related(_) => self.has_moved.set(self.setup.borrow().new_relay),
+            Record::Refused(name, id, entry) => {
+                (self.cache.borrow_mut()).set_refused(name, id, entry.map(<[u8]>::to_vec));
+            }
             Record::Outbox(..) => {}
         }
     }
@@ -194,6 +196,54 @@ impl io::Storage for Shell {
             }
         }
         Ok(names)
+    }
+
+    async fn read_commits(
+        &self,
+        name: &DocumentName,
+        _: Owner,
+        since: &VersionVector,
+    ) -> Result<StoredCommits> {
+        let mut cache = self.cache.borrow_mut();
+        let mut deltas = cache.disk.open()?.records_since(name, since)?;
+        deltas.extend(cache.entry(name)?.pending().cloned());
+        let snapshots = Vec::new();
+        Ok(StoredCommits { deltas, snapshots })
+    }
+
+    async fn replace_copy(&self, copy: NewCopy) -> Result<bool> {
+        let mut cache = self.cache.borrow_mut();
+        if cache.replacement(&copy.name)?.is_some() {
+            return Ok(false);
+        }
+        let written = cache.disk.open()?.replace_copy(&copy);
+        drop(cache);
+        // After a failure, this finishes the replacement if it was committed.
+        let External::Replaced = self.refresh(&copy.name)? else {
+            return written;
+        };
+        self.report(Report::External(copy.name, External::Replaced));
+        Ok(true)
+    }
+
+    async fn read_refused(&self, _: Owner) -> Result<Vec<(DocumentName, Vec<u8>)>> {
+        let mut cache = self.cache.borrow_mut();
+        cache.disk.open()?;
+        let mut entries = cache.disk.storage.refused_entries()?;
+        // An entry whose retry is not stored yet must not be retried again.
+        entries.retain(|(name, bytes)| {
+            let queued = cache.refused.get(name).zip(Entry::decode(bytes).ok());
+            queued.is_none_or(|(changes, entry)| !changes.contains_key(&entry.id))
+        });
+        for (name, changes) in &cache.refused {
+            entries.extend(
+                changes
+                    .values()
+                    .flatten()
+                    .map(|it| (name.clone(), it.clone())),
+            );
+        }
+        Ok(entries)
     }
 
     async fn read_listing(
