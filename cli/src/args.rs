@@ -225,6 +225,8 @@ pub(crate) enum Command {
         #[arg(value_parser = name)]
         name: NoteName,
     },
+    /// List the edits that a relay has refused, or retry or drop those of a note
+    Refused(RefusedArgs),
     /// Upload and download changes until this device and the relay are in sync
     Sync {
         /// The documents [default: the notebook and everything in it]
@@ -291,6 +293,25 @@ pub(crate) enum Command {
     },
 }
 
+#[derive(Debug, clap::Args)]
+pub(crate) struct RefusedArgs {
+    /// The note [default: all notes]
+    #[arg(value_parser = name)]
+    pub(crate) name: Option<NoteName>,
+    /// Only the edit with this ID from the list
+    #[arg(long)]
+    pub(crate) id: Option<String>,
+    /// Make the edits again, oldest first
+    #[arg(long, requires = "name", conflicts_with = "drop")]
+    pub(crate) retry: bool,
+    /// Delete the edits; they are lost
+    #[arg(long, requires = "name")]
+    pub(crate) drop: bool,
+    /// Relay URL, for dropping edits that are still in their note [default: the last relay used]
+    #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
+    pub(crate) relay: Option<String>,
+}
+
 impl Command {
     /// The note names among the arguments.
     pub(crate) fn notes_mut(&mut self) -> &mut [NoteName] {
@@ -308,7 +329,7 @@ impl Command {
             | Self::Watch { name, .. }
             | Self::Replay { name, .. } => std::slice::from_mut(name),
             Self::Sync { names, .. } => names,
-            Self::Tui { name, .. } => name.as_mut_slice(),
+            Self::Tui { name, .. } | Self::Refused(RefusedArgs { name, .. }) => name.as_mut_slice(),
             _ => &mut [],
         }
     }
@@ -326,6 +347,7 @@ impl Command {
             Self::Set { .. } => "set",
             Self::Forget { .. } => "forget",
             Self::Recover { .. } => "recover",
+            Self::Refused(_) => "refused",
             Self::Sync { .. } => "sync",
             Self::Tui { .. } => "tui",
             Self::Watch { .. } => "watch",

@@ -33,6 +33,10 @@ pub(crate) trait Store {
     fn is_encrypted_name(&self, _: &str) -> bool {
         false
     }
+    /// See [`Transaction::had_refusal`].
+    fn had_refusal(&self, _: &DocumentName) -> bool {
+        false
+    }
     /// See [`Transaction::refill_id`].
     fn refill_id(&self) -> u64 {
         0
@@ -71,6 +75,10 @@ impl Store for DataFolder {
 
     fn is_encrypted_name(&self, name: &str) -> bool {
         self.transaction.is_encrypted_name(name)
+    }
+
+    fn had_refusal(&self, document: &DocumentName) -> bool {
+        self.transaction.had_refusal(document).unwrap_or(false)
     }
 
     fn refill_id(&self) -> u64 {
@@ -140,6 +148,15 @@ impl Batch {
     pub(crate) fn is_discarded(&self, document: &DocumentName) -> bool {
         self.version(document)
             .is_ok_and(|it| deletion::is_discarded(&it))
+    }
+
+    pub(crate) fn had_refusal(&self, document: &DocumentName) -> bool {
+        self.store.had_refusal(document)
+    }
+
+    /// Returns whether a document is empty because the relay has refused its first content.
+    pub(crate) fn is_refused(&self, document: &DocumentName) -> bool {
+        self.version(document).is_ok_and(|it| it.is_empty()) && self.had_refusal(document)
     }
 
     pub(crate) fn refill_id(&self) -> u64 {

@@ -9,6 +9,7 @@ mod mirror;
 mod new;
 mod preflight;
 mod recover;
+mod refused;
 mod rename;
 mod replay;
 mod search;
@@ -99,7 +100,25 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
         args.command,
         Command::Edit { .. } | Command::Sync { .. } | Command::Tui { .. } | Command::Mirror { .. }
     );
-    let outcome = dispatch(args.command, &storage, choice, &args.access, args.json)?;
+    // `sync` reports refusals in its summary, and the commands that keep running report them as they happen.
+    let uploads = matches!(
+        args.command,
+        Command::Tui { .. }
+            | Command::Mirror { once: true, .. }
+            | Command::Replay { .. }
+            | Command::Show { at: Some(_), .. }
+            | Command::Log { .. }
+            | Command::Diff { .. }
+            | Command::Restore { .. }
+    );
+    let refusals = uploads
+        .then(|| refused::Watch::start(&storage))
+        .transpose()?;
+    let result = dispatch(args.command, &storage, choice, &args.access, args.json);
+    let outcome = match refusals {
+        Some(refusals) => refusals.finish(result)?,
+        None => result?,
+    };
     if collects
         && outcome == Outcome::Done
         && let Err(error) = storage.collect_garbage()
@@ -171,6 +190,7 @@ fn dispatch(
             unreachable!("they need no data folder")
         }
         Command::Recover { name } => block_on(recover::run(storage, &name, json)),
+        Command::Refused(args) => block_on(refused::run(storage, access, args, json)),
         Command::Forget { name, unsynced } => forget::run(storage, &name, unsynced, json),
         Command::Sync {
             names,
@@ -186,8 +206,11 @@ fn dispatch(
                 wait: wait.into(),
                 timeout: Duration::from_secs(timeout.into()),
             };
+            let refusals = refused::Watch::start(storage)?;
             block_on(preflight::run(storage, access, &relay, None))?;
-            let report = block_on(sync::run(storage, access, options))?;
+            let mut report = block_on(sync::run(storage, access, options))?;
+            refusals.remind();
+            report.add_refusals(&refusals.new_work()?);
             report.print(json).map(|()| report.outcome())
         }
         Command::Tui {

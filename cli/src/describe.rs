@@ -19,6 +19,9 @@ const PATCHES_MAX: usize = 8;
 
 /// Formats one line per change in `event`. `doc` must already include those changes.
 pub(crate) fn lines(event: &Change, doc: &Doc) -> Vec<String> {
+    if event.origin == Origin::Refusal {
+        return vec!["a refused edit has left the note".to_owned()];
+    }
     let who = who(event);
     let mut lines = Vec::new();
     for (path, change) in event.changes.iter() {
@@ -77,12 +80,16 @@ pub(crate) fn to_json(event: &Change, doc: &Doc) -> serde_json::Value {
     });
     let changes: Vec<serde_json::Value> = changes.collect();
     let by: Vec<String> = event.authors.iter().map(ToString::to_string).collect();
-    json!({
+    let mut json = json!({
         "document": event.document.as_str(),
         "by": by,
         "here": event.origin != Origin::Relay,
         "changes": changes,
-    })
+    });
+    if event.origin == Origin::Refusal {
+        json["reset"] = true.into();
+    }
+    json
 }
 
 /// Formats the authors' abbreviated replica IDs.

@@ -1,9 +1,9 @@
 //! Turns client errors and events into messages with remedies.
 
 use driftwood_client::storage::StoreError;
-use driftwood_client::{Connection, Error, ErrorCode, Event, ProtocolError, Reporter};
+use driftwood_client::{Connection, Error, ErrorCode, Event, ProtocolError, RefusedWork, Reporter};
 
-use crate::output::{complain, tell};
+use crate::output::{complain, one_line, tell};
 
 /// Describes a protocol error, with its code.
 pub(crate) fn explain(error: ProtocolError) -> String {
@@ -39,6 +39,12 @@ pub(crate) fn refuser(error: ProtocolError) -> &'static str {
         (code, _) if code.depends_on_keys() => "this device",
         _ => "the relay",
     }
+}
+
+/// Describes an edit that has left its note, with the remedy.
+pub(crate) fn refusal(work: &RefusedWork) -> String {
+    let (message, code) = (one_line(&work.message), work.code);
+    format!("edit refused: {message} ({code}); see `driftwood refused`")
 }
 
 /// Describes a client error, with its remedy.
@@ -125,6 +131,10 @@ pub(crate) fn log_event(relay: &str, event: &Event) {
             (None, Error::Protocol(error)) => tell(format_args!("the relay: {}", explain(*error))),
             _ => complain(format_args!("{}; trying again", describe(error))),
         },
+        // The document's error has already reported work that stays in it.
+        Event::Refused(work) if !work.applied => {
+            complain(format_args!("`{}`: {}", work.name, refusal(work)));
+        }
         event => warning(event).into_iter().for_each(complain),
     }
 }

@@ -38,6 +38,11 @@ pub(super) fn run(
             count(files.len() as u64, "attachment")
         );
     }
+    if !unsynced && storage.refused()?.iter().any(|it| it.name == document.name) {
+        bail!(
+            "refused edits of `{name}` would be lost; see `driftwood refused {name}`, or discard them with `driftwood forget {name} --unsynced`"
+        );
+    }
     // A read error is tolerated, because the notebook (the list of notes) may itself be damaged.
     let notebook = store.read(&note::notebook());
     let is_listed =

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use driftwood_client::storage::Storage;
-use driftwood_client::{Connection, Error, ErrorCode, Event, Level, Repo, Subscription};
+use driftwood_client::{
+    Connection, Error, ErrorCode, Event, Level, RefusedWork, Repo, Subscription,
+};
 use serde_json::json;
 
 use self::progress::{Progress, work_done};
@@ -18,7 +20,7 @@ use super::Outcome;
 use crate::access::Access;
 use crate::names::{Names, NoteName};
 use crate::output::{complain, progress_bar, stdout};
-use crate::problem::{explain, warning};
+use crate::problem::{explain, refusal, warning};
 
 const POLL_PERIOD: Duration = Duration::from_millis(10);
 const REFUSAL_POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -110,7 +112,7 @@ async fn exchange(storage: &Storage, access: &Access, options: Options<'_>) -> R
     // Only a sync state that has not been seen before counts as progress. Otherwise repeated reconnects would keep resetting
     // the timeout.
     let (mut milestones, mut advanced) = (BTreeSet::new(), Instant::now());
-    let (mut refusal, mut cause) = (std::pin::pin!(replication_refusal(&repo)), None);
+    let (mut replication, mut cause) = (std::pin::pin!(replication_refusal(&repo)), None);
     loop {
         let status = repo.status().await?;
         report.read_events(&mut events)?;
@@ -130,7 +132,7 @@ async fn exchange(storage: &Storage, access: &Access, options: Options<'_>) -> R
         // `Repo::status` costs O(documents), so poll less often when there are many documents.
         tokio::select! {
             () = tokio::time::sleep(POLL_PERIOD * (1 + total as u32 / 200)) => {}
-            reason = &mut refusal, if options.wait == Level::Replicated => {
+            reason = &mut replication, if options.wait == Level::Replicated => {
                 cause = Some(reason);
                 break;
             }
@@ -202,6 +204,29 @@ impl Report {
             }
         }
         Ok(())
+    }
+
+    /// Makes the documents fail from which this work was set aside.
+    pub(super) fn add_refusals(&mut self, work: &[RefusedWork]) {
+        for it in work {
+            // Another process may have uploaded a document that this sync does not cover.
+            let Some(summary) = self.progress.documents.get_mut(&it.name) else {
+                continue;
+            };
+            summary.state = State::Failed(match &summary.state {
+                State::Failed(earlier) => format!("{earlier}; {}", refusal(it)),
+                State::Pending => {
+                    // The exit code must still show that the rest is unconfirmed.
+                    complain(format_args!(
+                        "{}: {}",
+                        self.names.name(&it.name),
+                        refusal(it)
+                    ));
+                    continue;
+                }
+                _ => refusal(it),
+            });
+        }
     }
 
     pub(super) fn outcome(&self) -> Outcome {

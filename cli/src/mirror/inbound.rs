@@ -179,13 +179,13 @@ impl Inbound<'_, '_> {
         self.pass.relay.is_current(document) && !self.repaired.contains(document)
     }
 
-    /// Returns a file's entry, if its note is in sync with the relay and has everything that the base has.
+    /// Returns a file's entry, if its note is in sync with the relay and has everything that the base has or was refused.
     fn syncable_entry(&self, document: &DocumentName) -> Option<Entry> {
         let entry = self
             .entry(document)
             .filter(|_| self.is_editable(document))?;
         let version = self.batch.version(document).ok()?;
-        entry.is_included_in(&version).then(|| entry.clone())
+        (entry.is_included_in(&version) || self.batch.is_refused(document)).then(|| entry.clone())
     }
 
     /// Returns whether a document has the content with this hash, apart from line endings and the encoding.
@@ -342,10 +342,9 @@ impl Inbound<'_, '_> {
         }
         let path = self.layout.paths.get(document);
         if path.is_some_and(|it| self.state.file_system.is_same_name(it, &entry.name))
-            && self
-                .batch
-                .load(document)
-                .is_ok_and(|doc| self.has_content(&doc, &entry.path, &entry.base))
+            && (self.batch.is_refused(document)
+                || (self.batch.load(document))
+                    .is_ok_and(|doc| self.has_content(&doc, &entry.path, &entry.base)))
         {
             self.batch.unlist(document)?;
             self.await_relay(document, &entry.path, entry.base, None);
@@ -423,7 +422,10 @@ impl Inbound<'_, '_> {
             return Ok(None);
         }
         let (path, mut doc) = (&entry.path, self.batch.load(document)?);
-        let is_merged = if is_markdown(path) {
+        let is_merged = if is_markdown(path) && self.batch.is_refused(document) {
+            crossing::save(&mut doc, &Markdown::parse(bytes)?, self.pass.now_ms)?;
+            true
+        } else if is_markdown(path) {
             self.merge_note(document, entry, &mut doc, saved, bytes)?
         } else if note::attachment(&doc)
             .is_some_and(|it| it.sha256() != entry.base && it.sha256() != saved.hash)
@@ -623,7 +625,12 @@ impl Inbound<'_, '_> {
         if !self.knows_copies_of(path) {
             return Ok(None);
         }
-        let (cause, mut is_moved) = ("a different note already has this name", false);
+        let cause = if self.batch.had_refusal(&document) {
+            "the note lacks the file's changes, which the relay may have refused"
+        } else {
+            "a different note already has this name"
+        };
+        let mut is_moved = false;
         let is_local = is_markdown(path) && doc.has_erasures();
         self.keep_copy(path, &saved.hash, is_local, cause, |state, copy| {
             is_moved = true;

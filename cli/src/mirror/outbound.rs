@@ -122,7 +122,8 @@ impl Outbound {
                 continue;
             };
             if !entry.is_included_in(&version) {
-                if pass.relay.is_current(document) {
+                // A refused file keeps its entry, so that only its next change is sent again.
+                if pass.relay.is_current(document) && !batch.is_refused(document) {
                     plan.outdated.push(document.clone());
                 }
                 continue;

@@ -165,6 +165,22 @@ impl OpenNote {
         Ok(())
     }
 
+    /// Continues on a copy from which a refused edit has gone. The cursor stays near its place, and the undo history ends.
+    pub(crate) fn restart(&mut self, doc: Doc) {
+        let old = self.doc.text(BODY).to_string();
+        let (gone, inserted) = difference(&old, &doc.text(BODY).to_string(), self.cursor());
+        let cursor = match self.cursor() {
+            after if after >= gone.end => after - gone.len() + inserted.chars().count(),
+            cursor => cursor.min(gone.start),
+        };
+        (self.doc, self.undo) = (doc, UndoManager::default());
+        self.unsent.clear();
+        self.reworded.clear();
+        self.rebuild_area();
+        self.go_to(cursor);
+        self.choose_todo(0);
+    }
+
     /// Takes the local commits since the last call.
     pub(crate) fn commits(&mut self, now_ms: u64) -> Vec<Delta> {
         if self.doc.has_uncommitted() {

@@ -346,6 +346,11 @@ impl Model {
         self.open = Some(open);
     }
 
+    /// Drops the undo history of a closed note.
+    pub(crate) fn forget(&mut self, name: &DocumentName) {
+        self.left.remove(name);
+    }
+
     /// Replaces the list, and keeps the selection.
     pub(crate) fn list(&mut self, notes: Vec<Listed>) {
         let selected = self.selected_name();

@@ -18,6 +18,7 @@ mod notes;
 mod proxy;
 mod removal;
 mod replay;
+mod rules;
 mod separation;
 mod sessions;
 mod support;

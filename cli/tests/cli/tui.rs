@@ -11,6 +11,7 @@ use driftwood_relay::config::Config;
 use portable_pty::{Child, CommandBuilder, PtySize, native_pty_system};
 
 use crate::guarded::relay_command;
+use crate::rules::{MESSAGE, strict_relay};
 use crate::support::{Device, Relay, developer_variables, until};
 
 /// A running command and its emulated screen.
@@ -140,7 +141,11 @@ impl Screen {
     }
 
     /// Waits for the program to exit with success and to restore the terminal.
-    fn ends(mut self) {
+    fn ends(self) {
+        self.ends_with(0);
+    }
+
+    fn ends_with(mut self, code: u32) {
         let mut status = None;
         until("it ends", || {
             status = self
@@ -149,7 +154,12 @@ impl Screen {
                 .expect("the process status is readable");
             status.is_some()
         });
-        assert_eq!(status.map(|it| it.exit_code()), Some(0), "{}", self.text());
+        assert_eq!(
+            status.map(|it| it.exit_code()),
+            Some(code),
+            "{}",
+            self.text()
+        );
         until("the terminal is as it was", || {
             let screen = self.shown.lock().expect("no panic");
             !screen.screen().alternate_screen()
@@ -204,6 +214,31 @@ fn tui_edits_merge_with_edits_from_other_cli_commands() {
     screen.press(QUIT);
     screen.ends();
     assert_eq!(device.body(&name), "Tent\nx");
+}
+
+#[test]
+fn a_refused_edit_leaves_the_screen_with_the_rules_message_while_typing_goes_on() {
+    let (mut relay, device) = (strict_relay(), Device::new());
+    device.run(&["new", "trip", "--text", "Boots"]);
+    device.run(&["sync", "--relay", &relay.url()]);
+    relay.stop();
+    let mut screen = Screen::start(&device, &["tui", "trip"]);
+    screen.shows("Boots");
+    screen.press("\x1b[200~secret \x1b[201~\x1b[F");
+    until("it is on disk", || device.body("trip") == "secret Boots");
+
+    let (_relay, mut typed) = (relay.restarted(), String::from("Boots"));
+    until("the message is shown", || {
+        screen.press("x");
+        typed.push('x');
+        screen.text().contains(MESSAGE)
+    });
+    screen.press("!");
+    typed.push('!');
+    until("no letter is lost", || device.body("trip") == typed);
+    assert!(screen.text().contains(MESSAGE));
+    screen.press(QUIT);
+    screen.ends_with(1);
 }
 
 #[test]

@@ -4,23 +4,27 @@
 //! has processed it. This module passes deltas between the editor's copy and the repo's copy.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use driftwood_client::{
     Connection, Document, DocumentName, DocumentStatus, Error, ErrorCode, Event, Level, Repo,
 };
-use driftwood_crdt::{Doc, EditError, MergeError};
+use driftwood_crdt::{Doc, EditError, MergeError, ReplicaId, SetAside, VersionVector};
 use ratatui::crossterm::event::Event as TerminalEvent;
 
 use super::notes::NoteList;
 use super::presence::Presence;
 use crate::commands::now_ms;
 use crate::names::{first_free, slug};
-use crate::problem::{describe, explain, warning};
+use crate::problem::{describe, explain, refusal, warning};
 use crate::tui::{
     Action, Effect, Identity, Model, OpenNote, SaveState, action, after_escape, letter,
 };
 use crate::{note, prefix};
+
+/// How long a refusal's message outlasts the keystrokes that clear other messages.
+const REFUSAL_TIME: Duration = Duration::from_secs(10);
 
 pub(super) struct App {
     pub(super) repo: Repo,
@@ -33,6 +37,8 @@ pub(super) struct App {
     quits: usize,
     /// The last storage error, until a write succeeds.
     storage_error: Option<String>,
+    /// The message of the last refusal, and when that arrived.
+    refusal: Option<(String, Instant)>,
     /// A pending action that the event loop must perform on the terminal, such as copying to the clipboard.
     pub(super) effect: Option<Effect>,
 }
@@ -47,6 +53,7 @@ impl App {
             presence: Presence::new(identity),
             quits: 0,
             storage_error: None,
+            refusal: None,
             effect: None,
         };
         app.update_list()?;
@@ -257,9 +264,58 @@ impl App {
         let deltas = open.commits(now_ms());
         let has_edits = !deltas.is_empty();
         for delta in deltas {
-            self.documents[&open.name].merge(delta)?;
+            let written = delta.from().get(open.doc.replica());
+            match self.documents[&open.name].merge(delta) {
+                Err(Error::Merge(MergeError::Gap { .. })) => {
+                    return self.restart(written).map(|()| true);
+                }
+                merged => merged?,
+            }
         }
         Ok(has_edits)
+    }
+
+    /// Moves the editor to the repo's copy, from which a refused edit has gone. The editor's changes after its sequence number
+    /// `written` have not reached the repo, so they are made again.
+    fn restart(&mut self, written: u64) -> Result<()> {
+        let Some(open) = &mut self.model.open else {
+            return Ok(());
+        };
+        let (document, own) = (&self.documents[&open.name], open.doc.replica());
+        let passed_on = (open.doc.version().iter())
+            .map(|(id, seq)| (id, if id == own { written } else { seq }))
+            .filter(|it| it.1 > 0);
+        let typed = SetAside::of_copy(&open.doc, &passed_on.collect::<VersionVector>());
+        let unused = getrandom::u64().context("the system random number generator failed")?;
+        let again = document.read(|doc| typed.retry(doc, ReplicaId::new(unused), now_ms()));
+        let merged = again.map_err(Error::from).and_then(|it| document.merge(it));
+        open.restart(document.read(Doc::clone));
+        self.model.follow();
+        self.show_error(merged.context("the last keystrokes needed the refused edit"));
+        Ok(())
+    }
+
+    /// Follows the repo's copy if that has another replica ID, which it also gets when a refused edit leaves it.
+    fn follow_replica(&mut self) -> Result<()> {
+        let has_moved = |open: &OpenNote| {
+            self.documents[&open.name].read(|doc| doc.replica() != open.doc.replica())
+        };
+        if !self.model.open.as_ref().is_some_and(has_moved) {
+            return Ok(());
+        }
+        self.commit()?;
+        let Some(open) = &mut self.model.open else {
+            return Ok(());
+        };
+        let (own, version) = (open.doc.replica(), open.doc.version());
+        let document = &self.documents[&open.name];
+        let replica = document.read(|doc| doc.version().includes(version).then(|| doc.replica()));
+        let Some(replica) = replica else {
+            let written = version.get(own);
+            return self.restart(written);
+        };
+        let _empty = open.doc.set_replica(replica);
+        Ok(())
     }
 
     /// Commits edits, publishes presence and updates the list. Returns whether to redraw.
@@ -288,6 +344,11 @@ impl App {
     pub(super) fn refresh(&mut self) {
         let merged = self.merge_remote();
         self.show_error(merged);
+        if let Some((message, _)) =
+            (self.refusal.as_ref()).filter(|it| it.1.elapsed() < REFUSAL_TIME)
+        {
+            self.model.message.get_or_insert_with(|| message.clone());
+        }
         let Some(open) = &self.model.open else { return };
         let document = &self.documents[&open.name];
         let is_committed = document.read(|doc| doc.version().includes(open.doc.version()));
@@ -309,13 +370,15 @@ impl App {
     }
 
     fn merge_remote(&mut self) -> Result<()> {
+        self.follow_replica()?;
         let Some(open) = &mut self.model.open else {
             return Ok(());
         };
         let (document, seen) = (&self.documents[&open.name], open.doc.version());
-        if let Some(delta) =
-            document.read(|doc| (!seen.includes(doc.version())).then(|| doc.delta_since(seen)))
-        {
+        // A copy that has just been replaced is left to the next call.
+        let has_news =
+            |doc: &Doc| doc.replica() == open.doc.replica() && !seen.includes(doc.version());
+        if let Some(delta) = document.read(|doc| has_news(doc).then(|| doc.delta_since(seen))) {
             match open.merge(&delta, now_ms()) {
                 // The delta refers to tombstones that the editor's copy has garbage-collected. The repo's copy has
                 // fetched them from the relay again, so merge its full state.
@@ -349,11 +412,11 @@ impl App {
                 peer,
                 state,
             } => self.model.set_peer(document, peer, state.as_deref()),
-            Event::ReplicaChanged { replica, .. } => {
-                self.commit()?;
-                if let Some(open) = &mut self.model.open {
-                    let _empty = open.doc.set_replica(replica);
-                }
+            Event::ReplicaChanged { .. } => self.follow_replica()?,
+            Event::Refused(work) if !work.applied => {
+                self.model.forget(&work.name);
+                self.model.message = None;
+                self.refusal = Some((refusal(&work), Instant::now()));
             }
             Event::Error { document, error } => match (document, error) {
                 (Some(name), error) => {
