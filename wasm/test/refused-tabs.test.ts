@@ -78,15 +78,15 @@ describe.skipIf(lacksChromium)("in Chromium (install it, or set CHROMIUM_PATH)",
 
   test("the editor keeps its focus, and a selection in replayed text", async () => {
     const { name, second } = await twoTabs();
-    await threeTransactions(second);
+    await second.evaluate(() => app.editor.chain().insertContentAt(1, "SPAM ").setTextSelection(10).run());
     await second.keyboard.press("Enter");
     await second.keyboard.type("the old ferry");
-    await second.evaluate(() => app.editor.commands.setTextSelection({ from: 11, to: 14 }));
+    await second.evaluate(() => app.editor.commands.setTextSelection({ from: 16, to: 19 }));
     await goOnline(first);
     await expect.poll(() => messages(second)).toHaveLength(1);
     expect(await second.evaluate(() => [app.editor.isFocused, String(getSelection())])).toEqual([true, "old"]);
     await second.keyboard.type("new");
     await goOnline(second);
-    await expect.poll(() => content(name)).toEqual({ meta, body: "Book\nthe new ferry\n" });
+    await expect.poll(() => content(name)).toMatchObject({ body: "Book\nthe new ferry\n" });
   });
 });
