@@ -11,6 +11,7 @@ mod loading;
 mod purges;
 mod removals;
 mod repairs;
+pub(crate) mod rules;
 mod status;
 mod traces;
 mod versions;
@@ -80,6 +81,7 @@ pub(crate) struct Monitor {
     purges: BTreeMap<DocumentName, Purge>,
     /// The documents that a writer has merged since their last undo, redo or revert.
     repaired: BTreeSet<DocumentName>,
+    written: Vec<rules::Written>,
     pub(crate) tally: Tally,
 }
 
@@ -102,6 +104,7 @@ impl Monitor {
             removed: Vec::new(),
             purges: BTreeMap::new(),
             repaired: BTreeSet::new(),
+            written: Vec::new(),
             tally: Tally::default(),
         }
     }
@@ -143,6 +146,7 @@ impl Monitor {
     /// Records that a device's client has ended.
     pub(crate) fn killed(&mut self, device: usize) {
         self.watches[device] = Watch::default();
+        self.forget_unstored_letters(device);
     }
 
     /// As [`Self::killed`], but the client had the time to store its journals.
@@ -161,6 +165,7 @@ impl Monitor {
     pub(crate) fn interrupted(&mut self, device: usize) {
         self.watches[device].journaled.clear();
         self.watches[device].unstored.clear();
+        self.forget_unstored_letters(device);
     }
 }
 

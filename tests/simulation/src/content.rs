@@ -8,7 +8,7 @@ use driftwood_client_core::Action;
 use driftwood_client_core::attachments::reference_key;
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, Value, VersionVector};
 use driftwood_relay::simulation::sha256;
-use driftwood_sync::deletion::Content;
+use driftwood_sync::deletion::{self, Content};
 
 use crate::rng::Rng;
 use crate::secrets;
@@ -63,6 +63,14 @@ pub(crate) struct Change {
 }
 
 impl Change {
+    /// Returns the letter that it inserts.
+    pub(crate) fn letter(&self) -> Option<char> {
+        match self.edit {
+            Edit::Insert(letter, _) => Some(letter),
+            _ => None,
+        }
+    }
+
     pub(crate) fn erased_place(&self) -> Option<usize> {
         match self.edit {
             Edit::EraseSecret(place) => Some(place),
@@ -254,8 +262,44 @@ pub(crate) fn mark(
         .filter(|_| delta.from().is_empty() && !matches!(mark, Edit::Reseal))
     {
         let marker = VersionVector::from_iter([(change.last.replica, change.last.seq)]);
-        if driftwood_sync::deletion::reseals(&marker) {
+        if deletion::reseals(&marker) {
             change.edit = Edit::ClearUnread;
+        }
+    }
+    all
+}
+
+/// Merges a commit that the driver has written again, and describes it. It may stand for several edits.
+pub(crate) fn replayed(doc: &mut Doc, delta: &Delta) -> Vec<Change> {
+    let (base, before) = (doc.version().clone(), text(doc));
+    doc.merge(delta).expect("a replayed commit has its anchors");
+    let (after, mut all) = (text(doc), Vec::new());
+    let removed: Vec<_> = before.chars().filter(|it| !after.contains(*it)).collect();
+    let mut edits = vec![Edit::Erase];
+    edits.extend(
+        after
+            .chars()
+            .filter(|it| !before.contains(*it))
+            .map(|it| Edit::Insert(it, 0)),
+    );
+    for (replica, seq) in doc.version().difference(&base) {
+        let last = Dot::new(replica, seq);
+        let change = |edit, base: &VersionVector| Change {
+            edit,
+            base: base.clone(),
+            last,
+            removed: removed.clone(),
+            copied: Vec::new(),
+        };
+        if !deletion::only_changes_state(&VersionVector::from_iter([(replica, seq)])) {
+            all.extend(edits.iter().map(|it| change(*it, &base)));
+        } else if deletion::is_deleted(doc.version()) {
+            all.push(change(
+                Edit::Mark(Action::Delete, Content::Kept),
+                doc.version(),
+            ));
+        } else if deletion::is_deleted(&base) {
+            all.push(change(Edit::Mark(Action::Restore, Content::Kept), &base));
         }
     }
     all

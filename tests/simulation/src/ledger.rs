@@ -40,6 +40,34 @@ impl Ledger {
         is_reused.then_some(first)
     }
 
+    /// Returns whether a change with this last dot is recorded.
+    pub(crate) fn has(&self, name: &DocumentName, change: &Change) -> bool {
+        let mut all = self.0.get(name).into_iter().flatten();
+        all.any(|it| it.change.last == change.last && it.change.letter() == change.letter())
+    }
+
+    /// Returns how often a version inserts a letter.
+    pub(crate) fn count(
+        &self,
+        name: &DocumentName,
+        version: &VersionVector,
+        letter: char,
+    ) -> usize {
+        let all = self.within(name, version);
+        all.filter(|it| it.change.letter() == Some(letter)).count()
+    }
+
+    /// Returns whether any change removes a letter.
+    pub(crate) fn removes(&self, name: &DocumentName, letter: char) -> bool {
+        let mut all = self.0.get(name).into_iter().flatten();
+        all.any(|it| it.change.removed.contains(&letter))
+    }
+
+    /// Adds one of several changes that end with the same dot.
+    pub(crate) fn push(&mut self, name: &DocumentName, entry: Entry) {
+        self.0.entry(name.clone()).or_default().push(entry);
+    }
+
     /// Returns the changes that a version includes.
     fn within<'a>(
         &'a self,

@@ -89,6 +89,10 @@ pub struct Tally {
     pub false_failures: usize,
     /// A migration was killed between two of its transactions.
     pub killed_migrations: usize,
+    /// An insertion was listed as refused.
+    pub refusals: usize,
+    /// A commit after a refused one was written again.
+    pub replays: usize,
 }
 
 /// Plays a story and checks the promises. `prints_trace` prints each step and message.

@@ -16,6 +16,7 @@ use serde_json::json;
 
 use self::ages::Ages;
 use self::history::Histories;
+use crate::checks::rules::RULES;
 use crate::device::Request;
 use crate::dialler::Dialler;
 use crate::rng::Rng;
@@ -184,6 +185,9 @@ impl Server {
         let files = &self.files.folder;
         let relay = Relay::start(config, &options, store.clone(), files, self.rollback, true);
         let mut relay = relay.expect("the relay starts");
+        if self.setup.has_rules {
+            relay.set_rules(RULES, &[]).expect("the rules are valid");
+        }
         if self.dials {
             relay.add_peer();
         }

@@ -11,6 +11,7 @@ mod encryption;
 mod generate;
 mod history;
 mod parse;
+mod rules;
 mod runs;
 
 use driftwood_sync::{DocumentName, Right};
@@ -116,6 +117,8 @@ pub(crate) struct Setup {
     /// Whether the relays have so little memory that a history reaches its limits.
     pub(crate) has_little_memory: bool,
     pub(crate) is_encrypted: bool,
+    /// Whether the relays have [rules](crate::checks::rules::RULES).
+    pub(crate) has_rules: bool,
 }
 
 impl Setup {

@@ -34,6 +34,8 @@ pub enum Promise {
     WaitsEnd,
     /// A device that has made no edit has nothing unsent, unless its relay has lost data.
     ReadersHaveNothingUnsent,
+    /// No relay holds what its rules forbid, and each commit is either accepted once or listed as refused.
+    RulesHold,
 }
 
 /// A statement that a client makes to its app.
@@ -155,6 +157,12 @@ pub(crate) enum Kind {
     WrongListing,
     /// A user has changes of the other user that no relay gave them.
     CrossedAccounts,
+    /// A relay holds a change that its rules forbid.
+    RuleBroken,
+    /// The insertion of this letter is neither on a relay nor listed as refused.
+    RefusedWorkLost(char),
+    /// The insertion of this letter is listed as refused twice, or although a relay has accepted it.
+    RefusedWorkDoubled(char),
     /// The run ended with a panic, or never came to rest.
     Crash(String),
 }
@@ -183,6 +191,9 @@ impl Violation {
             | Kind::NotRecovered(_)
             | Kind::UnreadableLog(_)
             | Kind::Crash(_) => Promise::NothingIsLost,
+            Kind::RuleBroken | Kind::RefusedWorkLost(_) | Kind::RefusedWorkDoubled(_) => {
+                Promise::RulesHold
+            }
             Kind::OutOfOrder => Promise::CallsKeepTheirOrder,
             Kind::EndlessWait => Promise::WaitsEnd,
             Kind::UnsentWithoutEdit => Promise::ReadersHaveNothingUnsent,

@@ -65,7 +65,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 33] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 35] {
     let Tally {
         collections,
         loans,
@@ -100,6 +100,8 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 33] {
         folded_disks,
         false_failures,
         killed_migrations,
+        refusals,
+        replays,
     } = *tally;
     [
         ("a collection of tombstones", collections > 0),
@@ -135,6 +137,8 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 33] {
         ("a fold", folded_disks > 0),
         ("a failed write that commits", false_failures > 0),
         ("a killed migration", killed_migrations > 0),
+        ("a refused commit", refusals > 0),
+        ("a replayed commit", replays > 0),
     ]
 }
 

@@ -31,6 +31,7 @@ impl World {
                     usize::from(matches!(change.edit, Edit::Repair));
                 self.monitor.tally.guest_edits += usize::from(user == User::Guest);
                 self.watch_edit(device, user, &name, change.last);
+                self.monitor.note_letter(device, user, &name, &change);
                 let entry = Entry {
                     user: Some(user),
                     change,
@@ -44,6 +45,7 @@ impl World {
                     self.report_on(Kind::DotReused, device, &name);
                 }
             }
+            Effect::Replayed(user, name, changes) => self.on_replayed(device, user, &name, changes),
             Effect::Reached(name, shown) => {
                 if let Some(versions) = self.monitor.watches[device].journaled.get_mut(&name) {
                     versions.push(shown);

@@ -101,9 +101,14 @@ impl World {
                 .into_iter()
                 .for_each(|it| self.report(it));
         }
-        self.check_busy_wait();
-        self.check_sibling_wait();
-        self.check_idle_upload();
+        if self.monitor.setup.has_rules {
+            self.check_rules();
+        } else {
+            // These expect the relay to accept their edits.
+            self.check_busy_wait();
+            self.check_sibling_wait();
+            self.check_idle_upload();
+        }
         self.check_repairs();
         self.check_downloads();
         self.check_copies();

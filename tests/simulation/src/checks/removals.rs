@@ -65,6 +65,7 @@ impl World {
                 }
                 self.check_removed_rows(index, name);
                 self.monitor.forget_purge(index, user, name);
+                self.monitor.forget_letters(index, name);
                 for device in self.monitor.tabs(index) {
                     let dots = self.monitor.ledger.all_insertions(name).into_iter();
                     self.monitor.removed.extend(dots.map(|dot| Removed {

@@ -74,6 +74,7 @@ impl World {
         self.check_accounts(index);
         self.check_removals(index);
         self.check_purges(index);
+        self.note_stored_letters(index);
     }
 
     fn is_connected(&self, index: usize) -> bool {

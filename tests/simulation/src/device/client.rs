@@ -127,6 +127,8 @@ pub(super) struct Client {
     store: RefCell<Option<Rc<Store>>>,
     /// The Rust client's cache, which has the acknowledgements that are not written yet.
     cached_acks: RefCell<BTreeMap<DocumentName, Acks>>,
+    /// Whether the driver is moving a document to a replaced copy.
+    is_restarting: Cell<bool>,
     pub(super) has_token_source: Cell<bool>,
     pub(super) is_dialling: Cell<bool>,
     /// Whether the client is on the channel between the tabs.
@@ -189,6 +191,7 @@ impl Client {
             connection,
             store: RefCell::default(),
             cached_acks: RefCell::default(),
+            is_restarting: Cell::new(false),
             has_token_source: Cell::new(!host.is_guest),
             is_dialling: Cell::new(false),
             has_joined: Cell::new(true),
@@ -428,7 +431,7 @@ impl io::Host for Client {
                 let now = self.host().now;
                 self.next.replace(next.map(|it| (now + delay(&it), *it)));
             }
-            HostEvent::UnstorableChange | HostEvent::LeaseReplaced(_) => {}
+            HostEvent::UnstorableChange | HostEvent::LeaseReplaced(_) | HostEvent::Refused(..) => {}
         }
     }
 }

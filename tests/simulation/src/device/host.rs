@@ -64,6 +64,8 @@ pub(crate) enum Effect {
     /// The app's `saved()` has confirmed that a relay has this file.
     FileSaved(FileId),
     Changed(User, DocumentName, Change),
+    /// A commit is being set aside, and these changes are written again.
+    Replayed(User, DocumentName, Vec<Change>),
     /// The document reached this version.
     Reached(DocumentName, Shown),
     /// The client gave up the upload of a document at this version, because it considers the document discarded.

@@ -33,6 +33,9 @@ impl Display for Story {
         if setup.is_encrypted {
             write!(f, ", encrypted")?;
         }
+        if setup.has_rules {
+            write!(f, ", rules")?;
+        }
         if setup.relays > 1 {
             write!(f, ", {} linked relays", setup.relays)?;
         }

@@ -17,7 +17,7 @@ impl Story {
         if std::mem::replace(&mut setup.is_encrypted, true) {
             return self;
         }
-        (setup.has_history, setup.has_little_memory) = (false, false);
+        (setup.has_history, setup.has_little_memory, setup.has_rules) = (false, false, false);
         for step in &mut self.steps {
             step.op = match step.op {
                 Op::Visit(device, note, _) => {

@@ -137,10 +137,10 @@ impl Story {
         apps::add(&generator.rng, &mut setup, &mut steps, generator.notes);
         super::bursts::add(&generator.rng, &setup, &mut steps, generator.notes);
         let story = Self { seed, setup, steps };
-        if seed % 5 == 2 {
-            story.encrypted()
-        } else {
-            story
+        match seed % 5 {
+            1 => story.with_rules(),
+            2 => story.encrypted(),
+            _ => story,
         }
     }
 }
@@ -172,6 +172,7 @@ fn setup(rng: &Rng, faults: &[Fault]) -> Setup {
         has_history: false,
         has_little_memory: false,
         is_encrypted: false,
+        has_rules: false,
     }
 }
 

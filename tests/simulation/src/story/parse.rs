@@ -66,6 +66,7 @@ fn header(line: &str) -> Option<Story> {
         has_history: line.contains("history"),
         has_little_memory: line.contains("little memory"),
         is_encrypted: line.contains("encrypted"),
+        has_rules: line.contains("rules"),
     };
     let steps = Vec::new();
     Some(Story { seed, setup, steps }).filter(|it| prints_as(it, line))

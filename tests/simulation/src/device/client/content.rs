@@ -20,7 +20,7 @@ use driftwood_sync::expiry::{self, Precaution};
 use driftwood_sync::{DocumentName, ErrorCode, Level, deletion, encryption};
 
 use super::{Client, Failure};
-use crate::content::{Edit, Shown};
+use crate::content::{self, Edit, Shown};
 use crate::device::Effect;
 use crate::secrets::Editor;
 use crate::story::{DiskFault, Profile, User};
@@ -194,7 +194,13 @@ impl io::Content<Client> for Content {
         if self.is_unreadable() {
             return Err(ErrorCode::StorageFull.into());
         }
-        Ok(self.merge(&Delta::decode(delta).map_err(ImportError::from)?)?)
+        let delta = Delta::decode(delta).map_err(ImportError::from)?;
+        if self.client.is_restarting.get() {
+            let changes = content::replayed(&mut self.doc.borrow().clone(), &delta);
+            let effect = Effect::Replayed(self.user(), self.name.clone(), changes);
+            self.client.host().effects.push(effect);
+        }
+        Ok(self.merge(&delta)?)
     }
 
     fn with_doc<T>(&self, ask: impl FnOnce(&mut Doc) -> T) -> Option<T> {
@@ -270,6 +276,27 @@ impl io::Content<Client> for Content {
 
     fn encode_whole(&self) -> Vec<u8> {
         self.doc.borrow().encode_whole()
+    }
+
+    fn replace(&self, state: Option<&[u8]>) -> bool {
+        let mut empty = Doc::new(self.doc.borrow().replica());
+        empty.keep_tombstones(self.format == Format::Encrypted);
+        let is_merged = state.is_some_and(|it| empty.merge_without_events(it).is_ok());
+        self.doc.replace(empty);
+        drop((self.known.take(), self.backups.take(), self.editor.take()));
+        is_merged
+    }
+
+    fn restart(&self, decoded: Decoded) -> Result<(), Failure> {
+        let (had_journal, copy) = (self.journal.take().is_some(), decoded.copy.clone());
+        self.replace(None);
+        self.merge_decoded(decoded)?;
+        if had_journal {
+            self.resume_journal(copy.journal.as_deref(), None, &copy.records);
+        }
+        let restarted = Effect::Replayed(self.user(), self.name.clone(), Vec::new());
+        self.client.host().effects.push(restarted);
+        Ok(())
     }
 
     fn copy_for_upload(&self) -> Option<Decoded> {

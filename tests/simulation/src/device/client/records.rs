@@ -87,7 +87,9 @@ impl Content {
 
     pub(super) fn needs_compaction(&self) -> bool {
         let (known, max) = (self.known.borrow(), self.client.host().disk.records_max());
-        known.are_due() || known.records.len() > max.max(2 * known.refused_at)
+        // With a low limit, the stories also reach snapshots that combine unsent commits.
+        let awaits_upload = self.needs_single_commits() && known.may_await_upload();
+        known.are_due() && !awaits_upload || known.records.len() > max.max(2 * known.refused_at)
     }
 
     pub(super) fn plan_compaction(&self) {

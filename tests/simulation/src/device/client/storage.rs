@@ -8,6 +8,7 @@ use driftwood_client_core::ComparisonState;
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::io::{self, Found, OutboxRow, Record};
 use driftwood_client_core::driver::{Owner, StorageEvent};
+use driftwood_client_core::refused::{NewCopy, StoredCommits};
 use driftwood_client_core::storage::backend::Lock;
 use driftwood_client_core::storage::compaction::{KnownRecords, is_plain};
 use driftwood_client_core::storage::copy::StoredCopy;
@@ -20,12 +21,14 @@ use driftwood_client_core::storage::view::View;
 use driftwood_client_core::storage::{
     adoption, comparison, copy, inventory, listing, loading, provenance,
 };
-use driftwood_crdt::ReplicaId;
+use driftwood_crdt::{Delta, Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, KeyUse};
 
-use super::content::Decoded;
+use super::content::{Decoded, format_of};
 use super::{Client, Failure};
+use crate::content;
+use crate::device::{Effect, TabNotice};
 use crate::story::{Profile, User};
 
 type Copy = io::StoredCopy<Records>;
@@ -94,6 +97,14 @@ impl Client {
                 self.calls.forget_changes();
                 StorageEvent::Removed(&removal)
             }
+            StoreEvent::Replaced(mut replacement) => {
+                self.cached_acks.borrow_mut().remove(&replacement.name);
+                let copy = std::mem::take(&mut replacement.copy);
+                replacement.copy = self.as_seen_by_driver(&replacement.name, copy);
+                self.is_restarting.set(true);
+                self.on_copy_replaced(*replacement);
+                return self.is_restarting.set(false);
+            }
             StoreEvent::Damaged(error) | StoreEvent::Cleared(error) => {
                 panic!("no story damages a row: {}", error.message)
             }
@@ -115,11 +126,12 @@ impl Client {
         }
     }
 
-    /// Makes a copy look as it does in a data folder, which has neither owners nor salts.
+    /// Makes a copy look as it does in a data folder, which has no owners, and salts only for the copies that were replaced.
     fn as_seen_by_driver(&self, name: &DocumentName, mut copy: Copy) -> Copy {
         if self.profile == Profile::Native {
             let cached = self.cached_acks.borrow().get(name).cloned();
-            copy.metadata = Some((cached.unwrap_or_else(|| copy.acks()), 0));
+            let salt = copy.metadata.as_ref().map_or(0, |it| it.1);
+            copy.metadata = Some((cached.unwrap_or_else(|| copy.acks()), salt));
             copy.owner = None;
         }
         copy
@@ -286,6 +298,51 @@ impl io::Storage for Client {
     async fn list_origins(&self, prefix: &str) -> Result<Vec<io::CopyOrigin>, Failure> {
         let owner = self.account().0;
         (self.query(|view| provenance::origins(view, owner, prefix))).await
+    }
+
+    async fn read_commits(
+        &self,
+        name: &DocumentName,
+        owner: Owner,
+        _: &VersionVector,
+    ) -> Result<StoredCommits, Failure> {
+        Ok(self
+            .reader()?
+            .read_commits(&self.copy_id(&owner, name))
+            .await?)
+    }
+
+    async fn replace_copy(&self, mut copy: NewCopy) -> Result<bool, Failure> {
+        let (store, user, mut doc) = (self.reader()?, self.user_of(&copy.owner), copy.base.clone());
+        let deltas = copy
+            .commits
+            .iter()
+            .map(|it| Delta::decode(it).expect("it was encoded here"));
+        let changes = deltas
+            .flat_map(|it| content::replayed(&mut doc, &it))
+            .collect();
+        (self.host().effects).push(Effect::Replayed(user, copy.name.clone(), changes));
+        copy.owner = user.owner().map(Into::into);
+        let format = format_of(&copy.name);
+        let Some(removal) = store.replace_copy(copy, format).await? else {
+            return Ok(false);
+        };
+        self.notify(TabNotice::Removed(removal.clone()));
+        self.on_removal_announced(&removal);
+        store.apply_removals().await?;
+        Ok(true)
+    }
+
+    fn refused_dots(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Dot> {
+        self.store()
+            .map_or_default(|it| it.refused_dots(name, owner))
+    }
+
+    async fn read_refused(&self, user: Owner) -> Result<Vec<(DocumentName, Vec<u8>)>, Failure> {
+        Ok(self
+            .reader()?
+            .read_refused(self.user_of(&user).owner())
+            .await?)
     }
 
     async fn apply_removals(&self) -> Result<(), Failure> {

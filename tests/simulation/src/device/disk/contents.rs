@@ -6,13 +6,16 @@ use std::rc::Rc;
 
 use driftwood_client_core::Acks;
 use driftwood_client_core::account::Destination;
+use driftwood_client_core::refused::{BLOCKED, Entry};
 use driftwood_client_core::storage::copy::{self, Head};
 use driftwood_client_core::storage::database::{Database, Freshness};
 use driftwood_client_core::storage::layout::{CopyId, EXPIRED, JOURNALS};
 use driftwood_client_core::storage::loading::{self, Records};
 use driftwood_client_core::storage::view::View;
-use driftwood_client_core::storage::{inventory, listing, provenance, removal, replica_pool};
-use driftwood_crdt::{Doc, ReplicaId, VersionVector};
+use driftwood_client_core::storage::{
+    inventory, listing, provenance, removal, replica_pool, set_aside,
+};
+use driftwood_crdt::{Doc, ReplicaId, SetAside, VersionVector};
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
 use super::drive::{Connection, Drive};
@@ -120,6 +123,15 @@ impl Contents {
     pub(in crate::device) fn unsent(&self, user: User) -> &[DocumentName] {
         let read = || self.query(|view| inventory::unsent(view, user.owner()));
         self.unsent[user as usize].get_or_init(read)
+    }
+
+    /// Returns the refused work that has left a user's copy of a document.
+    pub(crate) fn refused(&self, user: User, name: &DocumentName) -> Vec<SetAside> {
+        let rows = self.query(|view| set_aside::entries(view, user.owner()));
+        let own = rows.iter().filter(|it| it.0 == *name);
+        let entries = own.map(|it| Entry::decode(&it.1).expect("no story damages a row"));
+        let left = entries.filter(|it| it.id != BLOCKED);
+        (left.map(|it| SetAside::decode(&it.work).expect("it was encoded here"))).collect()
     }
 
     pub(crate) fn listings(&self) -> &[Listing] {

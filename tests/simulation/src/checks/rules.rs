@@ -1,0 +1,172 @@
+//! Checks that no relay holds what its rules forbid, and that each insertion is either accepted once or listed as refused.
+
+use driftwood_crdt::Value;
+use driftwood_sync::DocumentName;
+
+use super::Monitor;
+use crate::content::Change;
+use crate::ledger::Entry;
+use crate::story::User;
+use crate::violation::Kind;
+use crate::world::World;
+
+/// The second rule depends on the state, so a commit that it has refused can be allowed a moment later.
+pub(crate) const RULES: &str = r#"
+[[documents]]
+names = "*/*"
+
+[[documents.rule]]
+on = ["create", "update"]
+allow = "!touches('data')"
+message = "Write letters only."
+
+[[documents.rule]]
+on = ["update"]
+allow = "!has(after.body) || size(after.body) % 6 != 4"
+message = "That length is not allowed."
+"#;
+
+/// An insertion that its device must not lose.
+pub(super) struct Written {
+    device: usize,
+    user: User,
+    name: DocumentName,
+    letter: char,
+    is_stored: bool,
+}
+
+/// Returns whether some changes insert a letter.
+fn inserts(changes: &Value, letter: char) -> bool {
+    let Value::List(changes) = changes else {
+        return false;
+    };
+    changes.iter().any(|change| {
+        let Value::Map(fields) = change else {
+            return false;
+        };
+        let text = |key| fields.get(key).and_then(Value::as_str).unwrap_or_default();
+        text("container") == "text" && text("value").contains(letter)
+    })
+}
+
+impl Monitor {
+    pub(super) fn note_letter(
+        &mut self,
+        device: usize,
+        user: User,
+        name: &DocumentName,
+        change: &Change,
+    ) {
+        let letter = change
+            .letter()
+            .filter(|_| self.setup.has_rules && user != User::Guest);
+        self.written.extend(letter.map(|letter| Written {
+            device,
+            user,
+            name: name.clone(),
+            letter,
+            is_stored: false,
+        }));
+    }
+
+    /// Excuses the insertions that a device has only in memory, because of a fault.
+    pub(super) fn forget_unstored_letters(&mut self, device: usize) {
+        self.written
+            .retain(|it| it.is_stored || it.device != device);
+    }
+
+    /// Excuses the insertions in a copy that the app has removed.
+    pub(super) fn forget_letters(&mut self, device: usize, name: &DocumentName) {
+        let tabs: Vec<_> = self.tabs(device).collect();
+        self.written
+            .retain(|it| it.name != *name || !tabs.contains(&it.device));
+    }
+}
+
+impl World {
+    pub(super) fn on_replayed(
+        &mut self,
+        device: usize,
+        user: User,
+        name: &DocumentName,
+        mut changes: Vec<Change>,
+    ) {
+        self.log(format_args!(
+            "Device({device}) replays in {name}: {changes:?}"
+        ));
+        let monitor = &mut self.monitor;
+        monitor.allow_unsent(device);
+        for tab in monitor.tabs(device) {
+            // These watch dots that may have moved.
+            monitor.watches[tab].journaled.clear();
+            monitor.watches[tab].unstored.clear();
+        }
+        changes.retain(|it| !monitor.ledger.has(name, it));
+        monitor.tally.replays += changes.len();
+        for change in changes {
+            monitor.ledger.push(
+                name,
+                Entry {
+                    user: Some(user),
+                    change,
+                },
+            );
+        }
+    }
+
+    pub(super) fn note_stored_letters(&mut self, index: usize) {
+        let (disk, monitor) = (&self.devices[index].host.disk, &mut self.monitor);
+        for it in monitor
+            .written
+            .iter_mut()
+            .filter(|it| it.device == index && !it.is_stored)
+        {
+            it.is_stored =
+                monitor
+                    .ledger
+                    .count(&it.name, &disk.version(it.user, &it.name), it.letter)
+                    > 0;
+        }
+    }
+
+    pub(super) fn check_rules(&mut self) {
+        for name in self
+            .monitor
+            .notebooks
+            .clone()
+            .iter()
+            .flat_map(|it| &it.notes)
+        {
+            if (self.servers.iter())
+                .any(|it| it.read(name).is_some_and(|it| !it.map("data").is_empty()))
+            {
+                self.report(self.violation(Kind::RuleBroken, None, Some(name)));
+            }
+        }
+        for Written {
+            device,
+            user,
+            name,
+            letter,
+            ..
+        } in std::mem::take(&mut self.monitor.written)
+        {
+            let disk = &self.devices[device].host.disk;
+            let entries = disk.contents().refused(user, &name);
+            let listed = entries
+                .iter()
+                .filter(|it| inserts(it.changes(), letter))
+                .count();
+            let mut kept = self.server_of(device).holds.of(&name);
+            kept.merge(&disk.version(user, &name));
+            let accepted = self.monitor.ledger.count(&name, &kept, letter);
+            self.monitor.tally.refusals += listed;
+            // A letter that is removed again before its upload leaves no trace.
+            if listed + accepted == 0 && !self.monitor.ledger.removes(&name, letter) {
+                self.report_on(Kind::RefusedWorkLost(letter), device, &name);
+            } else if listed + accepted > 1 {
+                self.report_on(Kind::RefusedWorkDoubled(letter), device, &name);
+            }
+        }
+    }
+}
