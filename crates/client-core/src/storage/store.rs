@@ -512,7 +512,11 @@ impl Store {
                     self.next.borrow_mut().put_before(batch.changes);
                     (self.emit)(StoreEvent::Emptied);
                 } else {
-                    let versions = batch.versions().map(|it| (it.0.name.clone(), it.1.clone()));
+                    // The next user's document of the same name must not take these changes for its own.
+                    let is_selected =
+                        |id: &CopyId| id.owner.is_none() || self.copy_of(&id.name) == *id;
+                    let versions = batch.versions().filter(|it| is_selected(it.0));
+                    let versions = versions.map(|it| (it.0.name.clone(), it.1.clone()));
                     (self.emit)(StoreEvent::Flushed(versions.collect()));
                 }
             }
