@@ -25,7 +25,7 @@ use driftwood_sync::{DocumentName, LinkId};
 
 use self::purges::Purge;
 use self::removals::Removed;
-use crate::content::Shown;
+use crate::content::{Change, Shown};
 use crate::ledger::Ledger;
 use crate::search::Tally;
 use crate::server::{Server, Versions};
@@ -82,6 +82,8 @@ pub(crate) struct Monitor {
     /// The documents that a writer has merged since their last undo, redo or revert.
     repaired: BTreeSet<DocumentName>,
     written: Vec<rules::Written>,
+    /// The arguments of each `Effect::Replacing` that has not committed.
+    replacing: Vec<(u64, User, DocumentName, Vec<Change>)>,
     pub(crate) tally: Tally,
 }
 
@@ -105,6 +107,7 @@ impl Monitor {
             purges: BTreeMap::new(),
             repaired: BTreeSet::new(),
             written: Vec::new(),
+            replacing: Vec::new(),
             tally: Tally::default(),
         }
     }

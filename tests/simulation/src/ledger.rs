@@ -43,10 +43,10 @@ impl Ledger {
     /// Returns whether a change with this last dot is recorded.
     pub(crate) fn has(&self, name: &DocumentName, change: &Change) -> bool {
         let mut all = self.0.get(name).into_iter().flatten();
-        all.any(|it| it.change.last == change.last && it.change.letter() == change.letter())
+        all.any(|it| it.change.last == change.last)
     }
 
-    /// Returns how often a version inserts a letter.
+    /// Returns under how many replica IDs a version inserts a letter.
     pub(crate) fn count(
         &self,
         name: &DocumentName,
@@ -54,7 +54,10 @@ impl Ledger {
         letter: char,
     ) -> usize {
         let all = self.within(name, version);
-        all.filter(|it| it.change.letter() == Some(letter)).count()
+        let own = all.filter(|it| it.change.letter() == Some(letter));
+        own.map(|it| it.change.last.replica)
+            .collect::<BTreeSet<_>>()
+            .len()
     }
 
     /// Returns whether any change removes a letter.

@@ -253,6 +253,7 @@ impl World {
     /// Carries out a device's effects, and checks what it now tells its app.
     fn after_device(&mut self, index: usize) {
         let mut notices = Vec::new();
+        self.note_replacements(index);
         loop {
             self.devices[index].drive_files();
             if self.devices[index].host.effects.is_empty() {
@@ -280,6 +281,7 @@ impl World {
                 .reported_files
                 .append(&mut process.files.reported);
         }
+        self.note_replacements(index);
         self.update_sibling(index, &notices);
         self.check_unstored(index);
         self.check_status(index);

@@ -37,7 +37,7 @@ impl<S: Shell> Driver<S> {
                 let Some(document) = self.document(&document) else {
                     return;
                 };
-                if self.relay_of(link).is_none() && document.brings_refused_commit(&delta) {
+                if self.relay_of(link).is_none() && document.outdating_plan(&delta).is_some() {
                     document.merge_stored_soon();
                     return (self.core_mut()).refuse(ErrorCode::RULE_REFUSED.into(), None);
                 }

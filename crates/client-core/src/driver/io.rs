@@ -27,7 +27,7 @@ use crate::comparison_state::ComparisonState;
 use crate::identity::Trust;
 use crate::problem::MergeRefusal;
 use crate::progress::Acks;
-use crate::refused::{NewCopy, StoredCommits};
+use crate::refused::{NewCopy, Plan, StoredCommits};
 
 /// A client's environment, and the types of its open documents and workspaces.
 pub trait Shell: Network + Storage + Deref<Target = Driver<Self>> {
@@ -447,8 +447,8 @@ pub trait Storage: Host {
         Ok(false)
     }
 
-    /// Returns the [refused dots](crate::refused::Plan::refused) of a copy's replacements, if other tabs may still hold them.
-    fn refused_dots(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Dot> {
+    /// Returns the plans of a copy's replacements, oldest first, if another tab or a closed document may still hold the old copy.
+    fn plans(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Plan> {
         Vec::new()
     }
 

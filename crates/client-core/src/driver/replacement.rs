@@ -172,14 +172,7 @@ impl<S: Shell> Document<S> {
             let is_own = |it: &(_, u64)| self.ids.borrow().used().contains(&it.0);
             let action = Action::between(&reached, &old_version);
             if action != Action::Edit || old_version.difference(&reached).any(|it| is_own(&it)) {
-                let work = SetAside::of_copy(&old, &reached).encode();
-                let entry = Entry {
-                    id: client.random() | 1,
-                    action,
-                    work,
-                    ..entries[0].clone()
-                };
-                self.store_entry(entry.id, Some(&entry));
+                let entry = self.list_rest(&old, &reached, &entries[0]);
                 entries.push(entry);
             }
             if outcomes[0].replay.is_some() {
@@ -290,14 +283,41 @@ impl<S: Shell> Document<S> {
         self.outcomes.borrow().last().map(|it| it.successor.clone())
     }
 
-    /// Returns whether a sibling tab's delta has a commit that was set aside. That tab has not learned of it yet.
-    pub(super) fn brings_refused_commit(&self, delta: &[u8]) -> bool {
-        let mut dots = self
+    /// Returns the first replacement that has set aside a commit of this delta. Its sender has not learned of that yet.
+    pub(super) fn outdating_plan(&self, delta: &[u8]) -> Option<Plan> {
+        let mut plans = self
             .client
-            .refused_dots(&self.name, self.owner.borrow().as_deref());
-        dots.extend(self.outcomes.borrow().iter().map(|it| it.plan.refused));
-        dots.retain(|it| !self.content().version().contains(*it));
-        !dots.is_empty()
-            && Delta::span(delta).is_ok_and(|(_, to)| dots.iter().any(|it| to.contains(*it)))
+            .plans(&self.name, self.owner.borrow().as_deref());
+        plans.extend(self.outcomes.borrow().iter().map(|it| it.plan.clone()));
+        plans.retain(|it| !self.content().version().contains(it.refused));
+        let (_, to) = Delta::span(plans.first().and(Some(delta))?).ok()?;
+        plans.into_iter().find(|it| to.contains(it.refused))
+    }
+
+    /// Lists the unstored changes of a document that was closed and kept in memory, if its stored copy was replaced since. Returns
+    /// whether it was.
+    pub(super) fn lists_outdated_state(&self, state: &[u8]) -> bool {
+        let Some(plan) = self.outdating_plan(state) else {
+            return false;
+        };
+        let mut old = Doc::new(self.ids.borrow().current());
+        if old.merge_without_events(state).is_ok() && !plan.known.includes(old.version()) {
+            let refusal = entry_of(&plan, &[], self.client.system_time().as_millis());
+            let entry = self.list_rest(&old, &plan.known, &refusal);
+            self.client.announce_entry(&self.name, &entry);
+        }
+        true
+    }
+
+    /// Stores the changes of an old copy that `reached` lacks as an entry, with the reason of another one.
+    fn list_rest(&self, old: &Doc, reached: &VersionVector, refusal: &Entry) -> Entry {
+        let entry = Entry {
+            id: self.client.random() | 1,
+            action: Action::between(reached, old.version()),
+            work: SetAside::of_copy(old, reached).encode(),
+            ..refusal.clone()
+        };
+        self.store_entry(entry.id, Some(&entry));
+        entry
     }
 }

@@ -282,6 +282,9 @@ impl<S: Shell> Document<S> {
             if it.name != self.name || !it.is_for(&setup) || setup.isolated {
                 return true;
             }
+            if self.lists_outdated_state(&it.state) {
+                return false;
+            }
             if let Err(error) = content.merge_retained(&it.state) {
                 content.emit(Event::Error(error));
                 return true;

@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use driftwood_crdt::{Delta, Dot, VersionVector};
+use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::DocumentName;
 
 use super::backend::{Error, FENCED, Key, Part, Range, Result, Value, Write};
@@ -148,19 +148,14 @@ impl Store {
         self.queue_value(key(&CopyId::new(owner, name), id), entry.map(value));
     }
 
-    /// Implements [`Storage::refused_dots`](crate::driver::io::Storage::refused_dots).
-    pub fn refused_dots(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Dot> {
-        let mut dots = Vec::new();
-        for removal in self.removals().iter() {
-            if let Some(plan) = removal
-                .plan
-                .as_ref()
-                .filter(|_| removal.covers(name, owner))
-            {
-                dots.extend(Plan::decode(plan).map(|it| it.refused));
-            }
-        }
-        dots
+    /// Implements [`Storage::plans`](crate::driver::io::Storage::plans).
+    pub fn plans(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Plan> {
+        let removals = self.removals();
+        let own = removals
+            .iter()
+            .filter(|it| it.plan.is_some() && it.covers(name, owner));
+        own.filter_map(|it| Plan::decode(it.plan.as_ref()?).ok())
+            .collect()
     }
 
     /// Writes a [replacement](crate::driver::io::Storage::replace_copy). Returns its entry of the removal log, or `None` if the copy

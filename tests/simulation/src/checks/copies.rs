@@ -31,7 +31,7 @@ impl World {
                     usize::from(matches!(change.edit, Edit::Repair));
                 self.monitor.tally.guest_edits += usize::from(user == User::Guest);
                 self.watch_edit(device, user, &name, change.last);
-                self.monitor.note_letter(device, user, &name, &change);
+                self.note_letter(device, user, &name, &change);
                 let entry = Entry {
                     user: Some(user),
                     change,
@@ -44,6 +44,9 @@ impl World {
                 if survivors.contains(dot) {
                     self.report_on(Kind::DotReused, device, &name);
                 }
+            }
+            Effect::Replacing(id, user, name, changes) => {
+                self.monitor.replacing.push((id, user, name, changes))
             }
             Effect::Replayed(user, name, changes) => self.on_replayed(device, user, &name, changes),
             Effect::Reached(name, shown) => {

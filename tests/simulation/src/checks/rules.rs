@@ -50,25 +50,6 @@ fn inserts(changes: &Value, letter: char) -> bool {
 }
 
 impl Monitor {
-    pub(super) fn note_letter(
-        &mut self,
-        device: usize,
-        user: User,
-        name: &DocumentName,
-        change: &Change,
-    ) {
-        let letter = change
-            .letter()
-            .filter(|_| self.setup.has_rules && user != User::Guest);
-        self.written.extend(letter.map(|letter| Written {
-            device,
-            user,
-            name: name.clone(),
-            letter,
-            is_stored: false,
-        }));
-    }
-
     /// Excuses the insertions that a device has only in memory, because of a fault.
     pub(super) fn forget_unstored_letters(&mut self, device: usize) {
         self.written
@@ -84,6 +65,29 @@ impl Monitor {
 }
 
 impl World {
+    /// Records an insertion, unless its page has just ended or its copy was just destroyed.
+    pub(super) fn note_letter(
+        &mut self,
+        device: usize,
+        user: User,
+        name: &DocumentName,
+        change: &Change,
+    ) {
+        let (monitor, disk) = (&mut self.monitor, &self.devices[device].host.disk);
+        let is_owed = monitor.setup.has_rules
+            && user != User::Guest
+            && self.devices[device].shell().is_some()
+            && !(disk.has_new_removals() && monitor.tally.removals > 0);
+        let letter = change.letter().filter(|_| is_owed);
+        monitor.written.extend(letter.map(|letter| Written {
+            device,
+            user,
+            name: name.clone(),
+            letter,
+            is_stored: false,
+        }));
+    }
+
     pub(super) fn on_replayed(
         &mut self,
         device: usize,
@@ -111,6 +115,23 @@ impl World {
                     change,
                 },
             );
+        }
+    }
+
+    /// Records the changes of the replacements that a device's disk has committed.
+    pub(crate) fn note_replacements(&mut self, device: usize) {
+        for (id, user, name, changes) in std::mem::take(&mut self.monitor.replacing) {
+            if self.devices[device]
+                .host
+                .disk
+                .contents()
+                .plans
+                .contains(&id)
+            {
+                self.on_replayed(device, user, &name, changes);
+            } else {
+                self.monitor.replacing.push((id, user, name, changes));
+            }
         }
     }
 
@@ -160,6 +181,9 @@ impl World {
             let mut kept = self.server_of(device).holds.of(&name);
             kept.merge(&disk.version(user, &name));
             let accepted = self.monitor.ledger.count(&name, &kept, letter);
+            self.log(format_args!(
+                "{letter:?} in {name} is listed {listed} and accepted {accepted} times"
+            ));
             self.monitor.tally.refusals += listed;
             // A letter that is removed again before its upload leaves no trace.
             if listed + accepted == 0 && !self.monitor.ledger.removes(&name, letter) {

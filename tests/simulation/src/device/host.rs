@@ -64,7 +64,9 @@ pub(crate) enum Effect {
     /// The app's `saved()` has confirmed that a relay has this file.
     FileSaved(FileId),
     Changed(User, DocumentName, Change),
-    /// A commit is being set aside, and these changes are written again.
+    /// A replacement with this [entry](driftwood_client_core::refused::Plan::entry) has begun. It writes these changes again if it commits.
+    Replacing(u64, User, DocumentName, Vec<Change>),
+    /// An open document has moved to a replaced copy, and writes these changes again.
     Replayed(User, DocumentName, Vec<Change>),
     /// The document reached this version.
     Reached(DocumentName, Shown),

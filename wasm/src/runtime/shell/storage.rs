@@ -9,7 +9,7 @@ use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::StorageEvent;
 use driftwood_client_core::driver::io::{self, Content as _, Found, OutboxRow, Record, Storage};
 use driftwood_client_core::identity::Trust;
-use driftwood_client_core::refused::{NewCopy, StoredCommits};
+use driftwood_client_core::refused::{NewCopy, Plan, StoredCommits};
 use driftwood_client_core::storage::backend::Lock;
 use driftwood_client_core::storage::compaction::{KnownRecords, is_plain};
 use driftwood_client_core::storage::copy::StoredCopy;
@@ -22,7 +22,7 @@ use driftwood_client_core::storage::view::View;
 use driftwood_client_core::storage::{
     adoption, comparison, destination, grants, inventory, listing, loading, provenance,
 };
-use driftwood_crdt::{Dot, ReplicaId, VersionVector};
+use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
@@ -364,9 +364,8 @@ impl Storage for Client {
         Ok(true)
     }
 
-    fn refused_dots(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Dot> {
-        self.store()
-            .map_or_default(|it| it.refused_dots(name, owner))
+    fn plans(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Plan> {
+        self.store().map_or_default(|it| it.plans(name, owner))
     }
 
     async fn read_refused(&self, user: Owner) -> Result<Vec<(DocumentName, Vec<u8>)>, Failure> {

@@ -8,7 +8,7 @@ use driftwood_client_core::ComparisonState;
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::io::{self, Found, OutboxRow, Record};
 use driftwood_client_core::driver::{Owner, StorageEvent};
-use driftwood_client_core::refused::{NewCopy, StoredCommits};
+use driftwood_client_core::refused::{NewCopy, Plan, StoredCommits};
 use driftwood_client_core::storage::backend::Lock;
 use driftwood_client_core::storage::compaction::{KnownRecords, is_plain};
 use driftwood_client_core::storage::copy::StoredCopy;
@@ -21,7 +21,7 @@ use driftwood_client_core::storage::view::View;
 use driftwood_client_core::storage::{
     adoption, comparison, copy, inventory, listing, loading, provenance,
 };
-use driftwood_crdt::{Delta, Dot, ReplicaId, VersionVector};
+use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, KeyUse};
 
@@ -130,7 +130,10 @@ impl Client {
     fn as_seen_by_driver(&self, name: &DocumentName, mut copy: Copy) -> Copy {
         if self.profile == Profile::Native {
             let cached = self.cached_acks.borrow().get(name).cloned();
-            let salt = copy.metadata.as_ref().map_or(0, |it| it.1);
+            let plans = self
+                .store()
+                .map_or_default(|it| it.plans(name, self.user().owner()));
+            let salt = plans.last().map_or(0, |it| it.entry);
             copy.metadata = Some((cached.unwrap_or_else(|| copy.acks()), salt));
             copy.owner = None;
         }
@@ -321,7 +324,12 @@ impl io::Storage for Client {
         let changes = deltas
             .flat_map(|it| content::replayed(&mut doc, &it))
             .collect();
-        (self.host().effects).push(Effect::Replayed(user, copy.name.clone(), changes));
+        (self.host().effects).push(Effect::Replacing(
+            copy.plan.entry,
+            user,
+            copy.name.clone(),
+            changes,
+        ));
         copy.owner = user.owner().map(Into::into);
         let format = format_of(&copy.name);
         let Some(removal) = store.replace_copy(copy, format).await? else {
@@ -333,9 +341,8 @@ impl io::Storage for Client {
         Ok(true)
     }
 
-    fn refused_dots(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Dot> {
-        self.store()
-            .map_or_default(|it| it.refused_dots(name, owner))
+    fn plans(&self, name: &DocumentName, owner: Option<&str>) -> Vec<Plan> {
+        self.store().map_or_default(|it| it.plans(name, owner))
     }
 
     async fn read_refused(&self, user: Owner) -> Result<Vec<(DocumentName, Vec<u8>)>, Failure> {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use driftwood_client_core::Acks;
 use driftwood_client_core::account::Destination;
-use driftwood_client_core::refused::{BLOCKED, Entry};
+use driftwood_client_core::refused::{BLOCKED, Entry, Plan};
 use driftwood_client_core::storage::copy::{self, Head};
 use driftwood_client_core::storage::database::{Database, Freshness};
 use driftwood_client_core::storage::layout::{CopyId, EXPIRED, JOURNALS};
@@ -74,6 +74,8 @@ pub(crate) struct Contents {
     pub(crate) copies: BTreeMap<(User, DocumentName), Rc<StoredCopy>>,
     /// The length of the removal log.
     pub(super) removals: usize,
+    /// The [entry](Plan::entry) of each replacement in it.
+    pub(crate) plans: Vec<u64>,
     listings: OnceCell<Vec<Listing>>,
     unsent: [OnceCell<Vec<DocumentName>>; OWNERS.len()],
     connection: Rc<Connection>,
@@ -88,6 +90,7 @@ impl Contents {
         let mut contents = Self {
             copies: BTreeMap::new(),
             removals: 0,
+            plans: Vec::new(),
             listings: OnceCell::new(),
             unsent: Default::default(),
             database: Database::new(Box::new(rows), connection.clone()),
@@ -95,7 +98,11 @@ impl Contents {
         };
         let migrated = contents.connection.block_on(contents.database.migrate());
         migrated.expect("the rows can be migrated");
-        contents.removals = contents.query(|view| removal::read_log(view, 0).len());
+        let log = contents.query(|view| removal::read_log(view, 0));
+        let plans = log
+            .iter()
+            .filter_map(|it| Plan::decode(it.1.plan.as_ref()?).ok());
+        (contents.removals, contents.plans) = (log.len(), plans.map(|it| it.entry).collect());
         for (key, mut copy) in contents.query(read_copies) {
             let same = previous.and_then(|it| it.copies.get(&key));
             copy.version = match same.filter(|it| it.records == copy.records) {
