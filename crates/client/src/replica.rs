@@ -1,7 +1,7 @@
 //! The in-memory copy of a document, shared by its handles and the engine.
 //!
 //! The engine never holds the lock while it waits for the data folder or an fsync, so reads and edits stay fast. They
-//! wait longer only while a refusal replaces the content.
+//! wait longer only while a refusal replaces the content, or its retry is stored.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -63,7 +63,7 @@ pub(crate) struct Replica {
     /// The deltas that the stored journal lacks. `None` unless the app has opened the journal.
     pub(crate) journal: Option<Backlog>,
     pub(crate) unconfirmed: Unconfirmed,
-    /// Whether the engine is replacing the content, which takes several steps.
+    /// Whether the engine is replacing the content or retrying refused work. Both take several steps.
     pub(crate) is_paused: bool,
 }
 

@@ -77,6 +77,8 @@ pub(super) struct Entry {
     pub(super) salt: u64,
     /// The copy that has replaced this one, while the driver moves the document there.
     successor: Option<Box<Successor>>,
+    /// Whether the driver is merging the unstored commits that it has rewritten for a new copy.
+    pub(super) is_replaying: bool,
     pending: Vec<Record>,
     /// Whether `pending` has a remote delta. Those are stored unchanged, because they may carry tombstones that a combined delta
     /// would omit.
@@ -389,6 +391,7 @@ impl Cache {
         *old = Entry {
             replica: old.replica.take(),
             received: old.received,
+            is_replaying: true,
             ..entry
         };
         if let Some(changes) = self.refused.get_mut(name) {
@@ -598,8 +601,7 @@ impl Cache {
             entry.restores_tombstones |= refusal.code == ErrorCode::NeedSkeleton;
             refusal
         })?;
-        // While a document moves to a new copy, the driver merges only its own replayed commits.
-        let is_replayed = replica.is_paused;
+        let is_replayed = entry.is_replaying;
         if !is_replayed {
             entry.has_remote = true;
             entry.has_first_download |= is_first_download;

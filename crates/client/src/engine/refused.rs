@@ -7,7 +7,7 @@ use driftwood_sync::{DocumentName, Level};
 use super::{Engine, RunningTask};
 use crate::error::{Error, Result};
 use crate::refused::RefusedWork;
-use crate::replica::Unconfirmed;
+use crate::replica::{SharedReplica, Unconfirmed};
 
 /// The documents whose refused work is listed.
 pub(crate) enum Listed {
@@ -55,7 +55,11 @@ impl Engine {
         let (shell, replica) = (self.shell.clone(), self.loaded(&name));
         Ok(RunningTask::spawn(&self.shell.tasks, async move |_| {
             match decision {
-                Decision::Retry => shell.retry_refused(&name, id).await?,
+                Decision::Retry => {
+                    // A retry needs an unused replica ID, and another thread's edit would use it first. It never waits for the relay.
+                    let _pause = replica.as_ref().map(SharedReplica::pause);
+                    shell.retry_refused(&name, id).await?;
+                }
                 Decision::Drop => shell.drop_refused(&name, id).await?,
                 Decision::SetAside => _ = shell.set_aside_blocked(&name).await?,
             }

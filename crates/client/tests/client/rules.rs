@@ -2,6 +2,9 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use driftwood_client::crdt::Doc;
@@ -265,6 +268,35 @@ fn two_repos_on_one_folder_lose_and_double_no_edit_during_a_refusal() -> Result<
         let counts = ['a', 'b'].map(|letter| text.matches(letter).count());
         assert_eq!((&*author, counts), ("ada", [typed; 2]));
         assert_eq!(body(&doc), text);
+        only_entry(&repo).await.map(drop)
+    })
+}
+
+#[test]
+fn another_thread_can_edit_during_a_refusal_and_a_retry() -> Result<()> {
+    run(async |dir| {
+        let relay = start(dir).await?;
+        let repo = relay.repo("a").await?;
+        let (doc, mut events) = (repo.doc("trip").await?, repo.events());
+        let (stop, stopped) = mpsc::channel::<()>();
+        let typist = thread::spawn({
+            let doc = doc.clone();
+            move || {
+                let pause = || stopped.recv_timeout(Duration::from_millis(1));
+                let keys =
+                    (0..2_000).take_while(|_| pause() == Err(mpsc::RecvTimeoutError::Timeout));
+                keys.map(|_| prepend(&doc, "x"))
+                    .collect::<Result<Vec<()>, _>>()
+            }
+        });
+        set(&doc, "author", "eve")?;
+        receive(&mut events, |it| matches!(it, Event::Refused(_))).await;
+        only_entry(&repo).await?.retry().await?;
+        receive(&mut events, |it| matches!(it, Event::Refused(_))).await;
+        drop(stop);
+        let typed = typist.join().expect("no panic")?.len();
+        repo.synced().await?;
+        assert_eq!(on_relay(&relay).await?, by("ada", &"x".repeat(typed)));
         only_entry(&repo).await.map(drop)
     })
 }

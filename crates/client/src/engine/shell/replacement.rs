@@ -51,6 +51,7 @@ impl Shell {
         if self.cache.borrow_mut().restart(name).is_some() {
             self.report(Report::Failed(name.clone(), Error::Closed));
         }
+        self.cache.borrow_mut().entry(name)?.is_replaying = false;
         let unconfirmed = &mut shared.lock().unconfirmed;
         let refusal = unconfirmed.dots().find_map(|it| document.locate(it).err());
         if refusal.is_some() {
