@@ -434,7 +434,14 @@ impl<S: Shell> Document<S> {
             self.progress().acks.clone(),
         );
         let (mut replayed, mut plan) = (Vec::new(), Vec::new());
+        let mut known = old.version().clone();
         let (work, (skipped, action)) = if extent == Extent::Commit {
+            // Another thread may have edited since the commits were read. Such an edit is replayed later, as an unstored one.
+            let mut covered = base.version().clone();
+            for commit in commits {
+                covered.merge(&commit.to);
+            }
+            known = within(&known, &covered);
             let rebuilt = replay((old, base), commits, refused, time_ms);
             (replayed, plan) = (rebuilt.commits, rebuilt.replay.encode());
             (rebuilt.work, rebuilt.skipped)
@@ -480,7 +487,7 @@ impl<S: Shell> Document<S> {
             ),
             plan: Plan {
                 refused,
-                known: old.version().clone(),
+                known,
                 entry: id,
                 code,
                 replay: plan,
