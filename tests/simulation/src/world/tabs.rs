@@ -54,9 +54,13 @@ impl World {
         if self.monitor.setup(index).profile == Profile::Native {
             return;
         }
-        let edited = self.versions_to_store(index);
+        let replacements = |world: &Self| world.devices[index].host.disk.contents().plans.len();
+        let (edited, before) = (self.versions_to_store(index), replacements(self));
         self.devices[index].leave_page(cached_ms.map(|ms| self.now + ms));
-        self.check_stored(index, edited);
+        // A replacement renumbers the edits. `check_rules` follows them.
+        if replacements(self) == before {
+            self.check_stored(index, edited);
+        }
         if cached_ms.is_none() {
             self.monitor.reloaded(index);
         }
