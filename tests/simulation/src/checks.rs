@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_client_core::attachments::{FileId, FileState};
 use driftwood_crdt::{Dot, VersionVector};
-use driftwood_sync::{DocumentName, LinkId};
+use driftwood_sync::{DocumentName, LinkId, Time};
 
 use self::purges::Purge;
 use self::removals::Removed;
@@ -46,8 +46,8 @@ struct Watch {
     stale_link: Option<LinkId>,
     /// The relay's document versions when the connection began.
     held_at_connection: Versions,
-    /// For each document that is being opened without content: the connection and the relay's version when the call was made.
-    opening: BTreeMap<DocumentName, (Option<LinkId>, VersionVector)>,
+    /// For each call that opens a document without content: the connection and the relay's version when the call was made.
+    opening: BTreeMap<(DocumentName, Time), (Option<LinkId>, VersionVector)>,
     /// For each document whose `saved()` waits only for an acknowledgement: since when, and for which changes.
     unacknowledged: BTreeMap<DocumentName, (u64, VersionVector)>,
     /// For each document with a journal: the versions that it reached.

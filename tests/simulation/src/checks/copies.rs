@@ -61,8 +61,8 @@ impl World {
                 }
             }
             Effect::Updated { name, was_hidden } => self.check_update(device, &name, was_hidden),
-            Effect::Opening(name) => self.note_opening(device, name),
-            Effect::Loaded(name, version) => self.check_loaded(device, &name, &version),
+            Effect::Opening(call) => self.note_opening(device, call),
+            Effect::Loaded(call, version) => self.check_loaded(device, &call, &version),
             Effect::OpenedBehind(name) => self.report_on(Kind::OpenedBehind, device, &name),
             Effect::OutOfOrder(name) => self.report_on(Kind::OutOfOrder, device, &name),
             Effect::SkippedDownload(name) => self.report_on(Kind::SkippedDownload, device, &name),

@@ -1,14 +1,14 @@
 //! Checks that a document which `open` reports as loaded has all that its relay had when the call was made.
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, Time};
 
 use crate::violation::Kind;
 use crate::world::World;
 
 impl World {
     /// Notes what the relay has when an app opens a document of which its device has no content.
-    pub(super) fn note_opening(&mut self, index: usize, name: DocumentName) {
+    pub(super) fn note_opening(&mut self, index: usize, (name, time): (DocumentName, Time)) {
         let mut held = self.server_of(index).holds.of(&name);
         let host = &self.devices[index].host;
         let stored = host.disk.version(host.user, &name);
@@ -18,18 +18,18 @@ impl World {
             held = both.collect();
         }
         let link = self.devices[index].link();
-        (self.monitor.watches[index].opening).insert(name, (link, held));
+        (self.monitor.watches[index].opening).insert((name, time), (link, held));
     }
 
     /// Checks the version with which that call has resolved.
     pub(super) fn check_loaded(
         &mut self,
         index: usize,
-        name: &DocumentName,
+        call @ (name, _): &(DocumentName, Time),
         version: &VersionVector,
     ) {
         let watch = &mut self.monitor.watches[index];
-        let Some((link, mut due)) = watch.opening.remove(name) else {
+        let Some((link, mut due)) = watch.opening.remove(call) else {
             return;
         };
         if link != self.devices[index].link() {

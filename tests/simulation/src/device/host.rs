@@ -51,10 +51,10 @@ pub(crate) enum Effect {
     MergedInBatch,
     /// The app has opened a document, and lacks changes that the client had just before.
     OpenedBehind(DocumentName),
-    /// The app has called `open()` for a document of which the device has no content.
-    Opening(DocumentName),
+    /// The app has called `open()` for a document of which the device has no content. The time tells overlapping calls apart.
+    Opening((DocumentName, Time)),
     /// That call has resolved with a loaded document at this version.
-    Loaded(DocumentName, VersionVector),
+    Loaded((DocumentName, Time), VersionVector),
     /// A client has started only to upload the outbox.
     Restarted,
     /// A document that had worked in memory is stored now.

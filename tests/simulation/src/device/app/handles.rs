@@ -68,7 +68,10 @@ impl Content {
     pub(super) async fn wait_for_content(self: Rc<Self>) {
         let (client, name) = (&self.client, &self.name);
         let (was_loaded, start) = (self.status().loaded, client.now());
-        client.host().effects.push(Effect::Opening(name.clone()));
+        client
+            .host()
+            .effects
+            .push(Effect::Opening((name.clone(), start)));
         if self.needs_download() {
             self.download(&|| false).await;
         }
@@ -81,7 +84,7 @@ impl Content {
             status.loaded && status.state != State::Local
         };
         if is_loaded && self.is_open() {
-            let effect = Effect::Loaded(name.clone(), self.version().clone());
+            let effect = Effect::Loaded((name.clone(), start), self.version().clone());
             client.host().effects.push(effect);
         }
     }
