@@ -121,6 +121,8 @@ pub struct Driver<S: Shell> {
     unverified: RefCell<Option<Login>>,
     /// The document and the refusal of each commit that was set aside since the client started.
     set_aside: RefCell<Vec<(DocumentName, S::Error)>>,
+    /// The number of refusals that the app may know of, and whose entries are not queued yet.
+    unlisted_refusals: Cell<u32>,
     storage: StorageState<S>,
     lifetime: Lifetime,
     timers: Timers,
@@ -160,6 +162,7 @@ impl<S: Shell> Driver<S> {
             provenance: Provenance::default(),
             unverified: RefCell::default(),
             set_aside: RefCell::default(),
+            unlisted_refusals: Cell::new(0),
             storage: StorageState::default(),
             lifetime: Lifetime::default(),
             timers: Timers::default(),

@@ -63,6 +63,9 @@ pub enum Selection<'a> {
 impl<S: Shell> Driver<S> {
     /// Lists the current user's refused work, oldest first. It needs no relay.
     pub async fn refused(&self, selection: Selection<'_>) -> Result<Vec<RefusedWork>, S::Error> {
+        while self.unlisted_refusals.get() > 0 {
+            self.next_event().await;
+        }
         let mut all = Vec::<RefusedWork>::new();
         for (name, entry) in self.entries(selection).await? {
             let work = if entry.id == BLOCKED {
@@ -282,6 +285,7 @@ impl<S: Shell> Document<S> {
             work: self.progress().to_upload.encode(),
         };
         let document = self.content();
+        client.unlisted_refusals.update(|it| it + 1);
         // The driver is executing a command, so the content cannot be read yet.
         client.spawn(async move {
             let client = &document.client;
@@ -293,6 +297,8 @@ impl<S: Shell> Document<S> {
                 let work = RefusedWork::new(&document.name, &entry, &work);
                 client.on(HostEvent::Refused(&document.name, Some(&work)));
             }
+            client.unlisted_refusals.update(|it| it - 1);
+            client.activity.wake();
         });
     }
 

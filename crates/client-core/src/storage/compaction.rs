@@ -266,3 +266,21 @@ fn extended(format: Format, stored: &[u8], copy: &StoredCopy) -> Option<Vec<u8>>
     let journal = journal::load(payload, &deltas(format, &copy.records), &loaded.doc).ok()?;
     Some(format.encode(Kind::Journal, &journal.to_bytes()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_large_delta_does_not_force_a_compaction_of_unsent_commits() {
+        let with = |sizes: &[usize]| KnownRecords {
+            records: (sizes.iter().enumerate())
+                .map(|(index, size)| (format!("d{index}").into(), *size))
+                .collect(),
+            ..KnownRecords::default()
+        };
+        assert!(with(&[20, 5 << 20, 20]).may_await_upload());
+        assert!(!with(&[2 << 20, 5 << 20]).may_await_upload());
+        assert!(!with(&[20; RECORDS_PATIENT_MAX + 1]).may_await_upload());
+    }
+}
