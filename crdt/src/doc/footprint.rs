@@ -9,7 +9,7 @@ mod tests;
 use super::Doc;
 use super::read::{ItemRef, NodeRef};
 use crate::container::{Body, BodyPayload, DeltaPayload};
-use crate::model::{Deleted, Dot, DotRun, DotSet, Interval, Key, MergeError, Slot};
+use crate::model::{Deleted, Dot, DotRun, DotSet, Interval, Key, Kind, MergeError, Slot};
 use crate::model::{Value, VersionVector};
 use crate::replica::Delta;
 use crate::state::{ContainerId, DocState, EventLog, ROOT, Visible};
@@ -25,6 +25,9 @@ pub struct Footprint {
     /// The new values that a concurrent sibling outranks, each with the path at which it would show. A write inside an
     /// outranked container gives that container's whole value.
     pub outvoted: Vec<(Vec<Key>, Value)>,
+    /// The places of new content that a deletion hides, and that an undo of the deletion would show. Each comes with the kind of
+    /// the container that is written. For a map, the path includes the key.
+    pub hidden: Vec<(Vec<Key>, Kind)>,
 }
 
 /// The key and slot of a container and its ancestors, outermost first. Unlike a `ContainerId`, it outlasts a merge.
@@ -55,6 +58,8 @@ struct Trace {
     watched: BTreeMap<Place, Watch>,
     /// The new map values, each with its map and key.
     values: Vec<(Place, Key, Dot)>,
+    /// The containers other than maps that gain content.
+    filled: Vec<Place>,
     /// The hashes of the new markers for names, and whether a container has matched each.
     names: BTreeMap<u64, bool>,
     /// The elements that gain a marker.
@@ -141,6 +146,7 @@ impl Trace {
             }
             let BodyPayload::Map { values, children } = body else {
                 self.report(&place, None);
+                self.filled.push(place);
                 continue;
             };
             for item in values.iter().filter(|it| !seen.contains(it.sibling.dot)) {
@@ -255,13 +261,30 @@ impl Trace {
                 outvoted.push((keys(place, None), value));
             }
         }
+        let (mut hidden, containers) = (Vec::new(), &state.containers);
+        let mut note_hidden = |place: &Place, key: Option<Key>, kind: Option<Kind>| {
+            if let Some(id) = find(state, place).filter(|&id| containers.is_hidden(id)) {
+                hidden.push((keys(place, key), kind.unwrap_or(state.get(id).body.kind())));
+            }
+        };
+        for (place, _) in watched.iter().filter(|it| it.1.gains_link) {
+            note_hidden(place, None, Some(Kind::Map));
+        }
+        for place in &self.filled {
+            note_hidden(place, None, None);
+        }
         for (place, key, dot) in self.values {
+            note_hidden(&place, Some(key.clone()), None);
             if let Some(value) = losing_value(state, &place, &key, dot) {
                 outvoted.push((keys(&place, Some(key)), value.clone()));
             }
         }
         let paths = self.paths.into_iter().collect();
-        Footprint { paths, outvoted }
+        Footprint {
+            paths,
+            outvoted,
+            hidden,
+        }
     }
 
     /// Reports a container's key if the merge has changed more there than the places inside the container.

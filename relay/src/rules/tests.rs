@@ -342,3 +342,31 @@ fn a_value_that_loses_in_a_list_or_tree_must_pass_too() {
         assert_eq!(paths, Some(vec![path.to_owned()]));
     }
 }
+
+#[test]
+fn a_write_into_a_deleted_record_is_refused_if_a_rule_reads_it() {
+    let record =
+        json!({ "properties": { "approved": { "const": false }, "text": { "type": "string" } } });
+    let schema = json!({
+        "properties": { "tasks": { "additionalProperties": record }, "list": { "items": record } }
+    });
+    let plan = plan(WITH_SCHEMA, &schema);
+    let base = made(&|it| {
+        it.map("tasks").map("t").text("text").insert(0, "a")?;
+        it.list("list").insert_map(0)?.set("approved", false)
+    });
+    let deleted = edited(&base, 9, &|it| {
+        it.map("tasks").delete("t")?;
+        it.list("list").delete(0..1)
+    });
+    let paths = |change: Change<'_>| {
+        objection(&plan, &deleted, &edited(&base, 2, change)).map(|it| it.paths.join(" "))
+    };
+    let in_map = paths(&|it| it.map("tasks").map("t").set("approved", true));
+    assert_eq!(in_map.as_deref(), Some("tasks.t.approved"));
+    let in_list = paths(&|it| it.list("list").map(0)?.set("approved", true));
+    assert_eq!(in_list.as_deref(), Some("list.*.approved"));
+    assert_eq!(paths(&|it| it.map("tasks").map("t").set("note", 1)), None);
+    let typing = paths(&|it| it.map("tasks").map("t").text("text").insert(1, "b"));
+    assert_eq!(typing, None);
+}

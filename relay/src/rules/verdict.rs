@@ -18,6 +18,7 @@ use crate::util::json::from_value;
 /// A reason has at most this many paths, and this many bytes in its message and in each path.
 const PATHS_MAX: usize = 16;
 pub(super) const TEXT_BYTES_MAX: usize = 1_000;
+const DELETED_TARGET: &str = "This changes something that was deleted meanwhile.";
 
 /// The rules of one document.
 pub(crate) struct Plan {
@@ -126,6 +127,15 @@ impl Plan {
                 self.check_conditions(&change, &state)?;
                 self.check_schemas(&change, &state)?;
             }
+        }
+        // The relay no longer has the rest of a deleted record, so it cannot judge the state that an undo would show.
+        let unchecked = (footprint.hidden.iter())
+            .filter(|(path, kind)| !is_new && self.reads.is_affected(path, *kind))
+            .map(|it| paths::format(&it.0));
+        let paths = Vec::from_iter(unchecked.take(PATHS_MAX).collect::<BTreeSet<_>>());
+        if !paths.is_empty() {
+            let message = DELETED_TARGET.into();
+            return Err(Objection::Refused(shorten(Reason { message, paths })));
         }
         if let Some(after) = after {
             *view = Some(after);

@@ -67,6 +67,18 @@ impl Reads {
         }
     }
 
+    /// Whether a write at `path`, in a container of this kind, can change what is read.
+    pub(super) fn is_affected(&self, path: &[Key], kind: Kind) -> bool {
+        let reads = path.iter().try_fold(self, |reads, key| match key {
+            Key::Name(name) => reads.key(name),
+            Key::Element(_) => reads.others(),
+        });
+        reads.is_some_and(|it| match kind {
+            Kind::Map | Kind::Counter => true,
+            Kind::Text | Kind::List | Kind::Set | Kind::Tree => it.others().is_some(),
+        })
+    }
+
     /// The keys that are read by name.
     pub(super) fn names(&self) -> Vec<&str> {
         match self {
