@@ -9,7 +9,7 @@ use crate::doc::edit::tree::tree;
 use crate::doc::replay::Renumbering;
 use crate::doc::{CounterEdit, Doc, ListEdit, MapEdit, NodeEdit, SetEdit, TextEdit, TreeEdit};
 use crate::limits::Limit;
-use crate::model::{Dot, DotRun, EditError, Kind, MergeError, ReplicaId, Side};
+use crate::model::{Anchor, Dot, DotRun, EditError, Kind, MergeError, ReplicaId, Side};
 use crate::replica::Delta;
 use crate::sequence::Unit;
 use crate::state::{ROOT, Visible, check_key};
@@ -69,6 +69,43 @@ impl SetAside {
                 })?;
         }
         Ok(delta)
+    }
+
+    /// Moves the work's insertions behind those that a retry of earlier work has just made at the same place, under the ID `replica`.
+    /// Returns whether any has moved.
+    ///
+    /// Keystrokes that were refused one by one all follow the same character, so their retries would otherwise reverse them.
+    pub fn follow_retry(&mut self, doc: &Doc, replica: ReplicaId) -> bool {
+        let (state, mut has_moved) = (doc.inner.store(), false);
+        for step in self.steps.iter_mut().filter(|it| it.verb == Verb::Insert) {
+            let (left, id) = (step.anchors[0], state.containers.find(step.path.segments()));
+            let last_new = |start: Option<usize>, dot_at: &dyn Fn(usize) -> Option<Dot>| {
+                let dots = (start?..).map_while(dot_at);
+                dots.take_while(|it| it.replica == replica).last()
+            };
+            let last = match id.map(|id| &state.get(id).body) {
+                Some(Body::Text(text)) => last_new(text.resolve(left).map(|it| it.chars), &|it| {
+                    text.chars.dot_at(it)
+                }),
+                Some(Body::List(list)) => last_new(
+                    left.at.map_or(Some(0), |it| list.edge_of(it, Side::Right)),
+                    &|it| Some(list.get(it)?.0),
+                ),
+                Some(Body::Tree(tree)) => {
+                    let parent = step.anchors[1].at.filter(|&it| tree.shape().has(it));
+                    let siblings = tree.shape().children(parent);
+                    let after = |left| Some(siblings.iter().position(|&it| it == left)? + 1);
+                    last_new(left.at.map_or(Some(0), after), &|it| {
+                        siblings.get(it).copied()
+                    })
+                }
+                _ => None,
+            };
+            if last.is_some() {
+                (step.anchors[0], has_moved) = (Anchor::after(last), true);
+            }
+        }
+        has_moved
     }
 
     fn write(

@@ -85,6 +85,37 @@ fn a_retry_fails_inside_a_deleted_element_and_under_a_used_id() {
 }
 
 #[test]
+fn insertions_that_were_refused_one_by_one_are_retried_in_order() {
+    let append = |edit: &mut Edit<'_>, offset: usize, text: &'static str| {
+        type_at(offset, text)(edit);
+        edit.list("l").insert(offset, text).unwrap();
+        let node = edit.tree("o").create(None, offset).unwrap();
+        edit.tree("o").data(node).set("name", text).unwrap();
+    };
+    let refuse = |text: &&'static str| {
+        let mut client = Client::new(|edit| append(edit, 0, "a"));
+        client.commit(|edit| append(edit, 1, text));
+        client.rebuild()
+    };
+    let mut all: Vec<_> = ["b", "c", "d"].iter().map(refuse).collect();
+    let mut doc = all[0].doc.clone();
+    for id in [3, 4, 5].map(ReplicaId::new) {
+        let delta = all.remove(0).aside.retry(&doc, id, 30).unwrap();
+        doc.merge(&delta).unwrap();
+        for later in &mut all {
+            assert!(later.aside.follow_retry(&doc, id));
+        }
+    }
+    let shown = show(&doc.to_value());
+    assert!(
+        shown.contains("l:[a,b,c,d]") && shown.contains("t:abcd"),
+        "{shown}"
+    );
+    let names: String = shown.split("name:").skip(1).map(|it| &it[..1]).collect();
+    assert_eq!(names, "abcd");
+}
+
+#[test]
 fn a_retry_gives_new_nodes_ids_that_values_follow() {
     let mut client = Client::new(set("k", "old"));
     let node = client.commit(|edit| edit.tree("tree").create(None, 0).unwrap());
