@@ -46,7 +46,7 @@ impl World {
                 }
             }
             Effect::Replacing(id, user, name, changes) => {
-                self.monitor.replacing.push((id, user, name, changes))
+                self.monitor.replacing.push((id, user, name, changes));
             }
             Effect::Replayed(user, name, changes) => self.on_replayed(device, user, &name, changes),
             Effect::Reached(name, shown) => {

@@ -61,8 +61,10 @@ impl io::Content<Client> for Content {
         Ok(())
     }
 
-    fn change(&self, _: MakeChange<'_, Failure>) -> Result<bool, Failure> {
-        unreachable!("the owner makes all changes with `edit`")
+    fn change(&self, make: MakeChange<'_, Failure>) -> Result<bool, Failure> {
+        let delta = make(&self.doc.borrow())?;
+        assert!(delta.is_none(), "the owner makes all changes with `edit`");
+        Ok(false)
     }
 
     fn export(&self, since: &VersionVector, anchors: &[Dot]) -> (VersionVector, Vec<Arc<[u8]>>) {
