@@ -3,6 +3,7 @@
 
 pub(crate) mod client;
 pub(crate) mod document;
+pub(crate) mod refused;
 pub(crate) mod shell;
 pub(crate) mod status;
 pub(crate) mod workspace;

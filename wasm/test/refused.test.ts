@@ -62,7 +62,10 @@ const WITHOUT_SECOND = {
 
 async function issues(options: OpenOptions): Promise<Workspace> {
   const all = await workspace("issues/", { ...options, keep: "opened" });
-  onTestFinished(() => all.close());
+  onTestFinished(async () => {
+    for (const entry of await all.refused()) if (!entry.applied) await entry.drop();
+    await all.close();
+  });
   return all;
 }
 
@@ -98,7 +101,11 @@ describe.each(Object.entries(STORAGES))("%s", (_, storage) => {
 
     await meta.set("title", "Booked").saved("relay");
     ben.offline(true);
-    await ben.close();
+    const closing = await ben.close().then(
+      () => "closed",
+      (error) => error.code,
+    );
+    expect(closing).toBe(options.storage === "memory" ? "UNSENT_CHANGES" : "closed");
     const listed = await refused(options);
     expect(listed).toMatchObject([{ ...entry, changes: events[0]!.changes }]);
     await listed[0]!.drop();
@@ -125,6 +132,21 @@ describe.each(Object.entries(STORAGES))("%s", (_, storage) => {
     expect([(await content(ada.name))["body"], await ben.refused()]).toEqual(["STEPAM!", []]);
     expect(lists).toContain(1);
     await expect.poll(() => lists.at(-1)).toBe(0);
+  });
+
+  test("keystrokes that were refused one by one are retried once, and in order", async () => {
+    const ada = await issue();
+    await ada.text("body").insert(0, "SPA").saved("relay");
+    const ben = await opened(ada.name, device("ben", storage()));
+    for (const typed of ["M1", "M2", "M3"]) {
+      await expect(ben.text("body").insert(3, typed).saved("relay")).rejects.toMatchObject({ message: "No spam." });
+    }
+    await ben.text("body").insert(1, "TE").saved("relay");
+    const entries = await ben.refused();
+    const results = await Promise.allSettled([...entries, entries[0]!].map((entry) => entry.retry()));
+    expect(results.map((result) => result.status)).toEqual(["fulfilled", "fulfilled", "fulfilled", "rejected"]);
+    await ben.saved("relay");
+    expect((await content(ada.name))["body"]).toBe("STEPAM1M2M3");
   });
 
   test("a refused creation leaves the workspace's list, and a refused deletion returns to it", async () => {
@@ -163,6 +185,21 @@ describe.each(Object.entries(STORAGES))("%s", (_, storage) => {
     await wipe({ ...options, discardUnsent: true });
     expect(await refused(options)).toEqual([]);
   });
+});
+
+test("without storage, closing fails if the last edit is refused", async () => {
+  const ada = await issue();
+  const options = device("ben", { storage: "memory" });
+  const error = { code: "UNSENT_CHANGES", message: expect.stringContaining(AUTHOR_REFUSAL.message) };
+  const ben = await open(ada.name, options);
+  ben.map("meta").set("author", "ben");
+  await expect(ben.close()).rejects.toMatchObject(error);
+  await (await refused(options))[0]!.drop();
+
+  const all = await workspace("issues/", { ...options, keep: "opened" });
+  await all.update([ada.name], (doc) => doc.map("meta").set("author", "ben"));
+  await expect(all.close()).rejects.toMatchObject(error);
+  await (await refused(options))[0]!.drop();
 });
 
 test("the work of a closed document is retried through its namespace, with nothing open", async () => {

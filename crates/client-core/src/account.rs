@@ -3,6 +3,11 @@
 //! Each user has their own copy of a document. A copy that was made without a login, a *guest copy*, passes to the first
 //! user who opens it. No change ever moves from one user's copy to another's.
 
+use std::rc::Rc;
+
+/// The user that a stored copy belongs to: the `sub` of a token, or `None` for a guest.
+pub type Owner = Option<Rc<str>>;
+
 /// What becomes of an open copy when it is about to exchange changes on behalf of a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handover {

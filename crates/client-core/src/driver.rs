@@ -85,13 +85,14 @@ pub use self::removal::{Removal, RemovalKind};
 pub use self::restart::Restart;
 pub use self::retained::Process;
 pub(crate) use self::setup::hash_of;
-pub use self::setup::{Login, Owner, Setup, fingerprint};
+pub use self::setup::{Login, Setup, fingerprint};
 pub use self::tasks::Tasks;
 use self::timers::Timers;
 pub use self::verification::Verdict;
 pub use self::workspace::{
     Backlog, Download, DownloadResult, Editor, LoadDraft, SyncState, SyncWait, Task, Workspace,
 };
+pub use crate::account::Owner;
 use crate::activity::Activity;
 use crate::client::Core;
 use crate::command::Command;
@@ -123,6 +124,8 @@ pub struct Driver<S: Shell> {
     set_aside: RefCell<Vec<(DocumentName, S::Error)>>,
     /// The number of refusals that the app may know of, and whose entries are not queued yet.
     unlisted_refusals: Cell<u32>,
+    /// The numbers of retries and drops that the app has asked for, and that have finished.
+    decisions: (Cell<u64>, Cell<u64>),
     storage: StorageState<S>,
     lifetime: Lifetime,
     timers: Timers,
@@ -163,6 +166,7 @@ impl<S: Shell> Driver<S> {
             unverified: RefCell::default(),
             set_aside: RefCell::default(),
             unlisted_refusals: Cell::new(0),
+            decisions: Default::default(),
             storage: StorageState::default(),
             lifetime: Lifetime::default(),
             timers: Timers::default(),

@@ -10,9 +10,7 @@ use driftwood_crdt::{
 use driftwood_sync::deletion::{self, Content};
 use driftwood_sync::{DocumentName, ErrorCode, Reason};
 
-use crate::account::Destination;
-use crate::driver::Owner;
-use crate::driver::io::StoredCopy;
+use crate::account::{Destination, Owner};
 use crate::progress::Acks;
 
 /// The ID of the entry for changes that are still in their document. A document has at most one.
@@ -195,18 +193,6 @@ impl NewCopy {
         entry.work = work.encode();
         Some(entry.encode())
     }
-}
-
-/// A copy as it is stored after one or more replacements.
-pub struct Replacement<R> {
-    /// The document.
-    pub name: DocumentName,
-    /// The copy.
-    pub copy: StoredCopy<R>,
-    /// The encoded [plans](Plan), oldest first.
-    pub plans: Vec<Rc<[u8]>>,
-    /// The copy's encoded [entries](Entry).
-    pub entries: Vec<Vec<u8>>,
 }
 
 /// The records of a stored copy, in any order.

@@ -142,6 +142,11 @@ pub enum Error {
     /// An entry of refused work no longer exists.
     #[error("that refused work of `{0}` was already retried or dropped; list the entries again")]
     NoRefusedWork(DocumentName),
+    /// Refused work cannot be retried, because it writes in a list element or tree node that the document lacks.
+    #[error(
+        "that refused work changes a part of `{0}` that was deleted; copy what you need, and discard it"
+    )]
+    RetryInDeleted(DocumentName),
     /// Refused work stays in its document, because the relay has not sent its own state of it.
     #[error("cannot take the refused work out of `{0}` without the relay; connect and try again")]
     NotSetAside(DocumentName),
@@ -254,6 +259,7 @@ impl From<driver::Error<Self>> for Error {
             }),
             E::SetAside(code, message) => Self::Refused { code, message },
             E::NoRefusedWork(name) => Self::NoRefusedWork(name),
+            E::RetryInDeleted(name) => Self::RetryInDeleted(name),
             E::NotSetAside(name) => Self::NotSetAside(name),
             E::Unreadable(cause)
             | E::OutboxUnreadable(cause)

@@ -1,6 +1,5 @@
 //! The work that relays have refused; see `ts/refused.ts`.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 
 use driftwood_client_core::driver::{self, RefusedWork};
@@ -13,11 +12,8 @@ use crate::bindings::document::document_name;
 use crate::platform::error::Failure;
 use crate::platform::{convert, host};
 use crate::runtime::client::Client;
+use crate::runtime::refused;
 use crate::setup::Selection;
-
-thread_local! {
-    static LISTENER: RefCell<Option<Function>> = const { RefCell::new(None) };
-}
 
 /// An entry as a plain object; see `RawRefused` in `ts/core.d.ts`.
 #[derive(serde::Serialize)]
@@ -52,19 +48,10 @@ fn to_js(work: &RefusedWork) -> JsValue {
 /// entry, if there is one. The listener must not call the module.
 #[wasm_bindgen(js_name = onRefused)]
 pub fn on_refused(listener: Function) {
-    LISTENER.set(Some(listener));
-}
-
-pub(crate) fn tell(client: &Client, name: &str, work: Option<&RefusedWork>) {
-    if let Some(listener) = LISTENER.with_borrow(Clone::clone) {
-        let work = work.map_or_default(to_js);
-        let _ = listener.call3(
-            &JsValue::UNDEFINED,
-            &RawClient::of(client),
-            &name.into(),
-            &work,
-        );
-    }
+    refused::listen(Rc::new(move |client, name, work| {
+        let (client, work) = (RawClient::of(client), work.map_or_default(to_js));
+        let _ = listener.call3(&JsValue::UNDEFINED, &client, &name.into(), &work);
+    }));
 }
 
 /// Resolves to the [`RawClient`] for some options, which is started if necessary. The caller must release it.

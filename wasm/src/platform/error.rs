@@ -256,6 +256,10 @@ impl From<driver::Error<Self>> for Failure {
                 "INVALID_ARGUMENT",
                 "this refused work was already retried or dropped",
             ),
+            E::RetryInDeleted(_) => (
+                "DELETED",
+                "this refused work changes a list element or tree node that was deleted; copy what you need from its `changes`, and drop it",
+            ),
             E::NotSetAside(name) => {
                 let message = format!(
                     "the refused work stays in \"{name}\", because taking it out needs a relay connection"

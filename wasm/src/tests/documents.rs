@@ -15,14 +15,14 @@ async fn an_edit_is_visible_immediately_and_survives_a_reload() {
     let mark = write(&document, "Hello");
     assert_eq!(body(&document), "Hello");
     assert!(
-        !document.is_saved(Level::Local, mark),
+        !document.is_saved(Level::Local, mark).unwrap(),
         "nothing is reported before it is durable"
     );
     until("the journal is stored", || {
-        document.is_saved(Level::Local, mark)
+        document.is_saved(Level::Local, mark).unwrap()
     })
     .await;
-    assert!(!document.is_saved(Level::Relay, mark));
+    assert!(!document.is_saved(Level::Relay, mark).unwrap());
     let replica = document.replica();
     let leased = document.client.leased_id().expect("an ID is leased");
     close(&document).await;
@@ -294,7 +294,7 @@ async fn an_in_memory_document_is_neither_stored_nor_reported_as_saved() {
         .expect("opening succeeds");
     let mark = write(&document, "a");
     sleep(100.0).await;
-    assert!(!document.is_saved(Level::Local, mark));
+    assert!(!document.is_saved(Level::Local, mark).unwrap());
     assert!(document.unsaved(Level::Local) > 0);
     close(&document).await;
     assert!(records(&name).await.is_empty());

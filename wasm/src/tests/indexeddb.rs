@@ -142,6 +142,7 @@ async fn new_store(name: &str) -> (Rc<Store>, Rc<RefCell<Vec<String>>>) {
                 StoreEvent::Cleared(_) => "cleared".to_owned(),
                 StoreEvent::Damaged(_) => "damaged".to_owned(),
                 StoreEvent::Emptied => "emptied".to_owned(),
+                StoreEvent::Replaced(_) => "replaced".to_owned(),
             });
         })
     });

@@ -104,7 +104,9 @@ async fn an_edit_right_after_resuming_uses_a_temporary_replica_id() {
     write(&document, "c");
     stored(&document).await;
     assert!(
-        document.is_saved(driftwood_sync::Level::Local, mark),
+        document
+            .is_saved(driftwood_sync::Level::Local, mark)
+            .unwrap(),
         "an edit's receipt stays valid after the replica ID changes"
     );
     assert_eq!(body(&document), "cba");

@@ -37,6 +37,8 @@ pub enum Error<E> {
     SetAside(ErrorCode, String),
     /// The document has no refused work with that ID. It was retried or dropped meanwhile.
     NoRefusedWork(DocumentName),
+    /// Refused work cannot be retried, because it writes in a list element or tree node that the document lacks.
+    RetryInDeleted(DocumentName),
     /// Refused work stays in the document, because no relay has sent the document's state.
     NotSetAside(DocumentName),
     /// The stored copy cannot be read.

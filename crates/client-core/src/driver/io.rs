@@ -151,6 +151,18 @@ pub trait Network: Host {
     fn rejoin_tabs(&self) {}
 }
 
+/// A copy as it is stored after one or more replacements.
+pub struct Replacement<R> {
+    /// The document.
+    pub name: DocumentName,
+    /// The copy.
+    pub copy: StoredCopy<R>,
+    /// The encoded [plans](Plan), oldest first.
+    pub plans: Vec<Rc<[u8]>>,
+    /// The copy's encoded [entries](crate::refused::Entry).
+    pub entries: Vec<Vec<u8>>,
+}
+
 /// One owner's stored copy of a document.
 #[derive(Clone, Default)]
 pub struct StoredCopy<R> {

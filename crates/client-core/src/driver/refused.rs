@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use driftwood_crdt::{Delta, Doc, SetAside, Value, VersionVector};
+use driftwood_crdt::{Delta, Doc, MergeError, SetAside, Value, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, Reason};
 
 use super::io::{Content as _, HostEvent, Record, Shell};
@@ -83,10 +83,30 @@ impl<S: Shell> Driver<S> {
     /// Writes an entry's changes again, as a new edit, and removes the entry. Blocked work is uploaded again at once.
     pub async fn retry_refused(&self, name: &DocumentName, id: u64) -> Result<(), S::Error> {
         let retry = async |document: Rc<S::Content>| {
-            document.retry(&self.entry(name, id).await?)?;
+            let mut later = self.entries(Selection::Name(name)).await?;
+            let index = later.iter().position(|it| it.1.id == id);
+            let entry = later
+                .remove(index.ok_or_else(|| Error::NoRefusedWork(name.clone()))?)
+                .1;
+            later.retain(|it| it.1.id != BLOCKED && it.1.time_ms >= entry.time_ms);
+            document.retry(&entry, later)?;
             self.finish_change(name).await
         };
-        self.with_document(name, retry).await
+        self.in_turn(async || self.with_document(name, retry).await)
+            .await
+    }
+
+    /// Runs the app's decisions about entries one at a time and in order, because a retry rewrites the later entries.
+    async fn in_turn<T>(&self, decide: impl AsyncFnOnce() -> T) -> T {
+        let (made, finished) = &self.decisions;
+        let turn = made.replace(made.get() + 1);
+        while finished.get() < turn {
+            self.next_event().await;
+        }
+        let result = decide().await;
+        finished.set(turn + 1);
+        self.activity.wake();
+        result
     }
 
     /// Deletes an entry. Blocked work is taken out of its document first.
@@ -95,10 +115,13 @@ impl<S: Shell> Driver<S> {
         if id == BLOCKED {
             ids = self.set_aside_blocked(name).await?;
         }
-        for id in ids {
-            self.set_entry(name, id, None);
-        }
-        self.finish_change(name).await
+        self.in_turn(async || {
+            for id in ids {
+                self.set_entry(name, id, None);
+            }
+            self.finish_change(name).await
+        })
+        .await
     }
 
     /// Takes the blocked work out of a document, so that its later edits can be uploaded. Returns the IDs of the new entries.
@@ -204,7 +227,7 @@ impl<S: Shell> Driver<S> {
 }
 
 impl<S: Shell> Document<S> {
-    fn retry(&self, entry: &Entry) -> Result<(), S::Error> {
+    fn retry(&self, entry: &Entry, later: Vec<(DocumentName, Entry)>) -> Result<(), S::Error> {
         let (client, content, name) = (&self.client, self.content(), &self.name);
         if entry.id == BLOCKED {
             client.update(|core| core.retry_upload(name, client.now()));
@@ -226,12 +249,25 @@ impl<S: Shell> Document<S> {
             client.system_time().as_millis(),
         );
         let mut write = |doc: &Doc| {
-            let delta = work.retry(doc, replica, now_ms)?;
+            let delta = work
+                .retry(doc, replica, now_ms)
+                .map_err(|error| match error {
+                    MergeError::MissingAnchors { .. } => Error::RetryInDeleted(name.clone()).into(),
+                    error => S::Error::from(error),
+                })?;
             // The removal is queued first, so that one transaction has both.
             client.set_entry(name, entry.id, None);
             Ok(Some(delta).filter(|it| !it.is_empty()))
         };
         content.change(&mut write)?;
+        for (_, mut other) in later {
+            if let Ok(mut work) = SetAside::decode(&other.work)
+                && self.read(|doc| work.follow_retry(doc, replica))?
+            {
+                other.work = work.encode();
+                self.store_entry(other.id, Some(&other));
+            }
+        }
         content
             .change(&mut |doc| Ok(entry.action.delta(doc.version())))
             .map(drop)

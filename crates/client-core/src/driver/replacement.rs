@@ -5,11 +5,11 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, Doc, Dot, Fate, Replay, Replayed, SetAside, VersionVector};
 use driftwood_sync::{ProtocolError, Reporter, deletion};
 
-use super::io::{Content as _, Event, Shell, Write};
+use super::io::{Content as _, Event, Replacement, Shell, Write};
 use super::set_aside::{Refusal, within};
 use super::{Document, Driver, Error};
 use crate::progress::LocalCopy;
-use crate::refused::{Action, BLOCKED, Commit, Entry, NewCopy, Plan, Replacement, StoredCommits};
+use crate::refused::{Action, BLOCKED, Commit, Entry, NewCopy, Plan, StoredCommits};
 
 /// What one replacement has done to the changes of an open document.
 pub(super) struct Outcome<E> {

@@ -85,10 +85,30 @@ impl<S: Shell> Driver<S> {
     ) -> Result<(), S::Error> {
         let running = &self.lifetime.volatile_uploads;
         running.set(running.get() + 1);
-        let (names, set_aside) = (self.volatile_unsent(covers), self.set_aside_count());
         let result = self.upload_kept(&|| self.volatile_unsent(covers)).await;
         running.set(running.get() - 1);
-        result.and(self.check_set_aside(set_aside, &|it| names.contains(it)))
+        let (names, refusal) = self.volatile_refused(covers);
+        result.and(refusal.map_or(Ok(()), |it| Err(Error::Unsent(names, Some(it)).into())))
+    }
+
+    /// Returns the documents that have lost a commit to an entry which exists only in memory, and the first one's refusal.
+    fn volatile_refused(
+        &self,
+        covers: &dyn Fn(&DocumentName) -> bool,
+    ) -> (Vec<DocumentName>, Option<S::Error>) {
+        let (all, mut names) = (self.set_aside.borrow(), Vec::new());
+        for (name, _) in self.process.refused(&self.setup.borrow()) {
+            if covers(&name)
+                && all.iter().any(|it| it.0 == name)
+                && !self.has_open_workspace_for(&name)
+                && !names.contains(&name)
+            {
+                names.push(name);
+            }
+        }
+        let first = all.iter().rev().find(|it| Some(&it.0) == names.first());
+        let refusal = first.map(|it| it.1.clone());
+        (names, refusal)
     }
 
     /// Repeats the failed writes of the covered documents that are closed, and uploads those documents if that fails too.
@@ -179,6 +199,8 @@ impl<S: Shell> Document<S> {
 
     /// Returns whether [`Driver::upload_volatile`] has work for this closed document.
     pub fn has_volatile_changes(&self) -> bool {
-        !(self.client.volatile_unsent(&|it| *it == self.name)).is_empty()
+        let covers = |it: &DocumentName| *it == self.name;
+        !self.client.volatile_unsent(&covers).is_empty()
+            || self.client.volatile_refused(&covers).1.is_some()
     }
 }

@@ -6,10 +6,7 @@ use std::time::Duration;
 use driftwood_sync::Time;
 
 use super::Restart;
-use crate::account::Destination;
-
-/// The user that a stored copy belongs to: the `sub` of a token, or `None` for a guest.
-pub type Owner = Option<Rc<str>>;
+use crate::account::{Destination, Owner};
 
 /// A token and its unverified claims.
 #[derive(Clone, Debug)]

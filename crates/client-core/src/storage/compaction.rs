@@ -281,6 +281,6 @@ mod tests {
         };
         assert!(with(&[20, 5 << 20, 20]).may_await_upload());
         assert!(!with(&[2 << 20, 5 << 20]).may_await_upload());
-        assert!(!with(&[20; RECORDS_PATIENT_MAX + 1]).may_await_upload());
+        assert!(!with(&vec![20; RECORDS_PATIENT_MAX + 1]).may_await_upload());
     }
 }

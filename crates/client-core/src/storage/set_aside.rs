@@ -19,7 +19,8 @@ use super::removal::{self, Removal};
 use super::store::Store;
 use super::view::View;
 use crate::driver::Removal as _;
-use crate::refused::{BLOCKED, NewCopy, Plan, Replacement, StoredCommits};
+use crate::driver::io::Replacement;
+use crate::refused::{BLOCKED, NewCopy, Plan, StoredCommits};
 
 fn key(copy: &CopyId, id: u64) -> Key {
     copy.row(REFUSED).with(Part::Text(id.to_string().into()))

@@ -19,8 +19,8 @@ use super::queries::Content;
 use super::removal::{self, Removal};
 use super::view::View;
 use super::{replica_pool, set_aside};
+use crate::driver::io::Replacement;
 use crate::driver::{Owner, Removal as _};
-use crate::refused::Replacement;
 
 /// A large write gets a longer timeout, as if the disk wrote this many bytes per millisecond.
 const SLOW_DISK_BYTES_PER_MS: usize = 1_000;

@@ -39,8 +39,8 @@ impl RefusedEntry {
     /// If the work is still [applied](RefusedWork::applied), this only repeats its upload.
     ///
     /// # Errors
-    /// [`NoRefusedWork`](crate::Error::NoRefusedWork) if the entry is gone. Also if storage fails, or the changes write in a list
-    /// element or tree node that the document lacks.
+    /// [`NoRefusedWork`](crate::Error::NoRefusedWork) if the entry is gone, or
+    /// [`RetryInDeleted`](crate::Error::RetryInDeleted). Also if storage fails.
     pub async fn retry(&self) -> Result<()> {
         self.decide(Decision::Retry).await
     }

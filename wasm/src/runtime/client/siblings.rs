@@ -7,12 +7,12 @@ use driftwood_client_core::storage::removal::Removal;
 use driftwood_sync::{DocumentName, KeyUse};
 use js_sys::Uint8Array;
 
-use crate::bindings::refused;
 use crate::net::tabs::{self, Notice, Tabs};
 use crate::platform::host;
 use crate::runtime::client::inbox::Message;
 use crate::runtime::client::links::Endpoint;
 use crate::runtime::client::{Client, connections, encryption, key_history};
+use crate::runtime::refused;
 
 /// How long the names of written documents are collected before other tabs are notified.
 const NOTICE_DELAY_MS: f64 = 100.0;

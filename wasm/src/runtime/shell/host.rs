@@ -10,12 +10,12 @@ use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Time};
 use js_sys::Uint8Array;
 use wasm_bindgen::JsValue;
 
-use crate::bindings::refused;
 use crate::net::tabs;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::{Client, registry, siblings, stashing, tokens};
 use crate::runtime::document::sink::Event;
+use crate::runtime::refused;
 use crate::setup::Login;
 
 /// The second argument is whether the relay has lost data. The third is a document and the hashes of files that it may have freed.

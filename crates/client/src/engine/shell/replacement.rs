@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::driver::io::Replacement;
 use driftwood_client_core::driver::io::StoredCopy;
-use driftwood_client_core::refused::Replacement;
 use driftwood_sync::DocumentName;
 
 use super::Shell;
