@@ -4,6 +4,7 @@
 //! sequence number. A skipped dot keeps its old ID, which no document then has, and leaves a hole under the new one.
 
 mod encoding;
+mod gaps;
 mod losses;
 mod renumber;
 mod tallies;
@@ -18,6 +19,8 @@ use crate::model::{
 use crate::replica::Delta;
 use crate::state::EventLog;
 use crate::util::mix;
+use gaps::Gaps;
+pub(super) use gaps::{Filling, edit_cells};
 use losses::Losses;
 pub(super) use renumber::Renumbering;
 use tallies::Tallies;
@@ -58,6 +61,7 @@ pub struct Replay {
     /// The last moved or skipped dot of each replica that has one, under its old ID.
     covered: VersionVector,
     skipped: DotSet,
+    gaps: Gaps,
     losses: Losses,
     tallies: Tallies,
     /// The content of the skipped commits. It is never encoded.
@@ -99,6 +103,7 @@ impl Replay {
             version: base.clone(),
             covered: VersionVector::new(),
             skipped: DotSet::new(),
+            gaps: Gaps::default(),
             losses: Losses::default(),
             tallies: Tallies::default(),
             work: SkippedWork::default(),
@@ -123,7 +128,7 @@ impl Replay {
         self.replay(Some(doc), commit, None)
     }
 
-    /// Like [`Self::apply`]. If `doc` has dropped a tombstone that the commit needs, the merged delta takes it from the old copy.
+    /// Like [`Self::apply`]. The old copy supplies a tombstone that `doc` has dropped, or a path that the commit omits.
     pub fn apply_with_copy(&mut self, doc: &mut Doc, commit: &Delta, old: &Doc) -> Replayed {
         self.replay(Some(doc), commit, Some(old))
     }
@@ -249,7 +254,8 @@ impl Replay {
         doc: Option<&mut Doc>,
         old: Option<&Doc>,
     ) -> Option<Replayed> {
-        let (mut delta, absent, is_free) = self.renumbered(news, absent, doc.as_deref());
+        let (filled, fillings) = self.gaps.fill(news, old);
+        let (mut delta, absent, is_free) = self.renumbered(&filled, absent, doc.as_deref());
         let (author, last) = news.to.iter().next()?;
         let last = Dot::new(self.new_id(author), last);
         let is_trimmed = commit.to.len() > 1 || commit.from.get(author) < news.from.get(author);
@@ -266,6 +272,11 @@ impl Replay {
         let merged = self.merge(doc, delta, old)?;
         self.losses.settle(&settled);
         self.tallies = tallies;
+        for mut filling in fillings {
+            self.gaps.close(filling);
+            filling.neighbour = self.first_part(DotRun::of(filling.neighbour)).start;
+            self.work.place_beside(filling);
+        }
         Some(merged)
     }
 
@@ -359,6 +370,7 @@ impl Replay {
     fn skip(&mut self, news: &Delta, absent: &DotSet, doc: Option<&Doc>) {
         let (mut delta, mut removed, _) = self.renumbered(news, absent, doc);
         removed.extend(&losses::removed_by(&delta));
+        self.gaps.add(news);
         let mut tallies = std::mem::take(&mut self.tallies);
         let continued = tallies.skip(self, &mut delta, &removed, doc);
         self.tallies = tallies;

@@ -63,7 +63,11 @@ fn entry_of(plan: &Plan, entries: &[Entry], time_ms: u64) -> Entry {
 }
 
 /// Rewrites a commit of the oldest copy for the newest one, and merges it there.
-fn replay<E>(outcomes: &mut [Outcome<E>], doc: &mut Doc, commit: &Commit) -> Option<Replayed> {
+fn replay<E>(
+    outcomes: &mut [Outcome<E>],
+    (old, doc): (&Doc, &mut Doc),
+    commit: &Commit,
+) -> Option<Replayed> {
     let mut delta = Delta::decode(&commit.bytes).ok()?;
     let last = outcomes.len() - 1;
     for (index, outcome) in outcomes.iter_mut().enumerate() {
@@ -74,7 +78,7 @@ fn replay<E>(outcomes: &mut [Outcome<E>], doc: &mut Doc, commit: &Commit) -> Opt
             !deletion::may_change_state(delta.to()) || doc.version().includes(delta.from());
         let replay = outcome.replay.as_mut().filter(|_| is_portable)?;
         if index == last {
-            return Some(replay.apply(doc, &delta));
+            return Some(replay.apply_with_copy(doc, &delta, old));
         }
         delta = replay.translate(&delta)?;
     }
@@ -161,7 +165,7 @@ impl<S: Shell> Document<S> {
         if let Some(old) = old {
             let mut doc = self.read(Doc::clone)?;
             for commit in &unstored {
-                match replay(&mut outcomes, &mut doc, commit) {
+                match replay(&mut outcomes, (&old, &mut doc), commit) {
                     Some(Replayed::Merged(delta)) => deltas.push(delta.encode().into()),
                     Some(Replayed::Present) => {}
                     Some(Replayed::Skipped) | None => break,

@@ -1,12 +1,14 @@
 //! The stored form of a [`Replay`], which holds dots, hashes and counter totals, and no other content.
 
 use super::Replay;
+use super::gaps::{Gap, RUNS_MAX};
 use super::losses::VIRTUAL_END;
 use super::tallies::{Chain, UNKNOWN};
 use crate::bytes::{DecodeError, Reader, Writer};
-use crate::codec::dots::{RUN_BYTES, read_dot, read_format, read_runs, write_dot, write_runs};
+use crate::codec::dots::{RUN_BYTES, read_dot, read_format, read_run, read_runs};
+use crate::codec::dots::{write_dot, write_run, write_runs};
 use crate::limits::SEQ_MAX;
-use crate::model::VersionVector;
+use crate::model::{Side, VersionVector};
 
 const FORMAT: u8 = 1;
 
@@ -34,6 +36,13 @@ impl Replay {
             for &total in [chain.seen, chain.kept].as_flattened() {
                 out.varint(total);
             }
+        }
+        out.varint(self.gaps.0.len() as u64);
+        for &(cells, gap) in &self.gaps.0 {
+            write_run(&mut out, cells);
+            write_dot(&mut out, gap.top);
+            out.byte(u8::from(gap.side == Side::Right) | u8::from(gap.parent.is_some()) << 1);
+            gap.parent.inspect(|&it| write_dot(&mut out, it));
         }
         out.into_vec()
     }
@@ -69,6 +78,19 @@ impl Replay {
                 seen,
                 kept,
             });
+        }
+        for _ in 0..input.count(RUNS_MAX, "too many entries", RUN_BYTES)? {
+            let (cells, top) = (read_run(input, SEQ_MAX + 1)?, read_dot(input, SEQ_MAX + 1)?);
+            let flags = input.byte()?;
+            let side = if flags & 1 == 0 {
+                Side::Left
+            } else {
+                Side::Right
+            };
+            let parent = (flags & 2 != 0)
+                .then(|| read_dot(input, SEQ_MAX + 1))
+                .transpose()?;
+            replay.gaps.0.push_back((cells, Gap { top, parent, side }));
         }
         input.finish()?;
         Ok(replay)

@@ -92,7 +92,7 @@ fn linked_by(delta: &Delta) -> DotSet {
 pub(super) struct Losses {
     /// The dots that skipped commits have removed, and the generations that only their markers lead to.
     pub(super) lost: DotSet,
-    /// The containers that only skipped commits have linked.
+    /// The maps that only skipped commits have linked, and the other such containers that replace an item.
     pub(super) created: DotSet,
     /// What each skipped write has replaced, and what each key has lost. A [`RENAMED`] dot has the new hash instead.
     pub(super) replaced: BTreeMap<Dot, Vec<DotRun>>,
@@ -310,7 +310,10 @@ impl Losses {
                 ids.as_ref().is_none_or(|(containers, ids)| {
                     ids[map as usize].is_some_and(|map| {
                         let child = containers.child_in(map, key.into(), slot);
+                        // A map is a record, whose fields belong together. A new list or set is only a place for its items.
+                        let is_record = slot.kind == Kind::Map;
                         !child.is_some_and(|it| containers.is_standing(it))
+                            && (is_record || containers.visible_at(map, key).is_some())
                     })
                 })
             };

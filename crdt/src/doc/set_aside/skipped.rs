@@ -4,7 +4,7 @@ use super::{SetAside, listing, step};
 use crate::causal::DotStore as _;
 use crate::container::{Body, BodyPayload, CellRef, TableEntry};
 use crate::doc::Doc;
-use crate::doc::replay::Renumbering;
+use crate::doc::replay::{Filling, Renumbering, edit_cells};
 use crate::limits::SEQ_MAX;
 use crate::model::{DotRun, DotSet, Kind, MergeError, Minute, PathSegment, Side, VersionVector};
 use crate::replica::Delta;
@@ -38,6 +38,18 @@ impl SkippedWork {
             }
         }
         self.commits.push(commit);
+    }
+
+    /// Anchors skipped cells to the one that has taken their place, so that a retry puts them on its former side.
+    pub(in crate::doc) fn place_beside(&mut self, filling: Filling) {
+        let mut commits = self.commits.iter_mut();
+        if let Some(commit) = commits.find(|it| it.to.contains(filling.top)) {
+            edit_cells(&mut commit.items, &mut |run| {
+                if run.start == filling.top {
+                    (run.parent, run.side) = (Some(filling.neighbour), filling.side);
+                }
+            });
+        }
     }
 
     pub(in crate::doc) fn note_erasures(&mut self, commit: &Delta, skipped: &DotSet) {

@@ -1,5 +1,6 @@
 //! A replay leaves a refused commit out, and keeps the later commits that do not need it.
 
+mod gaps;
 mod random;
 mod set_aside;
 
