@@ -185,6 +185,16 @@ fn union(all: impl Iterator<Item = Reads>) -> Reads {
     all.fold(Reads::TYPE, |all, it| all.union(&it))
 }
 
+/// Counts the numbers that JSON lacks. A schema would see them as `null`, and so check no range.
+pub(super) fn non_finite_count(value: &Value) -> usize {
+    match value {
+        Value::Float(number) => usize::from(!number.is_finite()),
+        Value::List(values) => values.iter().map(non_finite_count).sum(),
+        Value::Map(map) => map.iter().map(|it| non_finite_count(it.1)).sum(),
+        _ => 0,
+    }
+}
+
 /// Estimates the memory of a value as a JSON tree, in which each byte of a binary value is a node.
 pub(super) fn json_bytes(value: &Value) -> u64 {
     const NODE: u64 = size_of::<Json>() as u64;

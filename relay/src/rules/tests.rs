@@ -370,3 +370,18 @@ fn a_write_into_a_deleted_record_is_refused_if_a_rule_reads_it() {
     let typing = paths(&|it| it.map("tasks").map("t").text("text").insert(1, "b"));
     assert_eq!(typing, None);
 }
+
+#[test]
+fn a_number_that_json_lacks_does_not_pass_as_null() {
+    let votes = json!({ "type": ["number", "null"], "maximum": 10 });
+    let schema = json!({ "properties": { "meta": { "properties": { "votes": votes } } } });
+    let plan = plan(WITH_SCHEMA, &schema);
+    let base = made(&|it| it.map("meta").set("votes", 1));
+    for (number, is_allowed) in [(9.5, true), (f64::INFINITY, false), (f64::NAN, false)] {
+        let verdict = allows(&plan, &base, &|it| it.map("meta").set("votes", number));
+        assert_eq!(verdict, is_allowed, "{number}");
+    }
+    assert!(allows(&plan, &base, &|it| it
+        .map("meta")
+        .set("unread", f64::NAN)));
+}

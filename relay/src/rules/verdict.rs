@@ -10,7 +10,7 @@ use driftwood_net::clock::monotonic;
 use driftwood_sync::{DocumentName, Reason, deletion};
 
 use super::condition::{Facts, Failure};
-use super::schema::{Schema, json_bytes};
+use super::schema::{Schema, json_bytes, non_finite_count};
 use super::view::{self, Reads};
 use super::{Action, Rule, Section, paths};
 use crate::util::json::from_value;
@@ -19,6 +19,7 @@ use crate::util::json::from_value;
 const PATHS_MAX: usize = 16;
 pub(super) const TEXT_BYTES_MAX: usize = 1_000;
 const DELETED_TARGET: &str = "This changes something that was deleted meanwhile.";
+const NOT_FINITE: &str = "A number must not be infinite or NaN.";
 
 /// The rules of one document.
 pub(crate) struct Plan {
@@ -203,6 +204,11 @@ impl Plan {
         }
         if json_bytes(after) > change.json_bytes_max {
             return Err(Objection::Large);
+        }
+        let non_finite = non_finite_count(after);
+        if non_finite > 0 && non_finite > non_finite_count(change.before) {
+            let (message, paths) = (NOT_FINITE.into(), Vec::new());
+            return Err(Objection::Refused(Reason { message, paths }));
         }
         let after = from_value(after);
         let before = || {
