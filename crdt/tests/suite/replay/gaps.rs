@@ -85,7 +85,11 @@ fn repeated_replays_keep_the_order_of_random_insertions() {
             } else {
                 rng.below(number + 1)
             };
-            client.commit(|edit| edit.list("l").insert(index, number as i64).unwrap());
+            client.commit(|edit| {
+                edit.list("l")
+                    .insert(index, i64::try_from(number).unwrap())
+                    .unwrap()
+            });
         }
         let (mut old, mut commits, mut refusals) = (client.old.clone(), client.commits, 0);
         while !commits.is_empty() {
