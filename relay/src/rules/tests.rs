@@ -385,3 +385,31 @@ fn a_number_that_json_lacks_does_not_pass_as_null() {
         .map("meta")
         .set("unread", f64::NAN)));
 }
+
+#[test]
+fn a_write_into_a_deleted_tree_node_is_refused_if_the_schema_reads_its_level() {
+    let data = json!({ "properties": { "title": { "maxLength": 3 } } });
+    let top = json!({ "properties": { "data": data } });
+    let below = json!({ "properties": { "children": { "items": top } } });
+    let base = made(&|it| {
+        let parent = it.tree("tree").create(None, 0)?;
+        it.tree("tree").create(Some(parent), 0).map(drop)
+    });
+    let parent = base.tree("tree").children(None)[0];
+    let child = base.tree("tree").children(Some(parent))[0];
+    let deleted = edited(&base, 9, &|it| it.tree("tree").delete(parent).map(drop));
+    for (items, node) in [(&top, parent), (&below, child)] {
+        let plan = plan(
+            WITH_SCHEMA,
+            &json!({ "properties": { "tree": { "items": items } } }),
+        );
+        for (key, is_refused) in [("title", true), ("note", false)] {
+            let theirs = edited(&base, 2, &|it| it.tree("tree").data(node).set(key, "long"));
+            assert_eq!(
+                objection(&plan, &deleted, &theirs).is_some(),
+                is_refused,
+                "{key}"
+            );
+        }
+    }
+}

@@ -69,14 +69,22 @@ impl Reads {
 
     /// Whether a write at `path`, in a container of this kind, can change what is read.
     pub(super) fn is_affected(&self, path: &[Key], kind: Kind) -> bool {
-        let reads = path.iter().try_fold(self, |reads, key| match key {
-            Key::Name(name) => reads.key(name),
-            Key::Element(_) => reads.others(),
-        });
-        reads.is_some_and(|it| match kind {
-            Kind::Map | Kind::Counter => true,
-            Kind::Text | Kind::List | Kind::Set | Kind::Tree => it.others().is_some(),
-        })
+        match path {
+            [] => matches!(kind, Kind::Map | Kind::Counter) || self.others().is_some(),
+            [Key::Name(name), rest @ ..] => {
+                self.key(name).is_some_and(|it| it.is_affected(rest, kind))
+            }
+            [Key::Element(_), rest @ ..] => (self.others())
+                .is_some_and(|it| it.is_affected(rest, kind) || it.is_affected_as_node(rest, kind)),
+        }
+    }
+
+    /// Like [`Self::is_affected`], for a path inside the data of a tree node at any depth.
+    fn is_affected_as_node(&self, path: &[Key], kind: Kind) -> bool {
+        let children = self.key("children").and_then(Self::others);
+        self.key("data")
+            .is_some_and(|it| it.is_affected(path, kind))
+            || children.is_some_and(|it| it.is_affected_as_node(path, kind))
     }
 
     /// The keys that are read by name.
