@@ -149,6 +149,42 @@ describe.each(Object.entries(STORAGES))("%s", (_, storage) => {
     expect((await content(ada.name))["body"]).toBe("STEPAM1M2M3");
   });
 
+  test("a commit that a later one corrects is uploaded, although its batch is refused", async () => {
+    const ada = await issue();
+    const ben = await opened(ada.name, device("ben", storage()));
+    ben.offline(true);
+    const paste = await commit(ben, () => ben.text("body").insert(0, "Eggs, SPAM"));
+    await commit(ben, () => ben.text("body").delete(4, 6));
+    await commit(ben, () => ben.map("meta").set("author", "ben"));
+    ben.offline(false);
+    await paste.saved("relay");
+    expect(await onlyEntry(ben)).toMatchObject({ ...AUTHOR_REFUSAL, changes: [{ key: "author" }] });
+    expect((await content(ada.name))["body"]).toBe("Eggs");
+  });
+
+  test("a commit that a later one fails to correct is set aside with its own reason", async () => {
+    const ada = await issue();
+    const ben = await opened(ada.name, device("ben", storage()));
+    ben.offline(true);
+    await commit(ben, () => ben.text("body").insert(0, "SPAM!"));
+    await commit(ben, () => ben.map("meta").set("author", "ben"));
+    await commit(ben, () => ben.text("body").delete(4, 1));
+    const last = await commit(ben, () => ben.map("meta").set("title", "Later"));
+    ben.offline(false);
+    await last.saved("relay");
+    expect((await ben.refused()).map((entry) => entry.message)).toEqual(["No spam.", AUTHOR_REFUSAL.message]);
+  });
+
+  test("all commits of a document whose creation is refused make one entry", async () => {
+    const ben = await opened(`${(await issue()).name}-new`, device("ben", storage()));
+    ben.offline(true);
+    await commit(ben, () => ben.map("meta").set("author", "ada"));
+    const report = await commit(ben, () => ben.text("body").insert(0, "Report"));
+    ben.offline(false);
+    await expect(report.saved("relay")).rejects.toMatchObject({ message: "Create issues under your own name." });
+    expect((await onlyEntry(ben)).changes).toContainEqual(expect.objectContaining({ value: "Report" }));
+  });
+
   test("a refused creation leaves the workspace's list, and a refused deletion returns to it", async () => {
     const ada = await issue();
     const all = await issues(device("ben", storage()));

@@ -24,6 +24,7 @@ mod calls;
 mod commands;
 mod comparison;
 mod connection;
+mod correction;
 mod document;
 mod drafts;
 mod durability;

@@ -219,7 +219,7 @@ impl Commit {
     }
 
     /// Returns the changes of a document that `since` lacks, as one commit.
-    fn rest(doc: &Doc, since: &VersionVector) -> Option<Self> {
+    pub(crate) fn rest(doc: &Doc, since: &VersionVector) -> Option<Self> {
         let has_news = !since.includes(doc.version());
         Self::new(has_news.then(|| doc.delta_since(since).encode().into())?)
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, SetAside, VersionVector};
 use driftwood_sync::{ErrorCode, Event as NodeEvent, Level, LinkId, ProtocolError, Reason};
 
+use super::correction::{Correction, up_to_last_correction};
 use super::io::{Content as _, Event, Shell};
 use super::{Document, Error};
 use crate::command::Command;
@@ -52,6 +53,7 @@ pub(super) struct Refusals {
     /// The deltas that are not stored yet. Without storage, those that no relay has acknowledged.
     pub(super) commits: RefCell<VecDeque<Arc<[u8]>>>,
     sends_singly: Cell<bool>,
+    correction: RefCell<Option<Correction>>,
     /// The reason for the next `RULE_REFUSED`.
     announced: RefCell<Option<(VersionVector, Reason)>>,
     /// The first refusal that has not been handled.
@@ -77,6 +79,7 @@ impl Refusals {
         self.commits.take();
         self.pending.take();
         self.sends_singly.set(false);
+        self.correction.take();
         self.listed.set(None);
     }
 }
@@ -129,6 +132,7 @@ impl<S: Shell> Document<S> {
         });
         if progress.unsent() == 0 {
             refusals.sends_singly.set(false);
+            refusals.correction.take();
         }
         // A running read of the storage may miss a commit that becomes durable now.
         if refusals.is_running.get() || refusals.sends_singly.get() {
@@ -193,7 +197,10 @@ impl<S: Shell> Document<S> {
             let stored = document.stored_commits(&since).await.unwrap_or_default();
             let (name, anchors) = (document.name.clone(), Vec::new());
             if document.is_current(resets) {
-                let commits = document.commits(stored, &since).unwrap_or_default();
+                let mut commits = document.commits(stored, &since).unwrap_or_default();
+                if let Some(correction) = &*document.refusals.correction.borrow() {
+                    correction.substitute(&mut commits);
+                }
                 let deltas = commits.into_iter().map(|it| it.bytes).collect();
                 let version = document.version().clone();
                 client.core_mut().exported(&name, link, version, deltas);
@@ -318,7 +325,13 @@ impl<S: Shell> Document<S> {
         let Some(mut refused) = commits.first() else {
             return Ok(());
         };
-        if extent == Extent::Commit && commits.len() > 1 {
+        let correction = self.refusals.correction.take();
+        let failed = correction.filter(|it| is_automatic && !version.contains(it.refused));
+        let refusal = failed.as_ref().map_or(refusal, |it| &it.refusal);
+        if let Some(failed) = &failed {
+            let found = commits.iter().find(|it| it.to.contains(failed.refused));
+            refused = found.unwrap_or(refused);
+        } else if extent == Extent::Commit && commits.len() > 1 {
             let is_refused = |it: &&Commit| match &refusal.to {
                 Some(to) => version.includes(&it.from) && it.to.includes(to),
                 None => self.sends_singly(),
@@ -342,6 +355,24 @@ impl<S: Shell> Document<S> {
         let is_lost = |it: &Dot| client.core().was_acknowledged(&self.name, *it);
         if is_automatic && dots.iter().any(is_lost) {
             return Err(refusal.error.into());
+        }
+        if extent == Extent::Commit && refusal.error.code == ErrorCode::RULE_REFUSED {
+            if let Some(parts) =
+                up_to_last_correction(&commits, refused).filter(|_| failed.is_none())
+            {
+                let state = self.download_again(base.clone(), &version, resets).await?;
+                if let Some(it) = Correction::new(state, parts, dots[0], refusal.clone()) {
+                    // The upload can continue at once only from a fresh answer.
+                    self.withdraw(Vec::new(), resets).await?;
+                    self.refusals.correction.replace(Some(it));
+                    self.refusals.sends_singly.set(true);
+                    return Ok(());
+                }
+            }
+            // Each later commit would be judged as the document's creation, which it is not.
+            if version.is_empty() {
+                extent = Extent::Unsent;
+            }
         }
         if extent != Extent::Copy {
             version = self.withdraw(dots.clone(), resets).await?;

@@ -3,10 +3,12 @@
 //! Names appear only as hashes. A hash takes the place of a replica ID in a *virtual dot*, whose sequence number no change can have.
 //! Dots, keys and containers can then share the same sets.
 
+use super::dots_between;
 use crate::causal::{DotStore as _, Removal};
 use crate::container::{Body, BodyPayload, TableEntry};
 use crate::doc::Doc;
 use crate::limits::SEQ_MAX;
+use crate::model::VersionVector;
 use crate::model::{Deleted, Dot, DotRun, DotSet, Key, Kind, Marker, Minute, ReplicaId, Slot};
 use crate::replica::Delta;
 use crate::state::{ContainerId, DocState, ROOT};
@@ -53,6 +55,13 @@ pub(super) fn removed_by(delta: &Delta) -> DotSet {
     removed
 }
 
+impl Delta {
+    /// Returns whether this delta overwrites or deletes a change that lies after version `from`, up to version `to`.
+    pub fn removes_any(&self, from: &VersionVector, to: &VersionVector) -> bool {
+        removed_by(self).meets(&dots_between(from, to))
+    }
+}
+
 /// Adds a run to the removals of the change `by`, before its links.
 pub(super) fn add_removal(delta: &mut Delta, by: Dot, run: DotRun, minute: Minute) {
     let runs = Vec::new();
@@ -92,7 +101,7 @@ fn linked_by(delta: &Delta) -> DotSet {
 pub(super) struct Losses {
     /// The dots that skipped commits have removed, and the generations that only their markers lead to.
     pub(super) lost: DotSet,
-    /// The maps that only skipped commits have linked, and the other such containers that replace an item.
+    /// The nested maps that only skipped commits have linked, and the other such containers that replace an item.
     pub(super) created: DotSet,
     /// What each skipped write has replaced, and what each key has lost. A [`RENAMED`] dot has the new hash instead.
     pub(super) replaced: BTreeMap<Dot, Vec<DotRun>>,
@@ -305,17 +314,19 @@ impl Losses {
             if self.replaced.contains_key(&at) {
                 self.replace(dot, DotRun::of(at));
             }
-            // A container inside a missing one needs no record of its own.
             let is_created = |&slot: &Slot| {
-                ids.as_ref().is_none_or(|(containers, ids)| {
-                    ids[map as usize].is_some_and(|map| {
-                        let child = containers.child_in(map, key.into(), slot);
-                        // A map is a record, whose fields belong together. A new list or set is only a place for its items.
-                        let is_record = slot.kind == Kind::Map;
-                        !child.is_some_and(|it| containers.is_standing(it))
-                            && (is_record || containers.visible_at(map, key).is_some())
-                    })
-                })
+                // A nested map is a record, whose fields belong together. Any other container is only a place for its items.
+                let is_record = slot.kind == Kind::Map && map != 0;
+                let Some((containers, ids)) = &ids else {
+                    return true;
+                };
+                let Some(id) = ids[map as usize] else {
+                    // Deeper in a missing container, the enclosing record or element stands for it.
+                    return is_record && items.table[map as usize - 1].parent == 0;
+                };
+                let child = containers.child_in(id, key.into(), slot);
+                !child.is_some_and(|it| containers.is_standing(it))
+                    && (is_record || containers.visible_at(id, key).is_some())
             };
             if let Some(slot) = slot.filter(is_created) {
                 self.created

@@ -49,15 +49,19 @@ fn a_write_inside_a_skipped_element_or_below_a_skipped_node_is_skipped() {
 }
 
 #[test]
-fn the_first_items_of_a_list_or_set_do_not_depend_on_each_other() {
+fn the_first_items_of_a_list_set_or_root_map_do_not_depend_on_each_other() {
     let mut client = Client::new(set("k", "old"));
     for text in ["bad", "ok"] {
         client.commit(|edit| {
             insert(usize::from(text == "ok"), text)(edit);
             edit.map("m").set_at("tags").add(text).unwrap();
+            edit.map("n").map(text).set("done", 1).unwrap();
         });
     }
-    let rebuilt = client.assert_rebuilds(&[false, true], "{l:[{t:ok}],m:{k:old,tags:[ok]}}");
+    let rebuilt = client.assert_rebuilds(
+        &[false, true],
+        "{l:[{t:ok}],m:{k:old,tags:[ok]},n:{ok:{done:1}}}",
+    );
     assert_eq!(rebuilt.retried().to_value(), client.old.to_value());
 }
 

@@ -429,13 +429,15 @@ fn a_series_of_skipped_writes_takes_constant_space() {
 #[test]
 fn a_tab_passes_its_commits_through_two_replays() {
     let mut client = Client::new(type_at(0, "a"));
-    client.commit(set("k", "bad"));
+    let in_record =
+        |key, value| move |edit: &mut Edit<'_>| edit.map("m").map("r").set(key, value).unwrap();
+    client.commit(in_record("k", "bad"));
     client.commit(|edit| edit.set("s").add("bad").unwrap());
     client.commit(type_at(1, "b"));
     let mut tab = copy_of(&client.old, 4);
     let own = [
         write(&mut tab, 11, type_at(2, "c")),
-        write(&mut tab, 12, set("z", "lost")),
+        write(&mut tab, 12, in_record("z", "lost")),
     ];
 
     let (mut replays, mut commits, mut doc) = (Vec::new(), client.commits, doc(0));
@@ -465,7 +467,7 @@ fn a_tab_passes_its_commits_through_two_replays() {
     let changes = show(first.take_skipped(&doc).unwrap().changes());
     assert_eq!(
         changes,
-        "[{container:map,key:z,kind:set,path:[m],value:lost}]"
+        "[{container:map,key:z,kind:set,path:[m,r],value:lost}]"
     );
 }
 
