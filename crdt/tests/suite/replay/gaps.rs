@@ -92,7 +92,7 @@ fn repeated_replays_keep_the_order_of_random_insertions() {
             client.commit(|edit| {
                 edit.list("l")
                     .insert(index, i64::try_from(number).unwrap())
-                    .unwrap()
+                    .unwrap();
             });
         }
         let (mut old, mut commits, mut refusals) = (client.old.clone(), client.commits, 0);
