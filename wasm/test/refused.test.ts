@@ -172,7 +172,7 @@ describe.each(Object.entries(STORAGES))("%s", (_, storage) => {
     const last = await commit(ben, () => ben.map("meta").set("title", "Later"));
     ben.offline(false);
     await last.saved("relay");
-    expect((await ben.refused()).map((entry) => entry.message)).toEqual(["No spam.", AUTHOR_REFUSAL.message]);
+    expect((await ben.refused()).map((entry: Refused) => entry.message)).toEqual(["No spam.", AUTHOR_REFUSAL.message]);
   });
 
   test("all commits of a document whose creation is refused make one entry", async () => {
