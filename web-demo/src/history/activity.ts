@@ -18,7 +18,6 @@ type Changes = Differences["containers"];
 
 const UNKNOWN_AUTHOR: Identity = { person: "", name: "Another device", colour: PLAIN_COLOUR };
 const QUOTE_LENGTH = 80;
-const ITEM_NOUNS = { todos: "to-do", cards: "card", columns: "column" };
 
 /** What other people have changed since a version, most recent author first. */
 export function activitySince(doc: Doc, since: Uint8Array, self: Identity): Activity[] {
@@ -54,7 +53,7 @@ function* describe(changes: Changes, content: Content): Generator<string> {
     if (change.type === "set" && change.key === "title") yield `Set the title to ${quote(change.value)}`;
   }
   yield* describeText([...inRoot(changes, "body"), ...inRoot(changes, "page")]);
-  for (const [root, noun] of Object.entries(ITEM_NOUNS)) yield* describeList(changes, content, root, noun);
+  yield* describeList(changes, content, "todos", "to-do");
   for (const change of inRoot(changes, "tags")) {
     if ("value" in change) yield `${change.type === "add" ? "Added" : "Removed"} the tag ${quote(change.value)}`;
   }
@@ -95,8 +94,6 @@ function* describeList(changes: Changes, content: Content, root: string, noun: s
       if (change.type !== "set") continue;
       if (change.key === "text") yield `Edited ${item(index)}`;
       if (change.key === "done") yield `${change.value === true ? "Completed" : "Reopened"} ${item(index)}`;
-      if (change.key === "column")
-        yield `Moved ${item(index)} to ${quote(asRows(content["columns"]).find(({ id }) => id === change.value)?.["text"])}`;
     }
   }
   yield* describeRemovals(inRoot(changes, root), noun);

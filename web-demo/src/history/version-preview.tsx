@@ -70,8 +70,8 @@ export function VersionPreview({
         <div className="past">
           {fields(({ meta = null }) => ({ meta }), "past-title")}
           {fields(({ tags = null }) => ({ tags }), "")}
-          {kind !== "board" && <PastText doc={doc} kind={kind} after={past} before={before.data} changes={changes} />}
-          {fields(({ todos = null, cards = null, columns = null }) => ({ todos, cards, columns }), "")}
+          <PastText doc={doc} kind={kind} after={past} before={before.data} changes={changes} />
+          {fields(({ todos = null }) => ({ todos }), "")}
         </div>
       )}
     </>
@@ -80,7 +80,7 @@ export function VersionPreview({
 
 interface TextProps {
   doc: Doc;
-  kind: "note" | "page";
+  kind: NoteKind;
   after: PastDoc;
   before: PastDoc | undefined;
   changes: readonly VersionChange[];
