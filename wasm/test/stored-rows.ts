@@ -194,7 +194,7 @@ function applyField(copy: StoredCopy, tag: number, field: Buffer): void {
 const isSameVersion = (a: Version, b: Version): boolean =>
   Object.keys({ ...a, ...b }).every((replica) => a[replica] === b[replica]);
 
-/** All copies of which the table or a large record has anything. Damaged commits and buckets are skipped. */
+/** All copies of which the table or a large record has anything, sorted by owner and name. Damaged commits and buckets are skipped. */
 export function storedCopies(rows: Iterable<Row>): StoredCopy[] {
   const all = [...rows];
   const inSection = (section: string): Row[] =>
@@ -244,7 +244,8 @@ export function storedCopies(rows: Iterable<Row>): StoredCopy[] {
       if (isSameVersion(new Reader(bytesOf(version)).version(), copy.version)) copy.view = view;
     }
   }
-  return [...copies.values()];
+  // The order of the rows depends on which folds have run.
+  return [...copies].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, copy]) => copy);
 }
 
 /** An owner's copy of a document, if it is stored. The default owner is the guest. */
