@@ -303,7 +303,7 @@ describe("opening", () => {
     const news = await new Promise((resolve) => doc.on("storage", resolve));
     expect(news).toMatchObject({ code: "STORAGE_UNAVAILABLE" });
     expect(doc.status).toEqual({
-      state: "local", peers: 0, saved: { local: true, relay: true, replicated: true }, unsaved: 0, persistent: false,
+      state: "local", switchedOff: false, peers: 0, saved: { local: true, relay: true, replicated: true }, unsaved: 0, persistent: false,
       evictable: true, synced: true, loaded: true, access: "write", progress: undefined, refusal: undefined,
     } satisfies Status);
     const write = doc.map("m").set("a", 1);

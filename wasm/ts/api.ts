@@ -11,7 +11,7 @@ export type { StorageAdapter, StorageChanges, StorageConnection, StorageReader }
 export type {
   Attributes, Blame, Change, Conflict, Container, DeltaInsert, DeltaOp, Difference, Differences, Doc, DocChange,
   DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, DriftwoodErrorShape, Expand,
-  ExportOptions, HiddenEdit, Item, Journal, Kind, Level, ListChange, ListPatch, ListSnapshot, MapChange, MapSnapshot,
+  ExportOptions, HiddenEdit, Item, Journal, Kind, Level, ListChange, ListPatch, ListSnapshot, MapChange, MapSnapshot, OfflineOptions,
   NamedVersion, OpenOptions, Origin, Presence, Range, RemovalOptions, SavedOptions, Seed, Side, Status, StorageOptions, StorageReport, TextChange, TextPatch, TokenProvider,
   TreeChange, TreeNode, TreeSnapshot, UndoManager, UndoOptions, UndoState, Unsubscribe, Value, Warning, Write,
 } from "./types.js";

@@ -272,7 +272,7 @@ export type CopyInfo = [name: string, owner: string | null | undefined, version:
 /** The index row of a copy at a version. */
 export type IndexWrite = [name: string, owner: string | null, version: Uint8Array, row: string];
 
-export interface RawWorkspaceStatus extends Pick<Status, "state" | "refusal" | "persistent"> {
+export interface RawWorkspaceStatus extends Pick<Status, "state" | "switchedOff" | "refusal" | "persistent"> {
   /** Whether a relay is connected and its listing is current. */
   readonly listed: boolean;
   readonly loaded: boolean;
@@ -346,7 +346,7 @@ export class RawWorkspace {
   token(): string | undefined;
   setLogin(login: Login): void;
   setTokenProvider(provider: () => Promise<Login>): void;
-  setOffline(off: boolean): void;
+  setOffline(off: boolean, remember: boolean): void;
   blocksFunction(): Promise<boolean>;
   finish(): Promise<void>;
 }
@@ -576,7 +576,7 @@ export class RawDocument {
   /** `undefined` if it is the same as at the last call. */
   changedStatus(): RawStatus | undefined;
   setPresence(state: Uint8Array | undefined): void;
-  setOffline(off: boolean): void;
+  setOffline(off: boolean, remember: boolean): void;
   /** Keeps `close` from uploading a document from memory. */
   abandon(): void;
   park(): Uint8Array | undefined;

@@ -23,7 +23,7 @@ import { put } from "./snapshot.js";
 import { onPoison, untilPoisoned } from "./trap.js";
 import { TreeContainer } from "./tree.js";
 import type {
-  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, HiddenEdit, Journal, Level, Observer, Origin, Presence, SavedOptions, Seed,
+  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, HiddenEdit, Journal, Level, Observer, OfflineOptions, Origin, Presence, SavedOptions, Seed,
   Status, StorageReport, TokenProvider, TransactOptions, UndoManager, UndoOptions, Unsubscribe, Value, Write,
 } from "./types.js";
 import { UndoFace } from "./undo.js";
@@ -450,9 +450,9 @@ export class DocumentFace implements Doc {
     return this.#session.ask((raw) => raw.hiddenEdits()).flatMap((edit) => hiddenEditOf(edit) ?? []);
   }
 
-  offline(off: boolean): void {
+  offline(off: boolean, options?: OfflineOptions): void {
     checkTransactions();
-    this.#session.demand((raw) => raw.setOffline(off));
+    this.#session.demand((raw) => raw.setOffline(off, options?.remember ?? false));
   }
 
   setToken(token: string): void {

@@ -193,6 +193,11 @@ export type TreeSnapshot<T = MapSnapshot> = readonly TreeNode<T>[];
 /** The whole document as plain data, by root name; those in which nobody has written are left out. */
 export type DocSnapshot = { readonly [name: string]: Value };
 
+export interface OfflineOptions {
+  /** Stay offline after this tab closes or reloads, until `offline(false)` or `wipe`. It needs `localStorage`. */
+  readonly remember?: boolean;
+}
+
 /** How a document stands. A frozen object that is replaced when something in it changes. */
 export interface Status {
   /**
@@ -201,6 +206,8 @@ export interface Status {
    * why. `"offline"`: no relay can be reached (it keeps trying), or `doc.offline(true)`.
    */
   readonly state: "local" | "connecting" | "online" | "refused" | "offline";
+  /** Whether `offline(true)` is in effect, after a call in this tab or another. */
+  readonly switchedOff: boolean;
   /** Open links: relays and sibling tabs that this page exchanges changes with now. */
   readonly peers: number;
   /** Whether everything that this document holds is saved at each level, as far as this tab knows. */
@@ -430,8 +437,8 @@ export interface Doc<S = DocSnapshot, P = unknown> {
    * wrote in what was erased here: then their whole `export()` can be merged.
    */
   import(bytes: Uint8Array): Write;
-  /** Cuts (`true`) or restores (`false`) the link to the relays, for every document of this page and namespace that uses them, now or later. */
-  offline(off: boolean): void;
+  /** Cuts (`true`) or restores (`false`) the link to the relays, in all tabs, for every document of the namespace that uses them, now or later. */
+  offline(off: boolean, options?: OfflineOptions): void;
   /**
    * Shows the relays another token from now on, without a break where they are connected: before the old one expires, or
    * after an `error` event with `UNAUTHENTICATED`. It is for every document of this page that was opened with the same

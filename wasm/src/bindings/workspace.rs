@@ -18,7 +18,7 @@ use crate::bindings::client::configured_client;
 use crate::bindings::document::{RawDocument, document_name};
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host};
-use crate::runtime::client::{Client, registry, tokens};
+use crate::runtime::client::{Client, offline_switch, registry, tokens};
 use crate::runtime::status;
 use crate::runtime::workspace::editor::{BulkEditor, RawEditor};
 use crate::runtime::workspace::{Index, Workspace, WorkspaceSink};
@@ -29,6 +29,8 @@ use crate::storage::rows::value_from_js;
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Status {
     state: &'static str,
+    #[serde(rename = "switchedOff")]
+    switched_off: bool,
     refusal: Option<Failure>,
     listed: bool,
     loaded: bool,
@@ -348,6 +350,7 @@ impl RawWorkspace {
             } else {
                 client.connectivity().0
             }),
+            switched_off: client.is_switched_off(),
             refusal,
             listed: listing.listed,
             loaded: self.0.is_loaded(),
@@ -420,8 +423,8 @@ impl RawWorkspace {
 
     /// Disconnects the client from its relays, or reconnects it.
     #[wasm_bindgen(js_name = setOffline)]
-    pub fn set_offline(&self, off: bool) {
-        registry::set_offline(&self.0.client, off);
+    pub fn set_offline(&self, off: bool, remember: bool) {
+        offline_switch::set(&self.0.client, off, remember);
     }
 
     /// Resolves to whether a function of the app has itself called for the [`Self::finish`] that begins now.

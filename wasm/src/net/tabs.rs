@@ -67,6 +67,8 @@ pub(crate) enum Notice {
     Rotation(String),
     /// An entry of the key history.
     KeyUse(String),
+    /// `Offline(key, is_off)`: the app has switched the connections off or on.
+    Offline(String, bool),
 }
 
 /// A version that was named, or before which the history was dropped.
@@ -96,6 +98,10 @@ impl FromJs for Notice {
         if parts.is_object() {
             let state = host::member(&parts, "2");
             return Some(variant(field(&parts, "0")?, field(&parts, "1")?, state));
+        }
+        let switch = host::member(notice, "Offline");
+        if switch.is_object() {
+            return Some(Self::Offline(field(&switch, "0")?, field(&switch, "1")?));
         }
         let change = host::member(notice, "Journal");
         if change.is_object() {

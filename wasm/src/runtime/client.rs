@@ -9,6 +9,7 @@ pub(crate) mod encryption;
 pub(crate) mod inbox;
 pub(crate) mod key_history;
 pub(crate) mod links;
+pub(crate) mod offline_switch;
 pub(crate) mod page_lifecycle;
 pub(crate) mod registry;
 pub(crate) mod removal;

@@ -23,8 +23,11 @@ struct Progress {
 }
 
 #[derive(Serialize)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Status<'a> {
     state: &'static str,
+    #[serde(rename = "switchedOff")]
+    switched_off: bool,
     peers: u32,
     saved: SavedLevels,
     unsaved: f64,
@@ -51,6 +54,7 @@ fn to_js(status: &DocumentStatus<Failure>) -> JsValue {
     let [local, relay, replicated] = status.saved;
     convert::serialize(&Status {
         state: name_of(status.state),
+        switched_off: status.switched_off,
         peers: status.peers as u32,
         saved: SavedLevels {
             local,

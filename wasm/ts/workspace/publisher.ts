@@ -323,6 +323,7 @@ export class Publisher implements WorkspaceSink {
       state: raw.state,
       refusal: raw.refusal,
       persistent: raw.persistent,
+      switchedOff: raw.switchedOff,
       synced: isSettled && this.#failure(syncState, outcome) === undefined,
       loaded: raw.loaded,
       documents: live.size,

@@ -1,6 +1,6 @@
 import type { DriftwoodError } from "../error.js";
 import type { Refused } from "../refused.js";
-import type { Doc, DocSnapshot, OpenOptions, Status, Unsubscribe, Warning } from "../types.js";
+import type { Doc, DocSnapshot, OfflineOptions, OpenOptions, Status, Unsubscribe, Warning } from "../types.js";
 
 /** The options of `workspace()`. `S` is the content of a document, and `T` is its summary. */
 export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<
@@ -41,7 +41,7 @@ export interface WorkspaceChange {
   readonly restored: readonly string[];
 }
 
-export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "persistent"> {
+export interface WorkspaceStatus extends Pick<Status, "state" | "switchedOff" | "refusal" | "persistent"> {
   /** Whether the list, the kept documents and the summaries are current, and all changes and attachments are uploaded. Other users' typing does not end that. */
   readonly synced: boolean;
   /** Whether the list has been complete, now or on an earlier visit, and storage could be read. If false, an empty list may still be loading. */
@@ -152,7 +152,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
   /** Waits until the changes that exist now are downloaded and uploaded. Stays pending while offline. Rejects if the relay refuses, if a change is set aside meanwhile, or if a document cannot be synced. */
   synced(): Promise<void>;
   /** As {@link Doc.offline}. The workspace shares its connection with its documents. */
-  offline(off: boolean): void;
+  offline(off: boolean, options?: OfflineOptions): void;
   /** As {@link Doc.setToken}. */
   setToken(token: string): void;
   /** Stops listing and downloading, and waits for the calls that have been made. Open documents stay open. It rejects as {@link Doc.close} does if a closed document's edit is neither stored nor on a relay. If an `update` function holds it up for ten seconds, it closes and rejects with `CALL_BLOCKED`. */

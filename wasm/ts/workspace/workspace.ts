@@ -395,10 +395,10 @@ function facade<S, T>(
       return events[event].add(listener);
     },
     synced: () => publisher.synced(),
-    offline(off) {
+    offline(off, options) {
       publisher.checkOpen();
       checkTransactions();
-      raw.setOffline(off);
+      raw.setOffline(off, options?.remember ?? false);
     },
     setToken(token) {
       publisher.checkOpen();

@@ -125,6 +125,7 @@ test("one tab's acknowledgement does not clear another tab's unsent edit", async
   await cut.run(() => doc.offline(true));
   await cut.write("b");
   await cut.page.close();
+  await tab.run(() => doc.offline(false));
   await tab.write("c", "relay");
   await tab.close();
   await tab.open("another", options);

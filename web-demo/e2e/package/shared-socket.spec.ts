@@ -142,14 +142,6 @@ test.describe(() => {
   });
 });
 
-test("a connected tab uploads the edits of a sibling that went offline", async ({ newTab, relay }) => {
-  const profile = new Profile(newTab);
-  const [offline] = [await profile.open({ relay: relay.url }), await profile.open({ relay: relay.url })];
-  await offline.run(() => doc.offline(true));
-  await offline.write("forwarded", "relay");
-  expect(await onRelay(relay, "note")).toBe("forwarded");
-});
-
 test("each tab connects by itself to a relay that does not multiplex", async ({ tab, newTab, relay }) => {
   const tags = new Set<unknown>();
   await tab.page.context().routeWebSocket(relay.url, (socket) => {

@@ -239,6 +239,10 @@ impl<S: Shell> Driver<S> {
                 });
             }
         }
+        // Without a network, the switch changes nothing else in the status.
+        if was_offline != is_offline {
+            self.emit_all(&Event::Status);
+        }
     }
 
     /// Connects to the relays, unless the client is switched off or suspended.

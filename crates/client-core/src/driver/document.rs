@@ -80,6 +80,8 @@ pub struct Document<S: Shell> {
 pub struct DocumentStatus<E> {
     /// The state of the connection, or [`State::Refused`] if the relay refuses this document.
     pub state: State,
+    /// Whether the app has [switched the connections off](super::Driver::set_offline).
+    pub switched_off: bool,
     /// The number of connected relays and tabs.
     pub peers: usize,
     /// Whether all changes are saved locally, on a relay, and on two relays.
@@ -298,6 +300,7 @@ impl<S: Shell> Document<S> {
         let is_saved = |level| is_settled && self.unsaved(level) == 0;
         DocumentStatus {
             state,
+            switched_off: !is_closed && self.client.is_switched_off(),
             peers,
             saved: [
                 unstored == 0,

@@ -109,7 +109,8 @@ impl Process {
         !setup.isolated && all.iter().any(|it| it.is_same_account(setup))
     }
 
-    pub(super) fn set_switch(&self, setup: &Setup, is_off: bool) {
+    /// Decides whether the next clients of an account start [switched off](super::Driver::set_offline).
+    pub fn set_switch(&self, setup: &Setup, is_off: bool) {
         let mut all = self.switched_off.borrow_mut();
         all.retain(|it| !it.is_same_account(setup));
         if is_off && setup.scope.is_none() {

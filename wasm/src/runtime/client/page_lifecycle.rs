@@ -7,7 +7,7 @@ use wasm_bindgen::JsValue;
 
 use crate::net::socket::Socket;
 use crate::platform::host::{self, Listener};
-use crate::runtime::client::{Client, connections, siblings, stashing};
+use crate::runtime::client::{Client, connections, offline_switch, siblings, stashing};
 
 /// Registers the listeners for page lifecycle and network events. Dropping them removes them.
 pub(super) fn watch_page(client: &Client) -> Vec<Listener> {
@@ -29,6 +29,7 @@ pub(super) fn watch_page(client: &Client) -> Vec<Listener> {
         }),
         listen("visibilitychange", |client, _| stash_if_hidden(client)),
         listen("storage", stashing::on_storage_event),
+        listen("storage", offline_switch::on_storage_event),
         listen("offline", |client, _| {
             client
                 .links
@@ -81,6 +82,7 @@ pub(crate) fn resume(client: &Client) {
     if let Some(store) = client.store() {
         store.set_page_closing(false);
     }
+    offline_switch::follow(client);
     // The stash protects the previous replica ID from here on, if changes under it are still unstored.
     client.resume();
     stashing::resume(client);

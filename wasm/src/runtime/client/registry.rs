@@ -19,7 +19,7 @@ use crate::platform::host::{self, Clock, Timer};
 use crate::runtime::client::inbox::Inbox;
 use crate::runtime::client::links::Links;
 use crate::runtime::client::{
-    Client, connections, page_lifecycle, restarts, siblings, stashing, tokens,
+    Client, connections, offline_switch, page_lifecycle, restarts, siblings, stashing, tokens,
 };
 use crate::setup::{Login, Selection, Setup, has_adapter};
 
@@ -165,11 +165,13 @@ pub(crate) async fn verify(mut setup: Setup, login: Login, patience: Duration) -
 }
 
 async fn start(client: Rc<Client>) -> Result<JsValue, Failure> {
+    offline_switch::inherit(&client).await;
     client.start().await?;
     client
         .listeners
         .replace(page_lifecycle::watch_page(&client));
     siblings::join(&client);
+    offline_switch::follow(&client);
     // Another tab may have stashed changes since the store connected, before the listeners existed.
     stashing::take_over(&client, Vec::new());
     host::spawn(finish_erasures(client));
@@ -221,20 +223,6 @@ pub(crate) fn clients_of(database: &str) -> Vec<Rc<Client>> {
     let mut clients = CLIENTS.with_borrow(Clone::clone);
     clients.retain(|client| client.setup.borrow().database == database);
     clients
-}
-
-fn same_account(setup: &Setup) -> Vec<Rc<Client>> {
-    let mut clients = CLIENTS.with_borrow(Clone::clone);
-    clients.retain(|it| it.setup.borrow().is_same_account(setup));
-    clients
-}
-
-/// Switches the connections of a client's account off or on.
-pub(crate) fn set_offline(client: &Client, is_offline: bool) {
-    let setup = client.setup.borrow().clone();
-    for client in same_account(&setup) {
-        client.set_offline(is_offline);
-    }
 }
 
 /// Makes every client check its connections.

@@ -9,7 +9,9 @@ use js_sys::Uint8Array;
 
 use crate::net::tabs::{self, Notice};
 use crate::platform::error::Failure;
-use crate::runtime::client::{encryption, key_history, registry, restarts, siblings};
+use crate::runtime::client::{
+    encryption, key_history, offline_switch, registry, restarts, siblings,
+};
 use crate::runtime::document::Document;
 use crate::setup::Setup;
 use crate::storage::stash;
@@ -89,6 +91,7 @@ pub(crate) fn announce(database: &str, removal: &Removal) {
     stash::remove(database, removal);
     if removal.is_wipe() {
         restarts::cancel(&|it| it.database == database);
+        offline_switch::on_wipe(database);
     }
     key_history::on_removal(database, removal);
     let plan = removal.plan.as_ref().map(|_| Rc::default());

@@ -11,7 +11,7 @@ use crate::net::tabs::{self, Notice, Tabs};
 use crate::platform::host;
 use crate::runtime::client::inbox::Message;
 use crate::runtime::client::links::Endpoint;
-use crate::runtime::client::{Client, connections, encryption, key_history};
+use crate::runtime::client::{Client, connections, encryption, key_history, offline_switch};
 use crate::runtime::refused;
 
 /// How long the names of written documents are collected before other tabs are notified.
@@ -146,6 +146,7 @@ fn on_notice(client: &Client, notice: Notice) {
             }
         }
         Notice::Removed(removal) => on_removal(client, &Removal::decode(removal.as_bytes())),
+        Notice::Offline(key, is_off) => offline_switch::on_notice(client, &key, is_off),
         Notice::Refused(name) => refused::tell(client, &name, None),
     }
 }
