@@ -18,7 +18,7 @@ use crate::bindings::client::configured_client;
 use crate::bindings::document::{RawDocument, document_name};
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host};
-use crate::runtime::client::{Client, offline_switch, registry, tokens};
+use crate::runtime::client::{Client, offline_switch, tokens};
 use crate::runtime::status;
 use crate::runtime::workspace::editor::{BulkEditor, RawEditor};
 use crate::runtime::workspace::{Index, Workspace, WorkspaceSink};

@@ -1,6 +1,5 @@
 /** `offline(true)` holds back the edits of all tabs, because each tab would upload those of the others. */
-import { expect } from "../support/expect";
-import { crash, onRelay, type Tab, test } from "./fixtures";
+import { crash, expect, onRelay, type Tab, test } from "./fixtures";
 
 const switchOf = (tab: Tab) => tab.run(() => [doc.status.switchedOff, doc.status.state]);
 const [OFF, ON] = [
