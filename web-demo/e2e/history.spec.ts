@@ -1,4 +1,5 @@
-import { button, create, previewVersion, region, restoreVersion, saveVersion } from "./support/actions";
+import { open } from "driftwood-sync";
+import { button, create, region, saveVersion } from "./support/actions";
 import { Line } from "./support/line";
 import type { Relay } from "./support/relay";
 import { expect, test } from "./support/test";
@@ -67,38 +68,39 @@ test(
   },
 );
 
-test("without history on the relay, the journal's versions survive a second tab and a reload, and an offline restore keeps concurrent edits", async ({
-  openNotes,
-  relay,
-  context,
-}) => {
-  const [one, two] = [await openNotes({ relay, context }), await openNotes({ relay })];
-  await one.newNote("Essay");
-  await one.type("good");
-  const tab = await openNotes({ relay, context });
-  await tab.expectText("good");
-  await saveVersion(one, "Draft");
-  await two.openNote("Essay");
-  await two.expectText("good");
-  await two.type(" bad");
-  for (const notes of [one, tab]) await notes.expectText("good bad");
-  await saveVersion(tab, "Longer");
-  await tab.page.close();
-  // Beside another tab, the switch would move this one to an empty journal.
-  await expect
-    .poll(() => one.page.evaluate(async () => (await navigator.locks.query()).held?.map(({ name }) => name).join()))
-    .not.toMatch(/demo-device.*demo-device/);
+test("a name goes to the previewed version, and only a new name replaces it", async ({ openNotes, startRelay }) => {
+  const relay = await startRelay({ args: ["--history", "*"] });
+  const ada = await openNotes({ relay });
+  const { page } = ada;
+  const [name, preview] = [page.getByLabel("Version name"), region(page, "Preview")];
+  const names = page.getByRole("list", { name: "Versions" }).locator("bdi");
+  await ada.newNote("Offer");
+  await ada.type("Ten");
+  await button(page, "History").press("Enter");
+  await expect(preview).toContainText("Ten");
 
-  await one.goOffline(true);
-  await one.page.reload();
-  await two.typeAtStart("very ");
-  await previewVersion(one, "Draft");
-  await expect(one.page.locator(".comparison del")).toHaveText("bad");
-  await button(one.page, "Restore this version").click();
-  await one.expectText("good");
-  await one.goOffline(false);
-  for (const notes of [one, two]) await notes.expectText("very good");
+  const ben = await open(new URL(page.url()).hash.slice(1), { relay: relay.url });
+  await ben.text("body").insert(3, " million").saved("relay");
+  await ben.close();
+  await expect(name).toBeFocused();
+  for (const label of ["Seen", "Approved"]) {
+    await name.fill(label);
+    await name.press("Enter");
+    await expect(names).toHaveText(["Latest", label]);
+  }
+  await name.clear();
+  await expect(button(page, "Save")).toBeDisabled();
+  await expect(preview.getByLabel("Text of this version")).toHaveText("Ten");
+  await page.keyboard.press("Escape");
 
-  await restoreVersion(one, "Before restore");
-  await two.expectText("good bad");
+  await saveVersion(ada, "Raised");
+  await saveVersion(ada, "Withdrawn");
+  await ada.goOffline(true);
+  await button(page, "History").click();
+  await expect(page.getByRole("dialog")).toContainText("it needs a connection");
+  await expect(name).toBeHidden();
+  await page.keyboard.press("Escape");
+  await ada.goOffline(false);
+  await button(page, "History").click();
+  await expect(names).toHaveText(["Withdrawn", "Approved"]);
 });

@@ -6,8 +6,9 @@ import { expect, test } from "./support/test";
 
 test("formatting and a picture that was pasted offline reach another profile, and can be restored", async ({
   openNotes,
-  relay,
+  startRelay,
 }) => {
+  const relay = await startRelay({ args: ["--history", "*"] });
   const [one, two] = [await openNotes({ relay }), await openNotes({ relay })];
   await create(one, "page", "Walk");
   await one.editor.pressSequentially("## Route\n- north");
@@ -48,13 +49,13 @@ test("formatting and a picture that was pasted offline reach another profile, an
   await expectMerged();
 });
 
-test("another writer's markup, script links and remote pictures stay inert", async ({ openNotes, relay }) => {
+test("another writer's markup, script links and remote pictures stay inert", async ({ openNotes, startRelay }) => {
+  const relay = await startRelay({ args: ["--history", "*"] });
   const notes = await openNotes({ relay });
   const { page } = notes;
   const requests: string[] = [];
   page.on("request", (request) => requests.push(request.url()));
   await create(notes, "page", "Shared");
-  await saveVersion(notes, "Empty");
   await expect(notes.badge).toHaveText("Saved on a relay");
   await notes.goOffline(true);
 
@@ -76,7 +77,7 @@ test("another writer's markup, script links and remote pictures stay inert", asy
   await notes.goOffline(false);
   await button(page, "Inspect").click();
   await notes.editor.getByText("click").click();
-  await previewVersion(notes, "Empty");
+  await previewVersion(notes, "Latest");
   for (const part of [
     notes.editor,
     notes.list,

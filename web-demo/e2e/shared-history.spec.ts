@@ -101,6 +101,5 @@ test("a new device lists versions, sees who wrote and who deleted a sentence, an
   await expect(versions.first()).toContainText("lin");
   await expect(button(page, "Restore this version")).toBeDisabled();
   await relay.kill();
-  await expect(page.getByRole("dialog")).toContainText("These are the versions on this device.");
-  await expect(versions.first()).toContainText("Before restore");
+  await expect(page.getByRole("dialog")).toContainText("it needs a connection");
 });

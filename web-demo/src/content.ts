@@ -1,5 +1,5 @@
 /**
- * Reads the plain content of a note of any kind: a result of `toJSON()`, `workspace.read()` or `journal.at()`.
+ * Reads the plain content of a note of any kind: a result of `toJSON()` or `workspace.read()`.
  * Any writer can store any value, so every field is checked.
  */
 import type { DocSnapshot } from "driftwood-sync";

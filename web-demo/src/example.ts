@@ -4,7 +4,6 @@ import type { Doc } from "driftwood-sync";
 import { pictureSource, seedPage } from "driftwood-sync/prosemirror";
 import { addCard, columnsOf } from "./board/board";
 import coastUrl from "./coast.svg";
-import { saveVersion } from "./history/journal";
 import { addTodo } from "./note";
 import type { Notebook } from "./notebook";
 import { schema } from "./rich-text/schema";
@@ -43,7 +42,6 @@ export async function createExample(notebook: Notebook): Promise<string> {
   const [note, board, page] = [notebook.create("note"), notebook.create("board"), notebook.create("page")];
   for (const child of [board, note]) notebook.tree.move(child, "inside", page);
   await Promise.all([notebook.note(page).then(fillPage), notebook.note(board).then(fillBoard), notebook.note(note).then(fillNote)]);
-  for (const id of [page, board, note]) saveVersion(await notebook.note(id));
   return page;
 }
 

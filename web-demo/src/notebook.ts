@@ -14,7 +14,6 @@ import type { NoteKind, Preview } from "./content";
 import { viewOf } from "./early";
 import { signChanges } from "./history/authors";
 import { ReadMarks } from "./history/read-marks";
-import { recordVersions } from "./history/journal";
 import { IdentityStore, sessionStorageOrNull } from "./identity";
 import { begin } from "./note";
 import { GENERATED_ID, summaryOf } from "./note-summary";
@@ -88,9 +87,9 @@ export class Notebook {
     this.tree = new PageTree(doc);
     this.search = new SearchIndex(workspace);
     this.#documents = new OpenNotes(
-      (id) => workspace.open(id, { journal: true, view: viewOf, waitForDownload: false }),
+      (id) => workspace.open(id, { view: viewOf, waitForDownload: false }),
       (note) => {
-        const stops = [status.watch(note), signChanges(note, identity.get), recordVersions(note)];
+        const stops = [status.watch(note), signChanges(note, identity.get)];
         if (kindOf(note.name) === "page") stops.push(watchReview(note, status));
         return () => stops.forEach((stop) => stop());
       },

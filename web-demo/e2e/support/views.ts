@@ -1,6 +1,6 @@
 /** Walks through every view of the demo, for the accessibility test and the screenshots. */
 import { expect } from "@playwright/test";
-import { addCard, button, changedText, previewVersion, region, saveVersion } from "./actions";
+import { addCard, button, changedText, region, saveVersion } from "./actions";
 import type { NotesPage } from "./notes-page";
 
 export const VIEWPORTS = { wide: { width: 1280, height: 800 }, narrow: { width: 390, height: 800 } };
@@ -67,9 +67,7 @@ export async function visitEveryView(
   await expect(region(page, "Unsent changes")).toContainText("body");
   await show("inspector");
   await button(page, "Close the inspector").click();
-  await previewVersion(laptop, "First draft");
-  await show("journal");
-  await page.keyboard.press("Escape");
+  await showDialog("History", "history-offline");
   await laptop.goOffline(false);
   await button(page, "History").click();
   await expect

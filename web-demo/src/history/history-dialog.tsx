@@ -1,131 +1,155 @@
+/** The versions that the relay keeps of a note. Every device sees the same list. */
 import { useRef, useState } from "react";
 import type { ReactNode } from "react";
-import type { Doc } from "driftwood-sync";
-import { useSnapshot } from "driftwood-sync/react";
+import type { Doc, DriftwoodErrorShape } from "driftwood-sync";
+import { history } from "driftwood-sync/history";
+import type { Version } from "driftwood-sync/history";
+import { useVersions } from "driftwood-sync/history/react";
+import { useSnapshot, useStatus } from "driftwood-sync/react";
 import { Dialog } from "../components/dialog";
 import type { NoteKind } from "../content";
-import { JournalPreview } from "./journal-preview";
-import { useTimeline } from "./timeline";
-import type { Entry } from "./timeline";
+import { keepingAuthors } from "./authors";
+import { explain, NEEDS_CONNECTION } from "./failures";
 import { Time } from "./time";
 import { User } from "./user";
 import { VersionPreview } from "./version-preview";
 
-type Submit = Pick<Event, "preventDefault">;
+const PAGE_SIZE = 50;
+/** The relay lists up to 3,000 versions, and one more is requested than is shown. */
+const SHOWN_MAX = 2_999;
 
-/** Lists a note's versions, previews one, and names or restores it. */
 export function HistoryDialog({ doc, kind, onClose }: { doc: Doc; kind: NoteKind; onClose: () => void }): ReactNode {
-  const timeline = useTimeline(doc);
-  const [key, setKey] = useState<string>();
-  const [name, setName] = useState("");
+  return (
+    <Dialog title="Version history" className="history" onClose={onClose}>
+      {doc.name.includes(".e2ee/") ? (
+        <p role="status">A private notebook has no history, because the relay cannot read its notes.</p>
+      ) : (
+        <Versions doc={doc} kind={kind} />
+      )}
+    </Dialog>
+  );
+}
+
+/** Lists the versions, previews one, and names or restores it. */
+function Versions({ doc, kind }: { doc: Doc; kind: NoteKind }): ReactNode {
+  const [shown, setShown] = useState(PAGE_SIZE);
+  // The last version shown is compared with the one before it.
+  const { data: versions, error, reload } = useVersions(doc, { limit: shown + 1 });
+  const { state } = useStatus(doc);
+  const [selectedId, setSelectedId] = useState<string>();
+  const [draft, setDraft] = useState<string>();
   const [failure, setFailure] = useState("");
   const [isRestoring, setRestoring] = useState(false);
-  const footer = useRef<HTMLFormElement>(null);
-  const { entries = [], fallback } = timeline;
-  const selected = entries.find((entry) => entry.key === key) ?? entries[0];
-  // The relay's latest version is the present until the note changes, because listing ends the current version.
+  const footer = useRef<HTMLDivElement>(null);
+  // The latest version is the present until the note changes, because listing ends the current version.
   const content = useSnapshot(doc);
   const [listedContent] = useState(content);
-  const isPresent =
-    selected?.source === "journal"
-      ? selected.version.join() === doc.version().join()
-      : selected !== undefined && selected === entries[0] && content === listedContent;
 
-  const save = (event: Submit): void => {
-    event.preventDefault();
+  if (state === "offline" || error) return <p role="status">{error ? explain(error) : NEEDS_CONNECTION}</p>;
+  const selected = versions?.find(({ id }) => id === selectedId) ?? versions?.[0];
+  if (!versions || !selected) return <p role="status">{versions ? "No versions yet." : "Loading the history…"}</p>;
+  const isPresent = selected === versions[0] && content === listedContent;
+  const name = draft ?? selected.label ?? "";
+
+  const select = ({ id }: Version): void => {
+    setSelectedId(id);
+    setDraft(undefined);
     setFailure("");
-    setName("");
-    timeline
-      .name(name.trim() || "Saved version", selected === entries[0] ? undefined : selected)
-      .then(setKey, (error: Error) => {
-        setName(name);
-        setFailure(`The version was not named: ${error.message}.`);
-      });
   };
-  const restore = (event: Submit): void => {
-    event.preventDefault();
+  const save = (): void => {
+    setSelectedId(selected.id);
+    setFailure("");
+    // Without the ID, the name would go to the present, which may have edits that the preview lacks.
+    history(doc)
+      .name(name.trim(), selected.id)
+      .then(reload, (cause: DriftwoodErrorShape) => setFailure(`The version was not named. ${explain(cause)}`));
+  };
+  const restore = (): void => {
     setRestoring(true);
-    timeline.restore(selected!).then(
+    keepingAuthors(doc, () => history(doc).restore(selected.id)).then(
       () => footer.current?.closest("dialog")?.close(),
-      (error: Error) => {
+      (cause: DriftwoodErrorShape) => {
         setRestoring(false);
-        setFailure(`The version was not restored: ${error.message}.`);
+        setFailure(`The version was not restored. ${explain(cause)}`);
       },
     );
   };
-  const placeholder = !timeline.entries
-    ? "Loading the history…"
-    : fallback
-      ? "No versions yet. One is saved whenever editing pauses for 30 seconds."
-      : "No versions yet.";
   return (
-    <Dialog title="Version history" className="history" onClose={onClose}>
-      <form className="save-version" onSubmit={save}>
+    <>
+      <form
+        className="save-version"
+        onSubmit={(event) => {
+          event.preventDefault();
+          save();
+        }}
+      >
         <input
           className="field"
           aria-label="Version name"
-          placeholder={fallback ? "Name the current version" : "Name this version"}
+          placeholder="Name this version"
+          autoFocus
           maxLength={80}
           value={name}
-          onChange={(event) => setName(event.target.value)}
+          onChange={(event) => setDraft(event.target.value)}
         />
-        <button className="button">Save</button>
+        <button className="button" disabled={name.trim() === ""}>
+          Save
+        </button>
       </form>
       <ul className="versions" aria-label="Versions">
-        {entries.map((entry) => (
-          <li key={entry.key}>
-            <button type="button" aria-current={entry === selected} onClick={() => setKey(entry.key)}>
-              <Summary entry={entry} isLatest={entry === entries[0]} />
+        {versions.slice(0, shown).map((version, index) => (
+          <li key={version.id}>
+            <button type="button" aria-current={version === selected} onClick={() => select(version)}>
+              <Summary version={version} isLatest={index === 0} />
             </button>
           </li>
         ))}
-        {timeline.showOlder && (
+        {versions.length > shown && shown < SHOWN_MAX && (
           <li>
-            <button type="button" className="older" onClick={timeline.showOlder}>
+            <button type="button" className="older" onClick={() => setShown(Math.min(shown * 2, SHOWN_MAX))}>
               Show older versions
             </button>
           </li>
         )}
       </ul>
       <section className="preview" aria-label="Preview" tabIndex={0}>
-        {!selected && <p className="legend">{placeholder}</p>}
-        {selected?.source === "relay" && (
-          <VersionPreview doc={doc} kind={kind} id={selected.key} previousId={selected.previousId} />
-        )}
-        {selected?.source === "journal" && <JournalPreview doc={doc} version={selected.version} />}
+        <VersionPreview
+          doc={doc}
+          kind={kind}
+          id={selected.id}
+          previousId={versions[versions.indexOf(selected) + 1]?.id}
+        />
       </section>
-      <form ref={footer} className="restore" onSubmit={restore}>
+      <div ref={footer} className="restore">
         {failure ? (
           <p role="alert">{failure}</p>
         ) : (
           <p>
-            {fallback
-              ? `${fallback} These are the versions on this device.`
-              : isPresent
-                ? "This is the current version."
-                : "A restore reaches everyone, and the current version stays in the history."}
+            {isPresent
+              ? "This is the current version."
+              : "A restore reaches everyone, and the current version stays in the history."}
           </p>
         )}
-        <button className="button primary" disabled={!selected || isPresent || isRestoring}>
+        <button type="button" className="button primary" disabled={isPresent || isRestoring} onClick={restore}>
           Restore this version
         </button>
-      </form>
-    </Dialog>
+      </div>
+    </>
   );
 }
 
-function Summary({ entry, isLatest }: { entry: Entry; isLatest: boolean }): ReactNode {
-  const isShared = entry.source === "relay";
+function Summary({ version, isLatest }: { version: Version; isLatest: boolean }): ReactNode {
+  const { label, time, users, verified } = version;
   return (
     <>
-      <bdi className={entry.name ? "" : "unnamed"}>{entry.name || (isShared && isLatest ? "Latest" : "Automatic")}</bdi>
-      <Time ms={entry.time} />
-      {isShared && entry.users.length > 0 && (
+      <bdi className={label ? "" : "unnamed"}>{label || (isLatest ? "Latest" : "Automatic")}</bdi>
+      <Time ms={time} />
+      {users.length > 0 && (
         <span className="users">
-          {entry.users.map((user) => (
+          {users.map((user) => (
             <User key={user} user={user} />
           ))}
-          {!entry.verified && <span>partly unverified</span>}
+          {!verified && <span>partly unverified</span>}
         </span>
       )}
     </>

@@ -1,5 +1,6 @@
 /** A version from the relay, as it looked, with the changes since the version before it. */
 import { EditorView as CodeView } from "@codemirror/view";
+import { diffWordsWithSpace } from "diff";
 import { EditorState } from "prosemirror-state";
 import { EditorView as PageView } from "prosemirror-view";
 import { useLayoutEffect, useRef, useState } from "react";
@@ -15,10 +16,11 @@ import type { Content, NoteKind } from "../content";
 import { lineDirections } from "../line-directions";
 import { markdown } from "../markdown";
 import { schema } from "../rich-text/schema";
+import { explain } from "./failures";
 import { User } from "./user";
-import { markWords } from "./word-diff";
 
 const NO_CHANGES: readonly VersionChange[] = [];
+const DIFF_TIMEOUT_MS = 200;
 
 export function VersionPreview({
   doc,
@@ -62,7 +64,7 @@ export function VersionPreview({
       </div>
       {error && (
         <p className="comparison" role="alert">
-          This version failed to load: {error.message}.
+          This version did not load. {explain(error)}
         </p>
       )}
       {!error && !past && <p className="comparison">Loading…</p>}
@@ -75,6 +77,13 @@ export function VersionPreview({
         </div>
       )}
     </>
+  );
+}
+
+/** The text `to`, with the words marked that differ from `from`. Returns `undefined` if the comparison takes too long. */
+function markWords(from: string, to: string): ReactNode[] | undefined {
+  return diffWordsWithSpace(from, to, { timeout: DIFF_TIMEOUT_MS })?.map(({ added, removed, value }, index) =>
+    added ? <ins key={index}>{value}</ins> : removed ? <del key={index}>{value}</del> : value,
   );
 }
 
