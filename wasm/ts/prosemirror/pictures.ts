@@ -1,5 +1,5 @@
 /** Turns pasted and dropped pictures into attachments. */
-import { Fragment, type Node, Slice } from "prosemirror-model";
+import { type Attrs, Fragment, type Node, Slice } from "prosemirror-model";
 import { Plugin, PluginKey } from "prosemirror-state";
 import { Decoration, DecorationSet, type EditorView } from "prosemirror-view";
 
@@ -11,6 +11,7 @@ import { report } from "../editors/report.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { Doc, Unsubscribe } from "../types.js";
 import { layerOf } from "./layer.js";
+import { type PastedHtml, readPastedHtml } from "./pasted-html.js";
 import { pictureRef, pictureSource } from "./picture-source.js";
 import { type PictureLoader, pictureView } from "./picture-view.js";
 
@@ -20,7 +21,7 @@ export interface PictureOptions {
   readonly node?: string;
   /** Its attribute for the URL. The default is `"src"`. */
   readonly attribute?: string;
-  /** Called when a picture cannot be attached. The document's `error` event fires too. */
+  /** Called when a picture cannot be attached, or is left out of a paste. The document's `error` event fires too. */
   readonly onRefused?: (error: unknown) => void;
 }
 
@@ -30,6 +31,12 @@ type PictureDoc = Pick<Doc, "attach" | "attachment" | "status"> & {
 
 /** Where each running insertion will put its pictures. */
 type Pending = ReadonlyMap<object, number>;
+
+/** Pasted or dropped HTML, until the editor has handled its event. */
+interface Paste extends PastedHtml {
+  /** The number of pictures that the schema did not accept. */
+  omitted: number;
+}
 
 const key = /* @__PURE__ */ new PluginKey<Pending>("driftwood-pictures");
 
@@ -70,7 +77,8 @@ export function pictures(doc: PictureDoc, options: PictureOptions = {}): Plugin 
           [...key.getState(state)!.values()].map((pos) => Decoration.widget(pos, placeholder, { side: -1 })),
         ),
       transformCopied: (slice) => handler.remember(slice),
-      transformPasted: (slice) => handler.attachCopied(slice),
+      transformPastedHTML: (html, view) => handler.beginPaste(view, html),
+      transformPasted: (slice) => handler.attachCopied(handler.checkPaste(slice)),
       handlePaste(view, event, slice) {
         if (handler.convert(view, slice)) return true;
         // Office programs add a screenshot to copied text.
@@ -102,9 +110,25 @@ function placeholder(view: EditorView): HTMLElement {
 
 const isPicture = (file: Blob): boolean => file.type.startsWith("image/");
 
+/** Gives each node the attributes that `attrsOf` returns, or drops it for `null`. */
+function mapNodes(slice: Slice, attrsOf: (node: Node) => Attrs | null): Slice {
+  const map = (node: Node): Node[] => {
+    if (node.isText) return [node];
+    const attrs = attrsOf(node);
+    if (attrs === null) return [];
+    const children = node.children.flatMap(map);
+    const filled = children.length === 0 && node.childCount > 0 && node.type.createAndFill(attrs, null, node.marks);
+    return [filled || node.type.create(attrs, children, node.marks)];
+  };
+  return new Slice(Fragment.from(slice.content.content.flatMap(map)), slice.openStart, slice.openEnd);
+}
+
 class Pictures implements PictureLoader {
   /** Copied pictures that are being attached to this document, by source. */
   readonly #arriving = new Map<string, Promise<unknown>>();
+  /** The embedded pictures that are still to be attached, by stand-in. */
+  readonly #embedded = new Map<string, Blob>();
+  #paste: Paste | undefined;
 
   constructor(
     private readonly doc: PictureDoc,
@@ -114,6 +138,7 @@ class Pictures implements PictureLoader {
   ) {}
 
   async load(source: string, signal: AbortSignal): Promise<Blob> {
+    if (this.#embedded.has(source)) return this.#embedded.get(source)!;
     await this.#arriving.get(source);
     const ref = pictureRef(source)!;
     const blob = await this.doc.attachment(ref, { signal });
@@ -143,6 +168,52 @@ class Pictures implements PictureLoader {
       ]),
     );
     return slice;
+  }
+
+  beginPaste(view: EditorView, html: string): string {
+    const paste = (this.#paste = { ...readPastedHtml(html, layerOf(view.state) === undefined), omitted: 0 });
+    for (const [standIn, { blob }] of paste.embedded) this.#embedded.set(standIn, blob);
+    queueMicrotask(() => void this.#endPaste(view, paste).catch((error: unknown) => this.#refuse(error)));
+    return paste.html;
+  }
+
+  /** Counts the pictures that parsing has lost. Nodes of other types cannot display attachments, and get their `data:` URLs back. */
+  checkPaste(slice: Slice): Slice {
+    const paste = this.#paste;
+    if (paste === undefined || paste.sources.length === 0) return slice;
+    const sources = new Set<unknown>(paste.sources.filter(Boolean));
+    paste.omitted = paste.sources.length;
+    return mapNodes(slice, ({ type, attrs }) => {
+      const name = Object.keys(attrs).find((attribute) => sources.has(attrs[attribute]));
+      if (name !== undefined || (type.name === this.node && attrs[this.attribute])) paste.omitted -= 1;
+      const url = name !== undefined && type.name !== this.node && paste.embedded.get(attrs[name] as string)?.url;
+      return url ? { ...attrs, [name]: url } : attrs;
+    });
+  }
+
+  async #endPaste(view: EditorView, paste: Paste): Promise<void> {
+    if (this.#paste === paste) this.#paste = undefined;
+    if (paste.omitted > 0)
+      this.#refuse(
+        new DriftwoodError(
+          "PICTURE_OMITTED",
+          `${paste.omitted} of the pasted pictures could not be inserted; save them as files, and insert those`,
+        ),
+      );
+    // Stand-ins are still here if an earlier plugin has handled the paste, as prosemirror-tables does for cells.
+    const standIns = [...paste.embedded.keys()].filter((standIn) => this.#embedded.has(standIn));
+    if (standIns.length === 0) return;
+    const inserted = new Set(this.#sourcesIn(view.state.doc.slice(0)));
+    const sources = await this.#attachAll(standIns.filter((standIn) => inserted.has(standIn)));
+    for (const standIn of standIns) this.#embedded.delete(standIn);
+    if (view.isDestroyed) return;
+    const { tr } = view.state;
+    view.state.doc.descendants(({ type, attrs, nodeSize }, pos) => {
+      const source = type.name === this.node ? sources.get(attrs[this.attribute]) : undefined;
+      if (source === null) tr.delete(tr.mapping.map(pos), tr.mapping.map(pos + nodeSize));
+      else if (source !== undefined) tr.setNodeAttribute(tr.mapping.map(pos), this.attribute, source);
+    });
+    if (tr.docChanged) view.dispatch(tr);
   }
 
   attachCopied(slice: Slice): Slice {
@@ -176,36 +247,39 @@ class Pictures implements PictureLoader {
 
   /** Takes over a paste or drop whose pictures need new sources, and inserts it once they are attached. */
   convert(view: EditorView, slice: Slice, position?: number): boolean {
-    const sources = [...new Set(this.#sourcesIn(slice))].filter((source) => this.#needsConversion(source));
-    if (sources.length === 0) return false;
-    const attaching = sources.map(async (source) => {
-      const ref = await copied
-        .get(source)!
-        .then((blob) => blob && this.doc.attach(blob))
-        .catch((error: unknown) => this.#refuse(error));
-      return [source, ref ? pictureSource(ref) : source] as const;
-    });
-    const converted = Promise.all(attaching).then(
-      (pairs) => new Slice(this.#withSources(slice.content, new Map(pairs)), slice.openStart, slice.openEnd),
+    const sources = [...new Set(this.#sourcesIn(slice))].filter(
+      (source) => this.#embedded.has(source) || this.#needsConversion(source),
     );
+    if (sources.length === 0) return false;
+    const converted = this.#attachAll(sources).then((attached) =>
+      mapNodes(slice, ({ type, attrs }) => {
+        const source = type.name === this.node ? attached.get(attrs[this.attribute]) : undefined;
+        return source === null ? null : source === undefined ? attrs : { ...attrs, [this.attribute]: source };
+      }),
+    );
+    for (const source of sources) this.#embedded.delete(source);
     this.#insertWhenReady(view, converted, position).catch((error: unknown) => this.#refuse(error));
     return true;
   }
 
-  #withSources(content: Fragment, sources: ReadonlyMap<unknown, string>): Fragment {
-    const nodes: Node[] = [];
-    content.forEach((node) => {
-      const source = node.type.name === this.node ? sources.get(node.attrs[this.attribute]) : undefined;
-      const attrs = source === undefined ? node.attrs : { ...node.attrs, [this.attribute]: source };
-      nodes.push(node.isText ? node : node.type.create(attrs, this.#withSources(node.content, sources), node.marks));
+  /** The new source of each embedded or copied picture. It is `null` for an embedded one that could not be attached. */
+  async #attachAll(sources: readonly string[]): Promise<ReadonlyMap<unknown, string | null>> {
+    const attaching = sources.map(async (source) => {
+      const embedded = this.#embedded.get(source);
+      const ref = await Promise.resolve(embedded ?? copied.get(source))
+        .then((blob) => blob && this.doc.attach(blob))
+        .catch((error: unknown) => this.#refuse(error));
+      return [source, ref ? pictureSource(ref) : embedded ? null : source] as const;
     });
-    return Fragment.from(nodes);
+    return new Map(await Promise.all(attaching));
   }
 
   /** Inserts the files of a paste or drop, if there is a picture among them. */
   take(view: EditorView, transfer: DataTransfer | null, position?: number): boolean {
     const files = Array.from(transfer?.files ?? []);
     if (!files.some(isPicture)) return false;
+    // A browser's "Copy image" gives both the file and an element with its URL.
+    if (this.#paste) this.#paste.omitted -= files.length;
     this.insert(view, files, position).catch((error: unknown) => this.#refuse(error));
     return true;
   }
@@ -233,7 +307,7 @@ class Pictures implements PictureLoader {
       // The selection is replaced only now, so that a refused picture deletes nothing.
       const isStillSelected =
         position === undefined && tr.selection.to === at && tr.selection.content().eq(selection.content());
-      if (isStillSelected) tr.replaceSelection(slice);
+      if (isStillSelected) tr.replaceSelection(slice).scrollIntoView();
       else tr.replaceRange(at, at, slice);
     }
     view.dispatch(tr);
