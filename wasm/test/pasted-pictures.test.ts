@@ -50,10 +50,7 @@ test.each([
   [`<img src="${PNG}">`, "image/png pixels"],
   [`<IMG data-src="x" alt='a > src="b"' SRC = ${PNG} >`, "image/png pixels"],
   [`<img src='data:image/PNG;name=a;base64,cGl4\nZWw%3D'>`, "image/png pixel"],
-  [
-    `<img src="data:image/x-text,%3Csvg a=&quot;9%&#34;&gt;é%C3%A9</svg>">`,
-    'image/x-text <svg a="9%">éé</svg>',
-  ],
+  [`<img src="data:image/x-text,%3Csvg a=&quot;9%&#34;&gt;é%C3%A9</svg>">`, 'image/x-text <svg a="9%">éé</svg>'],
 ])("%s becomes an attachment in its place", async (img, expected) => {
   for (const schema of [strict, lenient]) {
     const { view, errors, stored } = await editor(schema);
