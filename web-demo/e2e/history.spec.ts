@@ -40,6 +40,31 @@ test("a user who was offline or elsewhere sees who changed what", { tag: "@full"
   await expect(laptop.link("Plan")).not.toContainText("Changed");
 });
 
+for (const kind of ["note", "page"]) {
+  test(`the summary of a ${kind} gives net changes`, { tag: "@full" }, async ({ openNotes, relay }) => {
+    const [ada, ben] = [await openNotes({ relay }), await openNotes({ relay })];
+    const away = region(ada.page, "While you were away");
+    await button(ada.page, `New ${kind}`).click();
+    await ada.title.fill("Plan");
+    await ada.type("one alpha\ntwo");
+    await ben.openNote("Plan");
+    await expect(ben.editor).toContainText("two");
+    const whileAway = async (keys: string[], phrases: string[]): Promise<void> => {
+      await ada.goOffline(true);
+      await ben.editor.focus();
+      for (const key of keys) await ben.page.keyboard.press(key);
+      await expect(ben.badge).toHaveText("Saved on a relay");
+      await ada.goOffline(false);
+      await expect(away.getByRole("listitem")).toHaveText(phrases);
+      await button(away, "Mark as read").click();
+    };
+    const undoneDeletion = ["Control+Home", "End", "Control+Backspace", "Control+z"];
+    await whileAway([...undoneDeletion, "Control+End", "!"], ["Wrote “!”"]);
+    await whileAway(["Enter"], ["Added a new line"]);
+    await whileAway(["Shift+Enter"], ["Added a new line"]);
+  });
+}
+
 test(
   "the rest of a page's first download is not reported as missed",
   { tag: "@full" },

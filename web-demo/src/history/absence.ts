@@ -67,7 +67,8 @@ export class AbsenceTracker {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     const mark = this.marks.get(this.doc.name);
-    if (this.#wasAway && mark) this.report((this.#missed = activitySince(this.doc, mark.version, this.self)));
+    if (this.#wasAway && mark)
+      this.report((this.#missed = activitySince(this.doc, mark.version, this.marks.seenIn(this.doc.name), this.self)));
     if (this.#missed.length === 0 && this.#hasContent) this.marks.markRead(this.doc);
     this.#wasAway = !this.#isPresent;
   }

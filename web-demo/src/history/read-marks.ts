@@ -1,7 +1,8 @@
 /** Remembers which version of each note this browser has shown to its user. */
 import type { Doc } from "driftwood-sync";
 import { decodeVersion } from "driftwood-sync/inspector";
-import { fingerprintOf } from "../content";
+import { asFields, asRows, asString, fingerprintOf } from "../content";
+import type { Content } from "../content";
 import { recall, remember } from "../device-state";
 
 export interface ReadMark {
@@ -9,6 +10,12 @@ export interface ReadMark {
   /** Lets the sidebar compare a note without opening it. */
   readonly fingerprint: number;
 }
+
+/** Bounds the storage that a long note takes. Later lines count as unseen. */
+const LINES_MAX = 2_000;
+
+/** Tells whether a line or field is as the user last saw it. */
+export type WasSeen = (part: unknown) => boolean;
 
 export class ReadMarks {
   readonly #cache = new Map<string, ReadMark | null>();
@@ -26,13 +33,27 @@ export class ReadMarks {
     return this.#cache.get(id)!;
   }
 
+  seenIn(id: string): WasSeen {
+    const hashes = recall(`seen ${id}`);
+    return (part) => Array.isArray(hashes) && hashes.includes(hashOf(part));
+  }
+
   markRead(doc: Doc): void {
-    const mark = { version: doc.version(), fingerprint: fingerprintOf(doc.toJSON()) };
+    const content = doc.toJSON();
+    const mark = { version: doc.version(), fingerprint: fingerprintOf(content) };
+    remember(`seen ${doc.name}`, partsOf(content).map(hashOf));
     this.#cache.set(doc.name, mark);
     remember(`read ${doc.name}`, [mark.fingerprint, ...mark.version]);
     this.onChange();
   }
 }
+
+function partsOf({ meta, todos, page, body }: Content): unknown[] {
+  const lines = (asString(page) || asString(body)).split("\n", LINES_MAX);
+  return [{ title: asFields(meta)["title"] }, ...asRows(todos).map(({ text, done }) => ({ text, done })), ...lines];
+}
+
+const hashOf = (part: unknown): number => fingerprintOf({ body: JSON.stringify(part) });
 
 function load(id: string): ReadMark | null {
   const stored = recall(`read ${id}`);
