@@ -71,21 +71,48 @@ test("private notebooks that two devices create at once both survive, unlock wit
   await phone.goOffline(false);
   await expect(phone.badge).toHaveText("Saved on a relay");
 
-  const laptopScope = decodeURIComponent(new URL(page.url()).hash).replace(/^#|[^/]*$/g, "");
-  for (const [device, scope] of [
-    [laptop, phoneScope],
-    [phone, laptopScope],
-  ] as const) {
-    await button(device.page, "Lock").click();
-    await device.page.getByLabel("Notebook (2 were created)").selectOption(scope);
-  }
+  // The phone follows a link into the other notebook, and the laptop chooses one. Both have the same passphrase.
+  await button(phone.page, "Lock").click();
+  await button(phone.page, "Unlock").waitFor();
+  await phone.page.goto(page.url());
   await submit(phone.page, "Unlock", PASSPHRASE);
+  await button(page, "Lock").click();
+  await page.getByRole("combobox", { name: "Notebook" }).selectOption(phoneScope);
   await submit(page, "Unlock", "a wrong passphrase");
   await expect(page.getByRole("alert")).toHaveText("This passphrase is wrong.");
   await capture("locked");
   await submit(page, "Unlock", PASSPHRASE);
-  await phone.openNote("Three days on the coast");
   await expect(phone.editor).toContainText(SECRET);
   await expect(phone.editor.getByAltText("A lighthouse at sunset")).toHaveAttribute("data-attachment", "ready");
   await laptop.openNote("Written offline");
+  await button(page, "History").click();
+  await expect(page.getByRole("dialog")).toContainText("A private notebook has no history");
 });
+
+test(
+  "a link opens the second notebook on a new device, and without a link the passphrase chooses",
+  { tag: "@full" },
+  async ({ openNotes, relay }) => {
+    const [laptop, phone] = [await openNotes({ relay }), await openNotes({ relay })];
+    const { page } = laptop;
+    await page.getByRole("link", { name: "Private notebook" }).click();
+    await submit(page, "Create", PASSPHRASE);
+    await laptop.newNote("Older");
+    await button(page, "Lock").click();
+    await button(page, "Create another").click();
+    await submit(page, "Create", SECRET);
+    await laptop.newNote("Newer");
+    await expect(laptop.badge).toHaveText("Saved on a relay");
+
+    await phone.page.goto(page.url());
+    await phone.page.getByRole("combobox").waitFor();
+    await submit(phone.page, "Unlock", PASSPHRASE);
+    await expect(phone.page.getByRole("alert")).toContainText("wrong for the notebook with the linked note");
+    await submit(phone.page, "Unlock", SECRET);
+    await expect(phone.title).toHaveValue("Newer");
+
+    await phone.page.goto(page.url().replace(/#.*/, ""));
+    await submit(phone.page, "Unlock", PASSPHRASE);
+    await phone.openNote("Older");
+  },
+);

@@ -4,7 +4,7 @@
  * Each notebook has a random scope, which is also its key in that map. Two devices that create one concurrently therefore get two
  * notebooks. With a shared scope, one wrapped key would replace the other, and the notes under the lost key would be unreadable.
  */
-import type { Doc } from "driftwood-sync";
+import type { Doc, DriftwoodErrorShape } from "driftwood-sync";
 import { generateKey, Vault } from "driftwood-sync/encryption";
 import { asFields } from "../content";
 import { randomName } from "../notebook";
@@ -15,14 +15,17 @@ export interface LockedNotebook {
   readonly created: number;
 }
 
-const SCOPE = /^private-[0-9a-f]{16}\.e2ee\/$/;
+/** The scope of the private notebook that a document belongs to. */
+export function privateScopeOf(name: string | null): string | undefined {
+  return name?.match(/^private-[0-9a-f]{16}\.e2ee\//)?.[0];
+}
 
 /** Oldest first. Any writer can change the map, so every entry is checked. */
 export function lockedNotebooks(vaults: unknown): LockedNotebook[] {
   return Object.entries(asFields(vaults))
     .flatMap(([scope, entry]) => {
       const { wrappedKeys, created } = asFields(entry);
-      return SCOPE.test(scope) && typeof wrappedKeys === "string" && typeof created === "number"
+      return privateScopeOf(scope) === scope && typeof wrappedKeys === "string" && typeof created === "number"
         ? [{ scope, wrappedKeys, created }]
         : [];
     })
@@ -39,6 +42,17 @@ export async function createVault(keyring: Doc, passphrase: string): Promise<Vau
   return vault;
 }
 
-export function unlockVault({ scope, wrappedKeys }: LockedNotebook, passphrase: string): Promise<Vault> {
-  return Vault.unwrap(scope, wrappedKeys, passphrase);
+/** Unlocks the first of the notebooks that has this passphrase, if any. */
+export async function unlockVault(
+  notebooks: readonly LockedNotebook[],
+  passphrase: string,
+): Promise<Vault | undefined> {
+  for (const { scope, wrappedKeys } of notebooks) {
+    try {
+      return await Vault.unwrap(scope, wrappedKeys, passphrase);
+    } catch (error) {
+      if ((error as DriftwoodErrorShape).code !== "WRONG_PASSPHRASE") throw error;
+    }
+  }
+  return undefined;
 }

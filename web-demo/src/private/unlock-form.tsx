@@ -1,6 +1,6 @@
 import { useState } from "react";
 import type { ReactNode } from "react";
-import type { Doc, DriftwoodErrorShape } from "driftwood-sync";
+import type { Doc } from "driftwood-sync";
 import type { Vault } from "driftwood-sync/encryption";
 import { useStatus } from "driftwood-sync/react";
 import { LoginForm } from "../components/login-form";
@@ -8,14 +8,14 @@ import { OfflineSwitch } from "../components/offline-switch";
 import { TroubleBanner } from "../components/trouble-banner";
 import { asString } from "../content";
 import { recall, remember } from "../device-state";
-import { useStore } from "../hooks";
+import { useNoteInHash, useStore } from "../hooks";
 import { isSwitchedOff, rememberOffline } from "../notebook";
 import { notebookAddress, rememberToken } from "../settings";
-import { relayTrouble, wantsToken } from "../words";
-import { createVault, lockedNotebooks, unlockVault } from "./keyring";
+import { openingTrouble, relayTrouble, wantsToken } from "../words";
+import { createVault, lockedNotebooks, privateScopeOf, unlockVault } from "./keyring";
 
 const PASSPHRASE_LENGTH_MIN = 8;
-/** Among several notebooks, the form preselects the one that this browser opened last. */
+/** Among several notebooks, the form preselects the one in the address, or else the one that this browser opened last. */
 const LAST_SCOPE = "last-private-notebook";
 
 /** Asks for the passphrase of a private notebook, or creates one. */
@@ -30,27 +30,47 @@ export function UnlockForm({
     useStore({ get: () => keyring.toJSON()["vaults"], subscribe: (listener) => keyring.on("change", listener) }),
   );
   const { state, synced } = useStatus(keyring);
-  const [wantsNew, setWantsNew] = useState(false);
+  const [wantsNew, setWantsNew] = useState<boolean>();
+  const [picked, setPicked] = useState<string>();
   const [isBusy, setBusy] = useState(false);
   const [problem, setProblem] = useState("");
-  const creates = wantsNew || notebooks.length === 0;
+  const linked = privateScopeOf(useNoteInHash());
+  const creates = wantsNew ?? (notebooks.length === 0 && linked === undefined);
+  const choices = new Map(
+    notebooks.map(({ scope, created }) => [scope, `Created ${new Date(created).toLocaleString()}`]),
+  );
+  if (linked) choices.set(linked, "The one with the linked note");
+  const chosen = [picked, linked, asString(recall(LAST_SCOPE)), ...choices.keys()].find(
+    (scope) => scope && choices.has(scope),
+  );
 
   const submit = async (fields: FormData): Promise<void> => {
     const passphrase = asString(fields.get("passphrase"));
     if (creates && passphrase !== fields.get("repeated")) return setProblem("The two passphrases differ.");
+    const candidates = notebooks.filter(({ scope }) => scope === chosen);
+    if (!creates && candidates.length === 0)
+      return setProblem("This device does not have the linked notebook. Check the link and your connection.");
+    // Dates hardly tell notebooks apart, so the passphrase may choose. A link must not lead into another notebook.
+    if (chosen !== linked) candidates.push(...notebooks.filter(({ scope }) => scope !== chosen));
     setProblem("");
     setWantsNew(creates);
     setBusy(true);
     try {
-      const chosen = notebooks.find(({ scope }) => scope === fields.get("scope")) ?? notebooks[0]!;
-      const vault = await (creates ? createVault(keyring, passphrase) : unlockVault(chosen, passphrase));
-      remember(LAST_SCOPE, vault.scope);
-      await onVault(vault);
+      const vault = await (creates ? createVault(keyring, passphrase) : unlockVault(candidates, passphrase));
+      if (vault) {
+        remember(LAST_SCOPE, vault.scope);
+        return await onVault(vault);
+      }
+      setProblem(
+        chosen === linked && choices.size > 1
+          ? "This passphrase is wrong for the notebook with the linked note."
+          : "This passphrase is wrong.",
+      );
     } catch (error) {
-      const { code, message } = error as DriftwoodErrorShape;
-      setProblem(code === "WRONG_PASSPHRASE" ? "This passphrase is wrong." : `The notebook did not open: ${message}`);
-      setBusy(false);
+      const { title, advice } = openingTrouble(error);
+      setProblem(`${title}. ${advice}`);
     }
+    setBusy(false);
   };
 
   return (
@@ -73,13 +93,13 @@ export function UnlockForm({
           void submit(new FormData(event.currentTarget));
         }}
       >
-        {!creates && notebooks.length > 1 && (
+        {!creates && choices.size > 1 && (
           <label>
-            Notebook ({notebooks.length} were created)
-            <select className="field" name="scope" defaultValue={asString(recall(LAST_SCOPE))}>
-              {notebooks.map(({ scope, created }) => (
+            Notebook
+            <select className="field" value={chosen} onChange={({ target }) => setPicked(target.value)}>
+              {[...choices].map(([scope, label]) => (
                 <option key={scope} value={scope}>
-                  Created {new Date(created).toLocaleString()}
+                  {label}
                 </option>
               ))}
             </select>
@@ -108,7 +128,7 @@ export function UnlockForm({
           <button type="submit" className="button primary" disabled={isBusy}>
             {isBusy ? "Deriving the key…" : creates ? "Create" : "Unlock"}
           </button>
-          {notebooks.length > 0 && !isBusy && (
+          {choices.size > 0 && !isBusy && (
             <button type="button" className="button" onClick={() => setWantsNew(!creates)}>
               {creates ? "Unlock an existing one" : "Create another"}
             </button>
