@@ -40,8 +40,8 @@ export function previewOf(content: Content): Preview {
   const cards = withText(content["cards"]).map(({ text }) => asString(text));
   const start = (textOf(content) || cards.join(" · ")).slice(0, EXCERPT_LENGTH * 2);
   const words = start
-    .replace(/^[#>\-*\s]+/gm, " ")
-    .replace(/[*_`~\ufffc]/g, "")
+    .replace(/^[#>\-*\s]+|\ufffc/gm, " ")
+    .replace(/[*_`~]/g, "")
     .replace(/\s+/g, " ")
     .trim();
   return {

@@ -1,10 +1,13 @@
 /** The formats, keys and Markdown shortcuts of a rich-text page. This is plain ProseMirror. */
-import { baseKeymap, lift, setBlockType, toggleMark, wrapIn } from "prosemirror-commands";
+import { baseKeymap, chainCommands, lift, newlineInCode, setBlockType, toggleMark, wrapIn } from "prosemirror-commands";
 import { inputRules, textblockTypeInputRule, undoInputRule, wrappingInputRule } from "prosemirror-inputrules";
 import { keymap } from "prosemirror-keymap";
 import type { MarkType, NodeType } from "prosemirror-model";
 import { liftListItem, sinkListItem, splitListItem, wrapInList } from "prosemirror-schema-list";
-import type { Command, EditorState, Plugin } from "prosemirror-state";
+import { Plugin, TextSelection } from "prosemirror-state";
+import type { Command, EditorState, Transaction } from "prosemirror-state";
+import * as tables from "prosemirror-tables";
+import type { EditorView } from "prosemirror-view";
 import type { IconName } from "../components/icon";
 import { schema } from "./schema";
 
@@ -37,6 +40,14 @@ export const FORMATS: readonly (Toggle & { readonly label: string; readonly icon
   { label: "Quote", icon: "quote", ...blockToggle(nodes.blockquote, wrapIn(nodes.blockquote), lift) },
 ];
 
+/** Deleting the only row or column deletes the table. */
+export const TABLE_TOOLS: Readonly<Record<string, Command>> = {
+  "Add row": tables.addRowAfter,
+  "Add column": tables.addColumnAfter,
+  "Delete row": chainCommands(tables.deleteRow, tables.deleteTable),
+  "Delete column": chainCommands(tables.deleteColumn, tables.deleteTable),
+};
+
 /** Tab is left unbound, so that the keyboard can always leave the editor. */
 export function editingPlugins(): Plugin[] {
   return [
@@ -54,11 +65,58 @@ export function editingPlugins(): Plugin[] {
       "Mod-i": toggleMark(marks.em),
       "Mod-]": sinkListItem(nodes.list_item),
       "Mod-[": liftListItem(nodes.list_item),
-      Enter: splitListItem(nodes.list_item),
+      Enter: chainCommands(endCodeBlock, splitListItem(nodes.list_item)),
+      "Shift-Enter": chainCommands(newlineInCode, insertLineBreak),
+      ArrowUp: leaveBlock("up"),
+      ArrowDown: leaveBlock("down"),
+      ArrowRight: leaveBlock("right"),
       Backspace: undoInputRule,
     }),
     keymap(baseKeymap),
+    new Plugin({ props: { handleClick: clickBelow } }),
+    tables.tableEditing(),
   ];
+}
+
+const insertLineBreak: Command = ({ tr }, dispatch) => {
+  dispatch?.(tr.replaceSelectionWith(nodes.hard_break.create()).scrollIntoView());
+  return true;
+};
+
+/** The third Enter at the end of a code block leaves it. */
+const endCodeBlock: Command = ({ tr, selection: { $head, empty } }, dispatch) => {
+  if (!empty || !$head.parent.type.spec.code || $head.nodeAfter || !$head.nodeBefore?.text?.endsWith("\n\n"))
+    return false;
+  dispatch?.(startParagraph(tr, $head.after()).delete($head.pos - 2, $head.pos));
+  return true;
+};
+
+/** Where a code block or table is at the edge of the page, the caret has nowhere to go, so an arrow key adds a paragraph. */
+function leaveBlock(side: "up" | "down" | "right"): Command {
+  return (state, dispatch, view) => {
+    const { $head, empty } = state.selection;
+    const isAtEdge = Array.from({ length: $head.depth }, (_, depth) => $head.node(depth)).every(
+      ({ type, childCount }, depth) =>
+        (type.name === "table_row" && side !== "right") || $head.index(depth) === (side === "up" ? 0 : childCount - 1),
+    );
+    const isEnclosed = $head.parent.type.spec.code || tables.isInTable(state);
+    if (!empty || !isEnclosed || !isAtEdge || !view?.endOfTextblock(side)) return false;
+    dispatch?.(startParagraph(state.tr, side === "up" ? 0 : state.doc.content.size));
+    return true;
+  };
+}
+
+function clickBelow(view: EditorView, _: number, { button, clientY }: MouseEvent): boolean {
+  const { doc, tr } = view.state;
+  const isBelow = button === 0 && clientY > view.dom.lastElementChild!.getBoundingClientRect().bottom;
+  if (!view.editable || !isBelow || doc.lastChild!.type === nodes.paragraph) return false;
+  view.dispatch(startParagraph(tr, doc.content.size));
+  return true;
+}
+
+function startParagraph(tr: Transaction, position: number): Transaction {
+  tr.insert(position, nodes.paragraph.create());
+  return tr.setSelection(TextSelection.create(tr.doc, position + 1)).scrollIntoView();
 }
 
 /** The address of the link at the start of the selection. */

@@ -1,4 +1,5 @@
 import type { Command, EditorState } from "prosemirror-state";
+import { isInTable } from "prosemirror-tables";
 import type { EditorView } from "prosemirror-view";
 import { useRef, useState } from "react";
 import type { ReactNode } from "react";
@@ -7,7 +8,7 @@ import { isSuggesting } from "driftwood-sync/suggestions";
 import { Dialog } from "../components/dialog";
 import { Icon } from "../components/icon";
 import type { IconName } from "../components/icon";
-import { FORMATS, linkAt, setLink } from "./commands";
+import { FORMATS, linkAt, setLink, TABLE_TOOLS } from "./commands";
 import { isSafeLink } from "./schema";
 
 /** The formatting buttons. A link opens only from here, where its real address is visible. */
@@ -50,6 +51,13 @@ export function FormatBar({
           view.focus();
         }}
       />
+      {isInTable(state) &&
+        !isSuggesting(state) &&
+        Object.entries(TABLE_TOOLS).map(([label, command]) => (
+          <button key={label} type="button" className="button bare tool" onClick={() => run(command)}>
+            {label}
+          </button>
+        ))}
       {isSafeLink(href) && (
         <a href={href} target="_blank" rel="noopener noreferrer">
           Open {href}

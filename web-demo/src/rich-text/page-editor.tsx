@@ -15,6 +15,8 @@ import { schema } from "./schema";
 import { SuggestionList, SuggestionTools } from "./suggestions";
 import "prosemirror-view/style/prosemirror.css";
 
+const CARET_MARGIN_PX = 24;
+
 interface Props {
   /** Null while the editor shows `preview`, which is ProseMirror JSON. It is read-only then. */
   doc: Doc | null;
@@ -40,9 +42,20 @@ export function PageEditor({ doc, preview, self }: Props): ReactNode {
 
   // The view outlives the arrival of the document, so the scroll position stays.
   useLayoutEffect(() => {
+    // The format bar sticks to the top and wraps, so the room that the caret needs varies.
+    const clearance = {
+      get top(): number {
+        return (parent.current?.previousElementSibling?.clientHeight ?? 0) + CARET_MARGIN_PX;
+      },
+      bottom: CARET_MARGIN_PX,
+      left: 5,
+      right: 5,
+    };
     const view = (created.current = new EditorView(parent.current, {
       state: EditorState.create({ schema, ...(doc === null && { doc: schema.nodeFromJSON(preview) }) }),
       editable: () => false,
+      scrollThreshold: clearance,
+      scrollMargin: clearance,
       nodeViews: { image: ({ attrs }) => picturePlaceholder(attrs["src"]) },
       attributes: { role: "textbox", "aria-label": "Text", "aria-multiline": "true" },
       // ProseMirror would swallow Escape, which returns to the sidebar.

@@ -6,6 +6,7 @@ import { Schema } from "prosemirror-model";
 import type { MarkSpec, NodeSpec } from "prosemirror-model";
 import { schema as basic } from "prosemirror-schema-basic";
 import { addListNodes } from "prosemirror-schema-list";
+import { tableNodes } from "prosemirror-tables";
 import { pictureRef } from "driftwood-sync/prosemirror";
 import { reservedSpace } from "./picture-sizes";
 
@@ -54,6 +55,7 @@ type NodeName =
   | "blockquote"
   | "code_block"
   | "image"
+  | "hard_break"
   | "bullet_list"
   | "ordered_list"
   | "list_item";
@@ -62,7 +64,7 @@ export const schema = new Schema<NodeName, "strong" | "em" | "code" | "link">({
   nodes: addListNodes(basic.spec.nodes, "paragraph block*", "block")
     .update("image", image)
     .update("heading", heading)
-    .remove("hard_break")
-    .remove("horizontal_rule"),
+    .update("hard_break", { ...basic.spec.nodes.get("hard_break"), linebreakReplacement: true, leafText: () => "\n" })
+    .append(tableNodes({ tableGroup: "block", cellContent: "block+", cellAttributes: {} })),
   marks: basic.spec.marks.update("link", link),
 });
