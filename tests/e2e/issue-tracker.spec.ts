@@ -2,6 +2,7 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "@playwright/test";
+import { expectAccessible, tabTo } from "./support/accessibility";
 import { test } from "./support/issue-tracker";
 
 // The tests share one installation, so they run in order in one worker. Each creates its own issues.
@@ -13,7 +14,7 @@ test("the example type-checks against the packed packages", async ({ tracker }) 
 });
 
 test(
-  "the board filters the sample issues, and the schema refuses an empty title",
+  "the board filters the sample issues, and takes no character of a search for a wildcard",
   { tag: "@full" },
   async ({ signIn }) => {
     const ada = await signIn("ada");
@@ -23,14 +24,12 @@ test(
     await ada.page.getByLabel("Filter by assignee").selectOption("Ben");
     await expect(titles).toHaveText(["Publish the winter timetable"]);
 
-    await ada.open("Publish the winter timetable");
-    await ada.rename("");
-    await expect(ada.page.getByRole("alert")).toContainText("An issue needs a title");
-    await expect(ada.panel.getByLabel("Title")).toHaveValue("Publish the winter timetable");
-    await ada.page.getByRole("button", { name: "Dismiss" }).click();
-
-    await ada.page.getByLabel("Search titles").fill("summer");
-    await expect(ada.page.getByText("No issue matches the filters.")).toBeVisible();
+    for (const search of ["summer", "%", "_"]) {
+      await ada.page.getByLabel("Search titles").fill("WINTER");
+      await expect(titles).toHaveText(["Publish the winter timetable"]);
+      await ada.page.getByLabel("Search titles").fill(search);
+      await expect(ada.page.getByText("No issue matches the filters.")).toBeVisible();
+    }
   },
 );
 
@@ -64,7 +63,9 @@ test("the next title survives if it is typed right after Enter", async ({ signIn
   await expect(ada.card("Oil the hinges").locator("strong")).toHaveText("Oil the hinges");
 });
 
-test("two users edit one issue offline, and both keep every edit", async ({ signIn }) => {
+test("two users edit one issue offline and keep every edit, and see each other share, delete and restore it", async ({
+  signIn,
+}) => {
   const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
   await ada.create("Paint the hull");
   await ada.open("Paint the hull");
@@ -73,7 +74,8 @@ test("two users edit one issue offline, and both keep every edit", async ({ sign
   await expect.poll(() => ben.text()).toBe("Use blue.");
   await Promise.all([ada.setOffline(true), ben.setOffline(true)]);
 
-  await ada.rename("Paint the whole hull");
+  await ada.title.fill("Paint the whole hull");
+  await ben.typeInTitle("End", " soon");
   await ada.panel.getByLabel("design").check();
   await ada.type(" Two coats.");
   await ben.field("State").selectOption("In progress");
@@ -84,11 +86,94 @@ test("two users edit one issue offline, and both keep every edit", async ({ sign
 
   await Promise.all([ada.setOffline(false), ben.setOffline(false)]);
   for (const device of [ada, ben]) {
-    await expect(device.card("Paint the whole hull", "In progress").locator(".label")).toHaveText(["design", "urgent"]);
+    await expect(device.card("Paint the whole hull soon", "In progress").locator(".label")).toHaveText([
+      "design",
+      "urgent",
+    ]);
     await expect.poll(() => device.text()).toMatch(/^Use blue\.( Two coats\. Before May\.| Before May\. Two coats\.)$/);
     await expect(device.status).toHaveText("Synced");
   }
-  expect(await ada.text()).toBe(await ben.text());
+  const merged = await ada.text();
+  expect(await ben.text()).toBe(merged);
+
+  for (const right of ["write", "none"]) {
+    await ben.field("Share with Gil").selectOption(right);
+    await expect(ada.field("Share with Gil")).toHaveValue(right);
+  }
+
+  await ada.panel.getByRole("button", { name: "Move to trash" }).click();
+  await expect(ben.panel).toContainText("This issue is in the trash");
+  await ben.page.getByText("Trash", { exact: true }).click();
+  await ben.page.getByRole("listitem").filter({ hasText: "Paint the whole hull" }).getByRole("button").click();
+  await expect(ben.page.getByText("The trash is empty.")).toBeVisible();
+  await ada.open("Paint the whole hull soon");
+  await expect.poll(() => ada.text()).toBe(merged);
+});
+
+test("a title merges and is saved as it is typed, even if schema version 1 stored it as a value", async ({
+  tracker,
+  signIn,
+}) => {
+  const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben"), tracker.addIssueOfVersion1("Tent")]);
+  await Promise.all([ada.open("Tent"), ben.open("Tent")]);
+  // Listing the history ends the version that has the value.
+  const history = ada.panel.getByText("History");
+  await history.click();
+  await expect(ada.panel.getByText("First version")).toBeVisible();
+  await history.click();
+
+  await Promise.all([ada.setOffline(true), ben.setOffline(true)]);
+  await Promise.all([ada.typeInTitle("End", " for"), ben.typeInTitle("Home", "Green ")]);
+  await Promise.all([ada.setOffline(false), ben.setOffline(false)]);
+  await expect(ada.title).toHaveValue("Green Tent for");
+  // Ada's caret has moved with its text, and neither user has left the field.
+  await ada.page.keyboard.type(" four");
+  await expect(ben.title).toHaveValue("Green Tent for four");
+
+  await history.click();
+  await ada.panel.getByRole("button", { name: "Restore" }).last().click();
+  await expect(ben.title).toHaveValue("Tent");
+  await ben.typeInTitle("End", "s");
+  await expect(ada.title).toHaveValue("Tents");
+
+  await ada.title.clear();
+  await expect(ben.card("Untitled")).toBeVisible();
+  const long = "Tent ".repeat(30).trim();
+  await ada.page.keyboard.insertText(long);
+  await expect(ben.title).toHaveValue(long);
+  await ada.page.reload();
+  await ada.open(long);
+});
+
+test("sign-out asks before it drops unsent edits, and wipes the account in every tab", async ({ tracker, signIn }) => {
+  const ada = await signIn("ada");
+  const { page } = ada;
+  const signOut = page.getByRole("button", { name: "Sign out" });
+  await ada.waitUntilCached();
+  const second = await ada.newTab();
+  await ada.setOffline(true);
+  await ada.create("Never uploaded");
+
+  const answer = async (choice: "accept" | "dismiss"): Promise<void> => {
+    const [dialog] = await Promise.all([
+      page.waitForEvent("dialog").then(async (dialog) => dialog[choice]().then(() => dialog)),
+      signOut.click(),
+    ]);
+    expect(dialog.message()).toContain("Your edits of 1 issue are only on this device");
+  };
+  await answer("dismiss");
+  await expect(ada.status).toHaveText("Offline, 1 unsent");
+  await answer("accept");
+  for (const tab of [ada, second]) await expect(tab.page.getByRole("heading", { name: "Sign in" })).toBeVisible();
+
+  await page.goto(`${tracker.url}?user=nobody`);
+  await page.getByRole("button", { name: "Ada" }).click();
+  await expect(page.getByText("Connect once to download the issues.")).toBeVisible();
+  await ada.setOffline(false);
+  await expect(ada.status).toHaveText("Synced");
+  await expect(ada.card("Never uploaded")).toHaveCount(0);
+  await signOut.click();
+  await expect(page.getByRole("heading", { name: "Sign in" })).toBeVisible();
 });
 
 test("a bulk edit changes only the shown issues, and merges with an offline edit", async ({ signIn }) => {
@@ -129,6 +214,7 @@ test("a guest sees an issue only while it is shared, and edits it only with that
   await expect.poll(() => gil.text()).toBe("Into Danish.");
   await expect(gil.field("State")).toBeDisabled();
   await expect(gil.description).toHaveAttribute("contenteditable", "false");
+  await expect(gil.title).not.toBeEditable();
 
   await ada.field("Share with Gil").selectOption("Can edit");
   await expect(gil.field("State")).toBeEnabled();
@@ -145,7 +231,7 @@ test("a guest sees an issue only while it is shared, and edits it only with that
 
   await ada.field("Share with Gil").selectOption("Not shared");
   await expect(gil.cards).toHaveCount(0);
-  await expect(gil.panel).toContainText("You no longer have access");
+  await expect(gil.panel).toContainText("you no longer have access");
   await gil.page.reload();
   await expect(gil.status).toHaveText("Synced");
   await expect(gil.page.getByText("Nothing is shared with you.")).toBeVisible();
@@ -165,7 +251,7 @@ test(
       };
     });
     await ada.open("Redraw the harbour map");
-    await expect(ada.panel).toContainText("The shares could not be loaded");
+    await expect(ada.panel).toContainText("The shares could not be loaded. The server cannot be reached.");
     await ada.panel.getByRole("button", { name: "Try again" }).click();
     await expect(ada.field("Share with Gil")).toHaveValue("none");
   },
@@ -181,9 +267,10 @@ test("a revocation holds back a guest's offline edits, until a new grant or unti
   await sharing.selectOption("Can edit");
   await gil.open("Order new ropes");
 
-  const typeDuringRevocation = async (text: string) => {
+  const typeDuringRevocation = async (text: string, inTitle: string): Promise<void> => {
     await gil.page.getByLabel("Work offline").check();
     await gil.type(text);
+    await gil.typeInTitle("End", inTitle);
     await sharing.selectOption("Not shared");
     await expect(sharing).toHaveValue("none");
     await gil.page.getByLabel("Work offline").uncheck();
@@ -191,14 +278,19 @@ test("a revocation holds back a guest's offline edits, until a new grant or unti
     await expect(gil.status).toHaveText("1 refused");
   };
 
-  await typeDuringRevocation("Forty metres.");
+  await typeDuringRevocation("Forty metres.", " now");
   expect(await ada.text()).toBe("");
   await sharing.selectOption("Can edit");
   await expect.poll(() => ada.text()).toBe("Forty metres.");
   await expect(gil.status).toHaveText("Synced");
+  await expect(ada.title).toHaveValue("Order new ropes now");
 
-  await typeDuringRevocation(" Or fifty.");
-  await expect(gil.page.getByRole("group", { name: "Refused edits" })).toContainText("Added “Or fifty.”");
+  await typeDuringRevocation(" Or fifty.", " or never");
+  const refusal = gil.page.getByRole("group", { name: "Refused edits" });
+  await expect(refusal).toContainText("Added “Or fifty.”");
+  await expect(refusal).toContainText("Added “or never” to the title");
+  await expect(refusal).toContainText("You may no longer edit this issue. Ask a member to share it with you.");
+  await expect(gil.page.locator("body")).not.toContainText(/relay|token/);
   await gil.page.getByRole("button", { name: "Discard them" }).click();
   await expect(gil.status).toHaveText("Synced");
   await sharing.selectOption("Can edit");
@@ -237,16 +329,17 @@ test("the bot labels a crash, and the history names each author and restores a v
   await expect(ada.panel.getByRole("listitem").first()).toContainText("Triage bot");
 
   await ben.open("The kiosk crashes");
-  await ben.rename("The kiosk is fine");
+  await ben.typeInTitle("End", " rarely");
   await ben.type("Cannot reproduce.");
   await expect.poll(() => ada.text()).toBe("Cannot reproduce.");
   await ben.panel.getByText("History").click();
   await expect(ben.panel.getByRole("listitem").first()).toContainText(/^Ben.*Added “Cannot reproduce\.”/);
-  await expect(ben.panel.getByRole("listitem").first()).toContainText("Set title to “The kiosk is fine”");
+  await expect(ben.panel.getByRole("listitem").first()).toContainText("Added “rarely” to the title");
 
   await ben.panel.getByRole("button", { name: "Restore" }).first().click();
   await expect(ada.card("The kiosk crashes").locator(".label")).toHaveText(["bug"]);
   await expect.poll(() => ada.text()).toBe("");
+  await expect(ada.title).toHaveValue("The kiosk crashes");
 });
 
 test(
@@ -285,6 +378,69 @@ test(
   },
 );
 
+test(
+  "every view works with the keyboard alone, fits a phone and passes axe",
+  { tag: "@full" },
+  async ({ tracker, signIn }) => {
+    const [ada, gil] = await Promise.all([signIn("ada"), signIn("gil")]);
+    const { page, panel } = ada;
+    const { keyboard } = page;
+    const press = async (name: string): Promise<void> => {
+      await tabTo(page.getByRole("button", { name }).first());
+      await keyboard.press("Enter");
+    };
+    await page.goto(tracker.url);
+    await expect(page.getByRole("heading", { name: "Sign in" })).toBeVisible();
+    await expectAccessible(page, "sign-in");
+    await press("Ada");
+    await expect(ada.status).toHaveText("Synced");
+    await tabTo(page.getByLabel("New issue"));
+    await keyboard.type("Polish the bell\n");
+    await expect(ada.card("Polish the bell")).toBeVisible();
+    await expectAccessible(page, "board");
+
+    await press("Polish the bell");
+    await expect(panel.getByRole("button", { name: "Close" })).toBeFocused();
+    await tabTo(ada.title);
+    await ada.typeInTitle("End", " twice");
+    await tabTo(ada.field("State"));
+    await keyboard.press("ArrowDown");
+    await tabTo(panel.getByLabel("urgent"));
+    await keyboard.press("Space");
+    await tabTo(ada.description);
+    await keyboard.type("With brass cleaner.");
+    await tabTo(ada.field("Share with Gil"));
+    await keyboard.press("End");
+    await gil.open("Polish the bell twice");
+    await gil.type(" Gently.");
+    await gil.field("State").selectOption("Done");
+    await expect(gil.page.getByRole("group", { name: "Refused edits" })).toBeVisible();
+    await expectAccessible(gil.page, "refusal");
+    await tabTo(panel.getByText("History"));
+    await keyboard.press("Enter");
+    await expect(panel.getByRole("listitem").first()).toBeVisible();
+    await expectAccessible(page, "issue");
+
+    await keyboard.press("Escape");
+    await expect(ada.card("Polish the bell twice", "In progress")).toBeFocused();
+    await keyboard.press("Enter");
+    await press("Move to trash");
+    await expect(page.getByText("Trash", { exact: true })).toBeFocused();
+    await keyboard.press("Enter");
+    await expect(page.getByRole("listitem")).toContainText("Polish the bell twice");
+    await expectAccessible(page, "trash");
+    await press("Restore");
+    await expect(ada.card("Polish the bell twice").locator(".label")).toHaveText(["urgent"]);
+    await tabTo(ada.card("Polish the bell twice"));
+    await keyboard.press("Enter");
+    await tabTo(ada.field("Share with Gil"));
+    await keyboard.press("Home");
+    await expect(ada.field("Share with Gil")).toHaveValue("none");
+    await press("Sign out");
+    await expect(page.getByRole("heading", { name: "Sign in" })).toBeVisible();
+  },
+);
+
 // This test changes the installed app, so it comes last.
 test("a deploy renames a field while an old tab has unsent edits, and nothing is lost", async ({ tracker, signIn }) => {
   const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
@@ -310,7 +466,7 @@ test("a deploy renames a field while an old tab has unsent edits, and nothing is
     source
       .replace("owner: z.string().optional(),", "$& assignee: z.string().optional(),")
       .replace("meta.owner ??", "$& meta.assignee ??")
-      .replace("SCHEMA_VERSION = 1", "SCHEMA_VERSION = 2"),
+      .replace("SCHEMA_VERSION = 2", "SCHEMA_VERSION = 3"),
   );
   await tracker.start();
 

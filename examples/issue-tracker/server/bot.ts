@@ -29,7 +29,7 @@ async function triage(issues: Issues, names: readonly string[]): Promise<void> {
   const bugs: string[] = [];
   for (const name of names) {
     const { meta, description = "", bot } = (await issues.read(name)) ?? {};
-    if (meta && !bot?.triaged && /\b(crash|error)/i.test(`${meta.title} ${description}`)) bugs.push(name);
+    if (meta && !bot?.triaged && /\b(crash|error)/i.test(`${meta.title ?? ""} ${description}`)) bugs.push(name);
   }
   const labelling = issues.update(bugs, (issue) =>
     issue.transact(() => {

@@ -31,7 +31,7 @@ export async function addSamples(issues: Issues): Promise<void> {
   for (const [index, [title, state, assignee, labels, text]] of SAMPLES.entries()) {
     const issue = await issues.open(PREFIX + randomId());
     const meta = issue.map("meta");
-    meta.set("title", title);
+    meta.text("title").insert(0, title);
     meta.set("state", state);
     meta.set("created", index);
     meta.set("assignee", assignee);

@@ -2,16 +2,18 @@
 import { z } from "zod";
 
 export const PREFIX = "issues/";
+export const UNTITLED = "Untitled";
 export const STATES = ["Open", "In progress", "Done"] as const;
 export const LABELS = ["bug", "design", "docs", "urgent"] as const;
 
 /** Raise this when older code would misread what this code writes. */
-const SCHEMA_VERSION = 1;
+const SCHEMA_VERSION = 2;
 
 export const Issue = z.object({
   /** The fields that the board shows. */
   meta: z.object({
-    title: z.string().min(1, "An issue needs a title").max(120, "A title can have at most 120 characters"),
+    /** Stored as a text. It has no length limits, because typing passes through an empty title and a merge can exceed any maximum. */
+    title: z.string().optional(),
     state: z.enum(STATES),
     created: z.number(),
     assignee: z.string().optional(),
@@ -25,13 +27,15 @@ export const Issue = z.object({
 
 export type Issue = z.input<typeof Issue>;
 export type Summary = { title: string; state: State; created: number; assignee: string; labels: string[] };
+/** The presence of a user who has an issue open. */
+export type Person = { name?: string; colour?: string; sharedAt?: number };
 export type State = (typeof STATES)[number];
 
 /** Derives an issue's row on the board. Defaults and migrations belong here, because reading writes nothing. */
 function summarize({ meta }: Partial<Issue>): Summary | undefined {
   if (!meta) return undefined;
   return {
-    title: meta.title,
+    title: meta.title?.trim() || UNTITLED,
     state: meta.state,
     created: meta.created,
     assignee: meta.assignee ?? "",

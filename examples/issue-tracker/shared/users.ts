@@ -5,6 +5,8 @@ export const USERS = [
   { id: "gil", name: "Gil", colour: "#7b45b8", isMember: false },
 ] as const;
 
+export type User = (typeof USERS)[number];
+
 export const MEMBERS = USERS.filter(({ isMember }) => isMember);
 export const GUESTS = USERS.filter(({ isMember }) => !isMember);
 export const BOT = "triage-bot";

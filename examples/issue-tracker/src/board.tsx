@@ -1,11 +1,12 @@
 /** The board: a live query over the summaries, which needs no open document. */
-import { eq, ilike, inArray, useLiveQuery } from "@tanstack/react-db";
+import { eq, inArray, useLiveQuery } from "@tanstack/react-db";
 import { useWorkspaceStatus } from "driftwood-sync/react";
 import { type ReactNode, useState } from "react";
 import { BulkEdit } from "./bulk-edit.tsx";
 import { Columns, NO_FILTER, Toolbar } from "./layout.tsx";
 import { user } from "./session.ts";
 import { createIssue, documents, issues } from "./store.ts";
+import { Trash } from "./trash.tsx";
 
 export function Board({ openId, onOpen }: { openId?: string; onOpen: (id: string) => void }): ReactNode {
   const [filter, setFilter] = useState(NO_FILTER);
@@ -14,7 +15,8 @@ export function Board({ openId, onOpen }: { openId?: string; onOpen: (id: string
   const { data: rows } = useLiveQuery(
     (builder) => {
       let query = builder.from({ issue: issues });
-      if (search) query = query.where(({ issue }) => ilike(issue.title, `%${search}%`));
+      // `ilike` would take % and _ for wildcards.
+      if (search) query = query.fn.where(({ issue }) => issue.title.toLowerCase().includes(search.toLowerCase()));
       if (assignee) query = query.where(({ issue }) => eq(issue.assignee, assignee));
       if (label) query = query.where(({ issue }) => inArray(label, issue.labels));
       return query.orderBy(({ issue }) => issue.created, "desc");
@@ -27,6 +29,7 @@ export function Board({ openId, onOpen }: { openId?: string; onOpen: (id: string
       <Toolbar filter={filter} onFilter={setFilter} onCreate={createIssue} />
       {user.isMember && <BulkEdit ids={rows.map(({ id }) => id)} />}
       {rows.length === 0 ? <Empty /> : <Columns rows={rows} openId={openId} onOpen={onOpen} />}
+      {user.isMember && <Trash />}
     </div>
   );
 }

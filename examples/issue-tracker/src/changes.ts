@@ -6,10 +6,11 @@ import type { VersionChange } from "driftwood-sync/history";
 export function describe(change: VersionChange | RefusedChange): string[] {
   const [root] = change.path;
   if (root !== "meta" && root !== "description") return [];
+  const [to, from] = root === "meta" ? [" to the title", " from the title"] : ["", ""];
   if (change.kind === "set" && typeof change.value === "string") return [`Set ${change.key} to “${change.value}”`];
-  if (change.container === "text" && change.kind === "insert") return [`Added “${change.value.trim()}”`];
+  if (change.container === "text" && change.kind === "insert") return [`Added “${change.value.trim()}”${to}`];
   if (change.container === "text" && change.kind === "remove")
-    return ["removed" in change ? `Removed “${change.removed.trim()}”` : "Removed some text"];
+    return ["removed" in change ? `Removed “${change.removed.trim()}”${from}` : `Removed some text${from}`];
   if (change.container === "set" && change.kind === "insert")
     return change.value.map((label) => `Added the label ${label as string}`);
   if (change.container === "set" && change.kind === "remove")

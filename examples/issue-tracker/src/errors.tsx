@@ -1,6 +1,6 @@
 /** Shows the latest error until the user dismisses it. */
-import type { SchemaIssue } from "driftwood-sync";
 import { type ReactNode, useSyncExternalStore } from "react";
+import { explain } from "./words.ts";
 
 /** Other components show these conditions for as long as they last. */
 const SHOWN_AS_STATUS = new Set([
@@ -10,6 +10,7 @@ const SHOWN_AS_STATUS = new Set([
   "RULE_REFUSED",
   "UPLOAD_FAILED",
   "SCHEMA_TOO_NEW",
+  "DESTROYED",
 ]);
 
 let message: string | undefined;
@@ -25,12 +26,9 @@ function subscribe(listener: () => void): () => void {
   return () => listeners.delete(listener);
 }
 
-export function showError(error: Error & { code?: string }): void {
-  setMessage(
-    error.code === "INVALID_EDIT"
-      ? (error.cause as SchemaIssue[]).map((issue) => issue.message).join(". ")
-      : error.message,
-  );
+export function showError(error: unknown): void {
+  console.error(error);
+  setMessage(explain(error));
 }
 
 /** For the `error` events of a workspace or a document. */

@@ -5,14 +5,25 @@ import { createRoot } from "react-dom/client";
 import { PREFIX, type Summary, workspaceOptions } from "../shared/issue.ts";
 import { Columns, HeaderBar, NO_FILTER, type Row, Toolbar } from "./layout.tsx";
 import { user } from "./session.ts";
+import { explain } from "./words.ts";
 
-const root = createRoot(document.getElementById("app")!);
+const root = createRoot(document.getElementById("app")!, { onUncaughtError: showFailure });
 let isLive = false;
 
 /** Replaces the preview with the app, in one render. */
 export function showApp(app: ReactNode): void {
   isLive = true;
   root.render(app);
+}
+
+/** Replaces the page after an error that the app cannot continue from. */
+export function showFailure(error: unknown): void {
+  console.error(error);
+  showApp(
+    <p className="notice" role="alert">
+      {explain(error)}
+    </p>,
+  );
 }
 
 // Nothing waits for the preview, so a late one is still worth showing.

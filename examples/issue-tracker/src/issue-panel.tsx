@@ -1,20 +1,21 @@
-/** One issue. Its fields come from the collection, and its description and history from the open document. */
+/** One issue. Its fields come from the collection, and its texts and history from the open document. */
 import { eq, useLiveQuery } from "@tanstack/react-db";
 import type { Doc } from "driftwood-sync";
 import { useDoc, useSnapshot, useStatus } from "driftwood-sync/react";
 import { schemaStatus } from "driftwood-sync/schema";
-import { type ReactNode, useEffect, useState } from "react";
-import { type Issue, LABELS, PREFIX, type State, STATES } from "../shared/issue.ts";
+import { type ReactNode, useEffect } from "react";
+import { type Issue, LABELS, type Person, PREFIX, type State, STATES } from "../shared/issue.ts";
 import { MEMBERS } from "../shared/users.ts";
 import { Description } from "./description.tsx";
-import { showSyncError } from "./errors.tsx";
+import { showError, showSyncError } from "./errors.tsx";
 import { History } from "./history.tsx";
 import type { Row } from "./layout.tsx";
 import { user } from "./session.ts";
 import { Sharing } from "./sharing.tsx";
 import { documents, issues, updateIssue } from "./store.ts";
+import { Title } from "./title.tsx";
 
-export function IssuePanel({ id, onClose }: { id: string; onClose: () => void }): ReactNode {
+export function IssuePanel({ id, onClose }: { id: string; onClose: (focusId: string) => void }): ReactNode {
   const { data: row } = useLiveQuery(
     (query) =>
       query
@@ -23,12 +24,27 @@ export function IssuePanel({ id, onClose }: { id: string; onClose: () => void })
         .findOne(),
     [id],
   );
+  const close = (): void => onClose(`card-${id}`);
+  const moveToTrash = (): void => {
+    onClose("trash");
+    documents.delete(PREFIX + id).catch(showError);
+  };
   return (
-    <aside aria-label="Issue">
-      <button className="close" onClick={onClose}>
-        Close
-      </button>
-      {row ? <OpenIssue row={row} /> : <p className="empty">You no longer have access to this issue.</p>}
+    <aside
+      aria-label="Issue"
+      onKeyDown={({ key, nativeEvent }) => key === "Escape" && !nativeEvent.isComposing && close()}
+    >
+      <div className="actions">
+        {row && user.isMember && <button onClick={moveToTrash}>Move to trash</button>}
+        <button autoFocus onClick={close}>
+          Close
+        </button>
+      </div>
+      {row ? (
+        <OpenIssue row={row} />
+      ) : (
+        <p className="empty">This issue is in the trash, or you no longer have access to it.</p>
+      )}
     </aside>
   );
 }
@@ -36,13 +52,13 @@ export function IssuePanel({ id, onClose }: { id: string; onClose: () => void })
 /** Keeps the document open only while the issue is listed, because a user who has lost access may drop the local copy. */
 function OpenIssue({ row }: { row: Row }): ReactNode {
   const doc = useDoc(
-    () => documents.open(PREFIX + row.id, { presence: { name: user.name, colour: user.colour } }),
+    () => documents.open<Issue, Person>(PREFIX + row.id, { presence: { name: user.name, colour: user.colour } }),
     [row.id],
   );
   return doc && <Details doc={doc} row={row} />;
 }
 
-function Details({ doc, row }: { doc: Doc<Issue>; row: Row }): ReactNode {
+function Details({ doc, row }: { doc: Doc<Issue, Person>; row: Row }): ReactNode {
   const { access } = useStatus(doc);
   useEffect(() => doc.on("error", showSyncError), [doc]);
   // Any change can come from a newer release, so each one renders this component again.
@@ -52,26 +68,18 @@ function Details({ doc, row }: { doc: Doc<Issue>; row: Row }): ReactNode {
 
   return (
     <>
+      <Title doc={doc} isEditable={isEditable} />
       <Fields row={row} isEditable={isEditable} />
       {outdated && <p className="notice">A newer version of the app has edited this issue, so it is read-only here.</p>}
       {access === "read" && <p className="hint">You can read this issue, but not edit it.</p>}
       <Description doc={doc} isEditable={isEditable} />
-      {user.isMember && <Sharing name={doc.name} />}
+      {user.isMember && <Sharing doc={doc} />}
       {user.isMember && <History doc={doc} isEditable={isEditable} />}
     </>
   );
 }
 
 function Fields({ row, isEditable }: { row: Row; isEditable: boolean }): ReactNode {
-  // The title is written when the user leaves the field, because the schema refuses an empty one.
-  const [draft, setDraft] = useState<string>();
-  const saveTitle = (): void => {
-    if (draft !== undefined)
-      updateIssue(row.id, (issue) => {
-        issue.title = draft.trim();
-      });
-    setDraft(undefined);
-  };
   const toggle = (label: string): void =>
     updateIssue(row.id, (issue) => {
       issue.labels = issue.labels.includes(label)
@@ -81,14 +89,6 @@ function Fields({ row, isEditable }: { row: Row; isEditable: boolean }): ReactNo
 
   return (
     <fieldset disabled={!isEditable}>
-      <input
-        className="title"
-        aria-label="Title"
-        value={draft ?? row.title}
-        onChange={({ target }) => setDraft(target.value)}
-        onBlur={saveTitle}
-        onKeyDown={({ key }) => key === "Enter" && saveTitle()}
-      />
       <label className="field">
         <span>State</span>
         <select

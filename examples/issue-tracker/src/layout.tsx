@@ -1,7 +1,7 @@
 /** The parts of the page that the preview and the live app share. They import nothing that waits for the workspace. */
 import type { ReactNode } from "react";
 import { LABELS, STATES, type Summary } from "../shared/issue.ts";
-import { MEMBERS, nameOf, USERS } from "../shared/users.ts";
+import { MEMBERS, nameOf } from "../shared/users.ts";
 import { user } from "./session.ts";
 
 export type Row = Summary & { id: string };
@@ -13,22 +13,16 @@ export function HeaderBar({
   state,
   status,
   onOffline,
+  onSignOut,
 }: {
   state: string;
   status: string;
   onOffline?: (isOffline: boolean) => void;
+  onSignOut?: () => void;
 }): ReactNode {
   return (
     <header>
       <h1>Issues</h1>
-      <nav aria-label="User">
-        {USERS.map(({ id, name, isMember }) => (
-          <a key={id} href={`?user=${id}`} aria-current={id === user.id}>
-            {name}
-            {!isMember && " (guest)"}
-          </a>
-        ))}
-      </nav>
       <output aria-label="Sync status" data-state={state}>
         {status}
       </output>
@@ -36,6 +30,12 @@ export function HeaderBar({
         <input type="checkbox" disabled={!onOffline} onChange={({ target }) => onOffline?.(target.checked)} /> Work
         offline
       </label>
+      <span>
+        {user.name}{" "}
+        <button disabled={!onSignOut} onClick={onSignOut}>
+          Sign out
+        </button>
+      </span>
     </header>
   );
 }
@@ -118,6 +118,7 @@ export function Columns({
             .map((row) => (
               <button
                 key={row.id}
+                id={`card-${row.id}`}
                 className="card"
                 aria-current={row.id === openId}
                 disabled={!onOpen}

@@ -2,6 +2,7 @@
 import "./updates.ts";
 import { showApp } from "./first-render.tsx";
 import { type ReactNode, StrictMode, useState } from "react";
+import { flushSync } from "react-dom";
 import { Board } from "./board.tsx";
 import { ErrorToast } from "./errors.tsx";
 import { Header } from "./header.tsx";
@@ -11,6 +12,11 @@ import { UpdateNotice } from "./update-notice.tsx";
 
 function App(): ReactNode {
   const [openId, setOpenId] = useState<string>();
+  /** Returns the focus to the board, which a narrow window shows only after the panel has closed. */
+  function close(focusId: string): void {
+    flushSync(() => setOpenId(undefined));
+    document.getElementById(focusId)?.focus();
+  }
   return (
     <>
       <Header />
@@ -18,7 +24,7 @@ function App(): ReactNode {
       <Refusals />
       <main>
         <Board openId={openId} onOpen={setOpenId} />
-        {openId && <IssuePanel key={openId} id={openId} onClose={() => setOpenId(undefined)} />}
+        {openId && <IssuePanel key={openId} id={openId} onClose={close} />}
       </main>
       <ErrorToast />
     </>

@@ -5,11 +5,10 @@ import type { ReactNode } from "react";
 import { describe } from "./changes.ts";
 import { showError } from "./errors.tsx";
 import { documents } from "./store.ts";
+import { explain } from "./words.ts";
 
-/** A rule's message is written for users. The other messages are written for developers. */
-function reasonOf({ code, message }: Refused): string {
-  return code === "FORBIDDEN" ? "You may no longer edit it." : message;
-}
+/** A rule's message is written for users. */
+const reasonOf = (entry: Refused): string => (entry.code === "RULE_REFUSED" ? entry.message : explain(entry));
 
 export function Refusals(): ReactNode {
   const summaries = useSummaries(documents);
@@ -28,7 +27,8 @@ export function Refusals(): ReactNode {
           </ul>
         </div>
         {!entry.applied && <button onClick={() => void entry.retry().catch(showError)}>Try again</button>}
-        <button onClick={() => void entry.drop().catch(showError)}>Discard them</button>
+        {/* The second click of a double click would hit the next entry. */}
+        <button onClick={({ detail }) => void (detail < 2 && entry.drop().catch(showError))}>Discard them</button>
       </div>
     );
   });

@@ -5,6 +5,7 @@ import "driftwood-sync/schema";
 import { workspaceCollectionOptions } from "driftwood-sync/tanstack";
 import { PREFIX, workspaceOptions } from "../shared/issue.ts";
 import { showError, showSyncError } from "./errors.tsx";
+import { showFailure } from "./first-render.tsx";
 import type { Row } from "./layout.tsx";
 import { getToken, user } from "./session.ts";
 
@@ -16,11 +17,14 @@ export const documents = await workspace(PREFIX, {
   relay: import.meta.env.RELAY_URL,
   namespace: user.id,
   token: getToken,
+}).catch((error: unknown) => {
+  showFailure(error);
+  throw error;
 });
 documents.on("error", showSyncError);
 
 export const issues = createCollection(
-  workspaceCollectionOptions({ workspace: documents, map: "meta", containers: { labels: "set" } }),
+  workspaceCollectionOptions({ workspace: documents, map: "meta", containers: { title: "text", labels: "set" } }),
 );
 // Otherwise the first render would replace the preview with an empty board.
 await issues.preload();

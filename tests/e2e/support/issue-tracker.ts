@@ -15,11 +15,28 @@ export class Tracker {
     rmSync(join(this.project.folder, "data"), { recursive: true, force: true });
     // The ports must survive a restart, because a browser stores its data by origin.
     [this.project.env["PORT"], this.project.env["RELAY_PORT"]] = await freePorts(2);
-    await this.project.run('npm install --prefer-offline "$DIST"/*.tgz');
+    // `npm start` would do this too, but within the time limit for starting a server.
+    await this.project.run("npm run prestart --prefer-offline");
   }
 
   async start(): Promise<void> {
     ({ url: this.url } = this.server = await this.project.start("npm start"));
+  }
+
+  /** Uploads an issue as the app with schema version 1 wrote it. */
+  async addIssueOfVersion1(title: string): Promise<void> {
+    this.project.write(
+      "version-1.ts",
+      `import { open, randomId } from "driftwood-sync";
+      import { RELAY_URL } from "./server/config.ts";
+      import { signToken } from "./server/tokens.ts";
+      const token = await signToken("ada", { member: true });
+      const issue = await open("issues/" + randomId(), { relay: RELAY_URL, token, schemaVersion: 1 });
+      issue.map("meta").assign({ title: ${JSON.stringify(title)}, state: "Open", created: Date.now(), assignee: "" });
+      await issue.saved("relay");
+      await issue.close();`,
+    );
+    await this.project.run("node version-1.ts");
   }
 
   async stop(): Promise<void> {
@@ -32,12 +49,14 @@ export class Device {
   readonly status: Locator;
   readonly cards: Locator;
   readonly panel: Locator;
+  readonly title: Locator;
   readonly description: Locator;
 
   constructor(readonly page: Page) {
     this.status = page.getByLabel("Sync status");
     this.cards = page.locator(".card");
     this.panel = page.getByRole("complementary", { name: "Issue" });
+    this.title = this.panel.getByLabel("Title");
     this.description = this.panel.getByLabel("Description");
   }
 
@@ -57,12 +76,21 @@ export class Device {
 
   async open(title: string): Promise<void> {
     await this.card(title).click();
-    await expect(this.panel.getByLabel("Title")).toHaveValue(title);
+    await expect(this.title).toHaveValue(title);
   }
 
-  async rename(title: string): Promise<void> {
-    await this.panel.getByLabel("Title").fill(title);
-    await this.page.keyboard.press("Enter");
+  /** Types at one end of the title, and leaves the focus there. */
+  async typeInTitle(end: "Home" | "End", text: string): Promise<void> {
+    await this.title.press(end);
+    await this.page.keyboard.type(text);
+  }
+
+  /** Opens another tab of this browser, with the same user. */
+  async newTab(): Promise<Device> {
+    const tab = new Device(await this.page.context().newPage());
+    await tab.page.goto(this.page.url());
+    await expect(tab.cards.first()).toBeEnabled();
+    return tab;
   }
 
   /** Types at the end of the description. */
@@ -117,7 +145,7 @@ export const test = base.extend<
       contexts.push(context);
       if (prepare) await context.addInitScript(prepare);
       const device = new Device(await context.newPage());
-      device.page.on("pageerror", (error) => uncaught.push(error));
+      context.on("weberror", (error) => uncaught.push(error.error()));
       await device.page.goto(`${tracker.url}?user=${user}`);
       await expect(device.status).toHaveText("Synced");
       return device;
