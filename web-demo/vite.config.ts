@@ -9,9 +9,8 @@ export default defineConfig({
     cssTarget: ["chrome123", "firefox120", "safari17.5"],
     sourcemap: true,
     // React and the editors are most of the bundle, and offline use needs all of it.
-    chunkSizeWarningLimit: 900,
+    chunkSizeWarningLimit: 1500,
     // src/page-cache.ts stores the files that this lists.
     manifest: "files.json",
-    rolldownOptions: { input: ["index.html", "playground.html"] },
   },
 });

@@ -1,7 +1,7 @@
 import type { Locator } from "@playwright/test";
+import { fill } from "./support/notes-page";
+import type { NotesPage } from "./support/notes-page";
 import { expect, test } from "./support/test";
-
-const KEY_MS = 40;
 
 test("two people type in one title and in one to-do, and the letters of both stay", async ({ openNotes, relay }) => {
   const one = await openNotes({ relay });
@@ -10,30 +10,50 @@ test("two people type in one title and in one to-do, and the letters of both sta
   await one.addTodo("Milk");
   await two.openNote("Trip");
   await expect(two.todos.getByRole("checkbox", { name: "Milk" })).toBeVisible();
-  for (const { page } of [one, two]) await page.evaluate(slowDownClock);
 
-  await Promise.all([writeAt(one.title, "End", " to Rome in spring"), writeAt(two.title, "Home", "Our ")]);
+  await Promise.all([typeAt(one.title, "End", " to Rome in spring"), typeAt(two.title, "Home", "Our ")]);
   await expect(one.title).toHaveValue("Our Trip to Rome in spring");
   await expect(two.title).toHaveValue("Our Trip to Rome in spring");
 
   const [todoOfOne, todoOfTwo] = [one, two].map(({ todos }) => todos.getByRole("textbox", { name: /^Edit/ }));
-  await Promise.all([writeAt(todoOfOne!, "End", " and bread from the baker"), writeAt(todoOfTwo!, "Home", "Fresh ")]);
+  await Promise.all([typeAt(todoOfOne!, "End", " and bread from the baker"), typeAt(todoOfTwo!, "Home", "Fresh ")]);
   await expect(todoOfOne!).toHaveValue("Fresh Milk and bread from the baker");
   await expect(todoOfTwo!).toHaveValue("Fresh Milk and bread from the baker");
 });
 
-test("a title keeps the letters of several writes that another writer has not seen", async ({ openNotes, relay }) => {
-  const [one, two] = [await openNotes({ relay }), await openNotes({ relay })];
-  await one.newNote("Trip");
-  await two.openNote("Trip");
-  await one.page.evaluate(slowDownClock);
-  await one.page.evaluate(dropDeltas);
-  for (const title of ["Trip1", "Trip12"]) {
-    await one.title.fill(title);
-    await one.title.dispatchEvent("blur");
+test("offline edits of a title and a to-do merge, also if the CLI wrote them, and the CLI reads the result", async ({ openNotes, relay, cli }) => {
+  const terminal = await cli();
+  const sync = (): Promise<string> => terminal.run("sync", "--relay", relay.url);
+  await terminal.run("new", "trip", "--title", "Trip");
+  await terminal.run("set", "trip", "todo:add", "Tent");
+  await sync();
+  const [ada, ben] = [await openNotes({ relay }), await openNotes({ relay })];
+  const todo = ({ todos }: NotesPage): Locator => todos.getByRole("textbox", { name: /^Edit/ });
+  for (const notes of [ada, ben]) await notes.openNote("Trip");
+  await ada.goOffline(true);
+  await typeAt(ada.title, "Home", "Our ");
+  await typeAt(todo(ada), "Home", "Green ");
+  await typeAt(ben.title, "End", " north");
+  await typeAt(todo(ben), "End", " for four");
+  await ada.goOffline(false);
+  for (const notes of [ada, ben]) {
+    await expect(notes.title).toHaveValue("Our Trip north");
+    await expect(todo(notes)).toHaveValue("Green Tent for four");
+    await expect(notes.link("Our Trip north")).toBeVisible();
+    await expect(notes.page.getByRole("group", { name: "Titles given" })).toBeHidden();
   }
-  await two.title.fill("My Trip");
-  await expect(one.title).toHaveValue("My Trip12");
+  await expect.poll(() => sync().then(() => terminal.run("show", "trip"))).toMatch(/Our Trip north[^]*Green Tent for four/);
+
+  // The CLI replaces a title as a whole, so a concurrent edit becomes a choice.
+  await ada.goOffline(true);
+  await typeAt(ada.title, "End", "!");
+  await terminal.run("set", "trip", "title", "Trip");
+  await sync();
+  await expect(ben.title).toHaveValue("Trip");
+  await ada.goOffline(false);
+  await ada.page.getByRole("group", { name: "Titles given" }).getByRole("button", { name: "Trip", exact: true }).click();
+  await typeAt(ada.title, "End", "s");
+  await expect(ben.title).toHaveValue("Trips");
 });
 
 test("the caret stays beside its letters when somebody else changes the title", { tag: "@full" }, async ({ openNotes, context }) => {
@@ -62,15 +82,16 @@ test("what is typed last in a title is there after a reload, and after a look at
   await notes.openNote("Kept whole again");
 });
 
-test("a to-do and a tag that are typed when the page goes are there after a reload", async ({ openNotes }) => {
+test("an unfinished to-do, tag and name survive a reload without a blur", async ({ openNotes }) => {
   const notes = await openNotes();
   await notes.newNote("Kept");
-  await notes.todos.getByRole("textbox", { name: "Add a to-do" }).pressSequentially("feed the cat");
-  await notes.page.reload();
-  await expect(notes.todos.getByRole("checkbox", { name: "feed the cat" })).toBeVisible();
-  await notes.tags.getByRole("textbox", { name: "Add a tag" }).pressSequentially("home");
-  await notes.page.reload();
-  await expect(notes.tags.getByText("home")).toBeVisible();
+  await expect(notes.badge).toHaveText("Saved on this device");
+  for (const name of ["Add a to-do", "Add a tag", "Your name"]) {
+    const field = notes.page.getByRole("textbox", { name });
+    await fill(field, "cat");
+    await notes.page.reload();
+    await expect(field).toHaveValue("cat");
+  }
 });
 
 test("a new note takes every key from the first on", async ({ openNotes }) => {
@@ -117,32 +138,9 @@ test("what is typed in a new note is there after a reload, however soon that com
   await notes.expectText("bread");
 });
 
-/** Drops the `Delta` and `Next` messages to the relay. The heartbeat continues. */
-function dropDeltas(): void {
-  const { send } = WebSocket.prototype;
-  WebSocket.prototype.send = function (frame) {
-    if (![0x04, 0x15].includes((frame as Uint8Array)[0]!)) send.call(this, frame);
-  };
-}
-
-/** A field writes after a pause of 300 ms, and merges writes that meet within a second. A busy machine must reach neither limit. */
-function slowDownClock(): void {
-  const { setTimeout } = window;
-  Object.assign(window, { setTimeout: (run: () => void, ms = 0, ...args: unknown[]) => setTimeout(run, ms >= 300 ? ms * 100 : ms, ...args) });
-  const now = performance.now.bind(performance);
-  const start = now();
-  performance.now = () => start + (now() - start) / 100;
-}
-
-/** Types, and then has the field write its draft. */
-async function writeAt(field: Locator, end: "Home" | "End", text: string): Promise<void> {
-  await typeAt(field, end, text);
-  await field.dispatchEvent("blur");
-}
-
 async function typeAt(field: Locator, end: "Home" | "End", text: string): Promise<void> {
   await field.press(end);
-  await field.pressSequentially(text, { delay: KEY_MS });
+  await field.pressSequentially(text);
 }
 
 test("Backspace that is held down stops where the field is empty", async ({ openNotes }) => {

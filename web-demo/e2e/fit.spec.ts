@@ -25,20 +25,6 @@ test("long words leave everything in view", async ({ openNotes }) => {
   await expect(notes.list.getByRole("link")).toHaveCount(1);
 });
 
-test("of two long titles given at the same time both can be read", async ({ openNotes, relay }) => {
-  const one = await openNotes({ relay });
-  const two = await openNotes({ relay });
-  await one.newNote("Plan");
-  await two.openNote("Plan");
-  for (const notes of [one, two]) await notes.goOffline(true);
-  await one.title.fill(`One ${WORD}`);
-  await two.title.fill(`Two ${WORD}`);
-  for (const notes of [one, two]) await expect(notes.badge).toHaveText("Saved on this device");
-  for (const notes of [one, two]) await notes.goOffline(false);
-  await one.page.setViewportSize({ width: 360, height: 740 });
-  for (const title of [/^One/, /^Two/]) await expectInView(one.page, one.page.getByRole("button", { name: title }));
-});
-
 for (const width of [360, 768]) {
   test(`at a width of ${width} pixels it can be read how things stand offline`, async ({ openNotes, relay }) => {
     const notes = await openNotes({ relay, as: { hasTouch: true, isMobile: true } });

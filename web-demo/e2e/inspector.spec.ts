@@ -1,4 +1,4 @@
-import { button, region } from "./support/actions";
+import { button, region, setTitle } from "./support/actions";
 import { expect, test } from "./support/test";
 
 test("the inspector follows a change from this device to the relay, and shows a conflict", async ({
@@ -7,7 +7,6 @@ test("the inspector follows a change from this device to the relay, and shows a 
 }) => {
   const [one, two] = [await openNotes({ relay }), await openNotes({ relay })];
   const { page } = one;
-  await two.rename("Phone");
   await one.newNote("Plan");
   await one.type("x");
   await two.openNote("Plan");
@@ -22,14 +21,12 @@ test("the inspector follows a change from this device to the relay, and shows a 
   const [, memory, device, onRelay] = (await own.allInnerTexts()).map(Number);
   expect([device, onRelay]).toEqual([memory, memory! - 3]);
 
-  // Both replace the title. The demo would merge two additions that meet within a second.
-  await two.title.fill("Route");
-  await two.title.blur();
+  await setTitle(two, "Route");
   await one.title.fill("Trip");
   await one.goOffline(false);
   await expect(region(page, "Unsent changes")).toContainText("None");
   await expect(region(page, "Recent changes").getByRole("row", { name: "This tab body" })).toContainText("Relay");
-  for (const text of ["meta.title", '"Trip"This tab, shown', '"Route"Phone, hidden'])
+  for (const text of ["meta.title", '"Trip"This tab, shown', '"Route"', "hidden"])
     await expect(region(page, "Conflicts")).toContainText(text);
   await expect(region(page, "Storage")).toContainText(/[1-9][\d.]* (Ki)?B on this device/);
   await expect(region(page, "Traffic")).toContainText(/Peak: [1-9]/);

@@ -77,6 +77,36 @@ test("a deleted note can be put back, and those who have it open are told", asyn
   await two.expectText("do not lose");
 });
 
+test("a double click deletes one note, Ctrl+Z restores each, and the trash keeps the rest", async ({ openNotes }) => {
+  const notes = await openNotes();
+  const { page } = notes;
+  const names = notes.list.locator(".name");
+  await notes.newNote("Cedar");
+  await notes.type("resin");
+  for (const title of ["Birch", "Alder"]) await notes.newNote(title);
+  await page.getByRole("button", { name: "Delete Alder" }).dblclick();
+  await expect(names).toHaveText(["Birch", "Cedar"]);
+  await notes.link("Birch").press("Delete");
+  await expect(names).toHaveText(["Cedar"]);
+  await page.keyboard.press("Control+z");
+  await expect(notes.link("Birch")).toBeFocused();
+  await page.keyboard.press("Control+z");
+  await expect(names).toHaveText(["Alder", "Birch", "Cedar"]);
+
+  for (const title of ["Cedar", "Birch"]) await notes.link(title).press("Delete");
+  await expect(notes.badge).toHaveText("Saved on this device");
+  await page.reload();
+  const trash = page.getByRole("list", { name: "Trash" }).getByRole("listitem");
+  await page.getByText("Trash (2)").press("Enter");
+  await expect(trash).toHaveText([/Birch/, /Cedar/]);
+  await fill(page.getByRole("searchbox"), "resin");
+  await expect(trash).toHaveText([/Cedar/]);
+  await page.getByRole("button", { name: "Restore Cedar" }).press("Enter");
+  await expect(notes.link("Cedar")).toBeFocused();
+  await page.keyboard.press("Enter");
+  await notes.expectText("resin");
+});
+
 test("who writes in a note that is deleted meanwhile loses nothing, and can put it back", async ({ openNotes, context }) => {
   const one = await openNotes({ context });
   const two = await openNotes({ context });

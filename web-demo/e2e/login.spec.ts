@@ -1,4 +1,7 @@
+import { readFile } from "node:fs/promises";
 import type { Locator } from "@playwright/test";
+import type { StorageReport } from "driftwood-sync";
+import { openingTrouble, relayTrouble, storageTrouble } from "../src/words";
 import { paste } from "./support/notes-page";
 import type { NotesPage } from "./support/notes-page";
 import { expect, pageAddress, test } from "./support/test";
@@ -34,6 +37,7 @@ test("who has no token works on alone, and logs in without a reload", async ({ o
   await reader.expectText("Written while nobody let me in.");
   await reader.type(" Not for Grace.");
   await expect(reader.page.getByRole("alert")).toContainText("does not let you change");
+  await expect(reader.page.getByRole("alert")).not.toContainText("--auth-rule");
   await expect(reader.connection).toHaveText("Refused by the relay");
   await expect(reader.badge).toHaveText("Saved on this device");
 
@@ -43,6 +47,15 @@ test("who has no token works on alone, and logs in without a reload", async ({ o
   await ada.expectText("Written while nobody let me in. Not for Grace.");
   await expect(reader.badge).toHaveText("Saved on a relay");
   await expect(reader.connection).toHaveText("Connected");
+});
+
+test("no error shows the library's message, whatever its code", async () => {
+  const reference = await readFile(new URL("../../docs/reference/errors.md", import.meta.url), "utf8");
+  for (const code of new Set(reference.match(/(?<=`)[A-Z_]{3,}(?=`)/g))) {
+    const error = Object.assign(new Error("--auth-rule"), { code });
+    const words = [openingTrouble(error), relayTrouble(error), storageTrouble(error as StorageReport)];
+    expect(JSON.stringify(words), code).not.toContain(error.message);
+  }
 });
 
 test("a relay that turns everybody away is asked less and less often", async ({ context, relay }) => {

@@ -1,4 +1,6 @@
+import { Line } from "./support/line";
 import { fill } from "./support/notes-page";
+import type { Relay } from "./support/relay";
 import { expect, test } from "./support/test";
 
 test("what two people edit offline comes together", { tag: "@smoke" }, async ({ openNotes, relay }) => {
@@ -20,7 +22,7 @@ test("what two people edit offline comes together", { tag: "@smoke" }, async ({ 
   await one.todos.getByRole("checkbox", { name: "buy rope" }).check();
   await one.addTodo("one more");
   await one.likes.click();
-  await one.title.fill("Plan of one");
+  await one.title.fill("Our Plan");
   await expect(one.badge).toHaveText("Saved on this device");
 
   await two.type(" end");
@@ -29,10 +31,10 @@ test("what two people edit offline comes together", { tag: "@smoke" }, async ({ 
   await fill(two.todos.getByRole("textbox", { name: "Edit buy rope" }), "buy 20 m of rope");
   await two.likes.click();
   await two.likes.click();
-  await two.title.fill("Plan of two");
+  await two.title.fill("Plan B");
   await expect(two.badge).toHaveText("Saved on this device");
   await expect(two.page.getByText(/changes? waiting/)).toBeVisible();
-  await expect(one.title).toHaveValue("Plan of one");
+  await expect(one.title).toHaveValue("Our Plan");
   expect(await one.text()).toBe("start middle");
 
   await one.goOffline(false);
@@ -46,71 +48,54 @@ test("what two people edit offline comes together", { tag: "@smoke" }, async ({ 
   await expect.poll(async () => (await one.content()).tags).toEqual(["from-one", "from-two"]);
   await expect.poll(() => two.content()).toEqual(await one.content());
 
-  // Both titles are still there to choose from, on both sides, until somebody does.
-  for (const notes of [one, two]) {
-    const hint = notes.page.getByRole("group", { name: "Titles given at the same time" });
-    await expect(hint.getByRole("button", { name: "Plan of one" })).toBeVisible();
-    await expect(hint.getByRole("button", { name: "Plan of two" })).toBeVisible();
-  }
-  await one.page.bringToFront();
-  await one.page.getByRole("button", { name: "Plan of two", exact: true }).click();
-  await expect(one.page.getByRole("main")).toBeFocused();
-  for (const notes of [one, two]) {
-    await expect(notes.title).toHaveValue("Plan of two");
-    await expect(notes.page.getByRole("group", { name: "Titles given at the same time" })).toBeHidden();
-  }
+  await expect(one.title).toHaveValue("Our Plan B");
   await expect(one.badge).toHaveText("Saved on a relay");
   await expect(two.badge).toHaveText("Saved on a relay");
 });
 
-test("a tab that works offline does so until somebody ends it, also over a reload; others do not", async ({ openNotes, relay, context }) => {
+test("Work offline holds back the edits of every tab, also of later ones and over a reload", async ({ openNotes, relay, context }) => {
   const notes = await openNotes({ relay, context });
   const far = await openNotes({ relay });
   await notes.newNote("Cabin");
   await far.openNote("Cabin");
   await notes.goOffline(true);
+  await notes.type("written");
+  await expect(notes.badge).toHaveText("Saved on this device");
   await notes.page.reload();
   await expect(notes.offline).toBeChecked();
-  await expect(notes.connection).toHaveText("Offline");
-  await notes.type("written in the woods");
-  await expect(notes.badge).toHaveText("Saved on this device");
-  expect(await far.text()).toBe("");
 
   const tab = await openNotes({ relay, context });
-  await expect(tab.connection).toHaveText("Connected");
-  await tab.page.close();
-  await notes.goOffline(false);
+  await tab.expectText("written");
+  await tab.type(" in the woods");
+  await notes.expectText("written in the woods");
+  for (const { connection, badge } of [notes, tab]) {
+    await expect(connection).toHaveText("Offline");
+    await expect(badge).toHaveText("Saved on this device");
+  }
+  // A round trip to the relay would bring any edit that had been uploaded.
+  await far.addTag("far");
+  await expect(far.badge).toHaveText("Saved on a relay");
+  expect(await far.text()).toBe("");
+
+  await tab.goOffline(false);
+  await expect(notes.offline).not.toBeChecked();
   await far.expectText("written in the woods");
   await notes.page.reload();
   await expect(notes.connection).toHaveText("Connected");
 });
 
-test("one of two tabs works offline as a second device, whose edits merge, also after it has closed", async ({ openNotes, relay, context }) => {
-  const one = await openNotes({ relay, context });
-  const two = await openNotes({ relay, context });
+test("Work offline beside another tab keeps the stored notes while the relay does not answer", async ({ openNotes, relay, context }) => {
+  const line = new Line(relay.port);
+  const slow = { url: await line.listen() } as Relay;
+  const [one, two] = [await openNotes({ relay: slow, context }), await openNotes({ relay: slow, context })];
   await one.newNote("Plan");
-  await one.type("middle");
-  await expect(one.badge).toHaveText("Saved on a relay");
   await two.openNote("Plan");
-
-  await Promise.all([two.page.waitForEvent("load"), two.offline.click()]);
-  await expect(two.connection).toHaveText("Offline");
-  await expect(two.page.getByRole("heading", { name: /^Device 2/ })).toBeVisible();
-  await two.expectText("middle");
-  await two.type(" end");
-  await one.typeAtStart("start ");
-  await expect(one.badge).toHaveText("Saved on a relay");
-  await expect(two.badge).toHaveText("Saved on this device");
-  expect([await one.text(), await two.text()]).toEqual(["start middle", "middle end"]);
-  await two.goOffline(false);
-  for (const notes of [one, two]) await notes.expectText("start middle end");
-
+  line.hold();
   await two.goOffline(true);
-  await two.type("!");
-  await expect(two.badge).toHaveText("Saved on this device");
-  await two.page.close();
-  await one.page.reload();
-  await one.expectText("start middle end!");
+  await expect(one.offline).toBeChecked();
+  await two.type("still here");
+  await one.expectText("still here");
+  line.reset();
 });
 
 test("a network that goes silent is noticed, and nothing is shown as saved on a relay meanwhile", async ({ openNotes, relay }) => {

@@ -6,11 +6,10 @@ import { test } from "./support/test";
 import { VIEWPORTS, visitEveryView } from "./support/views";
 
 const PUBLISHED = {
-  wide: "page-light-wide",
+  wide: "intro-merged-light-wide",
   narrow: "page-dark-narrow",
-  board: "board-light-wide",
+  notebook: "page-light-wide",
   inspector: "inspector-dark-wide",
-  playground: "playground-light-wide",
 };
 
 // Hinting distorts letter spacing on Linux.

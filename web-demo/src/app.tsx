@@ -56,6 +56,8 @@ export function App({ notebook, startup, identity, settings, links, panel }: Pro
   // Opened again it is a note like any other.
   if (fresh !== null && fresh !== open) setFresh(null);
   const [removed, setRemoved] = useState<NoteSummary | null>(null);
+  /** The notes that this tab has deleted, oldest first. */
+  const undoStack = useRef<string[]>([]);
   const [shortcuts, setShortcuts] = useState(false);
   const [inspecting, setInspecting] = useState(false);
   const search = useRef<HTMLInputElement>(null);
@@ -80,12 +82,22 @@ export function App({ notebook, startup, identity, settings, links, panel }: Pro
     (note: NoteSummary): void => {
       if (notebook === null) return;
       notebook.remove(note.id);
+      undoStack.current.push(note.id);
       setRemoved(note);
       if (note.id === noteInHash(location.hash)) location.hash = hashOf(null);
     },
     [notebook],
   );
   const forgetRemoved = useCallback(() => setRemoved(null), []);
+  const restore = (id: string): void => {
+    undoStack.current = undoStack.current.filter((other) => other !== id);
+    flushSync(() => {
+      notebook?.putBack(id);
+      setRemoved(null);
+    });
+    // The control that had the focus may be gone.
+    if (!focusInList(id)) pane.current?.focus();
+  };
 
   useKeys((event) => {
     // Nothing happens behind a dialog, nor by a key that the editor or an input method has made use of.
@@ -99,6 +111,9 @@ export function App({ notebook, startup, identity, settings, links, panel }: Pro
         location.hash = hashOf(null);
         requestAnimationFrame(() => search.current?.focus());
       }
+    } else if (command && event.key.toLowerCase() === "z" && !isField(event.target)) {
+      const last = undoStack.current.findLast((id) => !notebook?.has(id));
+      if (last !== undefined) restore(last);
     } else if (event.altKey && event.code === "KeyN" && !writesLetters(event)) {
       if (!event.repeat) create("note");
     } else if (event.key === "Escape" && pane.current?.contains(event.target as Node)) leaveNote(open);
@@ -122,6 +137,7 @@ export function App({ notebook, startup, identity, settings, links, panel }: Pro
         links={links}
         onNew={create}
         onRemove={remove}
+        onRestore={restore}
         onShortcuts={() => setShortcuts(true)}
       />
       {notebook ? <StatusBar notebook={notebook} shared={settings.relays.length > 0} /> : <OpeningStatus />}
@@ -159,12 +175,7 @@ export function App({ notebook, startup, identity, settings, links, panel }: Pro
         <UndoToast
           key={removed.id}
           title={removed.title || "Untitled"}
-          onUndo={() => {
-            notebook?.putBack(removed.id);
-            flushSync(() => setRemoved(null));
-            // The button had the focus, and is gone.
-            if (!focusInList(removed.id)) pane.current?.focus();
-          }}
+          onUndo={() => restore(removed.id)}
           onDone={forgetRemoved}
         />
       )}
@@ -201,7 +212,11 @@ function focusInList(id: string): boolean {
 
 /** On a Mac the Alt key writes letters, the ñ with N say, which are not to be missed in a field. */
 function writesLetters({ target }: KeyboardEvent): boolean {
-  return navigator.platform.startsWith("Mac") && (target as Element).matches("input, textarea, [contenteditable]");
+  return navigator.platform.startsWith("Mac") && isField(target);
+}
+
+function isField(target: EventTarget | null): boolean {
+  return (target as Element).matches("input:not([type=checkbox]), textarea, [contenteditable]");
 }
 
 function isShown(element: Element | null): boolean {

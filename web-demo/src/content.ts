@@ -8,7 +8,7 @@ import { readTags } from "./note";
 export type Content = Partial<DocSnapshot>;
 type Fields = Readonly<Record<string, unknown>>;
 
-/** A Markdown note, a rich-text page or a board. */
+/** A Markdown note, a rich-text page, or a read-only board from an earlier release. */
 export type NoteKind = "note" | "page" | "board";
 
 /** The sidebar fields of a note. The workspace stores it, so that listing notes opens none of them. */
@@ -55,7 +55,6 @@ export function previewOf(content: Content): Preview {
 
 /** The whole note as lines of text, for searching and for comparing versions. */
 export function plainText(content: Content): string {
-  const columns = new Map(asRows(content["columns"]).map(({ id, text }) => [id, `${asString(text)}: `]));
   const parts = [
     titleOf(content),
     tagsOf(content)
@@ -65,19 +64,34 @@ export function plainText(content: Content): string {
     withText(content["todos"])
       .map(({ text, done }) => `${done === true ? "☑" : "☐"} ${asString(text)}`)
       .join("\n"),
-    withText(content["cards"])
-      .map(({ text, column }) => `${columns.get(column) ?? ""}${asString(text)}`)
+    columnsOf(content)
+      .flatMap(({ name, cards }) => cards.map((text) => `${name}: ${text}`))
       .join("\n"),
   ];
   return parts.filter((part) => part !== "").join("\n\n");
 }
 
+/** The columns of a board. Cards whose column was deleted belong to the first one. */
+export function columnsOf(content: Content): { name: string; cards: string[] }[] {
+  const stored = withText(content["columns"]);
+  const columns = (stored.length > 0 ? stored : [{ text: "Cards" }]).map(({ text }) => ({
+    name: asString(text),
+    cards: [] as string[],
+  }));
+  for (const { text, column } of withText(content["cards"]))
+    (columns[stored.findIndex(({ id }) => id === column)] ?? columns[0]!).cards.push(asString(text));
+  return columns;
+}
+
 /** A hash of the plain text, to notice that a closed note has changed. */
 export function fingerprintOf(content: Content): number {
-  const text = plainText(content);
-  let hash = 0;
-  for (let at = 0; at < text.length; at += 1) hash = (Math.imul(hash, 31) + text.charCodeAt(at)) | 0;
-  return hash;
+  return hash(plainText(content));
+}
+
+export function hash(text: string): number {
+  let sum = 0;
+  for (let at = 0; at < text.length; at += 1) sum = (Math.imul(sum, 31) + text.charCodeAt(at)) | 0;
+  return sum;
 }
 
 /** Shortens a text without splitting a surrogate pair. */

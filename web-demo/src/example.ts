@@ -1,8 +1,7 @@
-/** Sample content: a rich-text page with a board and a Markdown note inside it. */
+/** Sample content: a rich-text page with a Markdown note inside it. */
 import { DOMParser as PageParser } from "prosemirror-model";
 import type { Doc } from "driftwood-sync";
 import { pictureSource, seedPage } from "driftwood-sync/prosemirror";
-import { addCard, columnsOf } from "./board/board";
 import coastUrl from "./coast.svg";
 import { addTodo } from "./note";
 import type { Notebook } from "./notebook";
@@ -13,16 +12,10 @@ const PAGE = `
   <h2>Things to try</h2>
   <ul>
     <li>Open this page in a second tab, and type in both.</li>
-    <li>Turn on <strong>Work offline</strong>, edit in both, then reconnect.</li>
+    <li>Turn on <strong>Work offline</strong>, edit here and in another browser, then reconnect.</li>
     <li>Drag the pages in the sidebar to reorder or nest them.</li>
   </ul>
   <blockquote>Every edit is saved on this device.</blockquote>`;
-
-const CARDS = [
-  ["Waterproof the boots", "Buy gas for the stove", "Print the tide tables", "Charge the lanterns"],
-  ["Plan the walk to the lighthouse", "Patch the tent"],
-  ["Choose the dates", "Reserve the campsite", "Find the old map"],
-];
 
 const BODY = `# Getting there
 
@@ -39,9 +32,9 @@ Write anything you like here. It is saved on this device as you type, and everyo
 
 /** Creates the samples and returns the page's ID. */
 export async function createExample(notebook: Notebook): Promise<string> {
-  const [note, board, page] = [notebook.create("note"), notebook.create("board"), notebook.create("page")];
-  for (const child of [board, note]) notebook.tree.move(child, "inside", page);
-  await Promise.all([notebook.note(page).then(fillPage), notebook.note(board).then(fillBoard), notebook.note(note).then(fillNote)]);
+  const [note, page] = [notebook.create("note"), notebook.create("page")];
+  notebook.tree.move(note, "inside", page);
+  await Promise.all([notebook.note(page).then(fillPage), notebook.note(note).then(fillNote)]);
   return page;
 }
 
@@ -59,11 +52,6 @@ async function coastPicture(): Promise<Blob> {
   const canvas = new OffscreenCanvas(image.width, image.height);
   canvas.getContext("2d")!.drawImage(image, 0, 0);
   return canvas.convertToBlob();
-}
-
-function fillBoard(doc: Doc): void {
-  doc.map("meta").set("title", "Preparations");
-  columnsOf(doc).forEach(({ id }, index) => CARDS[index]?.forEach((text) => addCard(doc, id, text)));
 }
 
 function fillNote(doc: Doc): void {

@@ -14,3 +14,8 @@ export function passFocusFrom(item: Element): void {
 export function leaveFocusToPane(control: Element): void {
   control.closest("main")?.focus();
 }
+
+/** The second click of a double click lands on the item that took the removed one's place. */
+export function isRepeatedClick({ detail }: { detail: number }): boolean {
+  return detail > 1;
+}

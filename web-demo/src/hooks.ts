@@ -1,9 +1,7 @@
 /** The page's own React hooks, beside those of `driftwood-sync/react`. */
-import { useCallback, useEffect, useLayoutEffect, useRef, useSyncExternalStore } from "react";
-import type { RefObject } from "react";
-import type { Doc, DocMap } from "driftwood-sync";
-import { Draft } from "./draft";
-import type { Field } from "./draft";
+import { useCallback, useEffect, useRef, useState, useSyncExternalStore } from "react";
+import type { Doc } from "driftwood-sync";
+import { sessionStorageOrNull } from "./identity";
 import { noteInHash } from "./settings";
 
 /** Something computed from a document that is compared by content. */
@@ -18,15 +16,20 @@ export function useComputed<T>(doc: Doc, compute: (doc: Doc) => T): T {
   });
 }
 
-/** Ties a field, which must have no `value` of its own, to a plain value of a map, once the document is open. */
-export function useDraft<F extends Field>(doc: Doc | null, map: DocMap | null, key: string): RefObject<F | null> {
-  const field = useRef<F>(null);
-  useLayoutEffect(() => {
-    if (doc === null || map === null) return;
-    const draft = new Draft(field.current!, doc, map, key);
-    return () => draft.end();
-  }, [doc, map, key]);
-  return field;
+/** The text of a field that adds an item. The tab stores each keystroke, so the text survives leaving the note and a reload. */
+export function useDraft(doc: Doc, field: string): [string, (text: string) => void] {
+  const key = `driftwood-draft ${field} ${doc.name}`;
+  const [draft, setDraft] = useState(() => sessionStorageOrNull()?.getItem(key) ?? "");
+  const keep = (text: string): void => {
+    setDraft(text);
+    try {
+      if (text === "") sessionStorageOrNull()?.removeItem(key);
+      else sessionStorageOrNull()?.setItem(key, text);
+    } catch {
+      // The storage is full, so the draft lasts as long as the field.
+    }
+  };
+  return [draft, keep];
 }
 
 /** Any of this page's own stores. */

@@ -78,6 +78,11 @@ export class IdentityStore {
   }
 }
 
+/** Whether this browser has opened the notebook before. */
+export function hasIdentity(): boolean {
+  return Boolean(localStorageOrNull()?.getItem(KEY));
+}
+
 /** Reads what somebody says about themselves; it comes from outside, so nothing in it is trusted. */
 export function readIdentity(state: unknown): Identity | null {
   if (typeof state !== "object" || state === null) return null;

@@ -8,11 +8,10 @@ import { TroubleBanner } from "./components/trouble-banner";
 import { previewNotes } from "./early";
 import { IdentityStore, localStorageOrNull } from "./identity";
 import { goToLastNote, resumeLastNote } from "./last-note";
-import { isSwitchedOff, Notebook } from "./notebook";
+import { Notebook } from "./notebook";
 import type { NoteSummary } from "./notebook";
 import { keepPage } from "./page-cache";
-import { connectionOptions, noteInHash, readSettings } from "./settings";
-import { registerTab } from "./tab-device";
+import { addressOf, connectionOptions, noteInHash, readSettings, showsIntro } from "./settings";
 import { openingTrouble } from "./words";
 import "./styles/base.css";
 import "./styles/layout.css";
@@ -21,13 +20,13 @@ import "./styles/status.css";
 import "./styles/note.css";
 import "./styles/editor.css";
 import "./styles/rich-text.css";
-import "./styles/board.css";
 import "./styles/history.css";
 
 const root = createRoot(document.getElementById("root")!);
 const settings = readSettings(location.search);
-const identity = new IdentityStore(localStorageOrNull());
-registerTab();
+const isIntro = showsIntro(settings);
+// A stored identity marks a browser that has opened the notebook.
+const identity = new IdentityStore(isIntro ? null : localStorageOrNull());
 
 /** The previewed list of notes, once the page shows it. */
 let earlyNotes: readonly NoteSummary[] | undefined;
@@ -44,6 +43,7 @@ function showApp(notebook: Notebook | null, trouble?: ReactNode): void {
 
 /** Resolves when the user asks for another attempt. A reload would lose what was typed into the preview. */
 function showFailure(error: unknown): Promise<void> {
+  console.warn(error);
   const trouble = openingTrouble(error);
   return new Promise((retry) => {
     if (earlyNotes !== undefined) {
@@ -97,7 +97,6 @@ function startShared(): Promise<unknown> {
 async function startPrivate(): Promise<void> {
   const { PrivateApp } = await import("./private/private-app");
   const keyring = await open(`${settings.notebook}.keys`, { ...connectionOptions(settings), waitForDownload: false });
-  if (isSwitchedOff()) keyring.offline(true);
   keyring.on("error", ({ code }) => code === "ACCOUNT_CHANGED" && location.reload());
   root.render(
     <StrictMode>
@@ -106,10 +105,14 @@ async function startPrivate(): Promise<void> {
   );
 }
 
-const started = settings.isPrivate ? startPrivate().catch(showFailure) : startShared();
+async function startIntro(): Promise<void> {
+  const { Intro, openDevices } = await import("./intro/intro");
+  // The notebook reads the address only when it starts.
+  addEventListener("hashchange", () => location.assign(addressOf("shared") + location.hash));
+  root.render(<Intro devices={await openDevices(settings)} />);
+}
 
-// Fields write what was typed when they are left: a page that goes leaves the last one, too.
-addEventListener("beforeunload", () => (document.activeElement as HTMLElement | null)?.blur());
+const started = isIntro ? startIntro().catch(showFailure) : settings.isPrivate ? startPrivate().catch(showFailure) : startShared();
 
 // Not before everything is loaded that the page needs to open, the engine included.
 if (import.meta.env.PROD) void started.then(keepPage);

@@ -1,6 +1,7 @@
 /**
  * The shape of a note. Each note is a document of its own, so that opening one costs nothing for the others:
  * map "meta" {title}, text "body", set "tags", list "todos" of maps {text, done}, counter "likes".
+ * The map "texts" belongs to shared-field.ts.
  */
 import type { Doc, DocList, DocMap, ListSnapshot, Value } from "driftwood-sync";
 import type { Words } from "./typed";
@@ -16,6 +17,7 @@ export interface Todo {
 /** A to-do with the handle to change it, which stays with it when others move around it. */
 export interface TodoEntry extends Todo {
   readonly handle: DocMap;
+  /** Identifies the list element on every device. */
   readonly key: string;
 }
 
@@ -42,17 +44,17 @@ export function readTags(values: readonly Value[]): readonly string[] {
   return values.filter((tag) => typeof tag === "string").sort((a, b) => a.localeCompare(b));
 }
 
-/** The titles written at the same time, the shown one first; empty unless there are at least two. */
+/** The titles written at the same time, the shown one first; empty unless there are at least two, and one is no copy of the merged text. */
 export function titleConflicts(doc: Doc): readonly string[] {
   const titles = doc.map("meta").conflicts("title").map(({ kind, value }) => (kind ? null : value)).filter((title) => typeof title === "string");
   const distinct = [...new Set(titles)];
-  return distinct.length > 1 ? distinct : [];
+  const copies = doc.map("texts").conflicts("title").map(({ value }) => (value as { copy?: unknown } | null)?.copy);
+  return distinct.length > 1 && distinct.some((title) => !copies.includes(title)) ? distinct : [];
 }
 
 /** What was read last, by the list's snapshot and by the to-do: what did not change is the same object, and not drawn again. */
 const lists = new WeakMap<ListSnapshot, readonly TodoEntry[]>();
 const entriesOf = new WeakMap<DocMap, TodoEntry>();
-let keysGiven = 0;
 
 /** The to-dos in order. Elements of another shape, written by some other program, are passed over. */
 export function todosOf(list: DocList): readonly TodoEntry[] {
@@ -73,7 +75,7 @@ function readTodos(list: DocList): readonly TodoEntry[] {
     const done = tick === true;
     let entry = entriesOf.get(handle);
     if (entry?.text !== text || entry.done !== done) {
-      entriesOf.set(handle, (entry = { text, done, handle, key: entry?.key ?? `todo-${(keysGiven += 1)}` }));
+      entriesOf.set(handle, (entry = { text, done, handle, key: entry?.key ?? list.cursor(index, "right") }));
     }
     entries.push(entry);
   }

@@ -2,19 +2,19 @@
  * The app's data. Each note is a document, and a workspace keeps all of them on this device without opening them.
  *
  * One more document, which the command-line client shares, says which notes belong to the notebook:
- * map "notes" (document name to `{ created }`), map "names" (file names from the CLI) and tree "pages" (their order).
+ * map "notes" (document name to `{ created }`), map "names" (file names from the CLI), tree "pages" (their order)
+ * and map "trash" (the time of each deletion).
  */
 import { open, persist, unsent, workspace } from "driftwood-sync";
 import type { Doc, DocSnapshot, Value, Workspace } from "driftwood-sync";
-import { prefetchAttachments } from "driftwood-sync/attachments";
 import type { Vault } from "driftwood-sync/encryption";
-import { addDefaultColumns } from "./board/board";
 import { kindOf, PREVIEW_VERSION, previewOf } from "./content";
 import type { NoteKind, Preview } from "./content";
+import { recall } from "./device-state";
 import { viewOf } from "./early";
 import { signChanges } from "./history/authors";
 import { ReadMarks } from "./history/read-marks";
-import { IdentityStore, sessionStorageOrNull } from "./identity";
+import { IdentityStore } from "./identity";
 import { begin } from "./note";
 import { GENERATED_ID, summaryOf } from "./note-summary";
 import type { NoteSummary } from "./note-summary";
@@ -22,10 +22,9 @@ import { OpenNotes } from "./open-notes";
 import { PageStatusStore } from "./page-status";
 import { watchReview } from "./rich-text/review";
 import { SearchIndex } from "./search";
-import { connectionOptions, login, noteInHash, rememberToken } from "./settings";
+import { connectionOptions, login, rememberToken } from "./settings";
 import type { Settings } from "./settings";
 import { Store } from "./store";
-import { endJoining, leaveSiblings, mustJoin, namespaceOption, uploadClosedDevices } from "./tab-device";
 import { PageTree } from "./tree/page-tree";
 import type { TreeRow } from "./tree/page-tree";
 import { Typed } from "./typed";
@@ -33,21 +32,19 @@ import type { Words } from "./typed";
 
 export type { NoteSummary };
 
-/** A key in the tab's session storage. */
-const OFFLINE = "driftwood-offline";
-/** A new device goes offline after this time even if its download is incomplete. */
-const JOIN_MS = 20_000;
-
 export class Notebook {
   readonly tree: PageTree;
   readonly search: SearchIndex;
   readonly readMarks = new ReadMarks(() => this.#refresh());
+  /** The deleted notes, most recent first. */
+  readonly trash = new Store<readonly NoteSummary[]>([]);
   readonly #documents: OpenNotes;
   readonly #typed: Typed;
   readonly #notes = new Store<readonly NoteSummary[]>([]);
   /** The last list entry of each note, including deleted ones, for `putBack`. */
   readonly #entries = new Map<string, Value>();
   #rows: readonly TreeRow[] = [];
+  #trashRows: readonly TreeRow[] = [];
   #persistence: Promise<boolean> | undefined;
 
   /** The notes in tree order. The array and its items keep their identity until they change. */
@@ -59,22 +56,13 @@ export class Notebook {
     // The page shows the downloads as they arrive.
     const options = { ...connectionOptions(settings), ...(vault && { vault }), waitForDownload: false };
     const doc = await open(vault ? `${vault.scope}notebook` : settings.notebook, { ...options, view: true });
-    const isJoining = mustJoin();
-    // The workspace shares this connection, so cut it before the workspace can send anything.
-    if (isSwitchedOff() && !isJoining) doc.offline(true);
     const status = new PageStatusStore();
     status.watch(doc);
     // The shared prefix is empty because the CLI lets users choose any name. A new app would use one such as "notes/".
     const prefix = vault?.scope ?? "";
     const documents = await workspace<DocSnapshot, Preview>(prefix, { ...options, keep: "all", summarize: previewOf, summaryVersion: PREVIEW_VERSION });
-    if (isJoining) {
-      // The documents report a refusal themselves.
-      await Promise.race([download(doc, documents).catch(() => undefined), new Promise((resolve) => setTimeout(resolve, JOIN_MS))]);
-      endJoining();
-      doc.offline(isSwitchedOff());
-    }
-    if (!vault && settings.relays.length > 0 && !isSwitchedOff()) uploadClosedDevices((device) => upload({ ...options, ...device })).catch(status.showError);
-    await status.watchWorkspace(documents, async () => (await unsent({ ...login(), ...namespaceOption() })).filter((name) => scopeOf(name.replace(/^suggestions\//, "")) === prefix));
+    if (!vault && settings.relays.length > 0 && !doc.status.switchedOff) uploadOldNamespaces(options).catch(status.showError);
+    await status.watchWorkspace(documents, async () => (await unsent(login())).filter((name) => scopeOf(name.replace(/^suggestions\//, "")) === prefix));
     return new Notebook(doc, documents, status, identity);
   }
 
@@ -108,13 +96,9 @@ export class Notebook {
     }
   }
 
-  /** Cuts or restores the link to the relays. The choice survives a reload of this tab. */
+  /** Cuts or restores the link to the relays, for every tab of this browser. The choice survives a reload. */
   workOffline(off: boolean): void {
-    // A new device needs the relay for its first download. A reload would lock a private notebook, and a namespace would not keep accounts apart.
-    const canLeave = this.doc.status.state === "online" && this.workspace.prefix === "" && login().token === undefined;
-    rememberOffline(off);
-    this.workspace.offline(off);
-    if (off && canLeave) void leaveSiblings();
+    this.workspace.offline(off, { remember: true });
   }
 
   /** Logs in for the lifetime of this tab. */
@@ -163,24 +147,29 @@ export class Notebook {
       this.doc.map("notes").set(id, { created: Date.now() });
       this.tree.add(id);
     });
-    if (kind === "board") void this.note(id).then(addDefaultColumns);
     // Firefox shows a prompt, so ask once per visit, and only when there is something to keep.
     this.#persistence ??= persist();
     return id;
   }
 
-  /** Takes a note off the list. Unlike `workspace.delete()`, this keeps the document, so that it can be undone. */
+  /** Moves a note to the trash. Unlike `workspace.delete()`, this keeps the document, so that it can be undone. */
   remove(id: string): void {
-    this.doc.map("notes").delete(id);
+    this.doc.transact(() => {
+      this.doc.map("notes").delete(id);
+      this.doc.map("trash").set(id, Date.now());
+    });
   }
 
   /** Whether a name from the address bar may belong to a deleted note. */
   canPutBack(id: string): boolean {
-    return this.#entries.has(id) || (GENERATED_ID.test(id) && scopeOf(id) === this.workspace.prefix);
+    return this.#entries.has(id) || this.doc.map("trash").has(id) || (GENERATED_ID.test(id) && scopeOf(id) === this.workspace.prefix);
   }
 
   putBack(id: string): void {
-    this.doc.map("notes").set(id, this.#entries.get(id) ?? { created: Date.now() });
+    this.doc.transact(() => {
+      this.doc.map("notes").set(id, this.#entries.get(id) ?? { created: Date.now() });
+      this.doc.map("trash").delete(id);
+    });
   }
 
   async close(): Promise<void> {
@@ -191,36 +180,41 @@ export class Notebook {
   #readList(): void {
     for (const [id, entry] of Object.entries(this.doc.map("notes").toJSON())) this.#entries.set(id, entry);
     this.#rows = this.tree.rows();
+    // The CLI and earlier releases record no deletion, but leave the note's node in the tree.
+    const times = this.doc.map("trash").toJSON();
+    this.#trashRows = [...new Set([...Object.keys(times), ...this.tree.placed()])]
+      .filter((id) => !this.has(id))
+      .sort((a, b) => Number(times[b] ?? 0) - Number(times[a] ?? 0))
+      .map((id) => ({ id, ancestors: [] }));
     this.#refresh();
   }
 
   #refresh(): void {
-    const before = this.notes();
+    this.#summarize(this.#rows, this.#notes);
+    this.#summarize(this.#trashRows, this.trash);
+  }
+
+  #summarize(rows: readonly TreeRow[], store: Store<readonly NoteSummary[]>): void {
+    const before = store.get();
     const byId = new Map(before.map((note) => [note.id, note]));
-    const notes = this.#rows.map((row) => {
+    const notes = rows.map((row) => {
       const old = byId.get(row.id);
       const next = summaryOf(row, this.doc.toJSON(), this.workspace.summaries().get(row.id), this.readMarks, !this.workspace.has(row.id));
       return old && JSON.stringify(old) === JSON.stringify(next) ? old : next;
     });
     const isSame = notes.length === before.length && notes.every((note, index) => note === before[index]);
-    this.#notes.set(isSame ? before : notes);
+    store.set(isSame ? before : notes);
   }
 }
 
-/** Downloads all notes, and the pictures of the note in the address. */
-async function download(notebook: Doc, documents: Workspace<DocSnapshot, Preview>): Promise<void> {
-  await Promise.all([notebook.synced(), documents.synced()]);
-  const id = noteInHash(location.hash);
-  if (id === null || !documents.has(id)) return;
-  const note = await documents.open(id);
-  await prefetchAttachments(note).finally(() => note.close());
-}
-
-/** Uploads the unsent changes of another namespace. */
-async function upload(options: ReturnType<typeof connectionOptions>): Promise<void> {
-  if ((await unsent(options)).length === 0) return;
-  const documents = await workspace("", { ...options, keep: "opened" });
-  await documents.synced().finally(() => documents.close());
+/** Earlier releases stored a tab's offline edits in the namespaces "device-2" and up. Some may still be unsent. */
+async function uploadOldNamespaces(connection: ReturnType<typeof connectionOptions>): Promise<void> {
+  for (let device = 2; device <= Number(recall("device-count")); device += 1) {
+    const options = { ...connection, namespace: `device-${device}` };
+    if ((await unsent(options)).length === 0) continue;
+    const documents = await workspace("", { ...options, keep: "opened" });
+    await documents.synced().finally(() => documents.close());
+  }
 }
 
 export function randomName(kind: string): string {
@@ -231,14 +225,4 @@ export function randomName(kind: string): string {
 /** The scope of an encrypted document, or "" for a plain one. */
 function scopeOf(name: string): string {
   return /^.*\.e2ee\//.exec(name)?.[0] ?? "";
-}
-
-export function rememberOffline(off: boolean): void {
-  if (off) sessionStorageOrNull()?.setItem(OFFLINE, "true");
-  else sessionStorageOrNull()?.removeItem(OFFLINE);
-}
-
-/** Whether the user chose to work offline in this tab. */
-export function isSwitchedOff(): boolean {
-  return sessionStorageOrNull()?.getItem(OFFLINE) === "true";
 }

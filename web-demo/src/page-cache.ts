@@ -1,6 +1,6 @@
 /** Keeps the page's own files in the browser, so that it opens while its server is away. */
 
-/** Starts the service worker and stores every file of the build, including the playground's. */
+/** Starts the service worker and stores every file of the build. */
 export async function keepPage(): Promise<void> {
   if (!("serviceWorker" in navigator)) return;
   try {
@@ -9,7 +9,7 @@ export async function keepPage(): Promise<void> {
     const cache = await caches.open("driftwood-page");
     const manifest = (await (await fetch("files.json")).json()) as Record<string, { file: string; css?: string[]; assets?: string[] }>;
     const built = Object.values(manifest).flatMap(({ file, css = [], assets = [] }) => [file, ...css, ...assets]);
-    const files = [location.pathname, "playground.html", "icon.svg", "files.json", ...built];
+    const files = [location.pathname, "icon.svg", "files.json", ...built];
     const paths = new Set(files.map((file) => new URL(file, location.href).pathname));
     const stored = (await cache.keys()).map(({ url }) => new URL(url).pathname);
     const missing = [...paths].filter((path) => !stored.includes(path));

@@ -51,6 +51,8 @@ export class PageStatusStore {
   };
 
   readonly showError = (error: DriftwoodErrorShape): void => {
+    // The banner shows only advice, so the details go to the console.
+    console.warn(error);
     this.error = error;
     this.update();
   };

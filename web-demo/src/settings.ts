@@ -1,6 +1,5 @@
 /** The settings in the URL of the page: the notebook, the relays, and the note that is open. The tab's token is kept here too. */
-import { sessionStorageOrNull } from "./identity";
-import { deviceNumber, namespaceOption } from "./tab-device";
+import { hasIdentity, sessionStorageOrNull } from "./identity";
 
 export interface Settings {
   /** The document with the list of notes. */
@@ -27,8 +26,8 @@ export function readSettings(search: string): Settings {
 }
 
 /** The options with which documents are opened and previewed. */
-export function connectionOptions({ relays, newRelay = false }: Settings): { relay?: readonly string[]; newRelay?: boolean; token?: string; namespace?: string } {
-  return relays.length > 0 ? { relay: relays, newRelay, ...login(), ...namespaceOption() } : namespaceOption();
+export function connectionOptions({ relays, newRelay = false }: Settings): { relay?: readonly string[]; newRelay?: boolean; token?: string } {
+  return relays.length > 0 ? { relay: relays, newRelay, ...login() } : {};
 }
 
 export function login(): { token?: string } {
@@ -43,8 +42,7 @@ export function rememberToken(token: string): void {
 /** What to call the notebook on the page. */
 export function notebookTitle({ notebook, isPrivate }: Settings): string {
   if (isPrivate) return "Private notebook";
-  const title = notebook === DEFAULT_NOTEBOOK ? "Driftwood notes" : notebook;
-  return deviceNumber() === 1 ? title : `Device ${deviceNumber()} · ${title}`;
+  return notebook === DEFAULT_NOTEBOOK ? "Driftwood notes" : notebook;
 }
 
 /** The note named in the address's fragment, or null. */
@@ -60,15 +58,20 @@ export function hashOf(note: string | null): string {
   return note === null ? "#" : `#${encodeURIComponent(note)}`;
 }
 
-/** The address of the shared or the private notebook on the same relays. */
-export function notebookAddress(kind: "shared" | "private"): string {
+/** The address of another view on the same relays. */
+export function addressOf(view: "intro" | "shared" | "private"): string {
   const query = new URLSearchParams(location.search);
-  if (kind === "private") query.set("private", "");
-  else query.delete("private");
+  query.delete("intro");
+  query.delete("private");
+  if (view !== "shared") query.set(view, "");
+  else if (!query.has("notebook")) query.set("notebook", "");
   return `?${query}`;
 }
 
-/** The playground keeps the query, so that its link back leads to the same notebook and relay. */
-export function playgroundAddress(): string {
-  return `playground.html${location.search}`;
+/** The introduction is for a browser that has never opened the notebook, unless the address asks for a view. */
+export function showsIntro({ relays }: Settings): boolean {
+  const query = new URLSearchParams(location.search);
+  if (query.has("intro")) return true;
+  const wantsNotebook = location.hash !== "" || ["notebook", "private", "new-relay"].some((key) => query.has(key));
+  return relays.length > 0 && !wantsNotebook && !hasIdentity();
 }

@@ -1,4 +1,4 @@
-/** The words for what can go wrong, and for where things are saved: what happened, then what to do. */
+/** The words for what can go wrong, and for where things are saved: what happened, then what to do. An error's code chooses them, because its message is for developers. */
 import type { StorageReport } from "driftwood-sync";
 import type { PageStatus } from "./page-status";
 
@@ -43,7 +43,7 @@ export function openingTrouble(error: unknown): Trouble {
     case "LIMIT_NAME":
       return {
         title: "The address of this page is not right",
-        advice: `Its part after the question mark names a relay or a notebook that cannot be used: ${messageOf(error)}`,
+        advice: "Its part after the question mark names a relay or a notebook that cannot be used. Check the link that you followed.",
       };
     case "LOAD_FAILED":
       return {
@@ -53,7 +53,7 @@ export function openingTrouble(error: unknown): Trouble {
     default:
       return {
         title: "The notes could not be opened",
-        advice: `Reload the page. If that does not help, this is what it said: ${messageOf(error)}`,
+        advice: "Nothing was changed. Reload the page to try again.",
       };
   }
 }
@@ -85,7 +85,7 @@ export function storageTrouble(report: StorageReport): Trouble {
     default:
       return {
         title: "This device could not store your latest changes",
-        advice: `They are in this tab only. Keep it open; saving is tried again by itself. The browser says: ${report.message}`,
+        advice: "They are in this tab only. Keep it open; saving is tried again by itself.",
       };
   }
 }
@@ -114,16 +114,16 @@ export function relayTrouble(error: unknown): Trouble {
         advice: "Your copy stays on this device alone. Copy what you want to keep into a notebook of another name.",
       };
     case "LIMIT_ATTACHMENT_SIZE":
-      return { title: "The picture is too large", advice: messageOf(error) };
+      return { title: "The picture is too large", advice: "It was left out. Choose a smaller one." };
     case "ENCRYPTION_UNSUPPORTED":
-      return { title: "The relay does not take this private notebook", advice: messageOf(error) };
+      return { title: "The relay does not take this private notebook", advice: "Changes stay on this device. Ask the relay’s operator to allow encrypted notes." };
     case "UNRELATED_RELAY":
       return {
         title: "These notes belong to another relay",
         advice: "Nothing was sent. Go back to that relay, or add &new-relay to the address to upload all notes here.",
       };
     case "UNSUPPORTED_VERSION":
-      return { title: "The relay speaks another version", advice: messageOf(error) };
+      return { title: "The relay speaks another version", advice: "Changes stay on this device. Reload the page. If that does not help, the relay needs an update." };
     case "PICTURE_OMITTED":
       return { title: "Pictures were left out of the paste", advice: "A page loads no pictures from other sites, and a suggestion cannot add any. Copy each picture by itself, and paste it with Suggest off." };
     case "INVALID_ARGUMENT":
@@ -145,8 +145,35 @@ export function relayTrouble(error: unknown): Trouble {
       };
     case "STORAGE_FULL":
       return { title: "The relay has no room left", advice: "Changes stay on this device until it has." };
+    case "QUOTA_BYTES":
+    case "QUOTA_DOCUMENTS":
+      return { title: "Your space on the relay is used up", advice: "Changes stay on this device. Ask the relay’s operator for more space." };
+    case "LIMIT_DOCUMENT_SIZE":
+      return { title: "A note is too large to sync", advice: "Its changes stay on this device. Move some of its content to another note." };
+    case "RULE_REFUSED":
+    case "LIMIT_DELTA":
+    case "LIMIT_VALUE":
+    case "INVALID_VALUE":
+    case "EDIT_CONFLICT":
+      return { title: "A change could not be kept", advice: "It was too large, or is not allowed here. Check the note, and try a smaller change." };
+    case "ORIGIN_REFUSED":
+    case "REMOTE_REFUSED":
+    case "WRONG_ADDRESS":
+    case "UPGRADE_BLOCKED":
+    case "CONNECTION_BLOCKED":
+      return { title: "This page cannot connect to the relay", advice: "Changes stay on this device. Check the link that you followed, or tell the relay’s operator." };
+    case "ATTACHMENT_MISSING":
+    case "TRANSFER_FAILED":
+      return { title: "A picture could not be transferred", advice: "The page tries again when it reconnects." };
+    case "FILE_UNREADABLE":
+      return { title: "The picture could not be read", advice: "Choose the file again." };
+    case "KEY_MISSING":
+    case "DECRYPTION_FAILED":
+      return { title: "A private note could not be decrypted", advice: "Lock the notebook and unlock it again." };
+    case "PANIC":
+      return { title: "The page has stopped working", advice: "Your saved notes are intact. Reload the page." };
     default:
-      return { title: "Something could not be saved or synced", advice: messageOf(error) };
+      return { title: "Something could not be saved or synced", advice: "Check your latest change. If this message returns, reload the page." };
   }
 }
 
@@ -212,8 +239,4 @@ export function waitingWords({ unsaved, unsentNotes }: PageStatus): [count: stri
 function codeOf(error: unknown): string | null {
   if (typeof error !== "object" || error === null || !("code" in error)) return null;
   return typeof error.code === "string" ? error.code : null;
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

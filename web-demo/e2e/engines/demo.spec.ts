@@ -56,7 +56,7 @@ test(
   { tag: "@webkit" },
   async ({ device, newSite, relay }) => {
     const newDevice = async (): Promise<string> =>
-      `${(await newSite()).origin}${DEMO_PATH}?relay=${encodeURIComponent(relay.url)}`;
+      `${(await newSite()).origin}${DEMO_PATH}?notebook&relay=${encodeURIComponent(relay.url)}`;
     const address = await newDevice();
     const [one, sibling, two] = [
       await device.newTab(address),

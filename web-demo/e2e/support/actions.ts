@@ -1,6 +1,7 @@
-/** User actions on the page tree, rich-text pages, boards and history. */
+/** User actions on the page tree, rich-text pages and history. */
 import { expect } from "@playwright/test";
 import type { Locator, Page } from "@playwright/test";
+import { open } from "driftwood-sync";
 import type { NotesPage } from "./notes-page";
 
 export const button = (within: Page | Locator, name: string): Locator =>
@@ -11,7 +12,7 @@ export const region = (within: Page | Locator, name: string): Locator =>
 /** Joins the marked parts of a diff, which splits typed text whenever the clock reaches a new minute. */
 export const changedText = async (parts: Locator): Promise<string> => (await parts.allTextContents()).join("");
 
-export async function create(notes: NotesPage, kind: "page" | "board", title: string): Promise<void> {
+export async function create(notes: NotesPage, kind: "page", title: string): Promise<void> {
   await button(notes.page, `New ${kind}`).click();
   await notes.title.fill(title);
   await expect(notes.link(title)).toBeAttached();
@@ -24,11 +25,6 @@ export function outline({ list }: NotesPage): Promise<string[]> {
     .evaluateAll((rows) =>
       rows.map((row) => "-".repeat(Number(row.ariaLevel) - 1) + row.querySelector(".name")!.textContent),
     );
-}
-
-export async function addCard({ page }: NotesPage, column: string, text: string): Promise<void> {
-  await region(page, column).getByLabel("Add a card").fill(text);
-  await page.keyboard.press("Enter");
 }
 
 /** Opens the history and names the current version. */
@@ -49,4 +45,13 @@ export async function restoreVersion(notes: NotesPage, name: string): Promise<vo
   await previewVersion(notes, name);
   await button(notes.page, "Restore this version").click();
   await expect(notes.page.getByRole("dialog")).toBeHidden();
+}
+
+/** Replaces the open note's title as the CLI does, so that it conflicts with a concurrent edit. */
+export async function setTitle({ page }: NotesPage, title: string): Promise<void> {
+  const { searchParams, hash } = new URL(page.url());
+  const doc = await open(hash.slice(1), { relay: searchParams.get("relay")!, storage: "memory" });
+  await doc.synced();
+  await doc.map("meta").set("title", title).saved("relay");
+  await doc.close();
 }

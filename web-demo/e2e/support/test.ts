@@ -80,7 +80,7 @@ export const test = base.extend<Fixtures>({
 
 export { expect } from "./expect";
 
-/** The address of the page with its relay. */
+/** The address of the notebook with its relay. Without `notebook`, a new browser would get the introduction. */
 export function pageAddress(relay?: Relay, base = process.env["DRIFTWOOD_PAGE_URL"]!): string {
-  return `${base}?relay=${relay ? encodeURIComponent(relay.url) : "none"}`;
+  return `${base}?notebook&relay=${relay ? encodeURIComponent(relay.url) : "none"}`;
 }

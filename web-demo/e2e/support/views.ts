@@ -1,9 +1,9 @@
 /** Walks through every view of the demo, for the accessibility test and the screenshots. */
 import { expect } from "@playwright/test";
-import { addCard, button, changedText, region, saveVersion } from "./actions";
+import { button, changedText, region, saveVersion, setTitle } from "./actions";
 import type { NotesPage } from "./notes-page";
 
-export const VIEWPORTS = { wide: { width: 1280, height: 800 }, narrow: { width: 390, height: 800 } };
+export const VIEWPORTS = { wide: { width: 1280, height: 800 }, narrow: { width: 360, height: 800 } };
 
 /** Calls `visit` while `laptop` shows each view. Both profiles start with the same empty notebook, on a relay that keeps history. */
 export async function visitEveryView(
@@ -36,27 +36,28 @@ export async function visitEveryView(
   await showDialog("Link", "link");
   await showDialog("Keyboard shortcuts", "shortcuts");
 
-  await laptop.openNote("Preparations");
-  await showDialog("Move", "move");
   await laptop.openNote("Ferry and sights");
+  await showDialog("Move", "move");
   await saveVersion(laptop, "First draft");
   await show("note");
 
-  await phone.openNote("Preparations");
-  await button(phone.page, "Move Patch the tent").press("ArrowRight");
-  await addCard(phone, "Doing", "Check the forecast");
+  await phone.page.keyboard.press("End");
+  await phone.page.keyboard.type(" Check the forecast.");
+  await phone.newNote("Old plan");
+  await phone.link("Old plan").press("Delete");
   await expect(phone.badge).toHaveText("Saved on a relay");
   await page.evaluate(() => (location.hash = ""));
-  await expect(laptop.link("Preparations")).toContainText("Changed");
+  await expect(laptop.link("Three days on the coast")).toContainText("Changed");
+  await page.getByText("Trash (1)").click();
   await show("overview");
-  await laptop.openNote("Preparations");
+  await laptop.openNote("Three days on the coast");
   await expect(region(page, "While you were away")).toContainText("Check the forecast");
-  await show("board");
+  await show("away");
 
   for (const notes of [laptop, phone]) await notes.openNote("Ferry and sights");
   await button(page, "Inspect").click();
   await laptop.goOffline(true);
-  await phone.title.fill("Ferry times");
+  await setTitle(phone, "Ferry times");
   await phone.addTodo("Pack the stove");
   await laptop.title.fill("Ferry and walks");
   await laptop.goOffline(false);
@@ -76,10 +77,13 @@ export async function visitEveryView(
   await show("history");
   await page.keyboard.press("Escape");
 
-  await page.getByRole("link", { name: "Playground" }).click();
-  for (const action of ["Cut both links", "Edit on every device"]) await button(page, action).click();
-  await show("playground");
-  for (const action of ["Reconnect slowly", "Speed up the links"]) await button(page, action).click();
-  await expect(page.getByRole("status")).toContainText("No edit was lost");
-  await show("playground-merged");
+  await page.getByRole("link", { name: "See two devices merge" }).click();
+  await expect(page.locator(".driftwood-name")).toHaveCount(2);
+  await show("intro");
+  await page.getByRole("switch").click();
+  await show("intro-offline");
+  await button(page, "Edit both offline, then merge").click();
+  await expect(page.getByRole("status")).toContainText("Merged.");
+  await expect(page.locator(".driftwood-name")).toHaveCount(2);
+  await show("intro-merged");
 }

@@ -1,7 +1,7 @@
 import { memo } from "react";
 import type { CSSProperties } from "react";
 import { kindOf } from "../content";
-import { passFocusFrom } from "../focus";
+import { isRepeatedClick, passFocusFrom } from "../focus";
 import type { NoteSummary } from "../notebook";
 import type { Visitor } from "../presence";
 import { hashOf } from "../settings";
@@ -56,8 +56,9 @@ export const NoteItem = memo(function NoteItem({ note, open, visitors, flat, dis
         className="button bare square remove"
         aria-label={`Delete ${name}`}
         disabled={disabled}
-        onClick={({ currentTarget }) => {
-          passFocusFrom(currentTarget.parentElement!);
+        onClick={(event) => {
+          if (isRepeatedClick(event)) return;
+          passFocusFrom(event.currentTarget.parentElement!);
           onRemove(note);
         }}
       >

@@ -1,6 +1,5 @@
 import { useEffect, useLayoutEffect, useRef } from "react";
 import type { Doc } from "driftwood-sync";
-import { BoardView } from "../board/board-view";
 import { asString } from "../content";
 import type { Content, NoteKind } from "../content";
 import { useComputed } from "../hooks";
@@ -8,6 +7,7 @@ import type { Identity } from "../identity";
 import { titleOf } from "../note";
 import { PageEditor } from "../rich-text/page-editor";
 import type { Words } from "../typed";
+import { BoardText } from "./board-text";
 import { EarlyHead, EarlySide } from "./early-fields";
 import { EarlyText } from "./early-text";
 import { Editor } from "./editor";
@@ -49,7 +49,6 @@ export function NoteView({ kind, doc, preview, open, self, fresh, onLeft, onPage
     };
     addEventListener("pagehide", go);
     return () => removeEventListener("pagehide", go);
-    // Not anew each time this is drawn: it is when the fields write their last, and a listener that comes then is not called.
   }, [doc, fresh]);
   return (
     <article className="note" data-kind={kind} aria-labelledby="note-name">
@@ -62,7 +61,7 @@ export function NoteView({ kind, doc, preview, open, self, fresh, onLeft, onPage
       <div className="note-text">
         {kind === "note" && (doc || preview ? <Editor doc={doc} preview={asString(preview?.["body"])} open={open} self={self} early={early} /> : <EarlyText early={early} />)}
         {kind === "page" && (doc || preview) && <PageEditor doc={doc} preview={preview?.["page"]} self={self} />}
-        {kind === "board" && doc && <BoardView doc={doc} />}
+        {kind === "board" && doc && <BoardText doc={doc} />}
       </div>
       {kind === "note" && (doc || preview) && (
         <aside className="note-side" aria-label="To do and likes">

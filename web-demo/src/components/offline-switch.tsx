@@ -7,7 +7,7 @@ export function OfflineSwitch({ off, onChange }: { off: boolean; onChange: (off:
       role="switch"
       aria-checked={off}
       aria-label="Work offline"
-      title="Disconnect this tab. Its changes merge when you reconnect."
+      title="Disconnect all tabs of this browser. Your changes merge when you reconnect."
       onClick={() => onChange(!off)}
     >
       <span>Work offline</span>

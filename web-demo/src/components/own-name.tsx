@@ -5,10 +5,6 @@ import { Avatar } from "./avatar";
 /** The own name as the others see it; editable in place and remembered. */
 export function OwnName({ self, store }: { self: Identity; store: IdentityStore }) {
   const [draft, setDraft] = useState<string | null>(null);
-  const finish = (): void => {
-    if (draft !== null) store.rename(draft);
-    setDraft(null);
-  };
   return (
     <div className="own-name">
       <Avatar name={self.name} colour={self.colour} />
@@ -20,15 +16,13 @@ export function OwnName({ self, store }: { self: Identity; store: IdentityStore 
         autoComplete="nickname"
         spellCheck={false}
         value={draft ?? self.name}
-        onChange={(event) => setDraft(event.target.value)}
-        onBlur={finish}
+        onChange={({ target: { value } }) => {
+          setDraft(value);
+          store.rename(value);
+        }}
+        onBlur={() => setDraft(null)}
         onKeyDown={(event) => {
-          if (event.nativeEvent.isComposing) return;
-          if (event.key === "Enter") event.currentTarget.blur();
-          if (event.key === "Escape") {
-            event.stopPropagation();
-            setDraft(null);
-          }
+          if (event.key === "Enter" && !event.nativeEvent.isComposing) event.currentTarget.blur();
         }}
       />
     </div>

@@ -5,20 +5,21 @@ import { useStore } from "../hooks";
 import type { Identity, IdentityStore } from "../identity";
 import type { Notebook, NoteSummary } from "../notebook";
 import type { Visitor } from "../presence";
-import { hashOf, notebookAddress, playgroundAddress } from "../settings";
+import { addressOf, hashOf } from "../settings";
 import { Store } from "../store";
 import { DownloadProgress } from "./download-progress";
 import { Icon } from "./icon";
 import { NoteList } from "./note-list";
 import { OwnName } from "./own-name";
+import { Trash } from "./trash";
 
 const NEW_KINDS = [
   { kind: "page", label: "Page", hint: "New rich-text page" },
-  { kind: "board", label: "Board", hint: "New board" },
   { kind: "note", label: "Note", hint: "New Markdown note (Alt+N)" },
 ] as const;
 
 const NO_REVISION = new Store(0);
+const NO_TRASH = new Store<readonly NoteSummary[]>([]);
 
 interface Props {
   title: string;
@@ -35,12 +36,13 @@ interface Props {
   links: ReactNode;
   onNew: (kind: NoteKind) => void;
   onRemove: (note: NoteSummary) => void;
+  onRestore: (id: string) => void;
   onShortcuts: () => void;
 }
 
 /** The column with the search, the list of notes and the own name. */
 export function Sidebar(props: Props) {
-  const { title, notebook, notes, open, fresh, visitors, self, identity, search, links, onNew, onRemove, onShortcuts } = props;
+  const { title, notebook, notes, open, fresh, visitors, self, identity, search, links, onNew, onRemove, onRestore, onShortcuts } = props;
   const [words, setWords] = useState("");
   useEffect(() => {
     // No search has found it yet, and it is to be seen in the list.
@@ -54,7 +56,8 @@ export function Sidebar(props: Props) {
   useEffect(() => {
     if (filtered) void notebook?.search.build();
   }, [notebook, filtered]);
-  const found = filtered ? notes.filter((note) => notebook?.search.matches(note, query)) : notes;
+  const trash = useStore(notebook?.trash ?? NO_TRASH);
+  const matching = (all: readonly NoteSummary[]): readonly NoteSummary[] => (filtered ? all.filter((note) => notebook?.search.matches(note, query)) : all);
   // The list may still show what was found for the letters before.
   const openFirst = async (searched: string): Promise<void> => {
     await notebook?.search.build();
@@ -100,7 +103,7 @@ export function Sidebar(props: Props) {
       <NoteList
         tree={notebook?.tree ?? null}
         self={self}
-        notes={found}
+        notes={matching(notes)}
         filtered={filtered}
         unsearched={filtered && notes.some(({ id }) => notebook?.workspace.has(id) && !notebook.search.has(id))}
         open={open}
@@ -108,15 +111,16 @@ export function Sidebar(props: Props) {
         onRemove={onRemove}
       />
       {notebook && <DownloadProgress workspace={notebook.workspace} />}
+      <Trash notes={matching(trash)} filtered={filtered} onRestore={onRestore} />
       {links ?? (
-        <a className="button bare side-link" href={notebookAddress("private")}>
+        <a className="button bare side-link" href={addressOf("private")}>
           <Icon name="lock" />
           Private notebook
         </a>
       )}
-      <a className="button bare side-link playground-link" href={playgroundAddress()}>
+      <a className="button bare side-link intro-link" href={addressOf("intro")}>
         <Icon name="network" />
-        Playground: see how it merges
+        See two devices merge
       </a>
       <footer className="side-foot">
         <OwnName self={self} store={identity} />

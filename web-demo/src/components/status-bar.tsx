@@ -1,6 +1,5 @@
-import { useState } from "react";
+import { useStatus } from "driftwood-sync/react";
 import { useStore } from "../hooks";
-import { isSwitchedOff } from "../notebook";
 import type { Notebook } from "../notebook";
 import { Connection } from "./connection";
 import { Icon } from "./icon";
@@ -22,20 +21,12 @@ export function OpeningStatus() {
 /** How things stand. It changes several times with each key, and so is drawn by itself. */
 export function StatusBar({ notebook, shared }: { notebook: Notebook; shared: boolean }) {
   const status = useStore(notebook.status);
-  const [offline, setOffline] = useState(shared && isSwitchedOff());
+  const { switchedOff } = useStatus(notebook.doc);
   return (
     <section className="status" aria-label="Saving and connection">
       <SavedBadge status={status} />
-      <Connection status={status} switchedOff={offline} />
-      {shared && (
-        <OfflineSwitch
-          off={offline}
-          onChange={(off) => {
-            notebook.workOffline(off);
-            setOffline(off);
-          }}
-        />
-      )}
+      <Connection status={status} switchedOff={switchedOff} />
+      {shared && <OfflineSwitch off={switchedOff} onChange={(off) => notebook.workOffline(off)} />}
     </section>
   );
 }

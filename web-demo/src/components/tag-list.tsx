@@ -1,7 +1,7 @@
-import { useState } from "react";
 import type { Doc } from "driftwood-sync";
 import { useSnapshot } from "driftwood-sync/react";
-import { passFocusFrom } from "../focus";
+import { isRepeatedClick, passFocusFrom } from "../focus";
+import { useDraft } from "../hooks";
 import { readTags } from "../note";
 import { Icon } from "./icon";
 
@@ -9,7 +9,7 @@ import { Icon } from "./icon";
 export function TagList({ doc }: { doc: Doc }) {
   const set = doc.set("tags");
   const tags = readTags(useSnapshot(set));
-  const [draft, setDraft] = useState("");
+  const [draft, setDraft] = useDraft(doc, "tag");
 
   const add = (): void => {
     const tag = draft.trim().replace(/^#/, "");
@@ -24,8 +24,9 @@ export function TagList({ doc }: { doc: Doc }) {
           <button
             type="button"
             aria-label={`Remove tag ${tag}`}
-            onClick={({ currentTarget }) => {
-              passFocusFrom(currentTarget.parentElement!);
+            onClick={(event) => {
+              if (isRepeatedClick(event)) return;
+              passFocusFrom(event.currentTarget.parentElement!);
               set.delete(tag);
             }}
           >

@@ -1,7 +1,7 @@
 import { useLayoutEffect } from "react";
 import type { RefObject } from "react";
 import type { Doc } from "driftwood-sync";
-import { useDraft } from "../hooks";
+import { useSharedField } from "../shared-field";
 
 interface Props {
   doc: Doc | null;
@@ -12,7 +12,7 @@ interface Props {
 
 /** The title. It can be typed before the document of a new note is open. */
 export function TitleField({ doc, autoFocus, typed }: Props) {
-  const field = useDraft<HTMLTextAreaElement>(doc, doc && doc.map("meta"), "title");
+  const { ref: field, onInput } = useSharedField(doc, doc && doc.map("meta"), "title", "title");
   // Before the next key can come.
   useLayoutEffect(() => {
     if (autoFocus) field.current?.focus();
@@ -27,11 +27,12 @@ export function TitleField({ doc, autoFocus, typed }: Props) {
       placeholder="Untitled"
       onInput={(event) => {
         typed.current = event.currentTarget.value;
+        onInput();
       }}
       onKeyDown={(event) => {
         if (event.key !== "Enter" || event.nativeEvent.isComposing) return;
         event.preventDefault();
-        document.querySelector<HTMLElement>("[aria-label='Text'], [aria-label='Add a card']")?.focus();
+        document.querySelector<HTMLElement>("[aria-label='Text']")?.focus();
       }}
     />
   );

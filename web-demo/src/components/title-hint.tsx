@@ -3,7 +3,7 @@ import { leaveFocusToPane } from "../focus";
 import { useComputed } from "../hooks";
 import { titleConflicts } from "../note";
 
-/** Where several people gave a title at the same time: all of them, to choose from. */
+/** Offers a choice if the CLI replaced the title concurrently with another edit. */
 export function TitleHint({ doc }: { doc: Doc }) {
   const conflicts = useComputed(doc, titleConflicts);
   if (conflicts.length === 0) return null;

@@ -1,29 +1,29 @@
 import { memo, useRef } from "react";
 import type { Doc } from "driftwood-sync";
-import { passFocusFrom } from "../focus";
-import { useDraft } from "../hooks";
+import { isRepeatedClick, passFocusFrom } from "../focus";
 import { removeTodo } from "../note";
 import type { TodoEntry } from "../note";
+import { useSharedField } from "../shared-field";
 import { Icon } from "./icon";
 
 /** One to-do: a box to check, and its words, edited in place. Emptied, it goes away. */
 export const TodoItem = memo(function TodoItem({ doc, todo }: { doc: Doc; todo: TodoEntry }) {
-  const { handle, text, done } = todo;
-  const field = useDraft<HTMLTextAreaElement>(doc, handle, "text");
+  const { handle, text, done, key } = todo;
+  const field = useSharedField(doc, handle, "text", key);
   const removed = useRef(false);
   const name = text || "empty to-do";
 
   const remove = (): void => {
     if (removed.current) return;
     removed.current = true;
-    passFocusFrom(field.current!.parentElement!);
+    passFocusFrom(field.ref.current!.parentElement!);
     removeTodo(doc.list("todos"), handle);
   };
   return (
     <li className="todo" data-done={done}>
       <input type="checkbox" aria-label={name} checked={done} onChange={(event) => handle.set("done", event.target.checked)} />
       <textarea
-        ref={field}
+        {...field}
         className="words"
         dir="auto"
         rows={1}
@@ -42,7 +42,7 @@ export const TodoItem = memo(function TodoItem({ doc, todo }: { doc: Doc; todo: 
           }
         }}
       />
-      <button type="button" className="button bare square" aria-label={`Delete ${name}`} onClick={remove}>
+      <button type="button" className="button bare square" aria-label={`Delete ${name}`} onClick={(event) => isRepeatedClick(event) || remove()}>
         <Icon name="close" />
       </button>
     </li>

@@ -1,6 +1,7 @@
-import { memo, useState } from "react";
+import { memo } from "react";
 import type { Doc } from "driftwood-sync";
 import { useSnapshot } from "driftwood-sync/react";
+import { useDraft } from "../hooks";
 import { addTodo, todosOf } from "../note";
 import { TodoItem } from "./todo-item";
 
@@ -9,7 +10,7 @@ export const TodoList = memo(function TodoList({ doc }: { doc: Doc }) {
   const list = doc.list("todos");
   useSnapshot(list);
   const todos = todosOf(list);
-  const [draft, setDraft] = useState("");
+  const [draft, setDraft] = useDraft(doc, "to-do");
   const done = todos.filter((todo) => todo.done).length;
 
   const add = (): void => {

@@ -14,8 +14,8 @@ export function UndoToast({ title, onUndo, onDone }: { title: string; onUndo: ()
   }, [onDone]);
   return (
     <div ref={toast} className="toast" role="status">
-      <span>Deleted “{title}”</span>
-      <button type="button" className="button" onClick={onUndo}>
+      <span>Moved “{title}” to the trash</span>
+      <button type="button" className="button" aria-keyshortcuts="Control+Z Meta+Z" onClick={onUndo}>
         Undo
       </button>
     </div>

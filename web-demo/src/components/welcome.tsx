@@ -1,5 +1,5 @@
 import coastUrl from "../coast.svg";
-import { playgroundAddress } from "../settings";
+import { addressOf } from "../settings";
 import { Icon } from "./icon";
 
 interface Props {
@@ -21,7 +21,7 @@ export function Welcome({ shared, onNew, onExample }: Props) {
           : " Every tab of this browser that opens this notebook shares it, letter by letter."}
       </p>
       <p>
-        Open a second window and type in both, or watch three devices merge in the <a href={playgroundAddress()}>playground</a>.
+        Open a second window and type in both, or <a href={addressOf("intro")}>see two devices merge</a>.
       </p>
       <div className="actions">
         <button type="button" className="button primary" onClick={onExample}>

@@ -9,8 +9,7 @@ import { TroubleBanner } from "../components/trouble-banner";
 import { asString } from "../content";
 import { recall, remember } from "../device-state";
 import { useNoteInHash, useStore } from "../hooks";
-import { isSwitchedOff, rememberOffline } from "../notebook";
-import { notebookAddress, rememberToken } from "../settings";
+import { addressOf, rememberToken } from "../settings";
 import { openingTrouble, relayTrouble, wantsToken } from "../words";
 import { createVault, lockedNotebooks, privateScopeOf, unlockVault } from "./keyring";
 
@@ -133,7 +132,7 @@ export function UnlockForm({
               {creates ? "Unlock an existing one" : "Create another"}
             </button>
           )}
-          <a className="button bare" href={notebookAddress("shared")}>
+          <a className="button bare" href={addressOf("shared")}>
             Shared notebook
           </a>
         </div>
@@ -148,21 +147,15 @@ export function UnlockForm({
 
 /** Offers the login or the switch that stands between this tab and the relay. */
 function ConnectionHelp({ keyring }: { keyring: Doc }): ReactNode {
-  const { refusal } = useStatus(keyring);
-  const [isOffline, setOffline] = useState(isSwitchedOff);
-  const switchTo = (off: boolean): void => {
-    rememberOffline(off);
-    keyring.offline(off);
-    setOffline(off);
-  };
+  const { refusal, switchedOff } = useStatus(keyring);
   const logIn = (token: string): void => {
     rememberToken(token);
     keyring.setToken(token);
   };
-  if (isOffline)
+  if (switchedOff)
     return (
       <div>
-        <OfflineSwitch off onChange={switchTo} />
+        <OfflineSwitch off onChange={(off) => keyring.offline(off)} />
       </div>
     );
   return (

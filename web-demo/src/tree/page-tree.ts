@@ -32,6 +32,13 @@ export class PageTree {
     return rowsOf({ notes: this.doc.map("notes").toJSON(), pages: this.#tree.toJSON() });
   }
 
+  /** The notes that have a node, including deleted ones. */
+  placed(): string[] {
+    const visit = (nodes: TreeSnapshot): string[] =>
+      nodes.flatMap(({ data, children }) => [asString(data["note"]), ...visit(children)]);
+    return visit(this.#tree.toJSON()).filter((id) => id !== "");
+  }
+
   add(id: string): void {
     this.#tree.data(this.#tree.create(null, 0)).set("note", id);
   }
