@@ -6,7 +6,7 @@ import { button, create, previewVersion, region } from "./support/actions";
 import { expect, test } from "./support/test";
 
 const PIXEL = "data:image/gif;base64,R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7";
-const TABLE = "<table><tr><th>Item<th>Qty<tr><td>Tent<td>2<tr><td>12<td>5</table>";
+const TABLE = "<table><tr><th>Item<th>Qty<tr><td>Tent<td>2<tr><td rowspan=0>12<td colspan=x>5</table>";
 
 const pasteHtml = (editor: Locator, html: string): Promise<void> =>
   editor.evaluate((element, data) => {
@@ -66,10 +66,11 @@ test(
       await page.keyboard.type("```x");
       for (const key of keys) await page.keyboard.press(key);
     }
-    await pasteHtml(editor, TABLE);
+    await pasteHtml(editor, "<table><tr><td>a<td>b<tr><td>c</table>");
+    await expect(editor.locator("td")).toHaveText(["a", "b", "c", ""]);
     await editor.click({ position: { x: 50, y: (await editor.boundingBox())!.height - 5 } });
     await page.keyboard.type("end");
-    await expect(editor.locator("> *")).toHaveText(["x", "x", "x", "ItemQtyTent2125", "end"]);
+    await expect(editor.locator("> *")).toHaveText(["x", "x", "x", "abc", "end"]);
 
     await pasteHtml(editor, "<p>line</p>".repeat(25));
     for (let line = 0; line < 20; line += 1) await page.keyboard.press("ArrowUp");

@@ -74,8 +74,14 @@ export function editingPlugins(): Plugin[] {
     }),
     keymap(baseKeymap),
     new Plugin({ props: { handleClick: clickBelow } }),
-    tables.tableEditing(),
+    tableEditing(),
   ];
+}
+
+/** The binding fills short rows at their end. prosemirror-tables would shift some to the right, so it is shown no change to repair. */
+function tableEditing(): Plugin {
+  const { spec } = tables.tableEditing();
+  return new Plugin({ ...spec, appendTransaction: (all, _, state) => spec.appendTransaction!(all, state, state) });
 }
 
 const insertLineBreak: Command = ({ tr }, dispatch) => {

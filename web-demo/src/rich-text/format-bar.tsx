@@ -24,6 +24,8 @@ export function FormatBar({
   const picker = useRef<HTMLInputElement>(null);
   const [isLinking, setIsLinking] = useState(false);
   const href = linkAt(state);
+  // The table's tools stay while the caret is elsewhere, so that a click into a cell does not shift the text.
+  const hasTable = isInTable(state) || state.doc.children.some(({ type }) => type.name === "table");
   const run = (command: Command): void => {
     command(view.state, (transaction) => view.dispatch(transaction));
     view.focus();
@@ -51,10 +53,16 @@ export function FormatBar({
           view.focus();
         }}
       />
-      {isInTable(state) &&
+      {hasTable &&
         !isSuggesting(state) &&
         Object.entries(TABLE_TOOLS).map(([label, command]) => (
-          <button key={label} type="button" className="button bare tool" onClick={() => run(command)}>
+          <button
+            key={label}
+            type="button"
+            className="button bare tool"
+            disabled={!isInTable(state)}
+            onClick={() => run(command)}
+          >
             {label}
           </button>
         ))}

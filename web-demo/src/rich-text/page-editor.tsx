@@ -42,10 +42,11 @@ export function PageEditor({ doc, preview, self }: Props): ReactNode {
 
   // The view outlives the arrival of the document, so the scroll position stays.
   useLayoutEffect(() => {
-    // The format bar sticks to the top and wraps, so the room that the caret needs varies.
+    // The format bar and any notice stick to the top and wrap, so the room that the caret needs varies.
     const clearance = {
       get top(): number {
-        return (parent.current?.previousElementSibling?.clientHeight ?? 0) + CARET_MARGIN_PX;
+        const covers = [parent.current?.previousElementSibling, document.querySelector(".trouble")];
+        return Math.max(...covers.map((cover) => cover?.clientHeight ?? 0)) + CARET_MARGIN_PX;
       },
       bottom: CARET_MARGIN_PX,
       left: 5,
@@ -57,7 +58,7 @@ export function PageEditor({ doc, preview, self }: Props): ReactNode {
       scrollThreshold: clearance,
       scrollMargin: clearance,
       nodeViews: { image: ({ attrs }) => picturePlaceholder(attrs["src"]) },
-      attributes: { role: "textbox", "aria-label": "Text", "aria-multiline": "true" },
+      attributes: { role: "textbox", tabindex: "0", "aria-label": "Text", "aria-multiline": "true" },
       // ProseMirror would swallow Escape, which returns to the sidebar.
       handleDOMEvents: { keydown: (_, { key }) => key === "Escape" },
     }));

@@ -7,6 +7,7 @@ import type { MarkSpec, NodeSpec } from "prosemirror-model";
 import { schema as basic } from "prosemirror-schema-basic";
 import { addListNodes } from "prosemirror-schema-list";
 import { tableNodes } from "prosemirror-tables";
+import type { CellAttributes } from "prosemirror-tables";
 import { pictureRef } from "driftwood-sync/prosemirror";
 import { reservedSpace } from "./picture-sizes";
 
@@ -44,6 +45,12 @@ const heading: NodeSpec = {
   toDOM: ({ attrs: { level } }) => [level > 2 ? "h3" : "h2", 0],
 };
 
+/** The browser's reading of a span is always a number. prosemirror-tables would add columns for an invalid span or a zero. */
+const cellAttributes: Record<string, CellAttributes> = {
+  colspan: { default: 1, validate: "number", getFromDOM: (cell) => (cell as HTMLTableCellElement).colSpan },
+  rowspan: { default: 1, validate: "number", getFromDOM: (cell) => (cell as HTMLTableCellElement).rowSpan || 1 },
+};
+
 /** A picture from another server would tell that server who reads the page. */
 function requireAttachment(src: unknown): void {
   if (pictureRef(src) === undefined) throw new RangeError("a picture must be an attachment");
@@ -65,6 +72,6 @@ export const schema = new Schema<NodeName, "strong" | "em" | "code" | "link">({
     .update("image", image)
     .update("heading", heading)
     .update("hard_break", { ...basic.spec.nodes.get("hard_break"), linebreakReplacement: true, leafText: () => "\n" })
-    .append(tableNodes({ tableGroup: "block", cellContent: "block+", cellAttributes: {} })),
+    .append(tableNodes({ tableGroup: "block", cellContent: "block+", cellAttributes })),
   marks: basic.spec.marks.update("link", link),
 });
