@@ -30,6 +30,20 @@ test("a user who was offline or elsewhere sees who changed what", { tag: "@full"
   await button(away, "Mark as read").click();
   await expect(away).toBeHidden();
 
+  // Both edit one to-do, so the summary must not quote the laptop's text alone.
+  await laptop.goOffline(true);
+  for (const [{ todos }, key, typed] of [
+    [phone, "End", "s"],
+    [laptop, "Home", "2 "],
+  ] as const) {
+    await todos.locator("textarea").first().press(key);
+    await todos.page().keyboard.type(typed);
+  }
+  await expect(phone.badge).toHaveText("Saved on a relay");
+  await laptop.goOffline(false);
+  await expect(away.getByRole("listitem")).toHaveText(["Edited the to-do “2 ropes”"]);
+  await button(away, "Mark as read").click();
+
   await laptop.newNote("Elsewhere");
   await phone.addTag("later");
   await laptop.page.reload();

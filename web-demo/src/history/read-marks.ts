@@ -1,7 +1,7 @@
 /** Remembers which version of each note this browser has shown to its user. */
 import type { Doc } from "driftwood-sync";
 import { decodeVersion } from "driftwood-sync/inspector";
-import { asFields, asRows, asString, fingerprintOf } from "../content";
+import { asFields, asRows, asString, fingerprintOf, hash } from "../content";
 import type { Content } from "../content";
 import { recall, remember } from "../device-state";
 
@@ -53,7 +53,7 @@ function partsOf({ meta, todos, page, body }: Content): unknown[] {
   return [{ title: asFields(meta)["title"] }, ...asRows(todos).map(({ text, done }) => ({ text, done })), ...lines];
 }
 
-const hashOf = (part: unknown): number => fingerprintOf({ body: JSON.stringify(part) });
+const hashOf = (part: unknown): number => hash(JSON.stringify(part));
 
 function load(id: string): ReadMark | null {
   const stored = recall(`read ${id}`);
