@@ -245,7 +245,7 @@ export function storedCopies(rows: Iterable<Row>): StoredCopy[] {
     }
   }
   // The order of the rows depends on which folds have run.
-  return [...copies].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, copy]) => copy);
+  return [...copies].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, copy]) => copy);
 }
 
 /** An owner's copy of a document, if it is stored. The default owner is the guest. */
