@@ -1,4 +1,5 @@
 import type { Locator } from "@playwright/test";
+import { restoreVersion, saveVersion } from "./support/actions";
 import { fill } from "./support/notes-page";
 import type { NotesPage } from "./support/notes-page";
 import { expect, test } from "./support/test";
@@ -54,6 +55,23 @@ test("offline edits of a title and a to-do merge, also if the CLI wrote them, an
   await ada.page.getByRole("group", { name: "Titles given" }).getByRole("button", { name: "Trip", exact: true }).click();
   await typeAt(ada.title, "End", "s");
   await expect(ben.title).toHaveValue("Trips");
+});
+
+test("a title and a to-do can be edited after a restore from before their first edit", { tag: "@full" }, async ({ openNotes, startRelay }) => {
+  const notes = await openNotes({ relay: await startRelay({ args: ["--history", "*"] }) });
+  const todo = notes.todos.getByRole("textbox", { name: /^Edit/ });
+  await notes.newNote("Trip");
+  await notes.addTodo("Tent");
+  await expect(notes.badge).toHaveText("Saved on a relay");
+  await saveVersion(notes, "Start");
+  for (const field of [notes.title, todo]) await typeAt(field, "End", " two");
+  await expect(notes.badge).toHaveText("Saved on a relay");
+  await restoreVersion(notes, "Start");
+  await expect.poll(() => notes.content()).toMatchObject({ title: "Trip", todos: [{ text: "Tent" }] });
+  for (const field of [notes.title, todo]) await typeAt(field, "Home", "My ");
+  await expect(notes.badge).toHaveText("Saved on a relay");
+  await notes.page.reload();
+  await expect.poll(() => notes.content()).toMatchObject({ title: "My Trip", todos: [{ text: "My Tent" }] });
 });
 
 test("the caret stays beside its letters when somebody else changes the title", { tag: "@full" }, async ({ openNotes, context }) => {

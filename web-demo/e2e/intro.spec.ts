@@ -38,12 +38,39 @@ test("a first visit shows two devices that merge offline edits, and leads to the
   await expect(notes.list).toContainText("No notes yet");
 });
 
-test("a link to a note skips the introduction", async ({ page, relay, openNotes }) => {
+test("a link to a note skips the introduction", { tag: "@full" }, async ({ page, relay, openNotes }) => {
   const writer = await openNotes({ relay });
   await writer.newNote("Linked");
   await page.goto(firstVisit(writer.page.url()));
   await expect(new NotesPage(page).title).toHaveValue("Linked");
 });
+
+test(
+  "the click merges again, also after the visitor has replaced the page",
+  { tag: "@full" },
+  async ({ page, relay }) => {
+    const errors: Error[] = [];
+    page.on("pageerror", (error) => errors.push(error));
+    await page.goto(firstVisit(pageAddress(relay)));
+    const [laptop, phone] = [editor(page, "Laptop"), editor(page, "Phone")];
+    const play = page.getByRole("button", { name: "Edit both offline" });
+    const run = async (): Promise<void> => {
+      await play.click();
+      await expect(play).toBeEnabled();
+      await expect(page.getByRole("status")).toContainText("Merged.");
+    };
+    await run();
+    await run();
+    await expect(phone).toContainText("take the early Friday ferry and walk north to");
+    await laptop.press("Control+a");
+    await page.keyboard.press("Backspace");
+    await page.keyboard.type("\n- one\n");
+    await expect(phone.getByRole("listitem")).toHaveCount(2);
+    await run();
+    await expect(laptop).toContainText("north");
+    expect(errors).toEqual([]);
+  },
+);
 
 test("the introduction says why its devices cannot sync", { tag: "@full" }, async ({ page, relay }) => {
   await relay.kill();

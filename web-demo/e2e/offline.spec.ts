@@ -84,7 +84,7 @@ test("Work offline holds back the edits of every tab, also of later ones and ove
   await expect(notes.connection).toHaveText("Connected");
 });
 
-test("Work offline beside another tab keeps the stored notes while the relay does not answer", async ({ openNotes, relay, context }) => {
+test("Work offline beside another tab keeps the stored notes while the relay does not answer", { tag: "@full" }, async ({ openNotes, relay, context }) => {
   const line = new Line(relay.port);
   const slow = { url: await line.listen() } as Relay;
   const [one, two] = [await openNotes({ relay: slow, context }), await openNotes({ relay: slow, context })];
