@@ -15,7 +15,17 @@ export function leaveFocusToPane(control: Element): void {
   control.closest("main")?.focus();
 }
 
-/** The second click of a double click lands on the item that took the removed one's place. */
-export function isRepeatedClick({ detail }: { detail: number }): boolean {
-  return detail > 1;
+const DOUBLE_CLICK_MS = 500;
+const DOUBLE_CLICK_PX = 12;
+
+type Click = Pick<MouseEvent, "detail" | "timeStamp" | "clientY">;
+let lastClick: Click | undefined;
+
+/** The second click of a double click lands on the item that took the removed one's place. Its `detail` may start at 1 again. */
+export function isRepeatedClick({ detail, timeStamp, clientY }: Click): boolean {
+  const last = lastClick;
+  lastClick = { detail, timeStamp, clientY };
+  // A key press has the detail 0.
+  if (detail !== 1 || last === undefined) return detail > 1;
+  return timeStamp - last.timeStamp < DOUBLE_CLICK_MS && Math.abs(clientY - last.clientY) < DOUBLE_CLICK_PX;
 }
