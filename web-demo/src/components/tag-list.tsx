@@ -44,7 +44,7 @@ export function TagList({ doc }: { doc: Doc }) {
           autoCapitalize="none"
           value={draft}
           onChange={(event) => setDraft(event.target.value)}
-          onBlur={add}
+          enterKeyHint="enter"
           onKeyDown={(event) => {
             // These keys choose and confirm the words of an input method.
             if (event.nativeEvent.isComposing) return;

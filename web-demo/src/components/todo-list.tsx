@@ -39,7 +39,7 @@ export const TodoList = memo(function TodoList({ doc }: { doc: Doc }) {
         placeholder="Add a to-do"
         value={draft}
         onChange={(event) => setDraft(event.target.value)}
-        onBlur={add}
+        enterKeyHint="enter"
         onKeyDown={(event) => {
           if (event.key === "Enter" && !event.nativeEvent.isComposing) add();
         }}
