@@ -1,5 +1,6 @@
 /** The whiteboard example, installed and started as the manual says. */
 import { expect } from "@playwright/test";
+import { expectAccessible, tabTo } from "./support/accessibility";
 import { expectShapes, test } from "./support/whiteboard";
 
 // The tests share one installation, so they run in order in one worker. Each has its own board.
@@ -148,6 +149,59 @@ test("a label follows its shape and outlives it, and an open text editor follows
   await expectShapes([ada, ben], [{ type: "rectangle", x: 600 }]);
 });
 
+test("two users' typing in one label merges, offline and in open editors", async ({ join }) => {
+  const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
+  await Promise.all([ada.loadFont(), ben.loadFont()]);
+  await ada.draw([300, 150]);
+  await ada.write("Tent");
+  await expectShapes([ben], [{}, { text: "Tent" }]);
+  await ben.page.keyboard.press("n");
+  await Promise.all([ada.setOffline(true), ben.setOffline(true)]);
+  await Promise.all([ada.write("Green Tent"), ben.write("Tent for four")]);
+  await Promise.all([ada.setOffline(false), ben.setOffline(false)]);
+  await expectShapes([ada, ben], [{}, { text: "Green\nTent for\nfour", height: 75 }]);
+
+  await Promise.all([ada.openEditor(), ben.openEditor()]);
+  await ada.editor.press("ControlOrMeta+End");
+  await ben.editor.press("ControlOrMeta+Home");
+  await ben.page.keyboard.type("A ");
+  await expect(ada.editor).toHaveValue("A Green Tent for four");
+  await ada.page.keyboard.type("!");
+  await expect(ben.editor).toHaveValue("A Green Tent for four!");
+});
+
+test("the board works with the keyboard alone, fits a phone and passes axe", { tag: "@full" }, async ({ join }) => {
+  const ada = await join("Ada");
+  const { page } = ada;
+  const press = async (...keys: string[]): Promise<void> => {
+    for (const key of keys) await page.keyboard.press(key);
+  };
+  await expectAccessible(page, "empty board");
+  await press("r", "Enter", "Shift+ArrowLeft");
+  await ada.write("Ferry");
+  await expectShapes([ada], [{ type: "rectangle", x: 445, y: 250 }, { text: "Ferry" }]);
+  await press("ControlOrMeta+ArrowRight");
+  await expect
+    .poll(async () => (await ada.shapes()).map(({ type }) => type).sort())
+    .toEqual(["arrow", "rectangle", "rectangle", "text"]);
+  await tabTo(page.getByRole("radio", { name: "Selection" }));
+  await expect(page.getByText("N selects the next one")).toHaveCSS("opacity", "1");
+  await expectAccessible(page, "selected shape");
+  await page.emulateMedia({ colorScheme: "dark" });
+  await expect(page.locator(".excalidraw.theme--dark")).toBeVisible();
+
+  await press("o", "Enter", "n");
+  await expect.poll(() => ada.shapes()).toHaveLength(5);
+  await press("Delete");
+  await expect.poll(() => ada.shapes()).toHaveLength(3);
+  await tabTo(ada.undo);
+  await press("Enter");
+  await expect.poll(() => ada.shapes()).toContainEqual(expect.objectContaining({ text: "Ferry" }));
+  await tabTo(page.getByRole("button", { name: "Menu", exact: true }));
+  await press("Enter");
+  await expectAccessible(page, "menu");
+});
+
 test(
   "a key that is pressed while an arrow's end is dragged does not split the undo step",
   { tag: "@full" },
@@ -167,7 +221,9 @@ test(
   },
 );
 
-test("a picture reaches the other user, and is one undo step", async ({ join }) => {
+test("a picture reaches the other user and is one undo step, and a damaged one is reported in a user's words", async ({
+  join,
+}) => {
   const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
   await ada.dropPicture([500, 300]);
   await expectShapes([ada, ben], [{ type: "image", width: 80, height: 60 }]);
@@ -177,6 +233,15 @@ test("a picture reaches the other user, and is one undo step", async ({ join }) 
   await expectShapes([ada, ben], []);
   await ada.redo.click();
   await expect.poll(() => ada.pixel([500, 300])).toEqual(RED);
+
+  await ben.page.route("**/api/**", async (route) => {
+    const response = await route.fetch();
+    await route.fulfill({ response, body: (await response.body()).reverse() });
+  });
+  await ada.dropPicture([700, 300], "blue");
+  const toast = ben.page.locator(".Toast");
+  await expect(toast).toHaveText("A picture could not be loaded. Reload the page, or add the picture again.");
+  await toast.getByRole("button").click();
 });
 
 test("edits survive a reload while the server and the relay are down", async ({ join, whiteboard }) => {

@@ -3,7 +3,7 @@ import { restoreElements } from "@excalidraw/excalidraw";
 import type { ExcalidrawElement, OrderedExcalidrawElement } from "@excalidraw/excalidraw/element/types";
 import type { AttachmentRef, Doc, Value } from "driftwood-sync";
 
-/** A shape is a map, so concurrent edits of different fields merge. Each field is replaced whole. */
+/** A shape is a map, so concurrent edits of different fields merge. Each field is replaced whole, except for the text `originalText`. */
 export type Shape = Record<string, Value>;
 
 export type Board = {

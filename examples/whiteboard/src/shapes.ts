@@ -4,7 +4,7 @@ import type { ExcalidrawElement, OrderedExcalidrawElement } from "@excalidraw/ex
 import type { ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
 import type { Unsubscribe } from "driftwood-sync";
 import { type BoardDoc, type Shape, toElements, toShape } from "./model.ts";
-import { labelId, placeLabel, refreshEditor } from "./text.ts";
+import { fitText, labelId, placeLabel, refreshEditor } from "./text.ts";
 
 /** Marks this binding's transactions, which the scene already shows. */
 const TAG = Symbol("scene");
@@ -26,12 +26,14 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
     const shape = toShape(element);
     const record = shapes.map(element.id);
     synced.set(element.id, { nonce: element.versionNonce, shape });
-    if (!before) return void record.assign(shape);
-    // The document may have a remote edit that the scene does not show yet, and `assign` would revert it.
+    // The document may have a remote edit that the scene does not show yet, so this writes only the fields that changed.
     for (const key of Object.keys({ ...before, ...shape })) {
       const value = shape[key];
       if (value === undefined) record.delete(key);
-      else if (JSON.stringify(value) !== JSON.stringify(before[key])) record.set(key, value);
+      else if (JSON.stringify(value) === JSON.stringify(before?.[key])) continue;
+      // A text that is stored as a value stays one. Two devices that converted it at once would double it.
+      else if (key === "originalText" && typeof record.get(key) !== "string") record.text(key).update(value as string);
+      else record.set(key, value);
     }
   }
 
@@ -71,15 +73,15 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
     );
     for (const id of ids) {
       // An empty text is not shown, but its editor must stay open.
-      if (id === api.getAppState().editingTextElement?.id && shapes.map(id).get("text") === "") continue;
+      if (id === api.getAppState().editingTextElement?.id && shapes.map(id).toJSON()["originalText"] === "") continue;
       const stored = read(id);
       // The loop also visits the added IDs. A label that is still a draft stays in the scene, unless its shape is gone.
       for (const label of [labelId(scene.get(id)), labelId(stored)]) {
         if (label && (!stored || shapes.has(label))) ids.add(label);
       }
       if (stored) {
-        const element =
-          stored.type === "text" && stored.containerId ? placeLabel(stored, read(stored.containerId)) : stored;
+        const container = stored.type === "text" && stored.containerId ? read(stored.containerId) : undefined;
+        const element = stored.type === "text" ? placeLabel(fitText(stored, container), container) : stored;
         scene.set(id, bumpVersion(element, scene.get(id)?.version));
         synced.set(id, { nonce: element.versionNonce, shape: toShape(element) });
       } else {

@@ -1,4 +1,5 @@
-/** Derives each label's place from its shape, and keeps Excalidraw's text editor equal to the scene. */
+/** Derives each text's lines and each label's place, and keeps Excalidraw's text editor equal to the scene. */
+import { restoreElements } from "@excalidraw/excalidraw";
 import type { ExcalidrawElement, ExcalidrawTextElement, Ordered } from "@excalidraw/excalidraw/element/types";
 import type { ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
 
@@ -8,6 +9,22 @@ const ALIGNMENT: Record<string, number> = { left: 0, top: 0, center: 0.5, middle
 
 export function labelId(element?: ExcalidrawElement): string | undefined {
   return element?.boundElements?.find(({ type }) => type === "text")?.id;
+}
+
+/** The wrapped `text` and the size are values, so after concurrent typing they fit only one user's part of the merged `originalText`. */
+export function fitText(
+  element: Ordered<ExcalidrawTextElement>,
+  shape?: ExcalidrawElement,
+): Ordered<ExcalidrawTextElement> {
+  const { text, originalText } = element;
+  // Wrapping adds line breaks, and drops the spaces at them.
+  const letters = (words: string): string => words.replaceAll(/\s/g, "");
+  const isWrapped = element.containerId || !element.autoResize;
+  if (isWrapped ? letters(text) === letters(originalText) : text === originalText) return element;
+  const elements = [{ ...element, text: originalText }, ...(shape ? [shape] : [])];
+  const [fitted] = restoreElements(elements, null, { repairBindings: true, refreshDimensions: true });
+  if (fitted?.type !== "text") return element;
+  return { ...element, text: fitted.text, width: fitted.width, height: fitted.height };
 }
 
 /** A label and its shape are separate records, so a merge can move or delete one without the other. */
@@ -44,8 +61,14 @@ export function refreshEditor(api: ExcalidrawImperativeAPI): void {
     editor.dispatchEvent(new KeyboardEvent("keydown", { key: "Escape" }));
     api.updateScene({ appState: { editingTextElement: null, newElement: null } });
   } else if (editor.value !== element.originalText) {
-    const { selectionStart, selectionEnd } = editor;
-    editor.value = element.originalText;
-    editor.setSelectionRange(selectionStart, selectionEnd);
+    const { value, selectionStart, selectionEnd } = editor;
+    const text = element.originalText;
+    let same = 0;
+    while (same < value.length && value[same] === text[same]) same++;
+    // A caret behind the remote edit moves with its text.
+    const follow = (offset: number): number =>
+      offset <= same ? offset : Math.max(same, offset + text.length - value.length);
+    editor.value = text;
+    editor.setSelectionRange(follow(selectionStart), follow(selectionEnd));
   }
 }

@@ -43,7 +43,8 @@ export class Whiteboard {
     rmSync(join(this.project.folder, "data"), { recursive: true, force: true });
     // The ports must survive a restart, because a browser stores its data by origin.
     [this.project.env["PORT"], this.project.env["RELAY_PORT"]] = await freePorts(2);
-    await this.project.run('npm install --prefer-offline "$DIST"/*.tgz');
+    // `npm start` would do this too, but within the time limit for starting a server.
+    await this.project.run("npm run prestart --prefer-offline");
   }
 
   async start(command: "npm start" | "npm run serve"): Promise<void> {
@@ -165,15 +166,15 @@ export class Device {
     );
   }
 
-  /** Drops a red picture of 80 by 60, centred on a point. */
-  async dropPicture(point: Point): Promise<void> {
-    const dataUrl = await this.page.evaluate(() => {
+  /** Drops a picture of 80 by 60, centred on a point. */
+  async dropPicture(point: Point, colour = "red"): Promise<void> {
+    const dataUrl = await this.page.evaluate((fill) => {
       const context = Object.assign(document.createElement("canvas"), { width: 80, height: 60 }).getContext("2d")!;
-      context.fillStyle = "red";
+      context.fillStyle = fill;
       context.fillRect(0, 0, 80, 60);
       return context.canvas.toDataURL();
-    });
-    await this.drop(point, "red.png", dataUrl);
+    }, colour);
+    await this.drop(point, `${colour}.png`, dataUrl);
   }
 
   /** Cuts or restores the browser's network, and waits until the app has noticed. */
