@@ -46,7 +46,7 @@ export const test = base.extend<{ startAgent: StartAgent }, { example: Project }
       process.env["DRIFTWOOD_PAGE_URL"] = demo.url;
       try {
         project.copy("examples/mcp-server");
-        await project.run('npm install --prefer-offline "$DIST"/driftwood-sync-*.tgz');
+        await project.run("npm run prestart --prefer-offline");
         await use(project);
       } finally {
         await Promise.all([project.dispose(), demo.close()]);
