@@ -151,7 +151,7 @@ test("sign-out asks before it drops unsent edits, and wipes the account in every
   const signOut = page.getByRole("button", { name: "Sign out" });
   await ada.waitUntilCached();
   const second = await ada.newTab();
-  await ada.setOffline(true);
+  await ada.offlineSwitch.check();
   await ada.create("Never uploaded");
 
   const answer = async (choice: "accept" | "dismiss"): Promise<void> => {
@@ -166,6 +166,8 @@ test("sign-out asks before it drops unsent edits, and wipes the account in every
   await answer("accept");
   for (const tab of [ada, second]) await expect(tab.page.getByRole("heading", { name: "Sign in" })).toBeVisible();
 
+  // Without a network, any issue on the board would come from this device.
+  await page.context().setOffline(true);
   await page.goto(`${tracker.url}?user=nobody`);
   await page.getByRole("button", { name: "Ada" }).click();
   await expect(page.getByText("Connect once to download the issues.")).toBeVisible();
@@ -268,12 +270,12 @@ test("a revocation holds back a guest's offline edits, until a new grant or unti
   await gil.open("Order new ropes");
 
   const typeDuringRevocation = async (text: string, inTitle: string): Promise<void> => {
-    await gil.page.getByLabel("Work offline").check();
+    await gil.offlineSwitch.check();
     await gil.type(text);
     await gil.typeInTitle("End", inTitle);
     await sharing.selectOption("Not shared");
     await expect(sharing).toHaveValue("none");
-    await gil.page.getByLabel("Work offline").uncheck();
+    await gil.offlineSwitch.uncheck();
     await expect(gil.card("Order new ropes")).toHaveCount(0);
     await expect(gil.status).toHaveText("1 refused");
   };
@@ -297,24 +299,36 @@ test("a revocation holds back a guest's offline edits, until a new grant or unti
   await expect.poll(() => gil.text()).toBe("Forty metres.");
 });
 
-test("the app reloads offline with its unsent edits, and uploads them later", async ({ signIn }) => {
+test("the app reloads offline with its unsent edits, and Work offline holds them back in every tab", async ({
+  signIn,
+}) => {
   const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
   await ada.waitUntilCached();
-  await ada.setOffline(true);
+  const second = await ada.newTab();
+  await ada.offlineSwitch.check();
+  await expect(second.offlineSwitch).toBeChecked();
   await ada.create("Mend the gangway");
   await ada.open("Mend the gangway");
   await ada.type("One plank is loose.");
   await expect(ada.status).toHaveText("Offline, 1 unsent");
 
+  await ada.setOffline(true);
   await ada.page.reload();
   await expect(ada.status).toHaveText("Offline, 1 unsent");
   await expect(ada.card("Redraw the harbour map")).toBeVisible();
   await ada.open("Mend the gangway");
   await expect.poll(() => ada.text()).toBe("One plank is loose.");
   await ada.panel.getByRole("button", { name: "Close" }).click();
+
+  await ada.page.context().setOffline(false);
+  await second.page.reload();
+  for (const tab of [ada, second]) {
+    await expect(tab.offlineSwitch).toBeChecked();
+    await expect(tab.status).toHaveText("Offline, 1 unsent");
+  }
   await expect(ben.card("Mend the gangway")).toHaveCount(0);
 
-  await ada.setOffline(false);
+  await second.offlineSwitch.uncheck();
   await ben.open("Mend the gangway");
   await expect.poll(() => ben.text()).toBe("One plank is loose.");
   await expect(ada.status).toHaveText("Synced");

@@ -12,11 +12,13 @@ export const NO_FILTER: Filter = { search: "", assignee: "", label: "" };
 export function HeaderBar({
   state,
   status,
+  isOffline = false,
   onOffline,
   onSignOut,
 }: {
   state: string;
   status: string;
+  isOffline?: boolean;
   onOffline?: (isOffline: boolean) => void;
   onSignOut?: () => void;
 }): ReactNode {
@@ -27,8 +29,13 @@ export function HeaderBar({
         {status}
       </output>
       <label>
-        <input type="checkbox" disabled={!onOffline} onChange={({ target }) => onOffline?.(target.checked)} /> Work
-        offline
+        <input
+          type="checkbox"
+          checked={isOffline}
+          disabled={!onOffline}
+          onChange={({ target }) => onOffline?.(target.checked)}
+        />{" "}
+        Work offline
       </label>
       <span>
         {user.name}{" "}

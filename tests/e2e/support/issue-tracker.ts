@@ -47,6 +47,7 @@ export class Tracker {
 /** One user's browser, with its own storage and network. */
 export class Device {
   readonly status: Locator;
+  readonly offlineSwitch: Locator;
   readonly cards: Locator;
   readonly panel: Locator;
   readonly title: Locator;
@@ -54,6 +55,7 @@ export class Device {
 
   constructor(readonly page: Page) {
     this.status = page.getByLabel("Sync status");
+    this.offlineSwitch = page.getByLabel("Work offline");
     this.cards = page.locator(".card");
     this.panel = page.getByRole("complementary", { name: "Issue" });
     this.title = this.panel.getByLabel("Title");
