@@ -33,20 +33,12 @@ async function signOut(): Promise<void> {
 
 export function Header(): ReactNode {
   const status = useWorkspaceStatus(documents);
-  // The status follows the switch a moment later, and the checkbox must not spring back meanwhile.
-  const [isOffline, setOffline] = useState(status.switchedOff);
-  useEffect(() => setOffline(status.switchedOff), [status.switchedOff]);
   const [isSigningOut, setSigningOut] = useState(false);
   // A sign-out closes the workspace in every tab. The tab that signs out must stay until its wipe has finished.
   useEffect(
     () => documents.on("error", ({ code }) => code === "DESTROYED" && !isSigningOut && leave()),
     [isSigningOut],
   );
-
-  function onOffline(isTicked: boolean): void {
-    documents.offline(isTicked, { remember: true });
-    setOffline(isTicked);
-  }
 
   function onSignOut(): void {
     if (isSigningOut) return;
@@ -60,8 +52,8 @@ export function Header(): ReactNode {
     <HeaderBar
       state={status.state}
       status={isSigningOut ? "Signing out…" : describe(status)}
-      isOffline={isOffline}
-      onOffline={onOffline}
+      isOffline={status.switchedOff}
+      onOffline={(isTicked) => documents.offline(isTicked, { remember: true })}
       onSignOut={onSignOut}
     />
   );

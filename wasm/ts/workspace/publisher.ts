@@ -19,7 +19,7 @@ import { withoutHiddenRoots } from "../hidden-roots.js";
 import { guardedAsync } from "../load.js";
 import { parseToken } from "../login.js";
 import { takeDocument } from "../snapshot.js";
-import { onPoison, untilPoisoned } from "../trap.js";
+import { callBack, onPoison, untilPoisoned } from "../trap.js";
 import { isSameValue } from "../same-value.js";
 import { Catalog } from "./catalog.js";
 import { HiddenNames } from "./hidden-names.js";
@@ -297,6 +297,15 @@ export class Publisher implements WorkspaceSink {
     this.#publishAlarm.within(remainingMs);
     const change = this.currentCatalog.takeChange();
     if (change !== undefined) this.events.change.call(change);
+  }
+
+  /** Updates the status after `offline()`, before the next paint. A checkbox that shows it would otherwise spring back. */
+  showSwitch(): void {
+    const { switchedOff } = this.raw.status();
+    if (switchedOff === this.status.switchedOff) return;
+    this.status = Object.freeze({ ...this.status, switchedOff });
+    this.#isStatusUnannounced = true;
+    queueMicrotask(() => callBack(() => this.publish()));
   }
 
   /** Emits the pending change and status. */

@@ -399,6 +399,7 @@ function facade<S, T>(
       publisher.checkOpen();
       checkTransactions();
       raw.setOffline(off, options?.remember ?? false);
+      publisher.showSwitch();
     },
     setToken(token) {
       publisher.checkOpen();

@@ -59,11 +59,15 @@ test("a remembered switch outlasts reloads, until it is switched on or wiped", a
   await tab.run(() => doc.offline(true, { remember: true }));
   await tab.write("b");
   await tab.reload();
-  const status = await tab.run(async (options) => (await dw.workspace("", options)).status, options);
+  const status = await tab.run(async (options) => (window.notes = await dw.workspace("", options)).status, options);
   expect(status).toMatchObject({ switchedOff: true, state: "offline" });
   await tab.open("note", options);
   expect([await tab.text(), await onRelay(relay, "note")]).toEqual(["ab", "a"]);
-  await tab.run(() => doc.offline(false));
+  const isStillOff = await tab.run(() => {
+    notes.offline(false);
+    return [notes.status.switchedOff, doc.status.switchedOff];
+  });
+  expect(isStillOff).toEqual([false, false]);
   await tab.reload();
   await tab.open("note", options);
   await tab.write("c", "relay");
