@@ -22,6 +22,6 @@ mod pages {
     #[doc = include_str!("../../../docs/guides/rust-client.md")]
     struct ClientGuide;
 
-    #[doc = include_str!("../../../docs/guides/encryption.md")]
+    #[doc = include_str!("../../../docs/guides/rust-encryption.md")]
     struct EncryptionGuide;
 }
