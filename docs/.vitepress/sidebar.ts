@@ -37,7 +37,12 @@ export const sidebar: DefaultTheme.SidebarItem[] = [
   },
   { text: "Deploy a relay", items: pages("getting-started/relay relay/authentication relay/hosting relay/production") },
   ...[
-    { text: "Other starts", items: pages("getting-started/* guides/rust-client guides/rust guides/rust-encryption guides/from-yjs guides/to-yjs") },
+    {
+      text: "Other starts",
+      items: pages(
+        "getting-started/* guides/rust-client guides/rust guides/rust-encryption guides/from-yjs guides/to-yjs",
+      ),
+    },
     { text: "Concepts", items: pages("concepts/merge-rules concepts/durability concepts/*") },
     {
       text: "Guides",
