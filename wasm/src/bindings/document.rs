@@ -13,7 +13,7 @@ use wasm_bindgen::prelude::*;
 use crate::bindings::client::configured_client;
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host, memory, shared_buffer};
-use crate::runtime::client::{offline_switch, removal, tokens};
+use crate::runtime::client::{registry, removal, tokens};
 use crate::runtime::document::Document;
 use crate::runtime::document::events::KeystrokeChange;
 use crate::runtime::document::handles::{Handle, kind, number};
@@ -479,7 +479,7 @@ impl RawDocument {
     /// Disconnects from the relays or reconnects, for all documents of this account.
     #[wasm_bindgen(js_name = setOffline)]
     pub fn set_offline(&self, off: bool, remember: bool) {
-        offline_switch::set(&self.0.client, off, remember);
+        registry::set_offline(&self.0.client, off, remember);
     }
 
     /// Replaces the token for all documents of this client. With `if_newer`, a token that expires no later than the

@@ -18,7 +18,7 @@ use crate::bindings::client::configured_client;
 use crate::bindings::document::{RawDocument, document_name};
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host};
-use crate::runtime::client::{Client, offline_switch, tokens};
+use crate::runtime::client::{Client, registry, tokens};
 use crate::runtime::status;
 use crate::runtime::workspace::editor::{BulkEditor, RawEditor};
 use crate::runtime::workspace::{Index, Workspace, WorkspaceSink};
@@ -424,7 +424,7 @@ impl RawWorkspace {
     /// Disconnects the client from its relays, or reconnects it.
     #[wasm_bindgen(js_name = setOffline)]
     pub fn set_offline(&self, off: bool, remember: bool) {
-        offline_switch::set(&self.0.client, off, remember);
+        registry::set_offline(&self.0.client, off, remember);
     }
 
     /// Resolves to whether a function of the app has itself called for the [`Self::finish`] that begins now.

@@ -1,6 +1,6 @@
 //! Web Locks: named locks that are exclusive within an origin. The browser releases them when a tab closes or crashes.
 
-use js_sys::{Function, Object, Promise, Reflect};
+use js_sys::{Array, Function, Object, Promise, Reflect};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 
@@ -16,6 +16,8 @@ extern "C" {
         options: &Object,
         callback: &JsValue,
     ) -> Result<Promise, JsValue>;
+    #[wasm_bindgen(method, catch)]
+    fn query(this: &LockManager) -> Result<Promise, JsValue>;
 }
 
 /// A lock that is held until this is dropped.
@@ -52,6 +54,20 @@ pub(crate) enum LockResult {
     Busy,
     /// This host has no Web Locks (an insecure origin, a sandboxed frame).
     Unsupported,
+}
+
+/// Returns whether a lock whose name starts with `prefix` is held. Without Web Locks, none is.
+pub(crate) async fn is_any_held(prefix: &str) -> bool {
+    let manager: LockManager = host::member(&host::global("navigator"), "locks").unchecked_into();
+    let Ok(query) = manager.query() else {
+        return false;
+    };
+    let state = JsFuture::from(query).await.unwrap_or_default();
+    let held: Array = host::member(&state, "held").dyn_into().unwrap_or_default();
+    let name_of = |lock| host::member(&lock, "name").as_string();
+    held.iter()
+        .filter_map(name_of)
+        .any(|name| name.starts_with(prefix))
 }
 
 /// Takes the lock `name` if it is free, without waiting.

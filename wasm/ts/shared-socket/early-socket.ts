@@ -27,6 +27,8 @@ export async function dialEarly(url: string, group: string, isWanted: () => bool
   try {
     // Only the module knows where the socket of another address is.
     if (!new URL(url).pathname.endsWith("/sync")) return;
+    // The app may have switched this relay off; see `runtime/client/offline_switch.rs`.
+    if (Object.keys(globalThis.localStorage ?? {}).some((key) => key.startsWith("driftwood-offline:"))) return;
     const { held = [] } = await navigator.locks.query();
     if (isWanted() && !sockets.has(group) && !held.some(({ name }) => name === group)) dial(url, group);
   } catch {

@@ -92,3 +92,47 @@ test("the status shows the switch while no relay can be reached", async ({ tab, 
   );
   expect(status).toMatchObject({ state: "offline" });
 });
+
+/** Opens a document in a new worker, which the page keeps. Returns whether its connections are switched off. */
+const startWorker = (tab: Tab, relay: string, then = "") =>
+  tab.run(
+    async ([relay, then]) => {
+      const source = `import { open } from "${location.origin}/index.js";
+        const doc = await open("other", { relay: "${relay}" });
+        ${then}
+        postMessage(doc.status.switchedOff);`;
+      window.worker = new Worker(URL.createObjectURL(new Blob([source], { type: "text/javascript" })), {
+        type: "module",
+      });
+      return new Promise((resolve) => {
+        worker.onmessage = ({ data }) => resolve(data);
+      });
+    },
+    [relay, then],
+  );
+const switchLocks = (tab: Tab) =>
+  tab.run(async () => (await navigator.locks.query()).held.filter(({ name }) => name.includes("-offline:")).length);
+
+test("a worker follows the switch of a page, and a page that of a worker", async ({ tab, newTab, relay }) => {
+  const options = { relay: relay.url };
+  await tab.open("note", options);
+  await tab.write("a", "relay");
+  await tab.run(() => doc.offline(true, { remember: true }));
+  await tab.write("b");
+  await tab.reload();
+  await tab.open("note", options);
+  await expect.poll(() => switchLocks(tab)).toBe(1);
+  expect([await startWorker(tab, relay.url), await onRelay(relay, "note")]).toEqual([true, "a"]);
+  await tab.run(() => doc.offline(false));
+  await expect.poll(() => switchLocks(tab)).toBe(0);
+  await tab.write("c", "relay");
+
+  expect(await startWorker(tab, relay.url, "doc.offline(true);")).toBe(true);
+  await expect.poll(() => switchOf(tab)).toEqual(OFF);
+  await tab.write("d");
+  await expect.poll(() => switchLocks(tab)).toBe(1);
+  const later = await newTab(tab);
+  await later.open("note", options);
+  await expect.poll(() => switchOf(later)).toEqual(OFF);
+  expect(await onRelay(relay, "note")).toBe("abc");
+});

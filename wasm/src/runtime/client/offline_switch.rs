@@ -2,27 +2,29 @@
 //!
 //! While the switch is off, `localStorage` has an entry for the database and its relays, which a client reads before it dials.
 //! The entry either outlasts the tab that made it, or names a Web Lock of that tab, so that a crash ends it too.
+//! Workers have no `localStorage`. They look for such a lock instead, and hold one in place of an entry.
 
 use std::cell::RefCell;
+use std::rc::Rc;
 
+use driftwood_client_core::driver::Process;
 use wasm_bindgen::JsValue;
 
 use crate::net::tabs::{self, Notice};
 use crate::platform::host::{self, Listener};
 use crate::platform::local_storage;
 use crate::platform::locks::{self, LockResult};
-use crate::runtime::client::{Client, registry};
+use crate::runtime::client::Client;
 use crate::setup::Setup;
 
 const REMEMBERED: &str = "remembered";
 
-/// An entry that this tab has made.
+/// A lock by which this tab shows that the switch is off.
 struct Owned {
     key: String,
     value: String,
-    is_stored: bool,
     lock: LockResult,
-    _on_leaving: Option<Listener>,
+    _listeners: [Option<Listener>; 2],
 }
 
 thread_local! {
@@ -43,7 +45,7 @@ fn key_of(setup: &Setup) -> Option<String> {
 /// Returns the entry. This tab's own counts even if the browser has refused to store it.
 fn entry(key: &str) -> Option<String> {
     local_storage::get(key).or_else(|| {
-        let is_it = |it: &&Owned| it.key == key && !it.is_stored;
+        let is_it = |it: &&Owned| it.value.starts_with(&unstored_prefix(key));
         OWNED.with_borrow(|all| Some(all.iter().find(is_it)?.value.clone()))
     })
 }
@@ -52,8 +54,8 @@ fn disown(prefix: &str) {
     OWNED.with_borrow_mut(|all| all.retain(|it| !it.key.starts_with(prefix)));
 }
 
-/// Switches the connections of a client's account off or on, in this tab and in all others.
-pub(crate) fn set(client: &Client, is_off: bool, remember: bool) {
+/// Switches the connections of a client's account off or on, in all other tabs and among this tab's `clients`.
+pub(super) fn set(client: &Client, clients: &[Rc<Client>], is_off: bool, remember: bool) {
     let setup = client.setup.borrow().clone();
     let key = key_of(&setup);
     let is_remembered = key.as_deref().is_some_and(|key| {
@@ -72,7 +74,7 @@ pub(crate) fn set(client: &Client, is_off: bool, remember: bool) {
             "driftwood-sync: offline() cannot remember the switch, because localStorage is unavailable",
         );
     }
-    for client in registry::clients_of(&setup.database) {
+    for client in clients {
         let other = client.setup.borrow().clone();
         if other.is_same_account(&setup) || key.is_some() && key_of(&other) == key {
             client.set_offline(is_off);
@@ -82,27 +84,46 @@ pub(crate) fn set(client: &Client, is_off: bool, remember: bool) {
 
 /// Makes the entry. Returns whether it outlasts this tab.
 fn store(database: &str, key: &str, remember: bool) -> bool {
-    if local_storage::get(key).is_some_and(|it| it == REMEMBERED)
-        || remember && local_storage::set(key, REMEMBERED)
-    {
-        disown(key);
-        return true;
+    let is_remembered = is_remembered(key) || remember && local_storage::set(key, REMEMBERED);
+    let value = lock_name(key);
+    if is_remembered || local_storage::set(key, &value) {
+        own(database, key, value);
+    } else {
+        own(database, key, lock_name(&unstored_prefix(key)));
     }
-    let value = format!("{key}:{}", host::random_u64());
-    let leaving = (database.to_owned(), key.to_owned(), value.clone());
-    let on_leaving = Listener::global("pagehide", move |_| {
-        let (database, key, value) = leaving.clone();
-        end(&database, &key, &value);
+    is_remembered
+}
+
+fn is_remembered(key: &str) -> bool {
+    local_storage::get(key).is_some_and(|it| it == REMEMBERED)
+}
+
+fn lock_name(prefix: &str) -> String {
+    format!("{prefix}:{}", host::random_u64())
+}
+
+/// Returns the start of the names of those locks that stand in for an entry.
+fn unstored_prefix(key: &str) -> String {
+    format!("{key}:unstored")
+}
+
+/// Holds the lock `value` until the switch ends or this tab leaves. That does not depend on a running client.
+fn own(database: &str, key: &str, value: String) {
+    let (database, own_key, own_value) = (database.to_owned(), key.to_owned(), value.clone());
+    let on_leaving = Listener::global("pagehide", move |_| end(&database, &own_key, &own_value));
+    let own_key = key.to_owned();
+    let on_storage = Listener::global("storage", move |_| {
+        if entry(&own_key).is_none() {
+            disown(&own_key);
+        }
     });
-    let is_stored = local_storage::set(key, &value);
     disown(key);
     OWNED.with_borrow_mut(|all| {
         all.push(Owned {
             key: key.into(),
             value: value.clone(),
-            is_stored,
             lock: LockResult::Unsupported,
-            _on_leaving: on_leaving,
+            _listeners: [on_leaving, on_storage],
         });
     });
     host::spawn(async move {
@@ -113,7 +134,6 @@ fn store(database: &str, key: &str, remember: bool) -> bool {
             }
         });
     });
-    false
 }
 
 /// Removes the entry of a tab that has left, unless another has replaced it.
@@ -126,11 +146,15 @@ fn end(database: &str, key: &str, value: &str) {
     }
 }
 
-/// Lets a client start as the other tabs are.
-pub(super) async fn inherit(client: &Client) {
+/// Runs `start`, which dials, with the switch as the other tabs and workers have it.
+pub(super) async fn start_with<T>(
+    client: &Client,
+    process: &Process,
+    start: impl Future<Output = T>,
+) -> T {
     let setup = client.setup.borrow().clone();
-    let Some(key) = key_of(&setup).filter(|_| local_storage::exists()) else {
-        return;
+    let Some(key) = key_of(&setup) else {
+        return start.await;
     };
     if let Some(value) = local_storage::get(&key).filter(|it| it != REMEMBERED)
         && OWNED.with_borrow(|all| all.iter().all(|it| it.value != value))
@@ -138,20 +162,48 @@ pub(super) async fn inherit(client: &Client) {
     {
         end(&setup.database, &key, &value);
     }
-    if entry(&key).is_some() {
-        client.set_offline(true);
+    let had_entry = entry(&key).is_some();
+    if had_entry {
+        follow(client);
     } else {
         // Another tab may have ended the switch since this tab's last client.
-        registry::process().set_switch(&client.setup.borrow(), false);
+        process.set_switch(&client.setup.borrow(), false);
+        inherit_from_locks(client, &key);
     }
+    let result = start.await;
+    if had_entry != entry(&key).is_some() {
+        follow(client);
+    }
+    result
 }
 
-/// Catches up with the entry, after a time in which the client got no notices.
+/// The client does not wait for the answer. An upload first needs the storage and a relay's reply, which take longer.
+fn inherit_from_locks(client: &Client, key: &str) {
+    let prefix = if local_storage::exists() {
+        unstored_prefix(key)
+    } else {
+        key.to_owned()
+    };
+    let client = client.weak();
+    host::spawn(async move {
+        if locks::is_any_held(&prefix).await
+            && let Some(client) = client.upgrade().filter(|it| !it.has_ended())
+        {
+            apply(&client, true);
+        }
+    });
+}
+
+/// Catches up with the entry.
 pub(super) fn follow(client: &Client) {
-    let key = key_of(&client.setup.borrow()).filter(|_| local_storage::exists());
-    if let Some(key) = key {
-        apply(client, entry(&key).is_some());
+    let Some(key) = key_of(&client.setup.borrow()) else {
+        return;
+    };
+    let is_owned = OWNED.with_borrow(|all| all.iter().any(|it| it.key == key));
+    if !is_owned && is_remembered(&key) {
+        own(&client.database(), &key, lock_name(&key));
     }
+    apply(client, entry(&key).is_some());
 }
 
 pub(super) fn on_storage_event(client: &Client, event: &JsValue) {

@@ -165,13 +165,11 @@ pub(crate) async fn verify(mut setup: Setup, login: Login, patience: Duration) -
 }
 
 async fn start(client: Rc<Client>) -> Result<JsValue, Failure> {
-    offline_switch::inherit(&client).await;
-    client.start().await?;
+    offline_switch::start_with(&client, &process(), client.start()).await?;
     client
         .listeners
         .replace(page_lifecycle::watch_page(&client));
     siblings::join(&client);
-    offline_switch::follow(&client);
     // Another tab may have stashed changes since the store connected, before the listeners existed.
     stashing::take_over(&client, Vec::new());
     host::spawn(finish_erasures(client));
@@ -223,6 +221,11 @@ pub(crate) fn clients_of(database: &str) -> Vec<Rc<Client>> {
     let mut clients = CLIENTS.with_borrow(Clone::clone);
     clients.retain(|client| client.setup.borrow().database == database);
     clients
+}
+
+/// Switches the connections of a client's account off or on.
+pub(crate) fn set_offline(client: &Client, is_off: bool, remember: bool) {
+    offline_switch::set(client, &clients_of(&client.database()), is_off, remember);
 }
 
 /// Makes every client check its connections.
