@@ -53,7 +53,7 @@ test("what two people edit offline comes together", { tag: "@smoke" }, async ({ 
   await expect(two.badge).toHaveText("Saved on a relay");
 });
 
-test("Work offline holds back the edits of every tab, also of later ones and over a reload", async ({ openNotes, relay, context }) => {
+test("Work offline holds back the edits of every tab, also of later ones, over a reload and over an upgrade", async ({ openNotes, relay, context }) => {
   const notes = await openNotes({ relay, context });
   const far = await openNotes({ relay });
   await notes.newNote("Cabin");
@@ -62,6 +62,16 @@ test("Work offline holds back the edits of every tab, also of later ones and ove
   await notes.type("written");
   await expect(notes.badge).toHaveText("Saved on this device");
   await notes.page.reload();
+  await expect(notes.offline).toBeChecked();
+
+  // Release 0.2 kept the switch in the tab's session storage only.
+  const address = notes.page.url();
+  await notes.page.goto(new URL("icon.svg", address).href);
+  await notes.page.evaluate(() => {
+    for (const key of Object.keys(localStorage)) if (key.startsWith("driftwood-offline:")) localStorage.removeItem(key);
+    sessionStorage.setItem("driftwood-offline", "true");
+  });
+  await notes.page.goto(address);
   await expect(notes.offline).toBeChecked();
 
   const tab = await openNotes({ relay, context });

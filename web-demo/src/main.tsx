@@ -8,7 +8,7 @@ import { TroubleBanner } from "./components/trouble-banner";
 import { previewNotes } from "./early";
 import { IdentityStore, localStorageOrNull } from "./identity";
 import { goToLastNote, resumeLastNote } from "./last-note";
-import { Notebook } from "./notebook";
+import { adoptOldSwitch, Notebook } from "./notebook";
 import type { NoteSummary } from "./notebook";
 import { keepPage } from "./page-cache";
 import { addressOf, connectionOptions, noteInHash, readSettings, showsIntro } from "./settings";
@@ -96,6 +96,7 @@ function startShared(): Promise<unknown> {
 /** A private notebook has no preview, because its notes are shown only after the passphrase. */
 async function startPrivate(): Promise<void> {
   const { PrivateApp } = await import("./private/private-app");
+  await adoptOldSwitch(settings);
   const keyring = await open(`${settings.notebook}.keys`, { ...connectionOptions(settings), waitForDownload: false });
   keyring.on("error", ({ code }) => code === "ACCOUNT_CHANGED" && location.reload());
   root.render(

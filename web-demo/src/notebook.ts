@@ -14,7 +14,7 @@ import { recall } from "./device-state";
 import { viewOf } from "./early";
 import { signChanges } from "./history/authors";
 import { ReadMarks } from "./history/read-marks";
-import { IdentityStore } from "./identity";
+import { IdentityStore, sessionStorageOrNull } from "./identity";
 import { begin } from "./note";
 import { GENERATED_ID, summaryOf } from "./note-summary";
 import type { NoteSummary } from "./note-summary";
@@ -53,6 +53,7 @@ export class Notebook {
 
   /** With a vault, it opens the private notebook in the vault's scope. */
   static async open(settings: Settings, identity: IdentityStore = new IdentityStore(null), vault?: Vault): Promise<Notebook> {
+    await adoptOldSwitch(settings);
     // The page shows the downloads as they arrive.
     const options = { ...connectionOptions(settings), ...(vault && { vault }), waitForDownload: false };
     const doc = await open(vault ? `${vault.scope}notebook` : settings.notebook, { ...options, view: true });
@@ -61,7 +62,7 @@ export class Notebook {
     // The shared prefix is empty because the CLI lets users choose any name. A new app would use one such as "notes/".
     const prefix = vault?.scope ?? "";
     const documents = await workspace<DocSnapshot, Preview>(prefix, { ...options, keep: "all", summarize: previewOf, summaryVersion: PREVIEW_VERSION });
-    if (!vault && settings.relays.length > 0 && !doc.status.switchedOff) uploadOldNamespaces(options).catch(status.showError);
+    if (!vault && settings.relays.length > 0) uploadOldNamespaces(doc, options).catch(status.showError);
     await status.watchWorkspace(documents, async () => (await unsent(login())).filter((name) => scopeOf(name.replace(/^suggestions\//, "")) === prefix));
     return new Notebook(doc, documents, status, identity);
   }
@@ -207,11 +208,25 @@ export class Notebook {
   }
 }
 
+/** Earlier releases kept Work offline in the tab's session storage. Call this before opening any stored document. */
+export async function adoptOldSwitch(settings: Settings): Promise<void> {
+  if (settings.relays.length === 0 || sessionStorageOrNull()?.getItem("driftwood-offline") !== "true") return;
+  // A client in memory shares the switch, but cannot upload the stored edits.
+  const doc = await open("offline-switch", { ...connectionOptions(settings), storage: "memory", waitForDownload: false });
+  doc.offline(true, { remember: true });
+  sessionStorageOrNull()?.removeItem("driftwood-offline");
+  await doc.close();
+}
+
 /** Earlier releases stored a tab's offline edits in the namespaces "device-2" and up. Some may still be unsent. */
-async function uploadOldNamespaces(connection: ReturnType<typeof connectionOptions>): Promise<void> {
+async function uploadOldNamespaces(notebook: Doc, connection: ReturnType<typeof connectionOptions>): Promise<void> {
   for (let device = 2; device <= Number(recall("device-count")); device += 1) {
     const options = { ...connection, namespace: `device-${device}` };
     if ((await unsent(options)).length === 0) continue;
+    // A tab that still runs such a release holds this lock, and may be working offline.
+    if ((await navigator.locks?.query())?.held?.some(({ name }) => name === `driftwood-demo-device ${device}`)) continue;
+    // Each namespace has a switch of its own, so the library does not hold these edits back.
+    if (notebook.status.switchedOff) await new Promise<void>((resolve) => notebook.on("status", () => notebook.status.switchedOff || resolve()));
     const documents = await workspace("", { ...options, keep: "opened" });
     await documents.synced().finally(() => documents.close());
   }
