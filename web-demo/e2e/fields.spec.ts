@@ -22,7 +22,7 @@ test("two people type in one title and in one to-do, and the letters of both sta
   await expect(todoOfTwo!).toHaveValue("Fresh Milk and bread from the baker");
 });
 
-test("offline edits of a title and a to-do merge, also if the CLI wrote them, and the CLI reads the result", async ({ openNotes, relay, cli }) => {
+test("offline edits of a title and a to-do merge, also if the CLI wrote them, and the CLI reads the result", async ({ openNotes, relay, cli, request }) => {
   const terminal = await cli();
   const sync = (): Promise<string> => terminal.run("sync", "--relay", relay.url);
   await terminal.run("new", "trip", "--title", "Trip");
@@ -55,6 +55,21 @@ test("offline edits of a title and a to-do merge, also if the CLI wrote them, an
   await ada.page.getByRole("group", { name: "Titles given" }).getByRole("button", { name: "Trip", exact: true }).click();
   await typeAt(ada.title, "End", "s");
   await expect(ben.title).toHaveValue("Trips");
+
+  // It stays a choice if another user edits the replacement. The HTTP API replaces a to-do in the same way.
+  await ada.goOffline(true);
+  for (const field of [ada.title, todo(ada)]) await typeAt(field, "End", " too");
+  const changes = [{ op: "set", at: ["meta"], key: "title", value: "Holiday" }, { op: "set", at: ["todos", 0], key: "text", value: "Tarp" }];
+  await expect(await request.post(`http://127.0.0.1:${relay.port}/api/documents/${new URL(ada.page.url()).hash.slice(1)}`, { data: { changes } })).toBeOK();
+  await expect(todo(ben)).toHaveValue("Tarp");
+  for (const field of [ben.title, todo(ben)]) await typeAt(field, "End", "!");
+  await ada.goOffline(false);
+  const offers = ({ page }: NotesPage): Locator => page.getByRole("group", { name: "given at the same time" }).getByRole("button");
+  for (const notes of [ada, ben]) await expect(offers(notes)).toHaveText(["Holiday!", "Trips too", "Tarp!", "Green Tent for four too"]);
+  for (const hasText of ["Trips too", "Tent"]) await offers(ada).filter({ hasText }).click();
+  await expect(offers(ben)).toHaveCount(0);
+  await expect(ben.title).toHaveValue("Trips too");
+  await expect(todo(ben)).toHaveValue("Green Tent for four too");
 });
 
 test("a title and a to-do can be edited after a restore from before their first edit", { tag: "@full" }, async ({ openNotes, startRelay }) => {

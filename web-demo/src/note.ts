@@ -44,14 +44,6 @@ export function readTags(values: readonly Value[]): readonly string[] {
   return values.filter((tag) => typeof tag === "string").sort((a, b) => a.localeCompare(b));
 }
 
-/** The titles written at the same time, the shown one first; empty unless there are at least two, and one is no copy of the merged text. */
-export function titleConflicts(doc: Doc): readonly string[] {
-  const titles = doc.map("meta").conflicts("title").map(({ kind, value }) => (kind ? null : value)).filter((title) => typeof title === "string");
-  const distinct = [...new Set(titles)];
-  const copies = doc.map("texts").conflicts("title").map(({ value }) => (value as { copy?: unknown } | null)?.copy);
-  return distinct.length > 1 && distinct.some((title) => !copies.includes(title)) ? distinct : [];
-}
-
 /** What was read last, by the list's snapshot and by the to-do: what did not change is the same object, and not drawn again. */
 const lists = new WeakMap<ListSnapshot, readonly TodoEntry[]>();
 const entriesOf = new WeakMap<DocMap, TodoEntry>();

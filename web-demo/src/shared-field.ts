@@ -29,6 +29,20 @@ export function useSharedField(doc: Doc | null, map: DocMap | null, key: string,
   return { ref, onInput: () => binding.current?.write() };
 }
 
+/** The concurrent values of a field that cannot merge, the shown one first, or none. Copies of one text count as that text. */
+export function fieldChoices(doc: Doc, map: DocMap, key: string, id: string): readonly string[] {
+  const conflicts = map.conflicts(key);
+  if (conflicts.length < 2) return [];
+  const texts = doc.map("texts");
+  const records = texts.conflicts(id).map(({ value }) => asFields(value));
+  const choices = new Set<string>();
+  for (const { kind, value } of conflicts) {
+    const text = texts.get<DocText>(asString(records.find(({ copy }) => copy === value)?.["name"]));
+    if (!kind && typeof value === "string") choices.add(text?.kind === "text" ? text.toString() : value);
+  }
+  return choices.size > 1 ? [...choices] : [];
+}
+
 interface Binding {
   /** Runs after each input. */
   readonly write: () => void;
@@ -60,9 +74,9 @@ function bind(field: HTMLTextAreaElement, doc: Doc, map: DocMap, key: string, id
       replaceValue(field, text?.toString() ?? value());
       bound = text && { name, text, unbind: bindTextarea(field, text) };
     }
-    // Each of several concurrent copies lacks the others' edits.
+    // Each of several concurrent copies lacks the others' edits. A new copy would also overwrite the values that the user must choose from.
     const isStale = map.conflicts(key).length > 1 && bound?.text.toString() !== value();
-    if (bound && isStale && doc.status.access !== "read") copy(name);
+    if (bound && isStale && doc.status.access !== "read" && fieldChoices(doc, map, key, id).length === 0) copy(name);
   };
 
   const write = (): void => {

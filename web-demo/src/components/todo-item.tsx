@@ -5,6 +5,7 @@ import { removeTodo } from "../note";
 import type { TodoEntry } from "../note";
 import { useSharedField } from "../shared-field";
 import { Icon } from "./icon";
+import { TitleHint } from "./title-hint";
 
 /** One to-do: a box to check, and its words, edited in place. Emptied, it goes away. */
 export const TodoItem = memo(function TodoItem({ doc, todo }: { doc: Doc; todo: TodoEntry }) {
@@ -45,6 +46,7 @@ export const TodoItem = memo(function TodoItem({ doc, todo }: { doc: Doc; todo: 
       <button type="button" className="button bare square" aria-label={`Delete ${name}`} onClick={(event) => isRepeatedClick(event) || remove()}>
         <Icon name="close" />
       </button>
+      <TitleHint doc={doc} todo={todo} />
     </li>
   );
 });
