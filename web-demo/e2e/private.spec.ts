@@ -66,10 +66,14 @@ test("private notebooks that two devices create at once both survive, unlock wit
   await capture("notebook");
 
   // The phone's note was locked away before it could be sent.
+  const shared = await openNotes({ relay, context: phone.page.context() });
+  await shared.goOffline(false);
+  await expect(shared.page.getByRole("alert")).toContainText("A private notebook has unsent edits");
   await submit(phone.page, "Unlock", PASSPHRASE);
   await expect(phone.title).toHaveValue("Written offline");
-  await phone.goOffline(false);
   await expect(phone.badge).toHaveText("Saved on a relay");
+  await expect(shared.page.getByRole("alert")).toBeHidden();
+  await shared.page.close();
 
   // The phone follows a link into the other notebook, and the laptop chooses one. Both have the same passphrase.
   await button(phone.page, "Lock").click();

@@ -63,7 +63,7 @@ export class Notebook {
     const prefix = vault?.scope ?? "";
     const documents = await workspace<DocSnapshot, Preview>(prefix, { ...options, keep: "all", summarize: previewOf, summaryVersion: PREVIEW_VERSION });
     if (!vault && settings.relays.length > 0) uploadOldNamespaces(doc, options).catch(status.showError);
-    await status.watchWorkspace(documents, async () => (await unsent(login())).filter((name) => scopeOf(name.replace(/^suggestions\//, "")) === prefix));
+    await status.watchWorkspace(documents, async () => (await unsent(login())).filter((name) => scopeOf(name) === prefix));
     return new Notebook(doc, documents, status, identity);
   }
 
@@ -100,6 +100,11 @@ export class Notebook {
   /** Cuts or restores the link to the relays, for every tab of this browser. The choice survives a reload. */
   workOffline(off: boolean): void {
     this.workspace.offline(off, { remember: true });
+  }
+
+  /** Whether another notebook, which is private, has unsent edits on this device. */
+  async hasLockedEdits(): Promise<boolean> {
+    return (await unsent(login())).some((name) => !["", this.workspace.prefix].includes(scopeOf(name)));
   }
 
   /** Logs in for the lifetime of this tab. */
@@ -239,5 +244,5 @@ export function randomName(kind: string): string {
 
 /** The scope of an encrypted document, or "" for a plain one. */
 function scopeOf(name: string): string {
-  return /^.*\.e2ee\//.exec(name)?.[0] ?? "";
+  return /^.*\.e2ee\//.exec(name.replace(/^suggestions\//, ""))?.[0] ?? "";
 }

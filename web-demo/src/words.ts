@@ -92,6 +92,7 @@ export function storageTrouble(report: StorageReport): Trouble {
 
 /** Says what a relay refused. */
 export function relayTrouble(error: unknown): Trouble {
+  if (wantsUnlocking(error)) return { title: "A private notebook has unsent edits", advice: "They are saved on this device. Unlock that notebook to send them." };
   switch (codeOf(error)) {
     case "STORAGE_CLEARED":
       return {
@@ -181,6 +182,11 @@ export function relayTrouble(error: unknown): Trouble {
 export function wantsToken(error: unknown): boolean {
   const code = codeOf(error);
   return code === "UNAUTHENTICATED" || code === "FORBIDDEN";
+}
+
+/** Whether an upload needs the key of a locked notebook. Only the message has the cause. */
+export function wantsUnlocking(error: unknown): boolean {
+  return codeOf(error) === "UPLOAD_FAILED" && (error as Error).message.includes("KEY_MISSING");
 }
 
 /** The badge: where the last change is saved. */

@@ -1,12 +1,20 @@
+import { useEffect } from "react";
 import { useStore } from "../hooks";
 import type { Notebook } from "../notebook";
-import { relayTrouble, storageTrouble, wantsToken } from "../words";
+import { relayTrouble, storageTrouble, wantsToken, wantsUnlocking } from "../words";
 import { LoginForm } from "./login-form";
 import { TroubleBanner } from "./trouble-banner";
 
 /** What is wrong with this device's storage and with the relays, if anything is. */
 export function Troubles({ notebook }: { notebook: Notebook }) {
   const { storage, error } = useStore(notebook.status);
+  useEffect(() => {
+    const withdraw = (): unknown => notebook.status.get().error === error && notebook.status.dismissError();
+    if (!wantsUnlocking(error)) return;
+    // No event reports that another tab has sent the edits.
+    const timer = setInterval(() => notebook.hasLockedEdits().then((has) => has || withdraw(), console.warn), 1000);
+    return () => clearInterval(timer);
+  }, [notebook, error]);
   return (
     <>
       {storage && (
