@@ -34,6 +34,7 @@ test("a paste keeps tables, line breaks and embedded pictures, also in suggestio
   for (const key of ["a", "Shift+Enter", "b", "ArrowDown"]) await page.keyboard.press(key);
   await pasteHtml(editor, "<table><tr><td>Map<td>1</table>");
   await expect(editor.locator("ins").last()).toHaveText("1");
+  await expect(page.getByRole("alert")).toBeHidden();
   const accept = region(page, "Suggestions").getByRole("button", { name: /^Accept/ });
   await expect(accept).toHaveCount(2);
   for (const left of [1, 0]) {

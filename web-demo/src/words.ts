@@ -126,7 +126,7 @@ export function relayTrouble(error: unknown): Trouble {
     case "UNSUPPORTED_VERSION":
       return { title: "The relay speaks another version", advice: "Changes stay on this device. Reload the page. If that does not help, the relay needs an update." };
     case "PICTURE_OMITTED":
-      return { title: "Pictures were left out of the paste", advice: "A page loads no pictures from other sites, and a suggestion cannot add any. Copy each picture by itself, and paste it with Suggest off." };
+      return { title: "Pictures were left out of the paste", advice: "Copy each picture by itself, and paste it into the page." };
     case "INVALID_ARGUMENT":
       return { title: "This edit was not made", advice: "A page takes no files but pictures. To add one, or to change a table’s rows or columns, turn Suggest off." };
     case "EDIT_HIDDEN":

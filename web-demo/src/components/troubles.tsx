@@ -10,6 +10,11 @@ export function Troubles({ notebook }: { notebook: Notebook }) {
   const { storage, error } = useStore(notebook.status);
   useEffect(() => {
     const withdraw = (): unknown => notebook.status.get().error === error && notebook.status.dismissError();
+    if (error?.code === "PICTURE_OMITTED") {
+      const listening = new AbortController();
+      for (const type of ["paste", "hashchange"]) addEventListener(type, withdraw, { capture: true, signal: listening.signal });
+      return () => listening.abort();
+    }
     if (!wantsUnlocking(error)) return;
     // No event reports that another tab has sent the edits.
     const timer = setInterval(() => notebook.hasLockedEdits().then((has) => has || withdraw(), console.warn), 1000);
