@@ -19,8 +19,8 @@ test("the focus stays near what was removed", { tag: "@full" }, async ({ openNot
   await remove(button("Remove tag b"), notes.tags);
   await remove(button("Delete a"), button("Delete b"));
   await remove(button("Delete b"), notes.todos.getByRole("list"));
-  await remove(button("Delete Second"), button("Delete Third"));
-  await remove(button("Delete Third"), button("Delete First"));
+  await remove(button("Delete Second"), notes.link("Third"));
+  await remove(button("Delete Third"), notes.link("First"));
 });
 
 test("a note that is opened again leaves the focus where it is", { tag: "@full" }, async ({ openNotes }) => {

@@ -1,11 +1,11 @@
 /** Where the keyboard's focus goes when what had it goes away. */
 
-/** Call it before an item of a list is removed: the same control of the item after it gets the focus, or of the last. */
-export function passFocusFrom(item: Element): void {
+/** Call it before an item of a list is removed: the same control of the item after it gets the focus, or of the last. `selector` chooses another control. */
+export function passFocusFrom(item: Element, selector?: string): void {
   const { activeElement } = document;
   if (activeElement === null || !item.contains(activeElement)) return;
   const controls = [item.nextElementSibling, item.previousElementSibling].flatMap(
-    (other) => other?.querySelector<HTMLElement>(activeElement.localName) ?? [],
+    (other) => other?.querySelector<HTMLElement>(selector ?? activeElement.localName) ?? [],
   );
   (controls[0] ?? item.parentElement)?.focus();
 }

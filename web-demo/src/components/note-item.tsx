@@ -58,7 +58,7 @@ export const NoteItem = memo(function NoteItem({ note, open, visitors, flat, dis
         disabled={disabled}
         onClick={(event) => {
           if (isRepeatedClick(event)) return;
-          passFocusFrom(event.currentTarget.parentElement!);
+          passFocusFrom(event.currentTarget.parentElement!, "a");
           onRemove(note);
         }}
       >
