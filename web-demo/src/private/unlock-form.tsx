@@ -16,6 +16,7 @@ import { createVault, lockedNotebooks, privateScopeOf, unlockVault } from "./key
 const PASSPHRASE_LENGTH_MIN = 8;
 /** Among several notebooks, the form preselects the one in the address, or else the one that this browser opened last. */
 const LAST_SCOPE = "last-private-notebook";
+const NOT_HERE = "This device does not have the linked notebook. Check the link and your connection.";
 
 /** Asks for the passphrase of a private notebook, or creates one. */
 export function UnlockForm({
@@ -42,13 +43,13 @@ export function UnlockForm({
   const chosen = [picked, linked, asString(recall(LAST_SCOPE)), ...choices.keys()].find(
     (scope) => scope && choices.has(scope),
   );
+  if (problem === NOT_HERE && notebooks.some(({ scope }) => scope === chosen)) setProblem("");
 
   const submit = async (fields: FormData): Promise<void> => {
     const passphrase = asString(fields.get("passphrase"));
     if (creates && passphrase !== fields.get("repeated")) return setProblem("The two passphrases differ.");
     const candidates = notebooks.filter(({ scope }) => scope === chosen);
-    if (!creates && candidates.length === 0)
-      return setProblem("This device does not have the linked notebook. Check the link and your connection.");
+    if (!creates && candidates.length === 0) return setProblem(NOT_HERE);
     // Dates hardly tell notebooks apart, so the passphrase may choose. A link must not lead into another notebook.
     if (chosen !== linked) candidates.push(...notebooks.filter(({ scope }) => scope !== chosen));
     setProblem("");
