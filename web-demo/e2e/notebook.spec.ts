@@ -28,5 +28,5 @@ test("a key changes nothing in the list but what it says of that note", async ()
   const after = notebook.notes();
   expect(after.filter((note) => !before.includes(note)).map(({ id }) => id)).toEqual([ids[0]]);
   expect(after.find(({ id }) => id === ids[0])!.excerpt).toMatch(/^xword/);
-  await notebook.close();
+  for (const opened of [...docs, notebook.workspace, notebook.doc]) await opened.close();
 });

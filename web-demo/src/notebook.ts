@@ -178,11 +178,6 @@ export class Notebook {
     });
   }
 
-  async close(): Promise<void> {
-    await this.#documents.close();
-    await Promise.all([this.workspace.close(), this.doc.close()]);
-  }
-
   #readList(): void {
     for (const [id, entry] of Object.entries(this.doc.map("notes").toJSON())) this.#entries.set(id, entry);
     this.#rows = this.tree.rows();

@@ -29,11 +29,6 @@ export class OpenNotes {
     return this.#entries.get(id)?.opened?.doc ?? null;
   }
 
-  async close(): Promise<void> {
-    await Promise.allSettled([...this.#entries.values()].map(({ opening }) => opening));
-    await Promise.all([...this.#entries.keys()].map((id) => this.#close(id)));
-  }
-
   #add(id: string): Entry {
     const entry: Entry = { opening: this.open(id) };
     entry.opening.then(
@@ -50,14 +45,10 @@ export class OpenNotes {
   #closeOldest(): void {
     for (const [id, { opened }] of [...this.#entries].slice(0, -OPEN_MAX)) {
       // Until a note is stored, memory may hold its only copy.
-      if (opened?.doc.status.saved.local) this.#close(id).catch(reportError);
+      if (!opened?.doc.status.saved.local) continue;
+      this.#entries.delete(id);
+      opened.detach();
+      opened.doc.close().catch(reportError);
     }
-  }
-
-  async #close(id: string): Promise<void> {
-    const opened = this.#entries.get(id)?.opened;
-    this.#entries.delete(id);
-    opened?.detach();
-    await opened?.doc.close();
   }
 }
