@@ -429,21 +429,29 @@ describe("work that stays in the document", () => {
     expect([await ben.refused(), ben.status.unsaved, ben.toJSON()]).toEqual([[], 0, ada.toJSON()]);
   });
 
-  test("of a closed document can be dropped after access is lost, and the workspace then syncs", async () => {
-    const [ada, other] = [await issue(), await issue()];
-    const options = device("ben", stored());
-    const all = await issues(options);
-    await all.read(ada.name);
-    all.offline(true);
-    await all.update([ada.name], (doc) => doc.text("body").insert(0, "Unsent"));
-    all.setToken(tokenOf("ben", "write", { docs: [{ name: other.name, right: "write" }] }));
-    all.offline(false);
-    const entry = await onlyEntry(all);
-    expect(entry).toMatchObject({ name: ada.name, code: "FORBIDDEN", applied: true });
-    await entry.drop();
-    await all.synced();
-    expect([await all.refused(), all.status.refused, await unsent(options)]).toEqual([[], [], []]);
-  });
+  test.each(["dropped", "uploaded"])(
+    "of a closed document leaves the list when it is %s after a loss of access",
+    async (end) => {
+      const [ada, other] = [await issue(), await issue()];
+      const options = device("ben", stored());
+      const all = await issues(options);
+      await all.read(ada.name);
+      all.offline(true);
+      await all.update([ada.name], (doc) => doc.text("body").insert(0, "Unsent"));
+      all.setToken(tokenOf("ben", "write", { docs: [{ name: other.name, right: "write" }] }));
+      all.offline(false);
+      const entry = await onlyEntry(all);
+      expect(entry).toMatchObject({ name: ada.name, code: "FORBIDDEN", applied: true });
+      let listed: readonly Refused[] = [];
+      onTestFinished(onRefused(all, (entries) => (listed = entries)));
+      await expect.poll(() => listed).toHaveLength(1);
+      if (end === "dropped") await entry.drop();
+      else all.setToken(tokenOf("ben"));
+      await expect.poll(() => listed).toEqual([]);
+      await all.synced();
+      expect([await all.refused(), all.status.refused, await unsent(options)]).toEqual([[], [], []]);
+    },
+  );
 
   test.each([
     ["QUOTA_BYTES", "issues/small/", 30_000],
@@ -506,6 +514,24 @@ describe("work that stays in the document", () => {
     await (await onlyEntry(ben)).drop();
     await ben.saved("relay");
     expect(await unsent(options)).toEqual([]);
+  });
+
+  test("leaves the list when a later session uploads it", async () => {
+    const [ada, options] = [await issue(), device("ben", stored())];
+    const first = await opened(ada.name, { ...options, token: tokenOf("ben", "read") });
+    first.text("body").insert(0, "Patient");
+    await onlyEntry(first);
+    await first.close();
+    let signIn!: (token: string) => void;
+    const token = new Promise<string>((resolve) => {
+      signIn = resolve;
+    });
+    const ben = await opened(ada.name, { ...options, token: () => token });
+    let listed: readonly Refused[] = [];
+    onTestFinished(onRefused(ben, (entries) => (listed = entries)));
+    await expect.poll(() => listed).toHaveLength(1);
+    signIn(tokenOf("ben"));
+    await expect.poll(() => listed).toEqual([]);
   });
 
   test("leaves the list once the relay accepts it", async () => {
