@@ -280,15 +280,17 @@ test("a revocation holds back a guest's offline edits, until a new grant or unti
     await expect(gil.status).toHaveText("1 refused");
   };
 
+  const refusal = gil.page.getByRole("group", { name: "Refused edits" });
   await typeDuringRevocation("Forty metres.", " now");
+  await expect(refusal).toBeVisible();
   expect(await ada.text()).toBe("");
   await sharing.selectOption("Can edit");
   await expect.poll(() => ada.text()).toBe("Forty metres.");
   await expect(gil.status).toHaveText("Synced");
   await expect(ada.title).toHaveValue("Order new ropes now");
+  await expect(refusal).toHaveCount(0);
 
   await typeDuringRevocation(" Or fifty.", " or never");
-  const refusal = gil.page.getByRole("group", { name: "Refused edits" });
   await expect(refusal).toContainText("Added “Or fifty.”");
   await expect(refusal).toContainText("Added “or never” to the title");
   await expect(refusal).toContainText("You may no longer edit this issue. Ask a member to share it with you.");
@@ -346,11 +348,16 @@ test("the bot labels a crash, and the history names each author and restores a v
   await ben.typeInTitle("End", " rarely");
   await ben.type("Cannot reproduce.");
   await expect.poll(() => ada.text()).toBe("Cannot reproduce.");
-  await ben.panel.getByText("History").click();
+  const summary = ben.panel.getByText("History", { exact: true });
+  await ben.offlineSwitch.check();
+  await summary.click();
+  await expect(ben.panel).toContainText("The history loads when you are online.");
+  await ben.offlineSwitch.uncheck();
   await expect(ben.panel.getByRole("listitem").first()).toContainText(/^Ben.*Added “Cannot reproduce\.”/);
   await expect(ben.panel.getByRole("listitem").first()).toContainText("Added “rarely” to the title");
 
-  await ben.panel.getByRole("button", { name: "Restore" }).first().click();
+  await ben.panel.getByRole("button", { name: "Restore" }).first().press("Enter");
+  await expect(summary).toBeFocused();
   await expect(ada.card("The kiosk crashes").locator(".label")).toHaveText(["bug"]);
   await expect.poll(() => ada.text()).toBe("");
   await expect(ada.title).toHaveValue("The kiosk crashes");

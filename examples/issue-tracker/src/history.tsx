@@ -1,11 +1,13 @@
 /** The versions that the relay keeps of an issue. */
 import type { Doc } from "driftwood-sync";
 import { history, type Version, type VersionChange } from "driftwood-sync/history";
-import { type ReactNode, useState } from "react";
+import { useWorkspaceStatus } from "driftwood-sync/react";
+import { type ReactNode, useEffect, useRef, useState } from "react";
 import type { Issue } from "../shared/issue.ts";
 import { nameOf } from "../shared/users.ts";
 import { describe } from "./changes.ts";
 import { showError } from "./errors.tsx";
+import { documents } from "./store.ts";
 
 const SHOWN = 10;
 
@@ -41,22 +43,32 @@ function joinTyping(changes: readonly VersionChange[]): VersionChange[] {
 
 export function History({ doc, isEditable }: { doc: Doc<Issue>; isEditable: boolean }): ReactNode {
   const [entries, setEntries] = useState<Entry[]>();
-  const refresh = (): Promise<void> => load(doc).then(setEntries, showError);
+  const [isOpen, setOpen] = useState(false);
+  const isOnline = useWorkspaceStatus(documents).state === "online";
+  const summary = useRef<HTMLElement>(null);
+  useEffect(() => {
+    if (isOpen && isOnline) load(doc).then(setEntries, showError);
+  }, [doc, isOpen, isOnline]);
 
   async function restore({ id }: Version): Promise<void> {
+    // The pressed button may leave the list.
+    summary.current?.focus();
     // The list shows only these two containers, so everything else stays as it is.
     await history(doc).restore(id, { only: [doc.map("meta"), doc.text("description")] });
     await doc.saved("relay");
-    await refresh();
+    setEntries(await load(doc));
   }
 
   return (
-    <details onToggle={({ currentTarget }) => void (currentTarget.open && refresh())}>
-      <summary>History</summary>
+    <details onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
+      <summary ref={summary}>History</summary>
+      {!isOnline && <p className="hint">The history loads when you are online.</p>}
       <ol aria-label="Versions">
         {entries?.map((entry, index) => (
           <li key={entry.id}>
-            {index > 0 && isEditable && <button onClick={() => void restore(entry).catch(showError)}>Restore</button>}
+            {index > 0 && isEditable && isOnline && (
+              <button onClick={() => void restore(entry).catch(showError)}>Restore</button>
+            )}
             <strong>{entry.users.map(nameOf).join(", ")}</strong>{" "}
             <small>{new Date(entry.time).toLocaleString([], { dateStyle: "medium", timeStyle: "short" })}</small>
             {[...new Set(entry.changes)].map((change) => (
