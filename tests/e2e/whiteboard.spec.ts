@@ -128,6 +128,9 @@ test("a label follows its shape and outlives it, and an open text editor follows
   await ada.drag([325, 150], [325, 350]);
   await ben.page.mouse.click(325, 150);
   await ben.write("Ferry");
+  await ben.undo.click();
+  await expect(ben.undo).toBeDisabled();
+  await ben.redo.click();
   await ben.setOffline(false);
   await expectShapes([ada, ben], [{ y: 350 }, { text: "Ferry", y: 387.5 }]);
 
@@ -145,6 +148,10 @@ test("a label follows its shape and outlives it, and an open text editor follows
   await ada.openEditor();
   await ben.page.keyboard.press("Delete");
   await expect(ada.editor).toHaveCount(0);
+  await expect(ada.page.locator(".Toast")).toContainText("Another user deleted the text");
+  // As shortcuts, these keys would add an ellipse.
+  await ada.page.keyboard.type("o\n");
+  await ada.page.keyboard.press("Escape");
   await ada.draw([600, 150]);
   await expectShapes([ada, ben], [{ type: "rectangle", x: 600 }]);
 });
@@ -153,9 +160,19 @@ test("two users' typing in one label merges, offline and in open editors", async
   const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
   await Promise.all([ada.loadFont(), ben.loadFont()]);
   await ada.draw([300, 150]);
-  await ada.write("Tent");
-  await expectShapes([ben], [{}, { text: "Tent" }]);
-  await ben.page.keyboard.press("n");
+  await expectShapes([ben], [{}]);
+
+  // Both give the shape its first label, Ada with Enter and Ben with a double click.
+  await ada.openEditor();
+  await ben.page.mouse.dblclick(350, 200);
+  await expect(ben.editor).toBeFocused();
+  await ada.page.keyboard.type("nt");
+  await expect(ben.editor).toHaveValue("nt");
+  await ben.page.keyboard.type("Te");
+  await expect(ada.editor).toHaveValue("Tent");
+  for (const { editor } of [ada, ben]) await editor.press("Escape");
+  await expectShapes([ada, ben], [{}, { text: "Tent" }]);
+
   await Promise.all([ada.setOffline(true), ben.setOffline(true)]);
   await Promise.all([ada.write("Green Tent"), ben.write("Tent for four")]);
   await Promise.all([ada.setOffline(false), ben.setOffline(false)]);
@@ -168,6 +185,30 @@ test("two users' typing in one label merges, offline and in open editors", async
   await expect(ada.editor).toHaveValue("A Green Tent for four");
   await ada.page.keyboard.type("!");
   await expect(ben.editor).toHaveValue("A Green Tent for four!");
+
+  // Ada's edits on both sides of Ben's caret arrive together.
+  await ada.setOffline(true);
+  await ada.editor.fill("1: A Green Tent for four!!");
+  await ada.setOffline(false);
+  await expect(ben.editor).toHaveValue("1: A Green Tent for four!!");
+  await ben.page.keyboard.type("Big ");
+  await expect(ada.editor).toHaveValue("1: A Big Green Tent for four!!");
+
+  // Both remove the label, and write a new one offline.
+  await ada.editor.fill("");
+  await ada.editor.press("Escape");
+  await expect(ben.editor).toHaveCount(0);
+  await ben.page.keyboard.press("Escape");
+  await expectShapes([ada, ben], [{}]);
+  for (const device of [ada, ben]) {
+    await device.setOffline(true);
+    await device.page.keyboard.press("n");
+    await device.write(device === ada ? "Up" : "Go");
+  }
+  await Promise.all([ada.setOffline(false), ben.setOffline(false)]);
+  await expect.poll(async () => (await ada.shapes())[1]?.text).toMatch(/^(UpGo|GoUp)$/);
+  await expectShapes([ben], await ada.shapes());
+  expect(await ben.records("shapes")).toHaveLength(2);
 });
 
 test("the board works with the keyboard alone, fits a phone and passes axe", { tag: "@full" }, async ({ join }) => {

@@ -1,6 +1,7 @@
 /** Keys that add and select shapes, for which Excalidraw needs a pointer. Its own keys then move, label, connect and delete them. */
 import { convertToExcalidrawElements } from "@excalidraw/excalidraw";
 import type { ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
+import { TEXT_DELETED } from "./words.ts";
 
 export const KEYS_HINT = "R, D or O and then Enter adds a shape. N selects the next one.";
 const SIZE = 100;
@@ -30,13 +31,20 @@ export function bindKeyboard(api: ExcalidrawImperativeAPI): () => void {
     api.scrollToContent(next);
   }
 
+  /** The user may still be typing into a text that is gone. Those keys must not act as shortcuts. */
+  const isInterrupted = (): boolean => api.getAppState().toast?.message === TEXT_DELETED;
+  const stopWatching = api.onPointerDown(() => isInterrupted() && api.setToast(null));
+
   function onKeyDown(event: KeyboardEvent): void {
     const isInControl = (event.target as Element).closest(
       "textarea, input:not([type=radio]), button, a, [role=dialog]",
     );
     if (isInControl || event.ctrlKey || event.metaKey || event.altKey) return;
     const { type } = api.getAppState().activeTool;
-    if (event.key === "Enter" && (type === "rectangle" || type === "diamond" || type === "ellipse")) addShape(type);
+    if (isInterrupted() && event.key !== "Tab") {
+      if (event.key === "Escape") api.setToast(null);
+    } else if (event.key === "Enter" && (type === "rectangle" || type === "diamond" || type === "ellipse"))
+      addShape(type);
     else if (event.key.toLowerCase() === "n") selectNext(event.shiftKey ? -1 : 1);
     else return;
     event.preventDefault();
@@ -44,5 +52,8 @@ export function bindKeyboard(api: ExcalidrawImperativeAPI): () => void {
   }
 
   addEventListener("keydown", onKeyDown, { capture: true });
-  return () => removeEventListener("keydown", onKeyDown, { capture: true });
+  return () => {
+    stopWatching();
+    removeEventListener("keydown", onKeyDown, { capture: true });
+  };
 }

@@ -2,9 +2,9 @@
 import { bumpVersion, isInvisiblySmallElement } from "@excalidraw/excalidraw";
 import type { ExcalidrawElement, OrderedExcalidrawElement } from "@excalidraw/excalidraw/element/types";
 import type { ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
-import type { Unsubscribe } from "driftwood-sync";
+import type { ObservedChange, Unsubscribe } from "driftwood-sync";
 import { type BoardDoc, type Shape, toElements, toShape } from "./model.ts";
-import { fitText, labelId, placeLabel, refreshEditor } from "./text.ts";
+import { deriveLabelId, fitText, labelId, placeLabel, refreshEditor } from "./text.ts";
 
 /** Marks this binding's transactions, which the scene already shows. */
 const TAG = Symbol("scene");
@@ -62,7 +62,7 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
   const read = (id: string) => toElements(id, shapes.map(id).toJSON()).at(0);
 
   /** Reads these shapes and their labels into the scene. The other elements keep their identity, and so their cached drawings. */
-  function show(ids: Set<string>): void {
+  function show(ids: Set<string>, changes: readonly ObservedChange[] = []): void {
     // Excalidraw reports an edit only after it has rendered, so the last frame of a drag may be unsaved.
     save({ undo: true });
     const scene = new Map(
@@ -90,15 +90,19 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
       }
     }
     api.updateScene({ elements: [...scene.values()].sort(byStackingOrder) });
-    refreshEditor(api);
+    refreshEditor(api, changes);
     // Shapes that were created concurrently can have the same index. Excalidraw has now renumbered them, which is not the user's edit.
     save({ undo: false });
   }
 
   show(new Set(shapes.keys()));
-  const stopSaving = api.onChange(() => save({ undo: true }));
+  const stopSaving = api.onChange(() => {
+    save({ undo: true });
+    // React is still rendering, and the editor cannot be closed until it has finished.
+    queueMicrotask(() => deriveLabelId(api, (id) => synced.has(id)));
+  });
   const stopShowing = shapes.observe(({ tag, changes }) => {
-    if (tag !== TAG) show(new Set(changes.map(({ path }) => String(path[0]))));
+    if (tag !== TAG) show(new Set(changes.map(({ path }) => String(path[0]))), changes);
   });
   return () => {
     stopSaving();

@@ -1,7 +1,10 @@
 /** Derives each text's lines and each label's place, and keeps Excalidraw's text editor equal to the scene. */
-import { restoreElements } from "@excalidraw/excalidraw";
+import { newElementWith, restoreElements } from "@excalidraw/excalidraw";
 import type { ExcalidrawElement, ExcalidrawTextElement, Ordered } from "@excalidraw/excalidraw/element/types";
 import type { ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
+import type { ObservedChange } from "driftwood-sync";
+import { flushSync } from "react-dom";
+import { TEXT_DELETED } from "./words.ts";
 
 const PADDING = 5;
 /** The share of the free space that lies before a label. */
@@ -50,25 +53,49 @@ function place(type: string, start: number, shapeSize: number, labelSize: number
   return start + (PADDING + inset) + (room - 2 * PADDING - labelSize) * (ALIGNMENT[alignment] ?? 0.5);
 }
 
-/** The text editor reads its text once, and writes it back when it closes. Excalidraw has no API for the editor, so this uses its `textarea`. */
-export function refreshEditor(api: ExcalidrawImperativeAPI): void {
+/** Excalidraw has no API for its text editor, so this file uses the editor's `textarea` and keys. */
+const EDITOR = "textarea.excalidraw-wysiwyg";
+
+function press(selector: string, key: string): void {
+  document.querySelector(selector)?.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: key === "Enter" }));
+}
+
+/** Reopens a new label under an ID derived from its shape's. Users who label one shape concurrently then share one record. */
+export function deriveLabelId(api: ExcalidrawImperativeAPI, isStored: (id: string) => boolean): void {
+  const draft = api.getAppState().editingTextElement;
+  if (draft?.type !== "text" || !draft.containerId || draft.id.startsWith(draft.containerId) || isStored(draft.id))
+    return;
+  let id = `${draft.containerId}-label`;
+  // A label that was unbound from the shape keeps its ID.
+  while (isStored(id)) id += "+";
+  press(EDITOR, "Escape");
+  const elements = api.getSceneElements().flatMap((element) => {
+    if (element.id !== draft.containerId) return [element];
+    const boundElements = [...(element.boundElements ?? []), { type: "text" as const, id }];
+    return [newElementWith<ExcalidrawElement>(element, { boundElements }), { ...draft, id }];
+  });
+  const selectedElementIds = { [draft.containerId]: true } as const;
+  flushSync(() => api.updateScene({ elements, appState: { selectedElementIds } }));
+  press(".excalidraw", "Enter");
+}
+
+/** The text editor reads its text once, and writes it back when it closes. */
+export function refreshEditor(api: ExcalidrawImperativeAPI, changes: readonly ObservedChange[]): void {
   const id = api.getAppState().editingTextElement?.id;
-  const editor = document.querySelector<HTMLTextAreaElement>("textarea.excalidraw-wysiwyg");
+  const editor = document.querySelector<HTMLTextAreaElement>(EDITOR);
   if (!id || !editor) return;
   const element = api.getSceneElements().find((element) => element.id === id);
   if (element?.type !== "text") {
     // Escape removes the editor. Excalidraw does not reset its own state if the text is gone.
-    editor.dispatchEvent(new KeyboardEvent("keydown", { key: "Escape" }));
+    press(EDITOR, "Escape");
     api.updateScene({ appState: { editingTextElement: null, newElement: null } });
+    api.setToast({ message: TEXT_DELETED, closable: true, duration: Infinity });
   } else if (editor.value !== element.originalText) {
-    const { value, selectionStart, selectionEnd } = editor;
-    const text = element.originalText;
-    let same = 0;
-    while (same < value.length && value[same] === text[same]) same++;
-    // A caret behind the remote edit moves with its text.
-    const follow = (offset: number): number =>
-      offset <= same ? offset : Math.max(same, offset + text.length - value.length);
-    editor.value = text;
-    editor.setSelectionRange(follow(selectionStart), follow(selectionEnd));
+    const edits = changes.filter((change) => change.type === "text").filter(({ path }) => path[0] === id);
+    const follow = (offset: number, { at, deleted, inserted }: (typeof edits)[number]): number =>
+      offset <= at ? offset : Math.max(at, offset - deleted) + inserted.length;
+    const { selectionStart, selectionEnd } = editor;
+    editor.value = element.originalText;
+    editor.setSelectionRange(edits.reduce(follow, selectionStart), edits.reduce(follow, selectionEnd));
   }
 }

@@ -30,7 +30,8 @@ export function bindUndo(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubscri
   }
   addEventListener("pointerdown", startStep, options);
   addEventListener("drop", startStep, options);
-  addEventListener("keydown", (event) => event.repeat || isInGesture() || startStep(), options);
+  // The untrusted keys are those with which text.ts reopens a label.
+  addEventListener("keydown", (event) => event.repeat || !event.isTrusted || isInGesture() || startStep(), options);
 
   return () => {
     listening.abort();

@@ -2,6 +2,7 @@
 const PICTURE = "A picture could not be loaded. Reload the page, or add the picture again.";
 const FULL = "This board is full. Delete some shapes or pictures.";
 const OUTDATED = "This version of the app is out of date. Reload the page.";
+export const TEXT_DELETED = "Another user deleted the text that you were editing. Press Escape to continue.";
 
 const WORDS: Record<string, string> = {
   ATTACHMENT_MISSING: PICTURE,
