@@ -106,6 +106,8 @@ for (const storage of ["indexeddb", "memory"]) {
     else await tab.close();
 
     await open(tab, "note", { ...team.second, storage });
+    await offline(tab, false);
+    await tab.synced();
     expect(await saved(tab)).toBe("saved");
     expect(await read(tab, ref, { wait: false })).toBe("ATTACHMENT_MISSING");
     expect([await tab.call("unsent", team.first), await tab.call("unsent", team.second)]).toEqual([["note"], []]);
@@ -231,6 +233,8 @@ test("another tab resumes a large upload, and a token for another document repor
   );
   const ref = await attach(tab, "x", 17 * MIB);
   await expect.poll(() => tab.status()).toMatchObject({ state: "offline" });
+  // This ends the switch, which would hold the other tab back too.
+  await tab.reload();
 
   const sibling = await newTab(tab);
   const offsets: string[] = [];

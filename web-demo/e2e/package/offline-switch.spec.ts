@@ -1,4 +1,5 @@
 /** `offline(true)` holds back the edits of all tabs, because each tab would upload those of the others. */
+import { inFirefox } from "../support/browser";
 import { crash, expect, onRelay, type Tab, test } from "./fixtures";
 
 const switchOf = (tab: Tab) => tab.run(() => [doc.status.switchedOff, doc.status.state]);
@@ -32,6 +33,7 @@ test("edits stay on the device until any of its tabs switches on", async ({ tab,
 });
 
 test("the switch ends with the tab that set it", async ({ tab, newTab, relay }) => {
+  test.skip(inFirefox, "it crashes a tab through Chromium's DevTools protocol");
   const [options, sibling] = [{ relay: relay.url }, await newTab(tab)];
   for (const it of [tab, sibling]) await it.open("note", options);
   await tab.run(() => doc.offline(true));

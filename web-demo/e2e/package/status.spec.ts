@@ -29,7 +29,8 @@ test("a tab does not count another user's changes as unsent when its sibling pas
   const [writer, first] = [await newTab(), await newTab()];
   const second = await newTab(first);
   for (const tab of [writer, first, second]) {
-    await tab.open("note", { relay: relay.url });
+    // With an address of its own, the second tab goes offline alone.
+    await tab.open("note", { relay: tab === second ? relay.url.replace("127.0.0.1", "localhost") : relay.url });
     await tab.synced();
   }
   await second.run(() => {

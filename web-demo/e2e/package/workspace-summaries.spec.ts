@@ -45,6 +45,8 @@ test("a summary follows a change that is stored after a background upload has cl
   // A small upload would travel in a batch, which opens no document.
   await tab.run(() => void doc.map("data").set("noise", crypto.getRandomValues(new Uint8Array(8_192))));
   await tab.close();
+  // This ends the switch, which would hold the uploader back too.
+  await tab.reload();
   await remote.open("notes/a", options);
   await remote.synced();
   await remote.run(() => doc.text("body").insert(0, "My ").saved("relay"));
