@@ -1,4 +1,4 @@
-/** `offline(true)` holds back the edits of all tabs, because each tab would upload those of the others. */
+/** `offline(true)` holds back the edits of all tabs, because any connected tab uploads the shared outbox. */
 import { inFirefox } from "../support/browser";
 import { crash, expect, onRelay, type Tab, test } from "./fixtures";
 

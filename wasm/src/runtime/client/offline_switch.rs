@@ -102,7 +102,7 @@ fn lock_name(prefix: &str) -> String {
     format!("{prefix}:{}", host::random_u64())
 }
 
-/// Returns the start of the names of those locks that stand in for an entry.
+/// Returns the name prefix of a lock that replaces an entry.
 fn unstored_prefix(key: &str) -> String {
     format!("{key}:unstored")
 }
