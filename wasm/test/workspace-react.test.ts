@@ -4,12 +4,14 @@ import { createRoot } from "react-dom/client";
 import { expect, test } from "vitest";
 
 import { open, type Workspace, workspace } from "driftwood-sync";
-import { useNames, useSummaries, useWorkspace, useWorkspaceStatus } from "driftwood-sync/react";
+import { useDeletedNames, useNames, useSummaries, useWorkspace, useWorkspaceStatus } from "driftwood-sync/react";
 
 type Notes = Workspace<{ title: string }, string | undefined>;
 
 function List({ notes }: { notes: Notes }): string {
-  return `${useWorkspaceStatus(notes).documents}: ${useNames(notes).join()} ${[...useSummaries(notes).values()].join()}`.trim();
+  const trash = useDeletedNames(notes).map((name) => `(${name})`);
+  const { documents } = useWorkspaceStatus(notes);
+  return [`${documents}:`, ...useNames(notes), ...useSummaries(notes).values(), ...trash].join(" ");
 }
 
 test("the hooks follow a workspace and close it on unmount", async () => {
@@ -31,6 +33,8 @@ test("the hooks follow a workspace and close it on unmount", async () => {
   await shows("1: notes/a Trip");
   await note.close();
   await notes?.delete("notes/a");
+  await shows("0: (notes/a)");
+  await notes?.delete("notes/a", { discard: true });
   await shows("0:");
   root.unmount();
   await expect(notes?.synced()).rejects.toMatchObject({ code: "CLOSED" });

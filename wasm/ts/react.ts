@@ -144,6 +144,11 @@ export function useNames(workspace: Pick<Workspace, "on" | "names">): readonly s
   return useWorkspaceValue(workspace, "change", () => workspace.names());
 }
 
+/** The sorted names of a workspace's deleted documents, for a trash view. Re-renders only when that list changes. */
+export function useDeletedNames(workspace: Pick<Workspace, "on" | "deletedNames">): readonly string[] {
+  return useWorkspaceValue(workspace, "change", () => workspace.deletedNames());
+}
+
 /** The summaries of a workspace's documents, by name. Re-renders only when the list or a summary changes. */
 export function useSummaries<T>(workspace: Pick<Workspace<unknown, T>, "on" | "summaries">): ReadonlyMap<string, T> {
   return useWorkspaceValue(workspace, "change", () => workspace.summaries());

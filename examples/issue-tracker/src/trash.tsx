@@ -1,5 +1,5 @@
 /** The deleted issues. A deleted document keeps its content and history, so any member can restore it. */
-import { useNames } from "driftwood-sync/react";
+import { useDeletedNames } from "driftwood-sync/react";
 import { type ReactNode, useEffect, useState } from "react";
 import { UNTITLED } from "../shared/issue.ts";
 import { showError } from "./errors.tsx";
@@ -7,9 +7,7 @@ import { documents } from "./store.ts";
 
 export function Trash(): ReactNode {
   const [isOpen, setOpen] = useState(false);
-  // Each deletion and each restore changes the list of names, and so renders this component again.
-  useNames(documents);
-  const names = documents.deletedNames();
+  const names = useDeletedNames(documents);
   return (
     <details className="trash" onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
       <summary id="trash">Trash</summary>

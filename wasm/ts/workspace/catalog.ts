@@ -27,6 +27,9 @@ export class Catalog {
   /** The names that are shown before the listing has them, each with its state in the listing. */
   readonly #early = new Map<string, string>();
   #names: readonly string[] | undefined;
+  #deletedNames: readonly string[] | undefined;
+  /** Whether {@link deletedNames} has changed since the last event. */
+  #hasTrashChanged = false;
   #summaries: ReadonlyMap<string, unknown> | undefined;
   /** The names whose summary in `#summaries` has been replaced by another. */
   readonly #replaced = new Set<string>();
@@ -40,6 +43,10 @@ export class Catalog {
 
   names(): readonly string[] {
     return (this.#names ??= Object.freeze([...this.live].sort()));
+  }
+
+  deletedNames(): readonly string[] {
+    return (this.#deletedNames ??= Object.freeze([...this.deleted].filter((name) => !this.discarded.has(name)).sort()));
   }
 
   summaries(): ReadonlyMap<string, unknown> {
@@ -64,6 +71,8 @@ export class Catalog {
   setEntry(name: string, state: string, change: string | undefined): void {
     if (this.hides(name)) return;
     this.#early.delete(name);
+    if ((state === "deleted") !== (this.deleted.has(name) && !this.discarded.has(name)))
+      [this.#deletedNames, this.#hasTrashChanged] = [undefined, true];
     if (state === "forbidden" || state === "purged") this.blocked.add(name);
     else this.blocked.delete(name);
     if (state === "discarded") this.discarded.add(name);
@@ -109,7 +118,7 @@ export class Catalog {
   }
 
   get hasChange(): boolean {
-    return this.#previous.size > 0;
+    return this.#previous.size > 0 || this.#hasTrashChanged;
   }
 
   takeChange(): WorkspaceChange | undefined {
@@ -122,7 +131,9 @@ export class Catalog {
       }
     }
     this.#previous.clear();
-    return Object.values(change).some((names) => names.length > 0) ? change : undefined;
+    const isNews = this.#hasTrashChanged || Object.values(change).some((names) => names.length > 0);
+    this.#hasTrashChanged = false;
+    return isNews ? change : undefined;
   }
 
   clear(): void {

@@ -29,7 +29,7 @@ export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<
   readonly summaryVersion?: string | number;
 }
 
-/** The documents that changed since the previous event. */
+/** The documents that changed since the previous event. All four arrays are empty if only {@link Workspace.deletedNames} has changed. */
 export interface WorkspaceChange {
   /** Names that entered the list. If the content is still downloading, `changed` reports its arrival. */
   readonly created: readonly string[];
@@ -99,7 +99,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
   readonly status: WorkspaceStatus;
   /** The sorted names. Returns the same array until the list changes. */
   names(): readonly string[];
-  /** The sorted names of the deleted documents, which {@link restore} can bring back. Discarded and expired ones are not among them. */
+  /** The sorted names of the deleted documents, which {@link restore} can bring back. Discarded and expired ones are not among them. Returns the same array until it changes. */
   deletedNames(): readonly string[];
   has(name: string): boolean;
   /** The summaries of the listed documents that are on this device, including this tab's latest edits. Returns the same map until one changes. */

@@ -333,7 +333,7 @@ function facade<S, T>(
       return publisher.currentStatus;
     },
     names: () => catalog.names(),
-    deletedNames: () => [...catalog.deleted].filter((name) => !catalog.discarded.has(name)).sort(),
+    deletedNames: () => catalog.deletedNames(),
     has: (name) => catalog.live.has(name),
     summaries: () => publisher.currentCatalog.summaries() as ReadonlyMap<string, T>,
     revision: (name) => catalog.copies.get(name)?.revision.toString(36),
