@@ -6,7 +6,11 @@ import type { ClientInfo, LateReferences, RawClient, RawWorkspace, RowKey, Setup
 
 export interface AttachmentHooks {
   forDocument?: (host: Host) => DocumentAttachments;
-  forWorkspace?: (raw: RawWorkspace, keepsFiles: boolean, host: WorkspaceHost) => WorkspaceAttachments;
+  forWorkspace?: (
+    raw: RawWorkspace,
+    keepsFiles: (document: string) => boolean,
+    host: WorkspaceHost,
+  ) => WorkspaceAttachments;
   /** A client can reach a relay, or has found that the relay has lost data. */
   upload?: (client: RawClient, hasLostData: boolean, late?: LateReferences) => void;
   /** The documents with unsent attachments in memory. The WebAssembly module lists and removes the stored ones. */

@@ -250,6 +250,8 @@ export interface WorkspaceSink {
   closing(copy: CopyInfo, isDraft: boolean): void;
   /** The following are the methods of `Index` in the driver. */
   update(names: string[] | undefined): Promise<void>;
+  /** `fields` is a list of JSON values: an object, 0 for a document without fields, or `null` while they are unknown. Resolves to 1 for each kept document. */
+  choose(names: string[], fields: string): Promise<Uint8Array>;
   storeDownloads(): Promise<boolean>;
   storeCaches(withListing: boolean): Promise<void>;
   /** 0 withdraws, 1 waits for the lock, 2 steals it. */
@@ -276,6 +278,8 @@ export interface RawWorkspaceStatus extends Pick<Status, "state" | "switchedOff"
   /** Whether a relay is connected and its listing is current. */
   readonly listed: boolean;
   readonly loaded: boolean;
+  /** Whether each listed document has had its row or its copy. */
+  readonly filled: boolean;
   readonly leader: boolean;
   /** The number of documents that this tab or the leader has yet to download. */
   readonly pending: number;
@@ -335,6 +339,9 @@ export class RawWorkspace {
   downloadDocuments(): Promise<void>;
   start(): void;
   emitEntries(all: boolean): void;
+  setPartial(hasRows: boolean, cacheBytes: number | undefined): void;
+  selection(): string | undefined;
+  updateRows(): Promise<void>;
   runLoop(keepsAll: boolean): void;
   onLock(isHeld: boolean): void;
   wake(): void;

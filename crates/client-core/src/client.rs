@@ -9,8 +9,8 @@ use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::Cipher;
 use driftwood_sync::{
     ChangeKind, Config, DocumentName, DocumentUpdate, DocumentUpload, ErrorCode, Event,
-    FetchedDocument, Input, Keep, KeyUse, Level, LinkId, Liveness, Node, ProtocolError, Right,
-    Scope, Time, WorkspaceChange, WorkspaceEntry,
+    FetchedDocument, Input, Interest, KeyUse, Level, LinkId, Listing, Liveness, Node,
+    ProtocolError, Right, Scope, Time, WorkspaceChange, WorkspaceEntry,
 };
 
 use crate::clock::ClockCheck;
@@ -824,17 +824,22 @@ impl Core {
 
 /// Workspaces.
 impl Core {
-    /// Subscribes to the documents under a prefix; see [`Node::open_workspace`]. A later call changes `keep` and `is_leading`.
+    /// Subscribes to the documents under a prefix; see [`Node::open_workspace`]. A later call changes `interest` and `is_leading`.
     /// Of several tabs that share a database, only the leading one updates the local copies.
     pub fn open_workspace(
         &mut self,
         prefix: &str,
-        keep: Keep,
+        interest: Interest,
         is_leading: bool,
-        listing: (Vec<WorkspaceEntry>, Vec<u8>),
+        listing: Listing,
     ) {
         self.workspaces
-            .open(&mut self.session, prefix, keep, is_leading, listing);
+            .open(&mut self.session, prefix, interest, is_leading, listing);
+    }
+
+    /// See [`Node::keep_workspace_documents`].
+    pub(crate) fn keep_documents(&mut self, prefix: &str, choices: Vec<(DocumentName, bool)>) {
+        (self.session).call(Call::KeepDocuments(prefix.into(), choices));
     }
 
     /// Ends a subscription and its downloads.

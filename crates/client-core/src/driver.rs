@@ -90,8 +90,10 @@ pub use self::setup::{Login, Setup, fingerprint};
 pub use self::tasks::Tasks;
 use self::timers::Timers;
 pub use self::verification::Verdict;
+pub(crate) use self::workspace::part_of;
 pub use self::workspace::{
-    Backlog, Download, DownloadResult, Editor, LoadDraft, SyncState, SyncWait, Task, Workspace,
+    Backlog, Download, DownloadResult, Editor, LoadDraft, Partial, SyncState, SyncWait, Task,
+    Workspace,
 };
 pub use crate::account::Owner;
 use crate::activity::Activity;

@@ -17,8 +17,8 @@ use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::encryption::Cipher;
 use driftwood_sync::{
-    Config, DocumentName, DocumentUpload, ErrorCode, Event, Input, Keep, LinkId, LinkKind,
-    Liveness, Node, Output, Time, WorkspaceEntry,
+    Config, DocumentName, DocumentUpload, ErrorCode, Event, Input, Interest, LinkId, LinkKind,
+    Listing, Liveness, Node, Output, Time,
 };
 
 use self::deferral::Deferred;
@@ -34,7 +34,8 @@ use crate::status::Status;
 pub(crate) enum Call {
     Input(Input),
     RequestAck(DocumentName),
-    OpenWorkspace(Arc<str>, Keep, (Vec<WorkspaceEntry>, Vec<u8>)),
+    OpenWorkspace(Arc<str>, Interest, Listing),
+    KeepDocuments(Arc<str>, Vec<(DocumentName, bool)>),
     FetchUpdates(Arc<str>, bool),
     CloseWorkspace(Arc<str>),
     WorkspaceStored(DocumentName, VersionVector),
@@ -189,8 +190,11 @@ impl Session {
         match call {
             Call::Input(input) => keep(&mut node.handle(now, input)),
             Call::RequestAck(name) => keep(&mut node.request_ack(now, &name)),
-            Call::OpenWorkspace(prefix, kept, (entries, cursor)) => {
-                keep(&mut node.open_workspace(now, &prefix, kept, entries, cursor));
+            Call::OpenWorkspace(prefix, interest, stored) => {
+                keep(&mut node.open_workspace(now, &prefix, interest, stored));
+            }
+            Call::KeepDocuments(prefix, choices) => {
+                keep(&mut node.keep_workspace_documents(now, &prefix, &choices));
             }
             Call::FetchUpdates(prefix, fetches) => {
                 keep(&mut node.fetch_workspace_updates(now, &prefix, fetches));

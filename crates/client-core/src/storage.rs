@@ -23,6 +23,7 @@ pub mod copy;
 pub mod database;
 pub mod destination;
 pub mod downloads;
+mod eviction;
 mod fold;
 pub mod grants;
 pub mod inventory;

@@ -10,7 +10,8 @@ use std::mem::take;
 use std::sync::Arc;
 
 use driftwood_sync::{
-    DocumentName, DocumentState, DocumentUpdate, FetchedDocument, Keep, Node, WorkspaceEntry,
+    DocumentName, DocumentState, DocumentUpdate, FetchedDocument, Interest, Keep, Listing, Node,
+    WorkspaceEntry,
 };
 
 pub(crate) use self::deletion::discard_unread;
@@ -59,13 +60,13 @@ impl Workspaces {
         &mut self,
         session: &mut Session,
         prefix: &str,
-        keep: Keep,
+        interest: Interest,
         is_leading: bool,
-        listing: (Vec<WorkspaceEntry>, Vec<u8>),
+        listing: Listing,
     ) {
         let prefix = Arc::<str>::from(prefix);
         self.open.retain(|it| it.prefix != prefix);
-        session.call(Call::OpenWorkspace(Arc::clone(&prefix), keep, listing));
+        session.call(Call::OpenWorkspace(Arc::clone(&prefix), interest, listing));
         self.open.push(Workspace {
             prefix,
             is_leading,

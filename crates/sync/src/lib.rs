@@ -124,11 +124,13 @@ pub use protocol::output::{Frame, Level, Output};
 pub use protocol::shared;
 pub use protocol::wire::WireError;
 pub use protocol::workspace::{
-    DocumentLog, DocumentUpload, FETCH_DELTAS_MAX, ListingStatus, Summary, WorkspaceMessage,
+    DocumentLog, DocumentUpload, FETCH_DELTAS_MAX, ListingStatus, Rows, Summary, WorkspaceMessage,
 };
+pub use relay::listings::FieldSelector;
 pub use relay::recovery::RECOVERY_PERIOD;
 pub use relay::verdicts::{HeldWrite, Lineage, RuledNames, Verdict};
 pub use state::key_history::KeyUse;
 pub use state::liveness::Liveness;
 pub use workspace::entry::{ChangeKind, DocumentState, Keep, WorkspaceChange, WorkspaceEntry};
 pub use workspace::index::WorkspaceStatus;
+pub use workspace::subscription::{Interest, Listing};

@@ -46,7 +46,7 @@ use crate::relay::admission::{Admission, Arrival};
 use crate::relay::anchors::Anchors;
 use crate::relay::change_feed::Feed;
 use crate::relay::listing_access::PrefixAccess;
-use crate::relay::listings::Listings;
+use crate::relay::listings::{FieldSelector, Listings};
 use crate::relay::loans::Loans;
 use crate::relay::mismatches::Mismatches;
 use crate::relay::notice::Notices;
@@ -60,8 +60,9 @@ use crate::replication::{ack_requests, acks, catch_up, incoming, opens, presence
 use crate::state::context::Context;
 use crate::state::liveness::Liveness;
 use crate::workspace::Workspaces;
-use crate::workspace::entry::{Keep, WorkspaceChange, WorkspaceEntry};
+use crate::workspace::entry::{WorkspaceChange, WorkspaceEntry};
 use crate::workspace::index::WorkspaceStatus;
+use crate::workspace::subscription::{Interest, Listing};
 use crate::workspace::uploads::{self as outgoing, Uploads};
 
 /// A client or relay, with any number of documents and links.
@@ -629,6 +630,11 @@ impl Node {
         uplink::is_synced(&self.cx, document)
     }
 
+    /// Whether this client or a sibling tab has a document open.
+    pub fn is_in_use(&self, document: &DocumentName) -> bool {
+        self.cx.documents.by_name(document).is_some()
+    }
+
     /// Whether one of the connected relays has neither delivered nor refused an open document. That relay may have
     /// newer changes than the relays that have answered.
     pub fn awaits_download(&self, document: &DocumentName) -> bool {
@@ -665,23 +671,44 @@ impl Node {
         })
     }
 
-    /// Makes a client follow the documents whose names start with `prefix`. `entries` is the index that the I/O
-    /// layer has persisted, and `cursor` is the [cursor](Self::workspace_cursor) that it has persisted with them, or nothing.
-    /// If the workspace is already open, only `keep` and the entries of purged documents are applied.
+    /// Makes a client follow the documents whose names start with `prefix`. `stored` is the listing that the I/O
+    /// layer has persisted. If the workspace is already open, only `interest` and the entries of purged documents are applied.
     ///
     /// The I/O layer must then handle [`Event::Workspace`], [`Event::Fetched`] and [`Event::Refresh`].
     pub fn open_workspace(
         &mut self,
         now: Time,
         prefix: &str,
-        keep: Keep,
-        entries: Vec<WorkspaceEntry>,
-        cursor: Vec<u8>,
+        interest: Interest,
+        stored: Listing,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        self.workspaces
-            .open(&mut self.cx, prefix, keep, (entries, cursor));
+        (self.workspaces).open(&mut self.cx, prefix, interest, stored);
         self.finish_call()
+    }
+
+    /// Sets for some documents of a workspace whether they are *kept*, which [`Interest::downloads_kept`] downloads.
+    pub fn keep_workspace_documents(
+        &mut self,
+        now: Time,
+        prefix: &str,
+        choices: &[(DocumentName, bool)],
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if let Some(workspace) = self.workspaces.get_mut(prefix) {
+            workspace.set_kept(choices);
+        }
+        self.finish_call()
+    }
+
+    /// Whether a document is [kept](Self::keep_workspace_documents).
+    pub fn workspace_keeps(&self, prefix: &str, document: &DocumentName) -> bool {
+        (self.workspaces.get(prefix)).is_some_and(|it| it.index.is_kept(document))
+    }
+
+    /// The [selection](Listing::selection) that a workspace's fields follow.
+    pub fn workspace_selection(&self, prefix: &str) -> Option<&Arc<str>> {
+        self.workspaces.get(prefix)?.selection.as_ref()
     }
 
     /// Sets whether an open workspace also fetches small documents whose local copy is behind the relay's, instead of asking the
@@ -814,6 +841,11 @@ impl Node {
         self.workspaces.get(prefix)?.index.get(document)
     }
 
+    /// Whether [`Self::take_workspace_changes`] has any.
+    pub fn has_workspace_changes(&self, prefix: &str) -> bool {
+        (self.workspaces.get(prefix)).is_some_and(|it| it.index.has_changes())
+    }
+
     /// Takes the entries that have changed since the last call, one per name. The I/O layer persists them at its
     /// own pace; a lost update only causes extra traffic.
     pub fn take_workspace_changes(&mut self, prefix: &str) -> Vec<WorkspaceChange> {
@@ -879,6 +911,31 @@ impl Node {
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         self.listings.send_documents(&mut self.cx, link, documents);
+        self.listings.resume(&mut self.cx, &self.purges, link);
+        self.finish_call()
+    }
+
+    /// Sets which fields a relay lists for clients that ask for rows. The I/O layer must then answer [`Event::ReadFields`].
+    pub fn set_field_selector(
+        &mut self,
+        now: Time,
+        selector: Option<Arc<dyn FieldSelector>>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.listings.set_selector(&mut self.cx, selector);
+        self.finish_call()
+    }
+
+    /// Answers [`Event::ReadFields`] with each document's fields as a JSON object, in the requested order.
+    pub fn fields_read(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        ticket: u64,
+        fields: &[Option<Arc<str>>],
+    ) -> impl Iterator<Item = Output> + use<'_> {
+        self.cx.start_call(now);
+        (self.listings).send_rows(&mut self.cx, (link, ticket), fields);
         self.listings.resume(&mut self.cx, &self.purges, link);
         self.finish_call()
     }

@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod admission;
 pub(crate) mod anchors;
 pub(crate) mod anti_entropy;
+pub(crate) mod backlog;
 pub(crate) mod change_feed;
 pub(crate) mod clock;
 pub(crate) mod credits;

@@ -22,12 +22,12 @@ use crate::base::ids::{DocumentName, LinkId};
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::output::Output;
-use crate::protocol::workspace::{CURSOR_BYTES_MAX, Summary, WorkspaceMessage};
+use crate::protocol::workspace::{Summary, WorkspaceMessage};
 use crate::replication::uplink;
 use crate::state::context::Context;
 use crate::state::document::Document;
-use crate::workspace::entry::{DocumentState, Keep, WorkspaceEntry};
-use crate::workspace::subscription::Workspace;
+use crate::workspace::entry::{DocumentState, WorkspaceEntry};
+use crate::workspace::subscription::{Interest, Listing, Workspace};
 
 /// Whether a document's stored content precedes a deletion that is still being downloaded or stored.
 fn awaits_deletion(document: &Document) -> bool {
@@ -71,19 +71,16 @@ impl Workspaces {
         &mut self,
         cx: &mut Context,
         prefix: &str,
-        keep: Keep,
-        (entries, cursor): (Vec<WorkspaceEntry>, Vec<u8>),
+        interest: Interest,
+        stored: Listing,
     ) {
         if let Some(workspace) = self.get_mut(prefix) {
-            for entry in &entries {
+            for entry in &stored.entries {
                 workspace.recall_purge(cx, entry);
             }
-            return workspace.set_keep(keep);
+            return workspace.set_interest(interest);
         }
-        let mut workspace = Workspace::new(cx, prefix, keep, entries);
-        if cursor.len() <= CURSOR_BYTES_MAX {
-            workspace.cursor = cursor;
-        }
+        let mut workspace = Workspace::new(cx, prefix, interest, stored);
         for entry in workspace.index.entries() {
             if let Some(epoch) = entry.purge_epoch {
                 cx.purge_epochs.insert(entry.name().clone(), epoch);
@@ -211,6 +208,7 @@ impl Workspaces {
                 deltas,
                 cursor,
                 checksum,
+                rows,
                 ..
             } => {
                 for (name, summary) in &entries {
@@ -225,7 +223,7 @@ impl Workspaces {
                     }
                 }
                 let updates = workspace.updates_in(&entries, deltas);
-                workspace.on_listing(cx, status, &stale, &entries, (cursor, checksum));
+                workspace.on_listing(cx, status, &stale, (&entries, rows), (cursor, checksum));
                 workspace.start_updates(cx, updates);
             }
             WorkspaceMessage::Documents { documents, .. } => {

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use driftwood_client_core::driver::{self, Call, DownloadResult, State, SyncState, Task};
+use driftwood_client_core::driver::{self, Call, DownloadResult, Partial, State, SyncState, Task};
 use driftwood_client_core::storage::backend::{FENCED, Key};
 use driftwood_client_core::storage::changes::Changes;
 use driftwood_client_core::storage::layout::{self, HIDDEN_NAMES};
@@ -34,6 +34,7 @@ struct Status {
     refusal: Option<Failure>,
     listed: bool,
     loaded: bool,
+    filled: bool,
     leader: bool,
     pending: u32,
     persistent: bool,
@@ -67,6 +68,28 @@ pub struct RawWorkspace(pub(crate) Workspace);
 
 #[wasm_bindgen]
 impl RawWorkspace {
+    /// Makes the workspace hold only some of its documents. Call it before [`Self::load`].
+    #[allow(clippy::cast_sign_loss, reason = "the wrapper has checked it")]
+    #[wasm_bindgen(js_name = setPartial)]
+    pub fn set_partial(&self, has_rows: bool, cache_bytes: Option<f64>) {
+        self.0.partial.set(Partial {
+            has_rows,
+            cache_bytes: cache_bytes.map(|it| it as u64),
+        });
+    }
+
+    /// The relay's selection of fields, once it is known.
+    pub fn selection(&self) -> Option<String> {
+        self.0.selection().map(|it| (*it).to_owned())
+    }
+
+    /// Resolves when the wrapper has seen each row that has arrived or was stored.
+    #[wasm_bindgen(js_name = updateRows)]
+    pub fn update_rows(&self) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move { workspace.update_rows().await.map(|()| JsValue::UNDEFINED) })
+    }
+
     /// Reads the local state. A failure is reported and retried in the background.
     pub fn load(&self, expects_memory: bool) -> Promise {
         let workspace = self.0.clone();
@@ -354,6 +377,7 @@ impl RawWorkspace {
             refusal,
             listed: listing.listed,
             loaded: self.0.is_loaded(),
+            filled: self.0.is_filled(),
             leader: self.0.is_leader(),
             pending: self.0.shown_downloads() as u32,
             persistent: self.0.store().is_some() && client.outdated().is_none(),

@@ -15,7 +15,7 @@ use driftwood_client_core::storage::copy::StoredCopy;
 use driftwood_client_core::storage::listing;
 use driftwood_client_core::storage::store::Store;
 use driftwood_sync::{ChangeKind, DocumentName};
-use js_sys::{Array, Promise};
+use js_sys::{Array, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 
@@ -46,6 +46,8 @@ extern "C" {
     pub(crate) fn error(this: &WorkspaceSink, error: JsValue, is_fatal: bool);
     #[wasm_bindgen(method)]
     fn update(this: &WorkspaceSink, names: Option<Array>) -> Promise;
+    #[wasm_bindgen(method)]
+    fn choose(this: &WorkspaceSink, names: Array, fields: &str) -> Promise;
     #[wasm_bindgen(method, js_name = storeDownloads)]
     fn store_downloads(this: &WorkspaceSink) -> Promise;
     #[wasm_bindgen(method, js_name = storeCaches)]
@@ -146,6 +148,34 @@ impl io::Index<Client> for Index {
         result_of(self.with(|it| it.update(names))).await.map(drop)
     }
 
+    async fn choose(
+        &self,
+        workspace: &driver::Workspace<Client>,
+        names: &[DocumentName],
+    ) -> Result<(), Failure> {
+        // One text crosses into JavaScript, and is parsed there, much faster than one for each document.
+        let (list, mut text) = (Array::new(), String::new());
+        for name in names {
+            let node = workspace.client.node();
+            let entry = node.workspace_entry(&workspace.prefix, name);
+            list.push(&name.as_str().into());
+            text.push_str(match entry.and_then(|it| it.fields()) {
+                Some(fields) if fields.is_empty() => "0",
+                Some(fields) => fields,
+                None => "null",
+            });
+            text.push(',');
+        }
+        text.pop();
+        let kept = result_of(self.with(|it| it.choose(list, &text))).await?;
+        let kept = Uint8Array::new(&kept)
+            .to_vec()
+            .into_iter()
+            .map(|it| it == 1);
+        workspace.set_kept(names.iter().cloned().zip(kept).collect());
+        Ok(())
+    }
+
     async fn store_downloads(&self, _: &driver::Workspace<Client>) -> Result<bool, Failure> {
         let result = result_of(self.with(WorkspaceSink::store_downloads)).await;
         result.map(|it| it.is_truthy())
@@ -159,10 +189,13 @@ impl io::Index<Client> for Index {
         let Some(store) = workspace.client.store().filter(|_| workspace.is_stored()) else {
             return false;
         };
-        let (summaries, mut is_stored) = (store.store_summaries(), false);
-        if with_listing {
-            let changes = listing::changes(workspace);
-            is_stored = (store.write_unqueued(changes, store.removals_seen()).await).is_ok();
+        let (summaries, mut is_stored) = (store.store_summaries(), with_listing);
+        let (mut all, removals) = (
+            with_listing.then(|| listing::changes(workspace)),
+            store.removals_seen(),
+        );
+        while is_stored && let Some(changes) = all.as_mut().and_then(Iterator::next) {
+            is_stored = store.write_unqueued(changes, removals).await.is_ok();
         }
         let _only_a_cache = summaries.await;
         let _only_caches = result_of(self.with(|it| it.store_caches(with_listing))).await;

@@ -68,6 +68,7 @@ pub(super) fn row(key: Key, value: JsValue) -> Row {
             all: field(&value, "all")?,
             copies: field(&value, "copies")?,
             is_discard: field(&value, "is_discard")?,
+            is_eviction: false,
             plan: None,
         })
     };

@@ -30,7 +30,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
 
   constructor(
     private readonly raw: RawWorkspace,
-    private readonly keepsFiles: boolean,
+    private readonly keepsFiles: (document: string) => boolean,
     private readonly host: WorkspaceHost,
   ) {
     this.#uploader = uploaderOf(raw.client());
@@ -124,7 +124,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   }
 
   keeps(document: string): boolean {
-    return this.keepsFiles && this.raw.covers(document);
+    return this.raw.covers(document) && this.keepsFiles(document);
   }
 
   async prefetch(document: string): Promise<QueueFailure | undefined> {

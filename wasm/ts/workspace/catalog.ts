@@ -22,6 +22,10 @@ export class Catalog {
   bytes = 0;
   /** Called when a local copy appears or changes. */
   onCopy: ((name: string) => void) | undefined;
+  /** Called when a summary changes. */
+  onSummary: ((name: string, summary: unknown) => void) | undefined;
+  /** The summaries of the relay's fields. That of a local copy takes precedence. */
+  readonly #rows = new Map<string, unknown>();
   /** For each name that changed, the set that held it at the last event. */
   readonly #previous = new Map<string, Set<string> | undefined>();
   /** The names that are shown before the listing has them, each with its state in the listing. */
@@ -55,7 +59,7 @@ export class Catalog {
     // In V8 this is faster than the constructor, and over twice as fast as looking up each name.
     this.#summaries?.forEach((summary, name) => summaries.set(name, summary));
     for (const name of this.#summaries === undefined ? this.names() : this.#replaced) {
-      const summary = this.copies.get(name)?.summary;
+      const summary = this.#summaryOf(name);
       if (summary !== undefined) summaries.set(name, summary);
     }
     this.#replaced.clear();
@@ -64,7 +68,12 @@ export class Catalog {
 
   /** One entry of {@link summaries}. O(1), also after a change. */
   summary(name: string): unknown {
-    return this.live.has(name) ? this.copies.get(name)?.summary : undefined;
+    return this.live.has(name) ? this.#summaryOf(name) : undefined;
+  }
+
+  #summaryOf(name: string): unknown {
+    const copy = this.copies.get(name);
+    return copy === undefined ? this.#rows.get(name) : copy.summary;
   }
 
   /** Applies an entry of the listing. */
@@ -102,19 +111,32 @@ export class Catalog {
   }
 
   setCopy(name: string, copy: LocalCopy | undefined): void {
-    const old = this.copies.get(name);
-    const hasBoth = old?.summary !== undefined && copy?.summary !== undefined;
-    const hasSameSummary = hasBoth
-      ? JSON.stringify(old.summary) === JSON.stringify(copy.summary)
-      : old?.summary === copy?.summary;
-    if (!hasSameSummary && hasBoth && this.#summaries?.has(name)) this.#replaced.add(name);
-    else if (!hasSameSummary) this.#summaries = undefined;
-    if (!hasSameSummary || old?.revision !== copy?.revision) this.#touch(name);
-    if (copy !== undefined && old?.revision !== copy.revision) this.onCopy?.(name);
+    const [old, before] = [this.copies.get(name), this.#summaryOf(name)];
+    if (old?.revision !== copy?.revision) this.#touch(name);
     this.bytes += (copy?.bytes ?? 0) - (old?.bytes ?? 0);
     if (this.live.has(name)) this.stored += Number(copy !== undefined) - Number(old !== undefined);
-    if (copy === undefined) this.copies.delete(name);
-    else this.copies.set(name, hasSameSummary ? { ...copy, summary: old?.summary } : copy);
+    if (copy === undefined) {
+      this.copies.delete(name);
+      if (this.#rows.has(name)) this.#rows.set(name, reused(before, this.#rows.get(name)));
+    } else this.copies.set(name, { ...copy, summary: reused(before, copy.summary) });
+    this.#compare(name, before);
+    if (copy !== undefined && old?.revision !== copy.revision) this.onCopy?.(name);
+  }
+
+  setRow(name: string, summary: unknown): void {
+    const before = this.#summaryOf(name);
+    if (summary === undefined) this.#rows.delete(name);
+    else this.#rows.set(name, reused(before, summary));
+    this.#compare(name, before);
+  }
+
+  #compare(name: string, before: unknown): void {
+    const after = this.#summaryOf(name);
+    if (after === before) return;
+    if (before !== undefined && after !== undefined && this.#summaries?.has(name)) this.#replaced.add(name);
+    else this.#summaries = undefined;
+    this.#touch(name);
+    this.onSummary?.(name, after);
   }
 
   get hasChange(): boolean {
@@ -139,6 +161,7 @@ export class Catalog {
   clear(): void {
     for (const name of [...this.live, ...this.deleted]) this.setEntry(name, "absent", undefined);
     this.copies.clear();
+    this.#rows.clear();
     this.bytes = 0;
   }
 
@@ -149,4 +172,9 @@ export class Catalog {
   #touch(name: string): void {
     if (!this.#previous.has(name)) this.#previous.set(name, this.#setOf(name));
   }
+}
+
+/** An equal summary keeps its identity, so that the app does not render it again. */
+function reused(old: unknown, summary: unknown): unknown {
+  return old !== undefined && summary !== undefined && JSON.stringify(old) === JSON.stringify(summary) ? old : summary;
 }

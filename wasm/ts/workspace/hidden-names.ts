@@ -6,6 +6,7 @@
  */
 import type { RawWorkspace } from "../core.js";
 import type { Catalog } from "./catalog.js";
+import type { Summarizer } from "./summarizer.js";
 
 /** The row `["hidden", prefix]`. It also identifies the summaries that are current. */
 export type HiddenRow = [
@@ -19,11 +20,12 @@ export class HiddenNames {
   /** The names that were last written, unless that has failed. */
   #names: string[] | undefined;
   #owner: string | undefined;
-  #hasRemote = false;
+  #summarizer = 0;
+  #remote: readonly string[] = [];
 
   constructor(
     private readonly raw: RawWorkspace,
-    private readonly summaries: readonly [HiddenRow[0], HiddenRow[1]],
+    private readonly summarizer: Summarizer,
     /** Whether each listed document is about to get a copy. Naming them all would then only fill the disk. */
     private readonly downloadsAll: () => boolean,
   ) {}
@@ -36,7 +38,10 @@ export class HiddenNames {
   #hasChanged({ copies, live, stored }: Catalog): boolean {
     const isHidden = (name: string): boolean => copies.has(name) && !live.has(name);
     return (
-      this.raw.owner() !== this.#owner || this.#names?.length !== copies.size - stored || !this.#names.every(isHidden)
+      this.raw.owner() !== this.#owner ||
+      this.summarizer.id !== this.#summarizer ||
+      this.#names?.length !== copies.size - stored ||
+      !this.#names.every(isHidden)
     );
   }
 
@@ -44,10 +49,11 @@ export class HiddenNames {
   async write(catalog: Catalog): Promise<void> {
     const { copies, live } = catalog;
     const remote = this.downloadsAll() ? [] : [...live].filter((name) => !copies.has(name));
-    if (remote.length === 0 && !this.#hasRemote && !this.#hasChanged(catalog)) return;
+    const isSame = remote.length === this.#remote.length && remote.every((name, index) => name === this.#remote[index]);
+    if (isSame && !this.#hasChanged(catalog)) return;
     this.#names = [...copies.keys()].filter((name) => !live.has(name));
-    [this.#owner, this.#hasRemote] = [this.raw.owner(), remote.length > 0];
-    const row: HiddenRow = [...this.summaries, this.#names, remote];
+    [this.#owner, this.#summarizer, this.#remote] = [this.raw.owner(), this.summarizer.id, remote];
+    const row: HiddenRow = [this.summarizer.options.summaryVersion, this.#summarizer, this.#names, remote];
     await this.raw.storeHiddenNames(row).catch(() => {
       this.#names = undefined;
     });

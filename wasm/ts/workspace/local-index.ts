@@ -4,7 +4,6 @@
  * A row is valid only while the stored copy has exactly the version that it was made from, so edits that were made without a
  * workspace, in another tab or just before a crash are all detected.
  */
-import { boundedJson } from "../check.js";
 import type { CopyInfo, IndexWrite, RawWorkspace, WorkspaceSink } from "../core.js";
 import type { EditedDocument } from "../edit-watchers.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
@@ -12,7 +11,7 @@ import { isReserved } from "../reserved-names.js";
 import type { SchemaSupport } from "../schema/install.js";
 import type { Catalog } from "./catalog.js";
 import { batches, forEachLimited, nextTask, SLICE_MS } from "./scheduling.js";
-import type { WorkspaceOptions } from "./types.js";
+import { hash, type Summarizer } from "./summarizer.js";
 
 const ROWS_PER_SCAN = 1_024;
 /** The limits of one transaction of downloads. This number of small records fills about one bucket. */
@@ -21,8 +20,6 @@ const DOWNLOAD_BYTES_MAX = 256 << 10;
 const PARALLEL_READS = 32;
 /** An open document of up to this size is summarized faster than a task is scheduled. */
 const SMALL_BYTES = 4_096;
-/** How many outdated summaries are recomputed before the others are shown. */
-const SAMPLES = 8;
 /** The errors that concern one copy, and not the storage. */
 const UNUSABLE_COPY_CODES = new Set(["FORMAT_TOO_NEW", "KEY_MISSING", "DECRYPTION_FAILED"]);
 
@@ -37,32 +34,23 @@ interface Row {
   readonly summary: unknown;
 }
 
-export type IndexOptions = Pick<WorkspaceOptions<unknown, unknown>, "summarize" | "summaryVersion"> & {
-  readonly schema: SchemaSupport | undefined;
-};
-
 export class LocalIndex {
   /** The documents that this tab has edited since their last update. Their stored rows are outdated, and not worth reading. */
   readonly #edited = new Set<string>();
   /** The rows of dirty documents that were built as the documents closed. They save reading the documents again. */
   readonly #prepared = new Map<string, { row?: Row; readonly writes: IndexWrite[] }>();
-  /** Identifies the function that made a summary. */
-  readonly summarizer: number;
-  /** For each other function that made stored summaries, whether they have the same shape as this function's. */
-  readonly #compatible = new Map<number, boolean>();
 
   constructor(
     private readonly raw: RawWorkspace,
     private readonly prefix: string,
-    private readonly options: IndexOptions,
+    private readonly summarizer: Summarizer,
+    private readonly schema: SchemaSupport | undefined,
     private readonly catalog: Catalog,
     private readonly signal: AbortSignal,
     private readonly sink: Pick<WorkspaceSink, "error">,
-  ) {
-    this.summarizer = hash(new TextEncoder().encode(`${options.summaryVersion} ${String(options.summarize)}`));
-  }
+  ) {}
 
-  /** Compares the whole catalog with storage. Outdated summaries are left to {@link update}. */
+  /** Compares the whole catalog with storage, and recomputes the summaries that another function has made. */
   async scan(): Promise<void> {
     const [names, repeated] = [new Set<string>(), new Set<string>()];
     const storedNames = await this.raw.storedNames();
@@ -74,37 +62,14 @@ export class LocalIndex {
     for (const name of this.catalog.copies.keys()) names.add(name);
     for (const batch of batches([...names].sort(), ROWS_PER_SCAN)) {
       const rows = await this.#readIndex(batch);
-      await this.#sample(rows);
       const missing: string[] = [];
       for (const name of batch) {
         const row = repeated.has(name) || this.raw.isOpen(name) ? undefined : rows.get(name);
-        if (row === undefined) missing.push(name);
+        if (row === undefined || this.#lacksSummary(row)) missing.push(name);
         else this.#accept(name, row);
-        if (row !== undefined && this.#lacksSummary(row)) this.raw.markDirty(name);
       }
       await this.#rebuild(missing);
       if (batch.length === ROWS_PER_SCAN) await nextTask();
-    }
-  }
-
-  /**
-   * Finds out whether outdated summaries may be shown until they are recomputed. A minifier changes a function's source text but
-   * not its results. Summaries of another shape, however, could crash the code that renders them.
-   */
-  async #sample(rows: Map<string, Row>): Promise<void> {
-    const unknown = [...rows].filter(
-      ([, row]) => this.#lacksSummary(row) && row.summary !== undefined && !this.#compatible.has(row.summarizer),
-    );
-    const samples = unknown.filter((_, index) => index % Math.ceil(unknown.length / SAMPLES) === 0);
-    const rebuilt = await this.#rebuild(samples.map(([name]) => name));
-    for (const [name, { summarizer, summary }] of samples) {
-      const row = rebuilt.get(name);
-      if (row === undefined) continue;
-      rows.set(name, row);
-      this.#compatible.set(
-        summarizer,
-        this.#compatible.get(summarizer) !== false && haveSameShape(summary, row.summary),
-      );
     }
   }
 
@@ -117,7 +82,7 @@ export class LocalIndex {
     this.#prepared.delete(name);
     let copy = this.catalog.copies.get(name) ?? { revision: hash(document.version()), bytes: 0, summary: undefined };
     try {
-      if (this.options.summarize !== undefined) copy = { ...copy, summary: this.#summarize(document.toJSON(), name) };
+      if (this.summarizer.exists) copy = { ...copy, summary: this.#summarize(document.toJSON(), name) };
     } catch {
       // The update reports the failure.
     }
@@ -239,36 +204,30 @@ export class LocalIndex {
   }
 
   #makeRow([name, owner, version, bytes, content]: CopyInfo, writes: IndexWrite[]): Row {
-    const stored: StoredRow = [bytes, this.summarizer];
-    const violation = this.catalog.hides(name) ? undefined : this.options.schema?.review(name, content);
+    const stored: StoredRow = [bytes, this.summarizer.id];
+    const violation = this.catalog.hides(name) ? undefined : this.schema?.review(name, content);
     if (violation !== undefined) this.sink.error(violation);
     try {
       const summary = this.#summarize(content, name);
       if (summary !== undefined) stored.push(summary);
     } catch (cause) {
       stored[1] = 0;
-      this.sink.error(
-        new DriftwoodError("SUMMARY_FAILED", `summarize failed for "${name}": ${String(cause)}`, { cause }),
-      );
+      this.sink.error(cause);
     }
     if (owner !== undefined) writes.push([name, owner, version, JSON.stringify(stored)]);
     return { version, bytes, summarizer: stored[1], summary: stored[2] };
   }
 
   get needsContent(): boolean {
-    return this.options.summarize !== undefined || this.options.schema !== undefined;
+    return this.summarizer.exists || this.schema !== undefined;
   }
 
   #summarize(content: unknown, name: string): unknown {
-    if (this.catalog.hides(name)) return undefined;
-    const summary = this.options.summarize?.(content as object, name);
-    if (summary instanceof Promise) throw new TypeError("it must be synchronous");
-    // The copy is the same as after a reload, and does not keep the text alive that a title was sliced from.
-    return summary === undefined ? undefined : JSON.parse(boundedJson(summary));
+    return this.catalog.hides(name) ? undefined : this.summarizer.ofCopy(content, name);
   }
 
   #lacksSummary(row: Row): boolean {
-    return this.options.summarize !== undefined && row.summarizer !== this.summarizer;
+    return this.summarizer.exists && row.summarizer !== this.summarizer.id;
   }
 
   #accept(name: string, row: Row | undefined, isNew = false): void {
@@ -280,29 +239,8 @@ export class LocalIndex {
 
   #list(name: string, row: Row | undefined): void {
     const { version = [], bytes = 0, summarizer = 0, summary: stored } = row ?? {};
-    let summary = stored;
-    if (summarizer !== this.summarizer) {
-      summary =
-        summarizer === 0
-          ? undefined
-          : (this.catalog.copies.get(name)?.summary ?? (this.#compatible.get(summarizer) ? stored : undefined));
-    }
+    // The summary of another function could crash the code that renders it.
+    const summary = summarizer === this.summarizer.id ? stored : undefined;
     this.catalog.setCopy(name, row && { revision: hash(version), bytes, summary });
   }
-}
-
-/** Whether two JSON values have the same types and keys. Arrays may differ in length. */
-function haveSameShape(a: unknown, b: unknown): boolean {
-  if (typeof a !== "object" || typeof b !== "object" || a === null || b === null)
-    return a === b || (typeof a === typeof b && typeof a !== "object");
-  if (Array.isArray(a) !== Array.isArray(b)) return false;
-  const keys = Object.keys({ ...a, ...b }).filter((key) => !Array.isArray(a) || (key in a && key in b));
-  return keys.every((key) => haveSameShape(a[key as keyof object], b[key as keyof object]));
-}
-
-/** A polynomial hash of 44 bits, the most for which every intermediate result is exact. */
-function hash(bytes: Iterable<number>): number {
-  let value = 1;
-  for (const byte of bytes) value = (value * 509 + byte) % (2 ** 44 - 17);
-  return value;
 }

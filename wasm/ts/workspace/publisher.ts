@@ -21,13 +21,17 @@ import { parseToken } from "../login.js";
 import { takeDocument } from "../snapshot.js";
 import { callBack, onPoison, untilPoisoned } from "../trap.js";
 import { isSameValue } from "../same-value.js";
+import type { SchemaSupport } from "../schema/install.js";
 import { Catalog } from "./catalog.js";
 import { HiddenNames } from "./hidden-names.js";
+import type { Holding } from "./holding.js";
 import { LeaderLock } from "./leader-lock.js";
-import { type IndexOptions, LocalIndex } from "./local-index.js";
+import { LocalIndex } from "./local-index.js";
 import { Previews } from "./previews.js";
+import { decide, noFieldsError, Rows } from "./rows.js";
 import { RunningFunctions } from "./running-functions.js";
 import { Alarm, nextTask } from "./scheduling.js";
+import type { Summarizer } from "./summarizer.js";
 import type { WorkspaceEvents, WorkspaceStatus } from "./types.js";
 
 const EVENT_DELAY_MS = 50;
@@ -37,7 +41,7 @@ const QUIET_WAIT_MS = 1_000;
 const FEW_DOCUMENTS = 8;
 const STATUS_PAUSE_FACTOR = 30;
 const STATUS_PAUSE_MAX_MS = 300;
-const ENCRYPTION_CODES = new Set(["KEY_MISSING", "DECRYPTION_FAILED", "ENCRYPTION_UNSUPPORTED"]);
+const REPORTED_CODES = new Set(["KEY_MISSING", "DECRYPTION_FAILED", "ENCRYPTION_UNSUPPORTED", "FIELDS_UNAVAILABLE"]);
 const ENDED = { state: "offline", synced: false, progress: undefined, leader: false, closed: true } as const;
 
 export function unreadableError(): DriftwoodError {
@@ -63,6 +67,9 @@ export class Publisher implements WorkspaceSink {
   attachments: WorkspaceAttachments | undefined;
   unwatchRefused: (() => void) | undefined;
   #index: LocalIndex | undefined;
+  #rows: Rows | undefined;
+  /** The documents whose attachments a function keeps. */
+  readonly #withFiles = new Set<string>();
   #previews: Previews | undefined;
   #hidden: HiddenNames | undefined;
   /** Ends the work on the index. After `close` that goes on until the running calls have ended. */
@@ -87,23 +94,37 @@ export class Publisher implements WorkspaceSink {
   constructor(
     private readonly prefix: string,
     private readonly setup: Setup,
-    private readonly keepsAll: boolean,
+    private readonly holding: Holding,
+    private readonly summarizer: Summarizer,
   ) {
     this.catalog = new Catalog(prefix);
   }
 
   /** Reads the local state and subscribes to the relay. `expectsMemory` says that the host has no storage by default. */
-  async start(options: IndexOptions, keepsAttachments: boolean, expectsMemory: boolean): Promise<void> {
+  async start(schema: SchemaSupport | undefined, expectsMemory: boolean): Promise<void> {
     this.raw = await openWorkspace(this.prefix, this.setup, this).catch((error: unknown) => {
       this.#unwatchPanic();
       throw error;
     });
-    this.attachments = attachmentHooks.forWorkspace?.(this.raw, keepsAttachments, this);
+    const { keep, keepAttachments, cacheBytes } = this.holding;
+    const report = (error: unknown): void => this.error(error);
+    this.raw.setPartial(typeof keep === "function", cacheBytes);
+    if (typeof keep === "function")
+      this.#rows = new Rows(this.catalog, this.summarizer, keep, this.#work.signal, report);
+    const keepsFiles = (name: string): boolean => keepAttachments === true || this.#withFiles.has(name);
+    this.attachments = attachmentHooks.forWorkspace?.(this.raw, keepsFiles, this);
+    if (typeof keepAttachments === "function") {
+      this.catalog.onSummary = (name, summary) => {
+        if (decide(keepAttachments, [summary, name], report) !== true) return void this.#withFiles.delete(name);
+        const isNew = !this.#withFiles.has(name);
+        this.#withFiles.add(name);
+        if (isNew && this.catalog.copies.has(name)) this.attachments?.copyChanged(name);
+      };
+    }
     this.catalog.onCopy = (name) => this.attachments?.copyChanged(name);
-    this.#index = new LocalIndex(this.raw, this.prefix, options, this.catalog, this.#work.signal, this);
-    const downloadsAll = (): boolean => this.keepsAll && this.#isRunning && this.raw.status().pending > 0;
-    if (this.setup.adapter === undefined)
-      this.#hidden = new HiddenNames(this.raw, [options.summaryVersion, this.#index.summarizer], downloadsAll);
+    this.#index = new LocalIndex(this.raw, this.prefix, this.summarizer, schema, this.catalog, this.#work.signal, this);
+    const downloadsAll = (): boolean => keep === "all" && this.#isRunning && this.raw.status().pending > 0;
+    if (this.setup.adapter === undefined) this.#hidden = new HiddenNames(this.raw, this.summarizer, downloadsAll);
     await untilPoisoned(this.raw.load(expectsMemory));
     await nextTask();
     this.checkOpen();
@@ -119,7 +140,7 @@ export class Publisher implements WorkspaceSink {
       },
     });
     editWatchers.add(this.#previews);
-    this.raw.runLoop(this.keepsAll);
+    this.raw.runLoop(keep === "all");
     this.publish();
   }
 
@@ -129,8 +150,11 @@ export class Publisher implements WorkspaceSink {
     if (access !== undefined) await untilPoisoned(access);
     const listing = waitsForListing && this.#isRunning ? this.raw.downloadListing() : undefined;
     if (listing !== undefined) await untilPoisoned(listing);
-    if ((access ?? listing) !== undefined) {
+    if (this.#rows !== undefined) await untilPoisoned(this.raw.updateRows());
+    if ((access ?? listing ?? this.#rows) !== undefined) {
       this.checkOpen();
+      const failure = this.#missingFields();
+      if (failure !== undefined) await this.close().finally(() => Promise.reject(failure));
       this.publish();
     }
     setTimeout(() => {
@@ -143,8 +167,9 @@ export class Publisher implements WorkspaceSink {
   /** Resolves when the listed documents have their summaries, or no relay answers. Returns `undefined` if there is one to show. */
   firstSummaries(): Promise<void> | undefined {
     const { state, loaded, documents, stored } = this.status;
-    if (!this.#isRunning || state === "local" || stored > 0 || (loaded && documents === 0)) return undefined;
-    return untilPoisoned(this.raw.downloadDocuments()).then(() => this.publish());
+    const hasSummary = this.#rows === undefined ? stored > 0 || (loaded && documents === 0) : loaded;
+    if (!this.#isRunning || state === "local" || hasSummary) return undefined;
+    return untilPoisoned(this.raw.downloadDocuments().then(() => this.raw.updateRows())).then(() => this.publish());
   }
 
   checkOpen(): void {
@@ -231,7 +256,24 @@ export class Publisher implements WorkspaceSink {
   }
 
   async update(names: string[] | undefined): Promise<void> {
+    this.#followSelection();
     await Promise.all([names ? this.#index?.update(names) : this.#index?.scan(), this.attachments?.refresh()]);
+  }
+
+  async choose(names: string[], fields: string): Promise<Uint8Array> {
+    this.#followSelection();
+    return (await this.#rows?.choose(names, fields)) ?? new Uint8Array();
+  }
+
+  #followSelection(): void {
+    if (this.#rows === undefined || !this.summarizer.select(this.raw.selection())) return;
+    for (const name of this.catalog.copies.keys()) this.raw.markDirty(name);
+  }
+
+  /** The error of a `keep` function whose relay lists no fields. */
+  #missingFields(): DriftwoodError | undefined {
+    this.#followSelection();
+    return this.summarizer.selection?.isEmpty && this.raw.status().listed ? noFieldsError(this.prefix) : undefined;
   }
 
   async storeDownloads(): Promise<boolean> {
@@ -260,7 +302,7 @@ export class Publisher implements WorkspaceSink {
       lateLogin: undefined,
       login: token && parseToken(token).identity,
       prefix: this.prefix,
-      keepsAll: this.keepsAll,
+      keep: [String(this.holding.keep), this.holding.cacheBytes],
     };
     const name = `dw-workspace:${JSON.stringify(scope)}`;
     return candidacy === 2 ? this.#lock.takeOver(name) : this.#lock.queue(name);
@@ -323,18 +365,20 @@ export class Publisher implements WorkspaceSink {
         ? endMs + Math.min(STATUS_PAUSE_FACTOR * (endMs - startMs), STATUS_PAUSE_MAX_MS)
         : 0;
     if (raw.persistent) this.#hidden?.update(this.catalog);
-    this.#reportEncryptionRefusal(raw.refusal);
+    const missing = this.#missingFields();
+    const refusal = raw.refusal ?? (missing && { code: missing.code, message: missing.message });
+    this.#reportRefusal(refusal);
     const { live, stored, bytes } = this.catalog;
     const previous = (this.status as WorkspaceStatus | undefined)?.progress ?? { done: 0, total: 0 };
     const done = Math.max(previous.done, previous.total - raw.pending);
     const isSettled = syncState[0] !== "pending" || (isFollowing && outcome.unsent.length === 0);
     this.#emit({
-      state: raw.state,
-      refusal: raw.refusal,
+      state: missing === undefined ? raw.state : "refused",
+      refusal,
       persistent: raw.persistent,
       switchedOff: raw.switchedOff,
       synced: isSettled && this.#failure(syncState, outcome) === undefined,
-      loaded: raw.loaded,
+      loaded: raw.loaded && (raw.filled || !this.summarizer.exists || this.holding.keep === "opened"),
       documents: live.size,
       stored,
       unsent: outcome.unsent.length,
@@ -347,10 +391,10 @@ export class Publisher implements WorkspaceSink {
     });
   }
 
-  /** Emits a new refusal that concerns encryption, unless a failed download has reported it. */
-  #reportEncryptionRefusal(refusal: WorkspaceStatus["refusal"]): void {
+  /** Emits a new refusal that concerns encryption or fields, unless a failed download has reported it. */
+  #reportRefusal(refusal: WorkspaceStatus["refusal"]): void {
     const known = [this.#lastError?.code, (this.status as WorkspaceStatus | undefined)?.refusal?.code];
-    if (refusal !== undefined && ENCRYPTION_CODES.has(refusal.code) && !known.includes(refusal.code))
+    if (refusal !== undefined && REPORTED_CODES.has(refusal.code) && !known.includes(refusal.code))
       this.error(new DriftwoodError(refusal.code, refusal.message));
   }
 
@@ -366,7 +410,7 @@ export class Publisher implements WorkspaceSink {
       return new DriftwoodError("UPLOAD_FAILED", `the relay refused the changes to "${detail}"${cause}`);
     }
     this.#lastError = undefined;
-    return this.attachments?.error;
+    return this.#missingFields() ?? this.attachments?.error;
   }
 
   #emit(status: WorkspaceStatus): void {

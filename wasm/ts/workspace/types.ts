@@ -16,13 +16,23 @@ export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<
   | "storeFirst"
   | "waitForDownload"
 > {
-  /** `"all"`, the default, downloads every document. `"opened"` lists all names, but updates only the documents that are on this device. */
-  readonly keep?: "all" | "opened";
   /**
-   * Also downloads the attachments that the kept documents refer to, for offline use. `synced()` waits for those that the relay has.
+   * `"all"`, the default, downloads every document. `"opened"` lists all names, but updates only the documents that are on this device.
+   *
+   * A function lists a summary of every document, and downloads those for which it returns true. Others download on use. `summarize` then
+   * gets only the roots that the relay's rules file names in `summary`. Without those, the call rejects with `FIELDS_UNAVAILABLE`.
+   */
+  readonly keep?: "all" | "opened" | ((summary: NoInfer<T>, name: string) => unknown);
+  /**
+   * The limit on the copies that `keep` does not select. The least recently used are evicted, unless they are open or have anything that
+   * the relay lacks. The default is 50 MB with a `keep` function, and `Infinity` with `"opened"`.
+   */
+  readonly cacheBytes?: number;
+  /**
+   * Also downloads the attachments of the documents on this device, or of those that a function selects, for offline use. `synced()` waits for those that the relay has.
    * In a browser it needs `import "driftwood-sync/attachments"`.
    */
-  readonly keepAttachments?: boolean;
+  readonly keepAttachments?: boolean | ((summary: NoInfer<T>, name: string) => unknown);
   /** Derives a small JSON value, such as a title, from a document's content. It must be synchronous. Results are stored. */
   readonly summarize?: (content: Partial<S>, name: string) => T;
   /** Stored summaries are recomputed when this value or the source text of `summarize` changes. */
@@ -44,7 +54,7 @@ export interface WorkspaceChange {
 export interface WorkspaceStatus extends Pick<Status, "state" | "switchedOff" | "refusal" | "persistent"> {
   /** Whether the list, the kept documents and the summaries are current, and all changes and attachments are uploaded. Other users' typing does not end that. */
   readonly synced: boolean;
-  /** Whether the list has been complete, now or on an earlier visit, and storage could be read. If false, an empty list may still be loading. */
+  /** Whether the list and its summaries have been complete, now or on an earlier visit, and storage could be read. If false, an empty list may still be loading. */
   readonly loaded: boolean;
   /** The number of listed documents. */
   readonly documents: number;
@@ -102,7 +112,9 @@ export interface Workspace<S = DocSnapshot, T = never> {
   /** The sorted names of the deleted documents, which {@link restore} can bring back. Discarded and expired ones are not among them. Returns the same array until it changes. */
   deletedNames(): readonly string[];
   has(name: string): boolean;
-  /** The summaries of the listed documents that are on this device, including this tab's latest edits. Returns the same map until one changes. */
+  /** Whether this device has a copy, so that the document opens offline. The `change` event reports when that changes. */
+  isStored(name: string): boolean;
+  /** The summaries of the listed documents that are on this device, or of all with a `keep` function. They include this tab's latest edits. Returns the same map until one changes. */
   summaries(): ReadonlyMap<string, T>;
   /** A document's content, without opening it. One that this device lacks is downloaded first. `undefined` if the name is not listed and has no copy. It rejects if a listed document is refused or cannot be decrypted. Without a relay's answer, it rejects with `OFFLINE` for a listed or deleted document that this device lacks, and if the relay is silent before `status.loaded` is true. */
   read(name: string, options?: Pick<OpenOptions, "waitForDownload">): Promise<Partial<S> | undefined>;

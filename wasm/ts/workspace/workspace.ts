@@ -1,5 +1,4 @@
 /** `workspace()`: checks its arguments and builds the public object. */
-import { attachmentHooks } from "../attachment-hooks.js";
 import {
   checkedCharacters,
   checkedFlag,
@@ -25,9 +24,10 @@ import { callBack } from "../trap.js";
 import type { Doc, OpenOptions } from "../types.js";
 import type { WipeWatch } from "../wipe-watch.js";
 import { newScope } from "../workerd.js";
+import { checkedHolding } from "./holding.js";
 import { internals, type WorkspaceInternals } from "./internals.js";
-import type { IndexOptions } from "./local-index.js";
 import { Publisher, unreadableError } from "./publisher.js";
+import { Summarizer, type SummaryOptions } from "./summarizer.js";
 import type { UpdateResult, Workspace, WorkspaceOptions } from "./types.js";
 import { checkedResult, reportedUnlessAwaited } from "./update-error.js";
 import { update, type UpdateHost } from "./update.js";
@@ -73,6 +73,7 @@ async function startWorkspace<S, T>(
     "wasm",
     "keep",
     "keepAttachments",
+    "cacheBytes",
     "summarize",
     "summaryVersion",
     "schema",
@@ -84,24 +85,22 @@ async function startWorkspace<S, T>(
     "waitForDownload",
   ]);
   const {
-    keep = "all",
-    keepAttachments = false,
+    keep,
+    keepAttachments,
+    cacheBytes,
     summarize,
     summaryVersion,
     token,
     waitForDownload = true,
     ...connection
   } = options ?? {};
-  checkedName(keep, ["all", "opened"], "keep");
+  const holding = checkedHolding(prefix, { keep, keepAttachments, cacheBytes, summarize } as WorkspaceOptions<
+    never,
+    unknown
+  >);
   checkedFlag(waitForDownload, "waitForDownload");
   const storesFirst = checkedFlag(connection.storeFirst ?? false, "storeFirst");
   const newRelay = checkedFlag(connection.newRelay ?? false, "newRelay");
-  if (checkedFlag(keepAttachments, "keepAttachments") && attachmentHooks.forWorkspace === undefined) {
-    throw new DriftwoodError(
-      "ATTACHMENTS_NOT_IMPORTED",
-      'to use keepAttachments, add: import "driftwood-sync/attachments"',
-    );
-  }
   if (summarize !== undefined) checkedFunction(summarize, "summarize");
   const configure = prepareEncryption(prefix, connection, "workspace");
   const schema = prepareSchema(connection);
@@ -129,13 +128,12 @@ async function startWorkspace<S, T>(
   const scope = newScope(relays);
   const verifiesLogins = verification.verify !== undefined;
   const setup = { namespace, relays, scope, configure, newRelay, verifiesLogins, ...login, ...storage };
-  const publisher = new Publisher(prefix, setup, keep === "all");
+  const summarizer = new Summarizer({ summarize, summaryVersion } as SummaryOptions);
+  const publisher = new Publisher(prefix, setup, holding, summarizer);
   const expectsMemory = isNode && connection.storage == null && !("indexedDB" in globalThis);
   for (const error of errors) publisher.error(error);
   void failure?.then((error) => error && publisher.error(error));
-  await guardedAsync(() =>
-    publisher.start({ summarize, summaryVersion, schema } as IndexOptions, keepAttachments, expectsMemory),
-  );
+  await guardedAsync(() => publisher.start(schema, expectsMemory));
   if (watch.isWiped) await publisher.close().finally(() => watch.check());
   if (storesFirst) publisher.raw.client().storeFirst();
   if (typeof token === "function") publisher.raw.setTokenProvider(requestLogin.bind(undefined, token));
@@ -168,7 +166,12 @@ async function startWorkspace<S, T>(
     publisher,
     isEncrypted: connection.vault !== undefined,
     reserve,
-    summarize,
+    summarize:
+      summarize &&
+      ((content, name) => {
+        const part = summarizer.visiblePart(content, name);
+        return part && summarize(part, name);
+      }),
     summary: (name) => publisher.currentCatalog.summary(name),
     isLive(name) {
       publisher.raw.emitEntries(false);
@@ -335,6 +338,7 @@ function facade<S, T>(
     names: () => catalog.names(),
     deletedNames: () => catalog.deletedNames(),
     has: (name) => catalog.live.has(name),
+    isStored: (name) => publisher.currentCatalog.copies.has(name),
     summaries: () => publisher.currentCatalog.summaries() as ReadonlyMap<string, T>,
     revision: (name) => catalog.copies.get(name)?.revision.toString(36),
     read: (name: string, options?: Pick<OpenOptions, "waitForDownload">) =>
@@ -353,7 +357,13 @@ function facade<S, T>(
         }
         if (raw.withholds(name)) throw new DriftwoodError("FORBIDDEN", `the token may not read "${name}"`);
         const { unreadable } = raw.status();
-        const copy = await guardedAsync(() => raw.inspect(name, true));
+        let copy = await guardedAsync(() => raw.inspect(name, true));
+        if (copy === undefined && waits && !unreadable && catalog.live.has(name)) {
+          // Another tab has just evicted the copy. One zero byte encodes the empty version.
+          raw.setStored(name, new Uint8Array(1), false);
+          await prepare(name, "read");
+          copy = await guardedAsync(() => raw.inspect(name, true));
+        }
         if (copy !== undefined) await guardedAsync(async () => raw.checkCopy(name));
         publisher.checkAccount();
         if (copy === undefined && unreadable) throw unreadableError();

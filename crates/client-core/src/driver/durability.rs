@@ -173,8 +173,13 @@ impl<S: Shell> Driver<S> {
     fn store_everything(&self) {
         self.rescan_workspaces();
         self.store_user();
+        self.store_again(&|_| true);
+    }
+
+    /// Queues the whole of some open documents, because their copies are missing.
+    pub(super) fn store_again(&self, selects: &dyn Fn(&Document<S>) -> bool) {
         let mut documents = self.documents();
-        documents.retain(|document| document.persistent.get());
+        documents.retain(|document| document.persistent.get() && selects(document));
         for document in &documents {
             document.store_snapshot();
             document.mark_all_unsent();

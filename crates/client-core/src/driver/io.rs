@@ -16,7 +16,7 @@ use driftwood_crdt::{
     Delta, Doc, Dot, EditError, HiddenEdit, MergeError, ReplicaId, VersionVector,
 };
 use driftwood_sync::{
-    ChangeKind, Channel, DocumentName, ErrorCode, Frame, LinkId, ProtocolError, Time,
+    ChangeKind, Channel, DocumentName, ErrorCode, Frame, LinkId, Listing, ProtocolError, Time,
     WorkspaceEntry,
 };
 
@@ -215,6 +215,39 @@ pub enum Record<'a> {
     /// An encoded [entry of refused work](crate::refused::Entry) with its ID, or with `None` its deletion. It must become durable
     /// together with the deltas that are queued right after it.
     Refused(&'a DocumentName, u64, Option<&'a [u8]>),
+    /// The time at which the app last used a document, for [`Storage::evict`].
+    Used(&'a DocumentName, Time),
+}
+
+/// The result of [`Storage::read_listing`].
+#[derive(Default)]
+pub struct FoundListing {
+    /// The listing.
+    pub listing: Listing,
+    /// See [`Workspace::is_filled`].
+    pub is_filled: bool,
+}
+
+/// A copy that a workspace no longer needs.
+#[derive(Clone)]
+pub struct Evictable {
+    /// The document.
+    pub name: DocumentName,
+    /// The digest of the relay's version. A copy with any other version stays.
+    pub digest: u64,
+    /// Its size.
+    pub bytes: u64,
+    /// It stays unless it was [used](Record::Used) at this time or later. A copy without a record was used at time zero.
+    pub used_since: Time,
+}
+
+/// The result of [`Storage::evict`].
+#[derive(Default)]
+pub struct Evicted {
+    /// The documents whose copies were removed.
+    pub names: Vec<DocumentName>,
+    /// Whether a later attempt can remove more, such as a copy that was used a moment ago.
+    pub has_more: bool,
 }
 
 /// The result of [`Storage::find`].
@@ -474,12 +507,23 @@ pub trait Storage: Host {
         Ok(())
     }
 
-    /// Reads the stored listing of a workspace: its entries, and its [cursor](driftwood_sync::Node::workspace_cursor).
+    /// Removes the least recently used of some copies, until they add up to `bytes`. It leaves those that were used after
+    /// `used_before`, and those with anything that a relay lacks. Clients learn of it as of a [`Removal::evicts`](super::Removal::evicts).
+    async fn evict(
+        &self,
+        owner: Owner,
+        copies: Vec<Evictable>,
+        (bytes, used_before): (u64, Time),
+    ) -> Result<Evicted, Self::Error> {
+        Ok(Evicted::default())
+    }
+
+    /// Reads the stored listing of a workspace.
     async fn read_listing(
         &self,
         prefix: &str,
         user: Owner,
-    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>, Self::Error>;
+    ) -> Result<Option<FoundListing>, Self::Error>;
 
     /// Leases `wanted` if it is free, and otherwise another replica ID.
     async fn lease(&self, wanted: Option<ReplicaId>) -> Lease<Self::Lock>;
@@ -706,6 +750,16 @@ pub trait Index<S: Shell>: 'static {
         &self,
         workspace: &Workspace<S>,
         names: Option<&[DocumentName]>,
+    ) -> Result<(), S::Error> {
+        Ok(())
+    }
+
+    /// Derives the rows of some documents from their [fields](WorkspaceEntry::fields) or their local copies, and reports to
+    /// [`Workspace::set_kept`] which of them to keep. Only a workspace that [has rows](super::Partial::has_rows) calls it.
+    async fn choose(
+        &self,
+        workspace: &Workspace<S>,
+        names: &[DocumentName],
     ) -> Result<(), S::Error> {
         Ok(())
     }

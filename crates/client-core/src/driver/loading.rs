@@ -162,7 +162,8 @@ impl<S: Shell> Workspace<S> {
     /// Returns whether opening the workspace must [wait](Self::download_listing), because no listing has given it a name yet.
     pub fn needs_listing(&self) -> bool {
         let is_empty = || self.listing_status().documents == 0;
-        self.client.options.settings.has_relay && (!self.has_listing() || is_empty())
+        let lacks_rows = self.has_rows() && !self.is_filled();
+        self.client.options.settings.has_relay && (!self.has_listing() || is_empty() || lacks_rows)
     }
 
     /// Waits for the relay's listing, for as long as a relay answers.
@@ -181,7 +182,7 @@ impl<S: Shell> Workspace<S> {
     pub async fn download_documents(&self) {
         let step = || {
             let status = self.listing_status();
-            let is_complete = status.listed && self.pending_downloads() == 0;
+            let is_complete = status.listed && (self.has_rows() || self.pending_downloads() == 0);
             if is_complete || status.error.is_some() || self.has_ended() {
                 return Step::Done;
             }

@@ -247,6 +247,9 @@ impl<S: Shell> Document<S> {
         if let Some(refusal) = client.refusal() {
             content.emit(Event::Error(refusal));
         }
+        if !self.is_background() {
+            client.note_use(&self.name);
+        }
         content.on(Stage::Opened);
     }
 
@@ -286,6 +289,7 @@ impl<S: Shell> Document<S> {
         if self.is_open() {
             self.store_acks();
             self.remember_ids();
+            client.note_use(&self.name);
             content.on(Stage::Closing);
             let is_kept = is_unstored || self.may_lack_outbox_entry();
             if is_kept {

@@ -20,6 +20,8 @@ pub enum RemovalKind {
     DiscardUnsent,
     /// It replaces one document's copy with one that lacks a refused commit. [`Driver::on_copy_replaced`] follows.
     SetAside,
+    /// It removes copies that a relay has, to make room. It [covers](Removal::covers) none, because they may be stored again.
+    Evict,
 }
 
 /// The removal of some local copies.
@@ -29,6 +31,9 @@ pub trait Removal {
 
     /// Returns whether it removes an owner's copy of a document.
     fn covers(&self, name: &DocumentName, owner: Option<&str>) -> bool;
+
+    /// Returns whether it evicts that copy.
+    fn evicts(&self, name: &DocumentName, owner: Option<&str>) -> bool;
 }
 
 impl<S: Shell> Driver<S> {
@@ -58,6 +63,10 @@ impl<S: Shell> Driver<S> {
                 self.remove_drafts(removal);
             }
         }
+        if removal.kind() == RemovalKind::Evict {
+            self.open_drafts();
+            return self.store_again(&|it| removal.evicts(&it.name, it.owner.borrow().as_deref()));
+        }
         self.remove_from_workspaces(removal.kind(), persistent);
         let mut documents = self.documents_under(removal);
         documents.retain(|document| document.persistent.get() == persistent);
@@ -66,7 +75,7 @@ impl<S: Shell> Driver<S> {
         }
         for document in documents {
             match removal.kind() {
-                RemovalKind::SetAside => {}
+                RemovalKind::SetAside | RemovalKind::Evict => {}
                 RemovalKind::DiscardUnsent => document.reset(),
                 RemovalKind::Destroy | RemovalKind::Wipe => document.evict(Error::Destroyed),
             }

@@ -7,9 +7,11 @@ mod actions;
 mod bulk;
 mod downloads;
 mod election;
+mod eviction;
 mod following;
 mod index;
 mod listing;
+mod partial;
 mod status;
 mod updates;
 mod waiting;
@@ -21,7 +23,7 @@ use std::rc::Rc;
 use driftwood_crdt::VersionVector;
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::encryption::is_reserved;
-use driftwood_sync::{DocumentName, Keep, Scope, WorkspaceEntry};
+use driftwood_sync::{DocumentName, Interest, Keep, Listing, Scope, WorkspaceEntry};
 
 pub use self::actions::Task;
 pub use self::bulk::{Editor, LoadDraft};
@@ -30,9 +32,12 @@ use self::election::Election;
 use self::following::Following;
 use self::index::Indexing;
 use self::listing::StoredListing;
+pub(crate) use self::listing::part_of;
+pub use self::partial::Partial;
+use self::partial::Rows;
 pub use self::status::{Backlog, SyncState};
 pub use self::waiting::SyncWait;
-use super::io::{Event, HostEvent, Index as _, Shell, WorkspaceEvent};
+use super::io::{Event, FoundListing, HostEvent, Index as _, Shell, WorkspaceEvent};
 use super::{Driver, Error, Owner, RemovalKind};
 use crate::activity::Activity;
 use crate::client::Core;
@@ -55,8 +60,11 @@ pub struct Workspace<S: Shell> {
     has_late_copies: Cell<bool>,
     /// The listing while it is being read from storage. [`Self::start`] passes it to the protocol.
     staged: RefCell<Option<BTreeMap<DocumentName, WorkspaceEntry>>>,
-    /// The cursor of that listing.
-    staged_cursor: Cell<Vec<u8>>,
+    /// The rest of that listing.
+    staged_rest: RefCell<Listing>,
+    /// Set it before [`Self::load`].
+    pub partial: Cell<Partial>,
+    rows: Rows,
     /// Which documents this client downloads, if it leads.
     leads: Cell<Option<Keep>>,
     /// The number of the app's calls that have not ended.
@@ -85,7 +93,9 @@ impl<S: Shell> Workspace<S> {
             has_read_listing: Cell::new(false),
             has_late_copies: Cell::new(false),
             staged: RefCell::new(Some(BTreeMap::new())),
-            staged_cursor: Cell::default(),
+            staged_rest: RefCell::default(),
+            partial: Cell::default(),
+            rows: Rows::default(),
             leads: Cell::new(None),
             calls: Cell::new(0),
             election: Election::default(),
@@ -168,17 +178,26 @@ impl<S: Shell> Workspace<S> {
         }
         if !self.has_read_listing.replace(true) && self.staged.borrow().is_none() {
             // The workspace has started while the storage was failing. A relay does not list what it has purged.
-            self.configure(stored.unwrap_or_default().0);
+            self.configure(stored.unwrap_or_default().listing.entries);
             self.has_late_copies.set(true);
             return Ok(false);
         }
-        let (Some((entries, cursor)), Some(staged)) = (stored, &mut *self.staged.borrow_mut())
+        let (
+            Some(FoundListing {
+                mut listing,
+                is_filled,
+            }),
+            Some(staged),
+        ) = (stored, &mut *self.staged.borrow_mut())
         else {
             return Ok(false);
         };
         staged.clear();
-        self.staged_cursor.set(cursor);
-        self.listing.exists.set(true);
+        let entries = std::mem::take(&mut listing.entries);
+        self.listing.on_read(listing.selection.is_some());
+        let has_fields = listing.selection.is_some() || !self.has_rows();
+        self.rows.is_filled.set(is_filled && has_fields);
+        self.staged_rest.replace(listing);
         for mut entry in entries {
             // The copy may have been removed since.
             entry.set_stored(&VersionVector::new());
@@ -238,6 +257,7 @@ impl<S: Shell> Workspace<S> {
         let staged = staged.unwrap_or_default();
         self.configure(staged.into_values().collect());
         self.note_stored_listing();
+        self.mark_all_rows();
         // This workspace has not heard of the copies that were written while it loaded, and the other may close before it lists them.
         let is_behind = |it: &Rc<Self>| !std::ptr::eq(&raw const **it, self) && it.is_indexing();
         if self.sharing_listing().iter().any(is_behind) {
@@ -268,6 +288,7 @@ impl<S: Shell> Workspace<S> {
                 (workspace.index).tell(WorkspaceEvent::Entry(&change.entry, change.kind));
             }
             workspace.note_changes(&changes);
+            workspace.mark_rows(changes.iter().map(|it| it.entry.name()));
         }
         if !changes.is_empty() {
             // A deletion may have made room for a refused upload, which the core retries when it next advances.
@@ -287,8 +308,12 @@ impl<S: Shell> Workspace<S> {
     fn configure(&self, entries: Vec<WorkspaceEntry>) {
         let sharing = self.sharing_listing();
         let keeps_all = sharing.iter().any(|it| it.leads.get() == Some(Keep::All));
-        let keep = if keeps_all { Keep::All } else { Keep::Opened };
         let is_leading = sharing.iter().any(|it| it.leads.get().is_some());
+        let interest = Interest {
+            keep: if keeps_all { Keep::All } else { Keep::Opened },
+            has_rows: sharing.iter().any(|it| it.has_rows()),
+            downloads_kept: sharing.iter().any(|it| it.has_rows() && it.is_leader()),
+        };
         // The Rust client follows closed documents without loading them, so it has nothing to gain.
         let takes_updates = is_leading
             && self.client.options.has_outbox()
@@ -297,8 +322,11 @@ impl<S: Shell> Workspace<S> {
             if sharing.is_empty() {
                 core.close_workspace(&self.prefix);
             } else {
-                let listing = (entries, self.staged_cursor.take());
-                core.open_workspace(&self.prefix, keep, is_leading, listing);
+                let listing = Listing {
+                    entries,
+                    ..self.staged_rest.take()
+                };
+                core.open_workspace(&self.prefix, interest, is_leading, listing);
                 core.set_takes_updates(&self.prefix, takes_updates);
             }
             self.report_loading(core);
@@ -371,6 +399,7 @@ impl<S: Shell> Workspace<S> {
             .retain(|it| !std::ptr::eq(&raw const **it, self));
         self.has_ended.set(true);
         self.resign();
+        self.release_kept();
         self.configure(Vec::new());
         self.end_doubts();
         self.wake();
@@ -477,6 +506,7 @@ impl<S: Shell> Driver<S> {
     pub(super) fn remove_from_workspaces(&self, kind: RemovalKind, persistent: bool) {
         for workspace in self.workspaces() {
             match kind {
+                RemovalKind::Evict => {}
                 RemovalKind::Wipe if workspace.persistent.get() != persistent => {}
                 RemovalKind::Wipe => workspace.evict(Error::Wiped),
                 RemovalKind::Destroy | RemovalKind::DiscardUnsent | RemovalKind::SetAside => {

@@ -132,10 +132,8 @@ fn purged(view: &View<'_>, owner: Option<&str>) -> BTreeSet<DocumentName> {
     let any_version: VersionVector = [(ReplicaId::new(0), 1)].into_iter().collect();
     let mut names = BTreeSet::new();
     for (_, value) in view.rows(section_range(LISTINGS, owner)) {
-        for mut entry in listing::decode(&value.bytes(), &|_| 0)
-            .unwrap_or_default()
-            .0
-        {
+        let found = listing::decode(&value.bytes(), &|_| 0).unwrap_or_default();
+        for mut entry in found.listing.entries {
             entry.set_stored(&any_version);
             if entry.state() == DocumentState::Purged {
                 names.insert(entry.name().clone());

@@ -9,10 +9,11 @@
 //! ["gc", name]                the progress of garbage collection
 //! ["exp", name]               a snapshot from before the document expired
 //! ["view", name]              a version and the stored view of it
+//! ["used", name]              the time of the last use, if a workspace may evict the copy
 //! ["refused", name, ID]       an entry of refused work
 //! ["att…", name, hash, …]     attachments; see `wasm/ts/attachments/store.ts`
 //! ["att-lost", user, relays]  these relays have lost data; see `wasm/ts/attachment-hooks.ts`
-//! ["ws", prefix, relays]      a workspace's listing
+//! ["ws", prefix, relays, …]   a workspace's listing, and its numbered parts
 //! ["hidden", prefix]          the copies that a workspace does not list
 //! ["cmp", user, relays]       the state of the comparison with these relays
 //! ["ids", replica]            the replica ID pool; "ids:worker" in workers, and "ids:EPOCH" if the backend has one
@@ -48,6 +49,7 @@ pub const KEY_HISTORY: &str = "keys";
 pub const ATTACHMENTS: &str = "att";
 pub(super) const ATTACHMENT_OUTBOX: &str = "att-out";
 pub(super) const REFUSED: &str = "refused";
+pub(super) const USED: &str = "used";
 pub(super) const LISTINGS: &str = "ws";
 /// The section of the names that a workspace's preview skips.
 pub const HIDDEN_NAMES: &str = "hidden";
@@ -57,7 +59,8 @@ pub(super) const POOL: &str = "ids";
 pub(super) const DAMAGED: &str = "damaged";
 
 /// The sections whose rows belong to one copy.
-pub(super) const COPY_SECTIONS: [&str; 9] = [
+pub(super) const COPY_SECTIONS: [&str; 10] = [
+    USED,
     REFUSED,
     VIEWS,
     EXPIRED,

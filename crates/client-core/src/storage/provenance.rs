@@ -23,7 +23,10 @@ pub fn known_relays(view: &View<'_>, user: Option<&str>, relays: &str) -> KnownR
         for (connection, state) in comparison::states(view, owner) {
             known.met.push((connection.relays, state.epochs));
         }
-        for key in view.keys(section_range(LISTINGS, owner)) {
+        for key in view
+            .keys(section_range(LISTINGS, owner))
+            .filter(|it| it.number(3).is_none())
+        {
             (known.listings).push((key.text(1).to_owned(), key.text(2).to_owned()));
         }
     }

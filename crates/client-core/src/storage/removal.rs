@@ -29,6 +29,8 @@ pub struct Removal {
     pub copies: Vec<String>,
     /// Whether open copies restart from the relay's state instead of closing.
     pub is_discard: bool,
+    /// Whether the copies were only evicted.
+    pub is_eviction: bool,
     /// The encoded [`Plan`](crate::refused::Plan), if the copy was replaced with one that lacks a refused commit.
     pub plan: Option<Rc<[u8]>>,
 }
@@ -37,6 +39,7 @@ impl driver::Removal for Removal {
     fn kind(&self) -> RemovalKind {
         match (self.all, self.is_discard) {
             _ if self.plan.is_some() => RemovalKind::SetAside,
+            _ if self.is_eviction => RemovalKind::Evict,
             (true, _) => RemovalKind::Wipe,
             (false, true) => RemovalKind::DiscardUnsent,
             (false, false) => RemovalKind::Destroy,
@@ -44,7 +47,11 @@ impl driver::Removal for Removal {
     }
 
     fn covers(&self, name: &DocumentName, owner: Option<&str>) -> bool {
-        self.all || self.copies.contains(&copy_hash(name, owner))
+        self.all || !self.is_eviction && self.copies.contains(&copy_hash(name, owner))
+    }
+
+    fn evicts(&self, name: &DocumentName, owner: Option<&str>) -> bool {
+        self.is_eviction && self.copies.contains(&copy_hash(name, owner))
     }
 }
 
@@ -85,6 +92,7 @@ impl Removal {
             RemovalKind::DiscardUnsent => "discard ",
             RemovalKind::Destroy => "destroy ",
             RemovalKind::SetAside => "aside ",
+            RemovalKind::Evict => "evict ",
         };
         let mut bytes = (kind.to_owned() + &self.copies.join(" ")).into_bytes();
         if let Some(plan) = &self.plan {
@@ -103,6 +111,7 @@ impl Removal {
             all: kind == "wipe",
             copies: copies.split(' ').map(str::to_owned).collect(),
             is_discard: kind == "discard",
+            is_eviction: kind == "evict",
             plan: lines.next().map(Into::into),
         }
     }

@@ -89,7 +89,11 @@ impl Batch {
 }
 
 fn drop_removed(changes: &mut Changes, removal: &Removal) {
-    (changes.copies).retain(|id, _| !removal.covers(&id.name, id.owner.as_deref()));
+    // An edit of an evicted copy stays, and can be loaded again after a download.
+    changes.copies.retain(|id, copy| {
+        let (name, owner) = (&id.name, id.owner.as_deref());
+        !(removal.covers(name, owner) || removal.evicts(name, owner) && copy.outbox_key.is_none())
+    });
     if removal.is_wipe() {
         changes.rows.clear();
     } else if removal.plan.is_none() {
@@ -311,7 +315,7 @@ impl Store {
     }
 
     /// Returns the key whose existence shows a removal that this store has not applied.
-    fn fence(&self) -> Key {
+    pub(super) fn fence(&self) -> Key {
         removal::key(self.removals_seen())
     }
 

@@ -50,7 +50,7 @@ impl Outcome {
         };
         match listing.error {
             Some(error) => Self::Refused(error),
-            None if !listing.listed || listing.pending > 0 => Self::Pending,
+            None if !listing.listed || listing.awaits_rows || listing.pending > 0 => Self::Pending,
             None if listing.failed > 0 => Self::DownloadsFailed(listing.failed),
             None => Self::Synced,
         }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_store::make_folder;
-use driftwood_sync::{DocumentName, PurgeId, WorkspaceEntry};
+use driftwood_sync::{DocumentName, Listing, PurgeId, WorkspaceEntry};
 use tempfile::NamedTempFile;
 
 use super::Storage;
@@ -17,15 +17,18 @@ const FOLDER: &str = "workspaces";
 const FORMAT: u8 = 1;
 
 impl Storage {
-    pub(crate) fn read_index(&self, prefix: &str) -> Option<(Vec<WorkspaceEntry>, Vec<u8>)> {
+    pub(crate) fn read_index(&self, prefix: &str) -> Option<Listing> {
         let bytes = std::fs::read(self.index_path(prefix)).ok()?;
         let mut input = Reader::new(bytes.strip_prefix(&[FORMAT])?);
         let entries = (0..input.varint().ok()?).map(|_| {
             let name = DocumentName::new(std::str::from_utf8(input.bytes().ok()?).ok()?).ok()?;
             WorkspaceEntry::decode(name, input.bytes().ok()?).ok()
         });
-        let entries = entries.collect::<Option<_>>()?;
-        Some((entries, input.bytes().unwrap_or_default().to_vec()))
+        Some(Listing {
+            entries: entries.collect::<Option<_>>()?,
+            cursor: input.bytes().unwrap_or_default().to_vec(),
+            selection: None,
+        })
     }
 
     pub(crate) fn write_index(

@@ -441,6 +441,7 @@ impl Node {
             Message::Ping { number } => {
                 if RELAY && number == CHECK_PING {
                     self.listings.push_now(&mut self.cx, &self.purges, link);
+                    self.listings.announce_rows(&mut self.cx, link);
                 }
                 self.cx.outputs.send(link, &Message::Pong { number });
             }

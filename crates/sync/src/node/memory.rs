@@ -19,8 +19,8 @@ use crate::protocol::message::Message;
 use crate::protocol::output::Output;
 use crate::protocol::workspace::{ListingStatus, WorkspaceMessage};
 use crate::relay::admission::Arrival;
+use crate::relay::backlog;
 use crate::relay::index_budget::{ATTACHMENT_BYTES, entry_bytes};
-use crate::relay::listings;
 use crate::relay::state_budget::{ENTRY_BYTES, OPEN_BYTES, PRESENCE_BYTES, Pressure, StateBudget};
 use crate::replication::{acks, catch_up, forward, uplink};
 use crate::state::download_budget::DownloadBudget;
@@ -352,7 +352,7 @@ impl Node {
         {
             let is_new = self.listings.prefixes(link).all(|it| it != &**prefix);
             if is_new && !self.has_state_room(link, 0) {
-                listings::send_status(&mut self.cx, link, *request, ListingStatus::TooMany);
+                backlog::send_status(&mut self.cx, link, *request, ListingStatus::TooMany);
                 return Ok(());
             }
         }

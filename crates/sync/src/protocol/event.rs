@@ -167,6 +167,16 @@ pub enum Event {
         /// The documents; possibly none.
         documents: Vec<DocumentName>,
     },
+    /// A client's listing needs the fields of some documents. Answer with [`Node::fields_read`](crate::Node::fields_read). Only a relay
+    /// with a [selector](crate::Node::set_field_selector) asks.
+    ReadFields {
+        /// The link to the client.
+        link: LinkId,
+        /// Identifies the request.
+        ticket: u64,
+        /// The documents, each with the digest of the oldest version whose fields will do.
+        documents: Vec<(DocumentName, u64)>,
+    },
     /// A message that the I/O layer must pass to the other relays that share this relay's store.
     Broadcast(Broadcast),
     /// Deltas that this relay accepted are durable in the shared store.

@@ -7,7 +7,7 @@ use driftwood_crdt::{DecodeError, ReplicaId, VersionVector};
 
 use crate::algo::riblt::Symbol;
 use crate::base::config::RELAY;
-use crate::base::hash::HashKey;
+use crate::base::hash::{HashKey, siphash};
 use crate::base::ids::{Channel, DocumentName, NAME_BYTES_MAX};
 use crate::protocol::output::Frame;
 use crate::protocol::wire::{read_name, read_option, write_option};
@@ -37,6 +37,8 @@ const DOCUMENTS: u8 = 0x1d;
 const UPLOAD: u8 = 0x27;
 const UPLOADED: u8 = 0x28;
 const PUSH_DELTAS: u8 = 0x2a;
+const SUBSCRIBE_ROWS: u8 = 0x2e;
+const ROWS: u8 = 0x2f;
 
 /// A document's name, and deltas that build it from the empty version. No deltas means that the
 /// document has to be opened instead.
@@ -171,6 +173,39 @@ impl ListingStatus {
     ];
 }
 
+/// The fields that a [`WorkspaceMessage::Listing`] carries for a subscriber who has asked for rows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rows {
+    /// The relay's [selection](crate::FieldSelector::describe) of fields, in the first message if the client has another. All fields
+    /// that the client has are then outdated.
+    pub selection: Option<Arc<str>>,
+    /// The fields of each entry, which are at least as new as its digest. They are empty if the document has none.
+    pub fields: Vec<Arc<str>>,
+}
+
+impl Rows {
+    /// The selection of a relay that has no fields under a prefix.
+    pub const NO_SELECTION: &str = "[]";
+
+    /// The hash by which a client states its selection.
+    pub(crate) fn hash(selection: &str) -> u64 {
+        siphash([0, 0], 0, selection.as_bytes())
+    }
+
+    fn write(&self, out: &mut Writer) {
+        write_option(self.selection.as_ref(), out, |it, out| out.str(it));
+        write_list(out, &self.fields, |out, it| out.str(it));
+    }
+
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let read_text = |input: &mut Reader<'_>| input.str().map(Arc::from);
+        Ok(Self {
+            selection: read_option(input, read_text)?,
+            fields: read_list(input, PAGE_DOCUMENTS_MAX, read_text)?,
+        })
+    }
+}
+
 /// A message about a workspace. Without the `relay` feature, only a client's messages are encoded
 /// and only a relay's are decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -188,6 +223,8 @@ pub enum WorkspaceMessage {
         symbols: Vec<Symbol>,
         /// The last cursor that the client has received for that listing, or nothing.
         cursor: Vec<u8>,
+        /// Asks for [`Rows`]. It is the hash of the selection that the client's fields follow, or any other number if it has none.
+        selection: Option<u64>,
     },
     /// Sets whether a subscription's `Listing` messages carry deltas. At first they do not.
     PushDeltas {
@@ -217,6 +254,8 @@ pub enum WorkspaceMessage {
         cursor: Vec<u8>,
         /// If the relay has answered from a cursor, the checksum that the client's listing must have now.
         checksum: Option<u64>,
+        /// The entries' fields, if the subscription has asked for them.
+        rows: Option<Rows>,
     },
     /// Requests whole documents without opening them.
     Fetch {
@@ -253,10 +292,14 @@ impl WorkspaceMessage {
     /// Encodes the message as one frame.
     pub fn encode(&self) -> Frame {
         let (tag, request) = match self {
-            Self::Subscribe { request, .. } => (SUBSCRIBE, request),
+            Self::Subscribe {
+                request, selection, ..
+            } => (selection.map_or(SUBSCRIBE, |_| SUBSCRIBE_ROWS), request),
             Self::Unsubscribe { request } => (UNSUBSCRIBE, request),
             Self::PushDeltas { request, .. } => (PUSH_DELTAS, request),
-            Self::Listing { request, .. } => (LISTING, request),
+            Self::Listing { request, rows, .. } => {
+                (rows.as_ref().map_or(LISTING, |_| ROWS), request)
+            }
             Self::Fetch { request, .. } => (FETCH, request),
             Self::Documents { request, .. } => (DOCUMENTS, request),
             Self::Upload { channel, .. } => (UPLOAD, channel),
@@ -271,12 +314,14 @@ impl WorkspaceMessage {
                 key,
                 symbols,
                 cursor,
+                selection,
                 ..
             } => {
                 out.str(prefix);
                 out.u64_le(*key);
                 write_list(&mut out, symbols, |out, symbol| symbol.write(out));
                 out.bytes(cursor);
+                selection.inspect(|it| out.u64_le(*it));
             }
             Self::PushDeltas { is_on, .. } => out.byte(u8::from(*is_on)),
             Self::Fetch { names, .. } => {
@@ -297,6 +342,7 @@ impl WorkspaceMessage {
                 deltas,
                 cursor,
                 checksum,
+                rows,
                 ..
             } if RELAY => {
                 out.byte(*status as u8);
@@ -311,6 +357,7 @@ impl WorkspaceMessage {
                 });
                 out.bytes(cursor);
                 write_option(checksum.as_ref(), &mut out, |it, out| out.u64_le(*it));
+                rows.as_ref().inspect(|it| it.write(&mut out));
             }
             Self::Documents { documents, .. } if RELAY => {
                 write_list(&mut out, documents, |out, (name, deltas)| {
@@ -330,7 +377,7 @@ impl WorkspaceMessage {
     pub fn decode(bytes: &[u8]) -> Result<Option<Self>, DecodeError> {
         let input = &mut Reader::new(bytes);
         let message = match input.byte()? {
-            SUBSCRIBE if RELAY => {
+            tag @ (SUBSCRIBE | SUBSCRIBE_ROWS) if RELAY => {
                 let (request, prefix) = (input.varint()?, input.str()?);
                 if prefix.len() > NAME_BYTES_MAX {
                     return Err(input.error("prefix exceeds 256 bytes"));
@@ -341,6 +388,7 @@ impl WorkspaceMessage {
                     key: input.u64_le()?,
                     symbols: read_list(input, SUBSCRIBE_SYMBOLS_MAX, Symbol::read)?,
                     cursor: read_cursor(input)?,
+                    selection: ((tag == SUBSCRIBE_ROWS).then(|| input.u64_le())).transpose()?,
                 }
             }
             PUSH_DELTAS if RELAY => Self::PushDeltas {
@@ -364,7 +412,7 @@ impl WorkspaceMessage {
                     read_option(input, Reader::u64_le)
                 })?,
             },
-            LISTING => Self::Listing {
+            tag @ (LISTING | ROWS) => Self::Listing {
                 request: input.varint()?,
                 status: *ListingStatus::ALL
                     .get(usize::from(input.byte()?))
@@ -382,6 +430,7 @@ impl WorkspaceMessage {
                 })?,
                 cursor: read_cursor(input)?,
                 checksum: read_option(input, Reader::u64_le)?,
+                rows: (tag == ROWS).then(|| Rows::read(input)).transpose()?,
             },
             DOCUMENTS => Self::Documents {
                 request: input.varint()?,

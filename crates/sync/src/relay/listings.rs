@@ -7,7 +7,7 @@
 //! If the sketch is too short, a cursor selects the entries instead. It is only a hint, because it shows neither removals nor changed
 //! rights. The client therefore gets a checksum of the whole listing, and subscribes again if its own differs.
 
-use std::collections::VecDeque;
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
@@ -21,9 +21,10 @@ use crate::base::ids::{DocumentName, LinkId};
 use crate::base::rights::{Right, Scope};
 use crate::protocol::event::Event;
 use crate::protocol::workspace::{
-    DocumentLog, FETCH_BYTES, FETCH_DELTAS_MAX, FETCHES_MAX, ListingStatus, PAGE_DOCUMENTS_MAX,
-    Summary, UPDATE_BYTES, WORKSPACES_MAX, WorkspaceMessage,
+    DocumentLog, FETCH_BYTES, FETCH_DELTAS_MAX, FETCHES_MAX, ListingStatus, Rows, Summary,
+    UPDATE_BYTES, WORKSPACES_MAX, WorkspaceMessage,
 };
+use crate::relay::backlog::{Backlog, Recipient, send_status};
 use crate::relay::listing_access::{PrefixAccess, names_in, position_of, summary};
 use crate::relay::listing_cursor;
 use crate::relay::purge::Purges;
@@ -32,11 +33,6 @@ use crate::relay::recent_deltas::{Change, RecentDeltas};
 use crate::state::context::Context;
 use crate::state::document::Document;
 
-/// The most bytes of document names in one `Listing` message, so that a slow link delivers it before the heartbeat
-/// times out.
-const PAGE_NAME_BYTES: usize = 32 << 10;
-/// The same for names and deltas together.
-const PAGE_BYTES: usize = 56 << 10;
 /// Comparing this many documents or symbols counts as one message in the connection's rate limit.
 const ITEMS_PER_MESSAGE: usize = 16;
 /// Bounds a `Documents` message. It leaves room for documents that grew after they were listed.
@@ -51,6 +47,12 @@ const FETCH_NAME_BYTES: usize = 304;
 /// many names.
 const GROWTH_STEP_NAMES: usize = 64;
 
+/// Decides which parts of a document are its *fields*, which a client can list without downloading the document.
+pub trait FieldSelector: Debug + Send + Sync {
+    /// Describes the fields of the documents under a prefix; `None` if they have none. The text is the JSON array `[[regex, roots], …]`.
+    fn describe(&self, prefix: &str) -> Option<String>;
+}
+
 #[derive(Debug, Default)]
 struct Subscription {
     request: u64,
@@ -63,22 +65,8 @@ struct Subscription {
     scopes: Vec<Scope>,
     /// Whether the shared store has yet to list one of the subscription's `scopes`.
     is_waiting: bool,
-    wants_deltas: bool,
-}
-
-/// What a subscriber has yet to receive.
-#[derive(Debug, Default)]
-struct Backlog {
-    /// The hashes of the entries that are in the client's listing but not in the relay's. `Some` until the first
-    /// `Listing` message is sent. That message is sent even if it has no content.
-    stale: Option<Vec<u64>>,
-    /// The unsent entries. One that changed during the subscription has the digest that the client was told before.
-    names: BTreeMap<DocumentName, Option<u64>>,
-    /// The latest feed position among the entries that the client has or was sent.
-    position: u64,
-    /// The hash key for the checksum that the client must get once it has all entries, if a cursor has selected them.
-    checksum_key: Option<u64>,
-    fetches: VecDeque<Vec<DocumentName>>,
+    /// The relay's selection of fields, if the client has asked for rows.
+    selection: Option<Arc<str>>,
 }
 
 #[derive(Debug, Default)]
@@ -100,6 +88,14 @@ pub(crate) struct Listings {
     growth: Vec<(LinkId, u64)>,
     recent: RecentChanges,
     deltas: RecentDeltas,
+    selector: Option<Arc<dyn FieldSelector>>,
+    /// The last ticket of an [`Event::ReadFields`].
+    ticket: u64,
+}
+
+fn selection_of(selector: Option<&dyn FieldSelector>, prefix: &str) -> Arc<str> {
+    let described = selector.and_then(|it| it.describe(prefix));
+    described.as_deref().unwrap_or(Rows::NO_SELECTION).into()
 }
 
 impl Subscriber {
@@ -107,6 +103,10 @@ impl Subscriber {
         self.subscriptions
             .iter_mut()
             .find(|(_, it)| it.request == request)
+    }
+
+    fn backlog(&mut self, request: u64) -> Option<&mut Backlog> {
+        self.find(request)?.1.backlog.as_mut()
     }
 }
 
@@ -125,6 +125,7 @@ impl Listings {
                 key,
                 symbols,
                 cursor,
+                selection,
             } => {
                 let all = &mut subscriber.subscriptions;
                 if all.len() >= WORKSPACES_MAX && !all.contains_key(&prefix) {
@@ -139,17 +140,26 @@ impl Listings {
                 subscription.request = request;
                 subscription.backlog = None;
                 subscription.is_waiting = false;
-                subscription.wants_deltas = false;
-                if let Err(status) = subscription.start(cx, link, prefix, (key, &symbols), &cursor)
-                {
-                    send_status(cx, link, request, status);
+                let own = selection.map(|_| selection_of(self.selector.as_deref(), &prefix));
+                let is_outdated = own.as_deref().map(Rows::hash) != selection;
+                subscription.selection = own;
+                let symbols = if is_outdated { &[] } else { &symbols[..] };
+                match subscription.start(cx, link, prefix, (key, symbols), &cursor) {
+                    Ok(Some(mut backlog)) => {
+                        if let Some(selection) = &subscription.selection {
+                            backlog.carry_rows(selection, is_outdated);
+                        }
+                        subscription.backlog = Some(backlog);
+                    }
+                    Ok(None) => {}
+                    Err(status) => send_status(cx, link, request, status),
                 }
                 self.waiting.extend(subscription.is_waiting.then_some(link));
                 subscriber.pace.next = cx.now;
             }
             WorkspaceMessage::PushDeltas { request, is_on } => {
-                if let Some((_, subscription)) = subscriber.find(request) {
-                    subscription.wants_deltas = is_on;
+                if let Some(backlog) = subscriber.backlog(request) {
+                    backlog.wants_deltas = is_on;
                 }
             }
             WorkspaceMessage::Unsubscribe { request } => {
@@ -159,10 +169,7 @@ impl Listings {
                 }
             }
             WorkspaceMessage::Fetch { request, names } => {
-                if let Some(backlog) = subscriber
-                    .find(request)
-                    .and_then(|(_, it)| it.backlog.as_mut())
-                {
+                if let Some(backlog) = subscriber.backlog(request) {
                     if backlog.fetches.len() >= FETCHES_MAX {
                         return Err(ErrorCode::RateLimited);
                     }
@@ -189,7 +196,7 @@ impl Listings {
         let subscriber = self.subscribers.get(&link).into_iter();
         let subscriptions = subscriber.flat_map(|it| it.subscriptions.values());
         let backlog_bytes = |it: &Backlog| {
-            BACKLOG_NAME_BYTES * it.names.len()
+            BACKLOG_NAME_BYTES * it.len()
                 + size_of::<u64>() * it.stale.as_ref().map_or(0, Vec::len)
                 + FETCH_NAME_BYTES * it.fetches.iter().map(Vec::len).sum::<usize>()
         };
@@ -270,6 +277,52 @@ impl Listings {
         if let Some(subscriber) = self.subscribers.get_mut(&link) {
             for subscription in subscriber.subscriptions.values_mut() {
                 subscription.restart(cx, link);
+            }
+        }
+    }
+
+    /// Restarts the subscriptions whose selection of fields has changed.
+    pub(crate) fn set_selector(
+        &mut self,
+        cx: &mut Context,
+        selector: Option<Arc<dyn FieldSelector>>,
+    ) {
+        for (&link, subscriber) in &mut self.subscribers {
+            for (prefix, subscription) in &mut subscriber.subscriptions {
+                let is_outdated = |it: &Arc<str>| *it != selection_of(selector.as_deref(), prefix);
+                if subscription
+                    .selection
+                    .take_if(|it| is_outdated(it))
+                    .is_some()
+                {
+                    subscription.restart(cx, link);
+                }
+            }
+        }
+        self.selector = selector;
+    }
+
+    /// Sends the entries whose fields the I/O layer has read.
+    pub(crate) fn send_rows(
+        &mut self,
+        cx: &mut Context,
+        (link, ticket): (LinkId, u64),
+        fields: &[Option<Arc<str>>],
+    ) {
+        let subscriber = self.subscribers.get_mut(&link).into_iter();
+        for (prefix, subscription) in subscriber.flat_map(|it| &mut it.subscriptions) {
+            if let Some((backlog, to)) = subscription.split(link, prefix) {
+                backlog.fields_read(cx, to, &self.deltas, (ticket, fields));
+            }
+        }
+    }
+
+    /// Tells a client which of its listings wait for fields, so that it does not take them for current.
+    pub(crate) fn announce_rows(&mut self, cx: &mut Context, link: LinkId) {
+        let subscriber = self.subscribers.get_mut(&link).into_iter();
+        for subscription in subscriber.flat_map(|it| it.subscriptions.values_mut()) {
+            if (subscription.backlog.as_mut()).is_some_and(Backlog::defer_completion) {
+                send_status(cx, link, subscription.request, ListingStatus::Partial);
             }
         }
     }
@@ -371,8 +424,9 @@ impl Listings {
             // cannot starve a long listing.
             let waiting = all.iter_mut().filter(|(_, it)| it.has_page());
             let rank = |it: &Backlog| (it.stale.is_some(), it.names.len());
-            if let Some((prefix, next)) = waiting.max_by_key(|it| it.1.backlog.as_ref().map(rank)) {
-                next.send_page(cx, (purges, &self.deltas), (link, prefix));
+            let next = waiting.max_by_key(|it| it.1.backlog.as_ref().map(rank));
+            if let Some((backlog, to)) = next.and_then(|(prefix, it)| it.split(link, prefix)) {
+                backlog.send_next(cx, to, (purges, &self.deltas), &mut self.ticket);
             }
             has_more = all.values().any(Subscription::has_page);
             subscriber.pace.on_push(cx.now, has_more);
@@ -414,7 +468,7 @@ impl Listings {
 
 impl Subscription {
     /// Starts a subscription by comparing the client's listing with the documents that the client may read. If the
-    /// client's rights are not known yet, asks the I/O layer for them first.
+    /// client's rights are not known yet, asks the I/O layer for them first, and returns `None`.
     fn start(
         &mut self,
         cx: &mut Context,
@@ -422,7 +476,7 @@ impl Subscription {
         prefix: Arc<str>,
         (key, symbols): (u64, &[Symbol]),
         cursor: &[u8],
-    ) -> Result<(), ListingStatus> {
+    ) -> Result<Option<Backlog>, ListingStatus> {
         let granted = cx.links.get(&link).and_then(|it| it.prefix_right(&prefix));
         match self.access {
             _ if !cx.defers_opens || granted >= Some(Right::Write) => {}
@@ -430,9 +484,9 @@ impl Subscription {
                 self.access = PrefixAccess::Requested;
                 cx.events
                     .push(Event::WorkspaceAccessRequest { link, prefix });
-                return Ok(());
+                return Ok(None);
             }
-            PrefixAccess::Requested => return Ok(()),
+            PrefixAccess::Requested => return Ok(None),
             PrefixAccess::Unavailable if granted.is_none() => {
                 return Err(ListingStatus::Unavailable);
             }
@@ -450,7 +504,7 @@ impl Subscription {
             session.bucket.take(cx.now, cost.min(rate.burst / 8), rate);
         }
         if self.is_waiting {
-            return Ok(());
+            return Ok(None);
         }
         let mut sketch = Sketch::new(HashKey([key, 0]), symbols.len());
         let mut items = self.access.items(cx, link, key, &names);
@@ -472,8 +526,21 @@ impl Subscription {
         }
         backlog.stale = Some(difference.into_iter().collect());
         backlog.names = items.into_iter().map(|it| (it.1.clone(), None)).collect();
-        self.backlog = Some(backlog);
-        Ok(())
+        Ok(Some(backlog))
+    }
+
+    fn split<'a>(
+        &'a mut self,
+        link: LinkId,
+        prefix: &'a str,
+    ) -> Option<(&'a mut Backlog, Recipient<'a>)> {
+        let to = Recipient {
+            link,
+            prefix,
+            request: self.request,
+            access: &self.access,
+        };
+        Some((self.backlog.as_mut()?, to))
     }
 
     fn restart(&mut self, cx: &mut Context, link: LinkId) {
@@ -483,67 +550,7 @@ impl Subscription {
     }
 
     fn has_page(&self) -> bool {
-        self.backlog
-            .as_ref()
-            .is_some_and(|it| it.stale.is_some() || !it.names.is_empty())
-    }
-
-    fn send_page(
-        &mut self,
-        cx: &mut Context,
-        (purges, recent): (&Purges, &RecentDeltas),
-        (link, prefix): (LinkId, &str),
-    ) {
-        let Some(backlog) = &mut self.backlog else {
-            return;
-        };
-        let (mut entries, mut deltas) = (Vec::new(), Vec::new());
-        let (mut name_bytes, mut delta_bytes) = (0, 0);
-        while entries.len() < PAGE_DOCUMENTS_MAX
-            && name_bytes < PAGE_NAME_BYTES
-            && name_bytes + delta_bytes < PAGE_BYTES
-        {
-            let Some((name, before)) = backlog.names.pop_first() else {
-                break;
-            };
-            let Some(right) = self.access.right(cx, link, &name) else {
-                continue;
-            };
-            let summary = match summary(cx, &name, right) {
-                Summary::Missing if purges.is_purged(&name) => Summary::Purged,
-                summary => summary,
-            };
-            if let (Some(before), Summary::Stored { digest, .. }) = (before, summary)
-                && self.wants_deltas
-                && let Some(found) = recent.between(&name, (before, digest), link)
-            {
-                delta_bytes += found.iter().map(|it| it.len()).sum::<usize>();
-                deltas.push((entries.len(), found));
-            }
-            backlog.position = backlog.position.max(position_of(cx, &name));
-            name_bytes += name.as_str().len();
-            entries.push((name, summary));
-        }
-        let (status, cursor, checksum) = if backlog.names.is_empty() {
-            let key = backlog.checksum_key.take();
-            (
-                ListingStatus::Complete,
-                listing_cursor::encode(cx, backlog.position),
-                key.map(|key| self.access.checksum(cx, link, prefix, key)),
-            )
-        } else {
-            (ListingStatus::Partial, Vec::new(), None)
-        };
-        let message = WorkspaceMessage::Listing {
-            request: self.request,
-            status,
-            stale: backlog.stale.take().unwrap_or_default(),
-            entries,
-            deltas,
-            cursor,
-            checksum,
-        };
-        cx.outputs.send_to_subscriber(link, prefix, &message);
+        self.backlog.as_ref().is_some_and(Backlog::has_page)
     }
 
     /// Asks the I/O layer for the documents of the oldest `Fetch`, if any, and returns its request number.
@@ -597,19 +604,4 @@ fn take_room(room: &mut u64, bytes: u64) -> bool {
         *room -= bytes;
     }
     fits
-}
-
-pub(crate) fn send_status(cx: &mut Context, link: LinkId, request: u64, status: ListingStatus) {
-    cx.outputs.send_workspace(
-        link,
-        &WorkspaceMessage::Listing {
-            request,
-            status,
-            stale: Vec::new(),
-            entries: Vec::new(),
-            deltas: Vec::new(),
-            cursor: Vec::new(),
-            checksum: None,
-        },
-    );
 }

@@ -1,10 +1,12 @@
 //! What a client knows about one document of a workspace, and its stored form.
 
+use std::sync::Arc;
+
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, VersionVector};
 
 use crate::base::deletion;
-use crate::base::hash::HashKey;
+use crate::base::hash::{HashKey, siphash};
 use crate::base::ids::DocumentName;
 use crate::protocol::workspace::Summary;
 
@@ -91,7 +93,7 @@ pub(super) struct LocalCopy {
     discarded: bool,
 }
 
-/// One document in a workspace's index. Apart from the name, its size is constant.
+/// One document in a workspace's index. Apart from the name and the fields, its size is constant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkspaceEntry {
     name: DocumentName,
@@ -101,6 +103,7 @@ pub struct WorkspaceEntry {
     pub(super) forbidden: bool,
     /// If the document is purged, the epoch of the relay that said so.
     pub(super) purge_epoch: Option<u64>,
+    pub(super) fields: Option<Arc<str>>,
 }
 
 impl WorkspaceEntry {
@@ -112,6 +115,7 @@ impl WorkspaceEntry {
             remote: Summary::Missing,
             forbidden: false,
             purge_epoch: None,
+            fields: None,
         }
     }
 
@@ -195,6 +199,21 @@ impl WorkspaceEntry {
         }
     }
 
+    /// The [fields](crate::Rows::fields) of the listed version, if this device has them.
+    pub fn fields(&self) -> Option<&Arc<str>> {
+        self.fields.as_ref()
+    }
+
+    /// The fields to persist. There are none while the local copy differs from the listed one, because it may have erased them.
+    pub fn stored_fields(&self) -> Option<&Arc<str>> {
+        self.fields().filter(|_| !self.is_stale(Keep::Opened))
+    }
+
+    /// Restores the [persisted fields](Self::stored_fields).
+    pub fn set_fields(&mut self, fields: &str) {
+        self.fields = self.is_listed().then(|| fields.into());
+    }
+
     /// Records the version that this device stores. The empty version means no copy.
     pub fn set_stored(&mut self, version: &VersionVector) {
         self.local = (!version.is_empty()).then(|| LocalCopy {
@@ -204,7 +223,7 @@ impl WorkspaceEntry {
         });
     }
 
-    /// Encodes everything but the name, in about 20 bytes.
+    /// Encodes everything but the name and the fields, in about 20 bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         let is_discarded = self.local.is_some_and(|it| it.discarded);
@@ -262,6 +281,7 @@ impl WorkspaceEntry {
             remote,
             forbidden: flags & 1 != 0,
             purge_epoch,
+            fields: None,
         })
     }
 
@@ -290,11 +310,14 @@ impl WorkspaceEntry {
         let is_discarded_by_relay =
             self.is_discarded() && self.local.is_none_or(|it| !it.discarded);
         let flags = u64::from(self.is_read_only()) << 1 | u64::from(is_discarded_by_relay);
-        match state {
+        let hash =
+            |it: &Arc<str>| HashKey([0, 1]).item(&self.name, siphash([0, 0], 0, it.as_bytes()));
+        let standing = match state {
             DocumentState::Absent => 0,
             DocumentState::Live | DocumentState::Deleted if self.is_stored() && flags == 0 => 0,
             _ => HashKey([state as u64, flags]).item(&self.name, self.purge_epoch.unwrap_or(0)),
-        }
+        };
+        standing ^ self.stored_fields().map_or(0, hash)
     }
 
     pub(super) fn change_since(&self, before: &Self) -> Option<ChangeKind> {

@@ -14,7 +14,8 @@ use crate::base::ids::{DocumentName, LinkId, NAME_BYTES_MAX};
 use crate::base::time::Time;
 use crate::protocol::event::{DocumentUpdate, Event};
 use crate::protocol::workspace::{
-    ListingStatus, SUBSCRIBE_SYMBOLS_MAX, Summary, WORKSPACES_MAX, WorkspaceMessage,
+    CURSOR_BYTES_MAX, ListingStatus, Rows, SUBSCRIBE_SYMBOLS_MAX, Summary, WORKSPACES_MAX,
+    WorkspaceMessage,
 };
 use crate::replication::uplink;
 use crate::state::context::Context;
@@ -35,6 +36,38 @@ const KEY_TRIAL_TIME: Duration = Duration::from_secs(15);
 /// How long the trial waits for downloads to be switched on. A tab does that once it is elected, which can follow the listing.
 const ELECTION_TIME: Duration = Duration::from_secs(1);
 
+/// What a client wants of a workspace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Interest {
+    /// Which documents it stores.
+    pub keep: Keep,
+    /// Whether it lists each document's [fields](WorkspaceEntry::fields).
+    pub has_rows: bool,
+    /// Whether it also downloads the [kept](crate::Node::keep_workspace_documents) documents.
+    pub downloads_kept: bool,
+}
+
+impl From<Keep> for Interest {
+    fn from(keep: Keep) -> Self {
+        Self {
+            keep,
+            has_rows: false,
+            downloads_kept: false,
+        }
+    }
+}
+
+/// A workspace's listing, as the I/O layer persists it.
+#[derive(Clone, Debug, Default)]
+pub struct Listing {
+    /// The entries.
+    pub entries: Vec<WorkspaceEntry>,
+    /// The [cursor](crate::Node::workspace_cursor), or nothing.
+    pub cursor: Vec<u8>,
+    /// The relay's [selection](crate::FieldSelector::describe) that the entries' fields follow.
+    pub selection: Option<Arc<str>>,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// A `Subscribe` is due as soon as there is a relay.
@@ -45,6 +78,7 @@ enum Phase {
 }
 
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Workspace {
     pub(super) prefix: Arc<str>,
     pub(crate) index: Index,
@@ -57,7 +91,11 @@ pub(crate) struct Workspace {
     pub(crate) cursor: Vec<u8>,
     /// Whether the subscription has asked the relay to push deltas.
     gets_deltas: bool,
-    keep: Keep,
+    interest: Interest,
+    /// See [`Listing::selection`].
+    pub(crate) selection: Option<Arc<str>>,
+    /// See [`WorkspaceStatus::awaits_rows`].
+    awaits_rows: bool,
     phase: Phase,
     /// When a refused subscription is requested again.
     resubscribe_at: Option<Time>,
@@ -77,14 +115,12 @@ pub(crate) struct Workspace {
 }
 
 impl Workspace {
-    pub(super) fn new(
-        cx: &Context,
-        prefix: &str,
-        keep: Keep,
-        entries: Vec<WorkspaceEntry>,
-    ) -> Self {
+    pub(super) fn new(cx: &Context, prefix: &str, interest: Interest, mut stored: Listing) -> Self {
+        if stored.cursor.len() > CURSOR_BYTES_MAX {
+            stored.cursor.clear();
+        }
         let mut index = Index::default();
-        for entry in entries {
+        for entry in stored.entries {
             if cx.keyring.covers(prefix, entry.name().as_str())
                 && entry.state() != DocumentState::Absent
             {
@@ -97,9 +133,11 @@ impl Workspace {
             downloads: Downloads::default(),
             request: 0,
             changed: true,
-            cursor: Vec::new(),
+            cursor: stored.cursor,
             gets_deltas: false,
-            keep,
+            interest,
+            selection: stored.selection,
+            awaits_rows: false,
             phase: Phase::Unsubscribed,
             resubscribe_at: None,
             symbols: FIRST_SYMBOLS,
@@ -110,7 +148,7 @@ impl Workspace {
             key_trial_end: None,
             election_end: None,
         };
-        workspace.set_keep(keep);
+        workspace.plan_downloads();
         workspace
     }
 
@@ -144,7 +182,11 @@ impl Workspace {
             self.election_end.get_or_insert(cx.now + ELECTION_TIME);
         }
         let may_be_elected = self.election_end.is_some_and(|it| cx.now < it);
-        let keep = if may_be_elected { Keep::All } else { self.keep };
+        let keep = if may_be_elected {
+            Keep::All
+        } else {
+            self.interest.keep
+        };
         let mut tried = self.downloads.tried.take().unwrap_or_default();
         for key in cx
             .documents
@@ -201,17 +243,43 @@ impl Workspace {
             pending,
             failed,
             listed: self.phase == Phase::Live,
+            awaits_rows: self.awaits_rows,
             error,
             ..self.index.totals()
         }
     }
 
-    /// Sets which documents are stored, and rebuilds the download queue.
-    pub(super) fn set_keep(&mut self, keep: Keep) {
-        self.keep = keep;
+    pub(super) fn set_interest(&mut self, interest: Interest) {
+        if std::mem::replace(&mut self.interest, interest).has_rows != interest.has_rows {
+            self.reset(None);
+        }
+        self.plan_downloads();
+    }
+
+    pub(crate) fn set_kept(&mut self, choices: &[(DocumentName, bool)]) {
+        for (name, is_kept) in choices {
+            let lacks_copy = |index: &Index| index.get(name).is_some_and(|it| !it.is_stored());
+            if self.index.set_kept(name, *is_kept) && lacks_copy(&self.index) {
+                self.schedule(name);
+            }
+        }
+    }
+
+    /// Whether a document must be downloaded or synced.
+    fn wants(&self, entry: &WorkspaceEntry) -> bool {
+        let is_kept = self.interest.downloads_kept && self.index.is_kept(entry.name());
+        entry.is_stale(if is_kept {
+            Keep::All
+        } else {
+            self.interest.keep
+        })
+    }
+
+    /// Rebuilds the download queue.
+    fn plan_downloads(&mut self) {
         self.changed = true;
         for entry in self.index.entries() {
-            if entry.is_stale(keep) {
+            if self.wants(entry) {
                 self.downloads.enqueue(entry, self.is_update(entry));
             } else {
                 self.downloads.dequeue(entry.name());
@@ -221,7 +289,7 @@ impl Workspace {
 
     pub(crate) fn set_fetches_updates(&mut self, fetches: bool) {
         if std::mem::replace(&mut self.fetches_updates, fetches) != fetches {
-            self.set_keep(self.keep);
+            self.plan_downloads();
         }
     }
 
@@ -238,6 +306,7 @@ impl Workspace {
         self.resubscribe_at = None;
         self.symbols = FIRST_SYMBOLS;
         self.unconfirmed.clear();
+        self.awaits_rows = false;
         self.changed = true;
         for name in self.downloads.cancel_requests() {
             self.schedule(&name);
@@ -303,7 +372,8 @@ impl Workspace {
 
     /// Asks for pushed deltas while this client keeps and updates every copy. Any other client would discard most of them.
     fn request_deltas(&mut self, cx: &mut Context, link: LinkId) {
-        let is_on = self.fetches_updates && self.keep == Keep::All && !is_reserved(&self.prefix);
+        let is_on =
+            self.fetches_updates && self.interest.keep == Keep::All && !is_reserved(&self.prefix);
         if std::mem::replace(&mut self.gets_deltas, is_on) != is_on {
             let request = self.request;
             (cx.outputs).send_workspace(link, &WorkspaceMessage::PushDeltas { request, is_on });
@@ -374,25 +444,44 @@ impl Workspace {
         let key = self.key(cx);
         // If the set reconciliation sketch would be too large, request the whole listing instead. At two symbols per entry,
         // the sketch is already about as large as the listing.
-        if self.symbols > SUBSCRIBE_SYMBOLS_MAX.min(2 * self.index.entries().count()) {
+        let known = self.index.entries().filter(|it| !self.lacks_fields(it));
+        if self.symbols > SUBSCRIBE_SYMBOLS_MAX.min(2 * known.count()) {
             self.symbols = 0;
             self.unconfirm(key, &|_| true);
         }
         let mut sketch = Sketch::new(HashKey([key, 0]), self.symbols);
         for entry in self.index.entries() {
-            if let Some(item) = entry.remote.item(key, entry.name()) {
+            if self.lacks_fields(entry) {
+                self.unconfirmed.insert(entry.name().clone());
+            } else if let Some(item) = entry.remote.item(key, entry.name()) {
                 sketch.toggle(item);
             }
         }
+        let selection = self.selection.as_deref().map_or(0, Rows::hash);
         let message = WorkspaceMessage::Subscribe {
             request: self.request,
             prefix: self.prefix.clone(),
             key,
             symbols: sketch.symbols().to_vec(),
             cursor: self.cursor.clone(),
+            selection: self.interest.has_rows.then_some(selection),
         };
         // A sketch is random, so it is not compressed.
         cx.outputs.send_frame(link, None, message.encode());
+    }
+
+    /// Whether a listed entry must be sent again for its fields. The sketch and the checksum leave it out.
+    fn lacks_fields(&self, entry: &WorkspaceEntry) -> bool {
+        self.interest.has_rows && entry.is_listed() && entry.fields.is_none()
+    }
+
+    /// Drops all fields, because the relay now selects others. It then sends every entry.
+    fn set_selection(&mut self, selection: Arc<str>) {
+        self.selection = Some(selection);
+        self.unconfirm(0, &|_| true);
+        for name in &self.unconfirmed {
+            self.index.update(name, &|entry| entry.fields = None);
+        }
     }
 
     fn unconfirm(&mut self, key: u64, is_stale: &dyn Fn(u64) -> bool) {
@@ -408,7 +497,7 @@ impl Workspace {
         cx: &Context,
         status: ListingStatus,
         stale: &[u64],
-        entries: &[(DocumentName, Summary)],
+        (entries, rows): (&[(DocumentName, Summary)], Option<Rows>),
         (cursor, checksum): (Vec<u8>, Option<u64>),
     ) {
         let is_listing = matches!(status, ListingStatus::Partial | ListingStatus::Complete);
@@ -420,12 +509,18 @@ impl Workspace {
         if !stale.is_empty() {
             self.unconfirm(key, &|item| stale.binary_search(&item).is_ok());
         }
-        for (name, summary) in entries {
+        let Rows { selection, fields } = rows.unwrap_or_default();
+        if let Some(selection) = selection {
+            self.set_selection(selection);
+        }
+        for (index, (name, summary)) in entries.iter().enumerate() {
             if self.contains(cx, name) {
                 self.unconfirmed.remove(name);
-                self.set_remote(cx, name, *summary, false);
+                self.set_remote(cx, name, (*summary, fields.get(index)), false);
             }
         }
+        let awaits_rows = self.interest.has_rows && status == ListingStatus::Partial;
+        self.changed |= std::mem::replace(&mut self.awaits_rows, awaits_rows) != awaits_rows;
         if checksum.is_some_and(|it| it != self.checksum(key)) {
             // The cursor has missed a difference. A sketch finds it.
             self.cursor.clear();
@@ -438,7 +533,7 @@ impl Workspace {
             ListingStatus::Complete if self.phase == Phase::Listing => {
                 self.unlist_unconfirmed(cx, false);
                 self.phase = Phase::Live;
-                self.set_keep(self.keep);
+                self.plan_downloads();
             }
             ListingStatus::Partial | ListingStatus::Complete => {}
             ListingStatus::NeedSymbols => {
@@ -471,6 +566,7 @@ impl Workspace {
         let items = self
             .index
             .entries()
+            .filter(|it| !self.lacks_fields(it))
             .filter_map(|it| it.remote.item(key, it.name()));
         items.fold(0, |sum, item| sum ^ item)
     }
@@ -484,11 +580,17 @@ impl Workspace {
             } else {
                 Summary::Missing
             };
-            self.set_remote(cx, name, summary, forbidden);
+            self.set_remote(cx, name, (summary, None), forbidden);
         }
     }
 
-    fn set_remote(&mut self, cx: &Context, name: &DocumentName, summary: Summary, forbidden: bool) {
+    fn set_remote(
+        &mut self,
+        cx: &Context,
+        name: &DocumentName,
+        (summary, fields): (Summary, Option<&Arc<str>>),
+        forbidden: bool,
+    ) {
         let purge_epoch = cx
             .purge_epochs
             .get(name)
@@ -496,6 +598,7 @@ impl Workspace {
         let has_no_upload = self.behind.remove(name) || self.is_current(name);
         self.index.update(name, &|entry| {
             (entry.remote, entry.forbidden) = (summary, forbidden);
+            entry.fields = fields.filter(|_| entry.is_listed()).cloned();
             entry.purge_epoch = purge_epoch.copied();
         });
         let is_live = matches!(summary, Summary::Stored { deleted: false, .. });
@@ -641,14 +744,12 @@ impl Workspace {
     }
 
     pub(super) fn is_stale(&self, name: &DocumentName) -> bool {
-        self.index
-            .get(name)
-            .is_some_and(|it| it.is_stale(self.keep))
+        self.index.get(name).is_some_and(|it| self.wants(it))
     }
 
     pub(super) fn schedule(&mut self, name: &DocumentName) {
         self.changed = true;
-        match self.index.get(name).filter(|it| it.is_stale(self.keep)) {
+        match self.index.get(name).filter(|it| self.wants(it)) {
             Some(entry) => self.downloads.enqueue(entry, self.is_update(entry)),
             None => self.downloads.dequeue(name),
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::{
     ChangeKind, DocumentName, DocumentState, DocumentUpdate, Event, FetchedDocument, Input, Keep,
-    LinkKind, Right, Role, Shares, WorkspaceEntry, WorkspaceStatus,
+    LinkKind, Listing, Right, Role, Shares, WorkspaceEntry, WorkspaceStatus,
 };
 
 use crate::world::{World, name};
@@ -52,9 +52,14 @@ impl World {
             .iter()
             .map(|(name, bytes)| WorkspaceEntry::decode(name.clone(), bytes).unwrap())
             .collect();
-        let (cursor, takes_updates) = (device.cursor.clone(), device.takes_updates);
+        let stored = Listing {
+            entries,
+            cursor: device.cursor.clone(),
+            selection: None,
+        };
+        let takes_updates = device.takes_updates;
         self.call(host, |node, now| {
-            node.open_workspace(now, PREFIX, keep, entries, cursor)
+            node.open_workspace(now, PREFIX, keep.into(), stored)
                 .collect()
         });
         if takes_updates {

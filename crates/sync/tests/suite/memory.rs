@@ -136,6 +136,7 @@ fn presence_and_subscriptions_count_towards_the_user_memory_limit() {
             key: 0,
             symbols: Vec::new(),
             cursor: Vec::new(),
+            selection: None,
         };
         inject(&mut world, eve, &subscribe.encode());
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::deletion::{clear, delete, is_deleted, restore};
 use driftwood_sync::{
-    ChangeKind, Config, DocumentState, ErrorCode, Event, Input, Keep, LinkKind, ListingStatus,
-    Node, NodeId, Output, Right, Role, Shares, Summary, Symbol, Time, Token, WorkspaceEntry,
-    WorkspaceMessage,
+    ChangeKind, Config, DocumentState, ErrorCode, Event, Input, Keep, LinkKind, Listing,
+    ListingStatus, Node, NodeId, Output, Right, Role, Shares, Summary, Symbol, Time, Token,
+    WorkspaceEntry, WorkspaceMessage,
 };
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
@@ -297,6 +297,7 @@ fn download_omits_a_document_whose_access_ends_during_the_read() {
             key: 0,
             symbols: Vec::new(),
             cursor: Vec::new(),
+            selection: None,
         };
         send(&mut world, subscribe);
 
@@ -502,8 +503,13 @@ fn workspace_over_the_subscription_limit_syncs_when_another_closes() {
     let mut world = shared_note("bob", Keep::All);
     for number in 1..=64 {
         world.call(BOB, |node, now| {
-            node.open_workspace(now, &number.to_string(), Keep::All, Vec::new(), Vec::new())
-                .collect()
+            node.open_workspace(
+                now,
+                &number.to_string(),
+                Keep::All.into(),
+                Listing::default(),
+            )
+            .collect()
         });
     }
     world.sync_all();
@@ -530,6 +536,7 @@ fn a_refused_subscription_is_requested_again_and_keeps_its_error_meanwhile() {
         deltas: Vec::new(),
         cursor: Vec::new(),
         checksum: None,
+        rows: None,
     };
     let bytes = refusal.encode().to_vec();
     world.input(BOB, Input::Received { link, bytes });
@@ -558,6 +565,7 @@ fn workspace_encodings_match_the_test_vectors() {
             key: 2,
             symbols: vec![Symbol { sum: 3, check: 4 }],
             cursor: vec![5],
+            selection: None,
         },
         WorkspaceMessage::PushDeltas {
             request,
@@ -572,6 +580,7 @@ fn workspace_encodings_match_the_test_vectors() {
             deltas: vec![(0, vec![b"hi"[..].into()])],
             cursor: vec![5],
             checksum: Some(6),
+            rows: None,
         },
         WorkspaceMessage::Fetch {
             request,
@@ -754,7 +763,11 @@ fn a_purge_is_taken_over_from_a_listing_that_is_read_late() {
         Time::default(),
     );
     for entries in [Vec::new(), entries] {
-        node.open_workspace(now, PREFIX, Keep::All, entries, Vec::new())
+        let stored = Listing {
+            entries,
+            ..Listing::default()
+        };
+        node.open_workspace(now, PREFIX, Keep::All.into(), stored)
             .for_each(drop);
     }
     let state = node

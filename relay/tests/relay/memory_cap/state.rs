@@ -99,6 +99,7 @@ pub(super) async fn workspaces(scene: &Scene) -> Vec<Link> {
             key: 0,
             symbols: Vec::new(),
             cursor: Vec::new(),
+            selection: None,
         };
         link.send(&subscribe.encode());
     })

@@ -6,7 +6,7 @@ use driftwood_client_core::driver::io::{
 };
 use driftwood_client_core::driver::{DownloadResult, Lease, Owner, Workspace};
 use driftwood_crdt::{Doc, ReplicaId};
-use driftwood_sync::{DocumentName, WorkspaceEntry};
+use driftwood_sync::DocumentName;
 
 use super::Client;
 use crate::device::Failure;
@@ -102,7 +102,7 @@ impl io::Storage for Client {
         &self,
         _: &str,
         _: Owner,
-    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>, Failure> {
+    ) -> Result<Option<driftwood_client_core::driver::io::FoundListing>, Failure> {
         Ok(None)
     }
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 use driftwood_client_core::ComparisonState;
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::StorageEvent;
-use driftwood_client_core::driver::io::{self, Content as _, Found, OutboxRow, Record, Storage};
+use driftwood_client_core::driver::io::{
+    self, Content as _, Evictable, Evicted, Found, FoundListing, OutboxRow, Record, Storage,
+};
 use driftwood_client_core::identity::Trust;
 use driftwood_client_core::refused::{NewCopy, Plan, StoredCommits};
 use driftwood_client_core::storage::backend::Lock;
@@ -24,7 +26,7 @@ use driftwood_client_core::storage::{
 };
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::encryption::is_reserved;
-use driftwood_sync::{DocumentName, WorkspaceEntry};
+use driftwood_sync::{DocumentName, Time};
 
 use crate::platform::error::Failure;
 use crate::platform::{host, local_storage, memory};
@@ -379,11 +381,20 @@ impl Storage for Client {
         Ok(self.connected_store()?.apply_removals().await?)
     }
 
+    async fn evict(
+        &self,
+        owner: Owner,
+        copies: Vec<Evictable>,
+        limits: (u64, Time),
+    ) -> Result<Evicted, Failure> {
+        Ok(self.connected_store()?.evict(owner, copies, limits).await?)
+    }
+
     async fn read_listing(
         &self,
         prefix: &str,
         user: Owner,
-    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>, Failure> {
+    ) -> Result<Option<FoundListing>, Failure> {
         if is_reserved(prefix) {
             let store = self.connected_store()?;
             key_history::on_read(

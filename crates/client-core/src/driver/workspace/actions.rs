@@ -54,6 +54,9 @@ impl<S: Shell> Workspace<S> {
         is_cancelled: IsCancelled<'_>,
     ) -> Result<bool, S::Error> {
         let needs_content = matches!(task, Task::Prepare(_) | Task::Mark(..) | Task::Recover);
+        if needs_content {
+            self.client.note_use(name);
+        }
         if needs_content && (self.is_unknown_name(name) || self.client.is_listed_without_copy(name))
         {
             self.client.end_backoff();

@@ -65,14 +65,17 @@ impl<S: Shell> Workspace<S> {
         (self.election.keep.get().or(self.leads.get())).unwrap_or(Keep::Opened)
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        self.election.keep.get().is_some()
+    }
+
     /// Returns the number of documents that this tab or the leader has yet to download.
     pub fn pending_downloads(&self) -> usize {
         let status = self.listing_status();
         if self.client.connectivity().0 != State::Online || status.error.is_some() {
             return 0;
         }
-        let is_left_to_leader = self.keep() == Keep::All && !self.is_leader();
-        status.pending + usize::from(is_left_to_leader) * (status.documents - status.stored)
+        status.pending + usize::from(!self.is_leader()) * self.lacking_copies()
     }
 
     /// Leaves the election permanently.

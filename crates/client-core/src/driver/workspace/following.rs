@@ -64,12 +64,20 @@ impl<S: Shell> Workspace<S> {
 
     /// Returns whether the workspace is about to get a copy of each listed document.
     pub(crate) fn downloads_all(&self) -> bool {
-        self.lacks_copies() && self.pending_downloads() > 0
+        self.keep() == Keep::All && self.lacks_copies() && self.pending_downloads() > 0
     }
 
     fn lacks_copies(&self) -> bool {
+        self.lacking_copies() > 0
+    }
+
+    /// Returns the number of documents that the workspace keeps, and that this device lacks.
+    pub(super) fn lacking_copies(&self) -> usize {
         let listing = self.listing_status();
-        self.keep() == Keep::All && listing.stored < listing.documents
+        match self.keep() {
+            Keep::All => listing.documents - listing.stored,
+            Keep::Opened => usize::from(self.has_rows()) * listing.lacking,
+        }
     }
 }
 

@@ -130,7 +130,10 @@ impl<S: Shell> Workspace<S> {
 
     pub(super) fn is_indexing(&self) -> bool {
         let indexing = &self.indexing;
-        indexing.is_working.get() || self.needs_scan() || !indexing.dirty.borrow().is_empty()
+        indexing.is_working.get()
+            || self.needs_scan()
+            || !indexing.dirty.borrow().is_empty()
+            || self.has_unchosen_rows()
     }
 
     /// Brings the index up to date and retries the uploads, because the app has begun to wait.
@@ -179,9 +182,11 @@ impl<S: Shell> Workspace<S> {
                 client.wake_workspaces_at(client.now() + interval);
             }
         }
+        self.update_rows().await?;
         if self.are_caches_due() {
             self.store_caches(false).await;
         }
+        self.evict_if_due().await;
         Ok(())
     }
 
@@ -190,6 +195,7 @@ impl<S: Shell> Workspace<S> {
         let result = work.await;
         self.indexing.is_working.set(false);
         self.plan_caches();
+        self.plan_eviction();
         self.on_progress();
         result
     }
@@ -211,6 +217,7 @@ impl<S: Shell> Workspace<S> {
             }
         }
         self.index.update(self, None).await?;
+        self.mark_all_rows();
         indexing
             .has_scanned
             .set(indexing.has_scanned.get() || !self.is_unreadable());
@@ -228,6 +235,7 @@ impl<S: Shell> Workspace<S> {
                 indexing.dirty.borrow_mut().remove(name);
             }
             self.index.update(self, Some(&names)).await?;
+            self.mark_rows(names.iter());
             if rest.is_empty() || self.has_ended() {
                 break;
             }

@@ -10,16 +10,23 @@ use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::{ChangeKind, DocumentName, Time, WorkspaceChange, WorkspaceStatus};
 
 use super::Workspace;
-use crate::driver::State;
 use crate::driver::io::{Index as _, Shell};
+use crate::driver::{State, hash_of};
 
 /// How long the caches wait, so that a series of changes shares one write.
 const DELAY: Duration = Duration::from_secs(5);
 /// The listing is stored once one in this many entries has changed.
 const CHANGED_SHARE: usize = 64;
 
+/// Returns the part of a listing with fields in which an entry is stored. Only the parts that have changed are written.
+pub(crate) fn part_of(name: &DocumentName) -> usize {
+    (hash_of(&[name.as_str()]) % 127) as usize
+}
+
 #[derive(Default)]
 pub(super) struct StoredListing {
+    /// One bit for each [part](part_of) that is stored as it is now.
+    stored_parts: Cell<u128>,
     /// Whether the list has been complete, now or in an earlier session.
     pub(super) exists: Cell<bool>,
     /// The [outline](WorkspaceStatus::outline) of the stored listing. `None` if that must be replaced.
@@ -32,7 +39,29 @@ pub(super) struct StoredListing {
     due: Cell<Option<Time>>,
 }
 
+impl StoredListing {
+    pub(super) fn on_read(&self, has_parts: bool) {
+        self.exists.set(true);
+        (self.stored_parts).set(if has_parts { u128::MAX } else { 0 });
+    }
+
+    /// Makes the next write of the caches store the listing.
+    pub(super) fn outdate(&self) {
+        self.outline.take();
+    }
+
+    fn on_changed(&self, name: &DocumentName) {
+        self.changed.borrow_mut().insert(name.clone());
+        (self.stored_parts).update(|it| it & !(1 << part_of(name)));
+    }
+}
+
 impl<S: Shell> Workspace<S> {
+    /// Returns one bit for each part that the caller must store now.
+    pub(crate) fn take_changed_parts(&self) -> u128 {
+        !self.listing.stored_parts.replace(u128::MAX)
+    }
+
     pub(in crate::driver) fn listing_status(&self) -> WorkspaceStatus {
         (self.client.node().workspace_status(&self.prefix)).unwrap_or_default()
     }
@@ -51,13 +80,20 @@ impl<S: Shell> Workspace<S> {
         let is_stored = listing.exists.get();
         listing.was_stored.set(is_stored);
         (listing.outline).set(is_stored.then(|| self.listing_status().outline));
+        for entry in self.client.node().workspace_entries(&self.prefix) {
+            // The copy was edited while no workspace was open.
+            if entry.fields() != entry.stored_fields() {
+                listing.on_changed(entry.name());
+                listing.outdate();
+            }
+        }
         self.plan_caches();
     }
 
     pub(super) fn note_changes(&self, changes: &[WorkspaceChange]) {
         let (listing, has_listing) = (&self.listing, self.has_listing());
         for WorkspaceChange { entry, kind } in changes {
-            listing.changed.borrow_mut().insert(entry.name().clone());
+            listing.on_changed(entry.name());
             let is_removal = match kind {
                 Some(ChangeKind::Purged | ChangeKind::Removed) => true,
                 Some(ChangeKind::Deleted) => !entry.is_stored(),
@@ -109,7 +145,8 @@ impl<S: Shell> Workspace<S> {
 
     /// Reports that the listing could not be stored. The next change tries again.
     pub fn listing_failed(&self) {
-        self.listing.outline.take();
+        self.listing.stored_parts.take();
+        self.listing.outdate();
     }
 
     pub(super) fn has_planned_caches(&self) -> bool {

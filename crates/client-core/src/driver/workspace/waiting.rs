@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use driftwood_crdt::VersionVector;
 use driftwood_crdt::ordered::BTreeSet;
-use driftwood_sync::{DocumentName, Liveness, Time, WorkspaceEntry};
+use driftwood_sync::{DocumentName, Keep, Liveness, Time, WorkspaceEntry};
 
 use super::{Backlog, SyncState, Task, Workspace};
 use crate::driver::io::{Content as _, Index as _, Shell};
@@ -115,6 +115,7 @@ impl<S: Shell> Workspace<S> {
                 (count, Some(failure)) if count > failures => return Err(failure),
                 _ => {}
             }
+            self.take_rows();
             let state = match self.sync_state() {
                 state @ SyncState::Refused(_) => return Ok(state),
                 _ if !self.client.has_answer(probe) => None,
@@ -140,6 +141,7 @@ impl<S: Shell> Workspace<S> {
         let is_current = client.connectivity().0 == State::Online
             && client.liveness() == Liveness::Confirmed
             && self.listing_status().listed
+            && !self.listing_status().awaits_rows
             && !(self.needs_scan() || client.core().is_comparing());
         if !is_current {
             *wait = SyncWait::default();
@@ -194,9 +196,12 @@ impl<S: Shell> Workspace<S> {
     fn stale_digest(&self, name: &DocumentName) -> Option<u64> {
         let node = self.client.node();
         let entry = node.workspace_entry(&self.prefix, name)?;
-        entry
-            .listed_digest()
-            .filter(|_| entry.is_stale(self.keep()))
+        let keep = if self.is_kept(name) {
+            Keep::All
+        } else {
+            self.keep()
+        };
+        entry.listed_digest().filter(|_| entry.is_stale(keep))
     }
 
     fn local_digest(&self, name: &DocumentName) -> u64 {

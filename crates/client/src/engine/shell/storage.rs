@@ -10,7 +10,7 @@ use driftwood_client_core::refused::{Entry, NewCopy, StoredCommits};
 use driftwood_client_core::{Acks, ComparisonState};
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_net::random;
-use driftwood_sync::{DocumentName, WorkspaceEntry};
+use driftwood_sync::DocumentName;
 
 use super::Shell;
 use crate::engine::cache::{External, Report};
@@ -179,7 +179,7 @@ impl io::Storage for Shell {
             Record::Refused(name, id, entry) => {
                 (self.cache.borrow_mut()).set_refused(name, id, entry.map(<[u8]>::to_vec));
             }
-            Record::Outbox(..) => {}
+            Record::Outbox(..) | Record::Used(..) => {}
         }
     }
 
@@ -250,9 +250,13 @@ impl io::Storage for Shell {
         &self,
         prefix: &str,
         _: Owner,
-    ) -> Result<Option<(Vec<WorkspaceEntry>, Vec<u8>)>> {
+    ) -> Result<Option<driver::io::FoundListing>> {
         self.read_key_history(prefix)?;
-        Ok(self.cache.borrow().disk.storage.read_index(prefix))
+        let listing = self.cache.borrow().disk.storage.read_index(prefix);
+        Ok(listing.map(|listing| driver::io::FoundListing {
+            listing,
+            is_filled: true,
+        }))
     }
 
     async fn lease(&self, _: Option<ReplicaId>) -> driver::Lease<()> {

@@ -152,10 +152,15 @@ async fn store_listing(workspace: &Workspace<Client>) -> bool {
     let user = workspace.user.replace(owner.map(Into::into));
     let changes = listing::changes(workspace);
     workspace.user.replace(user);
-    match write(workspace, changes) {
-        Some(written) => written.await.is_ok(),
-        None => false,
+    for changes in changes {
+        let Some(written) = write(workspace, changes) else {
+            return false;
+        };
+        if written.await.is_err() {
+            return false;
+        }
     }
+    true
 }
 
 /// Stores the downloaded documents that have no local copy. Returns whether there were any.

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use driftwood_client_core::ComparisonState;
 use driftwood_client_core::account::Destination;
-use driftwood_client_core::driver::io::{self, Found, OutboxRow, Record};
+use driftwood_client_core::driver::io::{
+    self, Evictable, Evicted, Found, FoundListing, OutboxRow, Record,
+};
 use driftwood_client_core::driver::{Owner, StorageEvent};
 use driftwood_client_core::refused::{NewCopy, Plan, StoredCommits};
 use driftwood_client_core::storage::backend::Lock;
@@ -23,7 +25,7 @@ use driftwood_client_core::storage::{
 };
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 use driftwood_sync::encryption::is_reserved;
-use driftwood_sync::{DocumentName, KeyUse};
+use driftwood_sync::{DocumentName, KeyUse, Time};
 
 use super::content::{Decoded, format_of};
 use super::{Client, Failure};
@@ -356,11 +358,20 @@ impl io::Storage for Client {
         Ok(self.reader()?.apply_removals().await?)
     }
 
+    async fn evict(
+        &self,
+        owner: Owner,
+        copies: Vec<Evictable>,
+        limits: (u64, Time),
+    ) -> Result<Evicted, Failure> {
+        Ok(self.reader()?.evict(owner, copies, limits).await?)
+    }
+
     async fn read_listing(
         &self,
         prefix: &str,
         user: Owner,
-    ) -> Result<Option<listing::Listing>, Failure> {
+    ) -> Result<Option<FoundListing>, Failure> {
         if is_reserved(prefix) {
             let store = self.reader()?;
             self.exchange_key_history(&store.read(Freshness::Latest, queries::key_history).await?);

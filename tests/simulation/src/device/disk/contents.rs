@@ -162,7 +162,7 @@ fn read_listings(view: &View<'_>) -> Vec<Listing> {
     for user in OWNERS {
         for (prefix, relays) in provenance::known_relays(view, user.owner(), "").listings {
             let listing = listing::read(view, user.owner(), &prefix, std::slice::from_ref(&relays));
-            listings.extend(listing.map(|it| (user, relays, it.0)));
+            listings.extend(listing.map(|it| (user, relays, it.listing.entries)));
         }
     }
     listings

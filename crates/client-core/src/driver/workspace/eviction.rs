@@ -1,0 +1,119 @@
+//! Keeps the copies that a workspace only caches within its [limit](super::Partial::cache_bytes).
+//!
+//! Only the leading tab evicts, and only copies that equal the relay's present version. The storage checks that again in its
+//! transaction. A client that has such a document open all the same stores it again, whole.
+
+use std::time::Duration;
+
+use driftwood_sync::{DocumentName, Liveness, Time};
+
+use super::Workspace;
+use crate::driver::Driver;
+use crate::driver::io::{Evictable, Record, Shell};
+
+/// How long an eviction waits after a change, and how long a copy stays after its use.
+const DELAY: Duration = Duration::from_secs(3);
+
+impl<S: Shell> Workspace<S> {
+    /// Returns whether the workspace can do without a document's copy.
+    fn only_caches(&self, name: &DocumentName) -> bool {
+        self.partial.get().cache_bytes.is_some() && !self.is_kept(name)
+    }
+
+    pub(super) fn plan_eviction(&self) {
+        let due = &self.rows.eviction_due;
+        if self.partial.get().cache_bytes.is_some() && due.get().is_none() {
+            due.set(Some(self.client.now() + DELAY));
+            self.work.wake();
+        }
+    }
+
+    /// Returns the size of the cached copies, and those of them that may go.
+    fn cached(&self) -> (u64, Vec<Evictable>) {
+        let (client, mut bytes, mut copies) = (&self.client, 0u64, Vec::new());
+        let (workspaces, core) = (client.workspaces(), client.core());
+        for entry in core.node().workspace_entries(&self.prefix) {
+            let name = entry.name();
+            let is_needed = |it: &std::rc::Rc<Self>| it.covers(name) && !it.only_caches(name);
+            if !entry.is_stored() || workspaces.iter().any(is_needed) {
+                continue;
+            }
+            bytes = bytes.saturating_add(entry.bytes());
+            let is_idle = client.is_at_rest(name)
+                && !(core.node().is_in_use(name) || core.is_held(name) || core.doubts(name));
+            if is_idle && entry.listed_digest() == Some(entry.digest()) {
+                copies.push(Evictable {
+                    name: name.clone(),
+                    digest: entry.digest(),
+                    bytes: entry.bytes(),
+                    used_since: (self.rows.evicted.borrow().get(name).copied()).unwrap_or_default(),
+                });
+            }
+        }
+        (bytes, copies)
+    }
+
+    pub(super) async fn evict_if_due(&self) {
+        let (client, due) = (&self.client, &self.rows.eviction_due);
+        let limit = self.partial.get().cache_bytes;
+        let Some(limit) = limit.filter(|_| due.get().is_some_and(|it| self.is_due(it))) else {
+            return;
+        };
+        // Until then the app's choices are incomplete, or this device may have changes that the relay has lost.
+        let is_certain = self.is_leader()
+            && self.listing_status().listed
+            && client.liveness() == Liveness::Confirmed
+            && client.may_draft()
+            && !(client.core().is_comparing() || self.needs_scan())
+            && client
+                .workspaces()
+                .iter()
+                .all(|it| it.is_running() && !it.has_unchosen_rows())
+            && !self.lacks_fields();
+        if !is_certain {
+            return;
+        }
+        due.take();
+        let (bytes, copies) = self.cached();
+        if bytes <= limit || copies.is_empty() {
+            return;
+        }
+        // Each eviction stays in the removal log, so it makes room for more than the next document.
+        let excess = bytes - (limit - limit / 4);
+        let now = client.system_time();
+        let used_before =
+            Time::from_millis(now.as_millis().saturating_sub(DELAY.as_millis() as u64));
+        let owner = self.user.borrow().clone();
+        // After a failure the copies stay until the next change.
+        let evicted = client
+            .evict(owner, copies, (excess, used_before))
+            .await
+            .unwrap_or_default();
+        for name in evicted.names {
+            self.set_stored(&name, &driftwood_crdt::VersionVector::new());
+            client.note_written(&name);
+            self.rows.evicted.borrow_mut().insert(name, now);
+        }
+        if evicted.has_more {
+            self.plan_eviction();
+        }
+    }
+}
+
+impl<S: Shell> Driver<S> {
+    /// Records that the app uses a document now, if a workspace may evict it later.
+    pub(in crate::driver) fn note_use(&self, name: &DocumentName) {
+        let is_listed = |it: &Workspace<S>| {
+            let node = self.node();
+            node.workspace_entry(&it.prefix, name).is_some()
+        };
+        let mut workspaces = self.workspaces();
+        workspaces.retain(|it| it.is_stored() && it.only_caches(name) && is_listed(it));
+        if let Some(workspace) = workspaces.first() {
+            let (shell, owner) = (self.shell(), workspace.user.borrow().clone());
+            shell.store_record(owner, Record::Used(name, shell.system_time()));
+            shell.commit();
+            workspace.plan_eviction();
+        }
+    }
+}
