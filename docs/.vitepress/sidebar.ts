@@ -46,7 +46,7 @@ export const sidebar: DefaultTheme.SidebarItem[] = [
     { text: "Concepts", items: pages("concepts/merge-rules concepts/durability concepts/*") },
     {
       text: "Guides",
-      items: pages("guides/containers guides/text guides/modelling-records guides/workspaces guides/*"),
+      items: pages("guides/containers guides/text guides/modelling-records guides/workspaces guides/testing guides/*"),
     },
     { text: "Editors and frameworks", items: pages("editors/tiptap editors/prosemirror editors/* frameworks/*") },
     { text: "Operating a relay", items: pages("relay/configuration relay/*") },

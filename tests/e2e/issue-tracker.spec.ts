@@ -9,8 +9,9 @@ import { test } from "./support/issue-tracker";
 test.describe.configure({ mode: "default" });
 test.skip(process.platform === "win32", "needs a POSIX shell");
 
-test("the example type-checks against the packed packages", async ({ tracker }) => {
+test("the example type-checks and passes its own tests with the packed packages", async ({ tracker }) => {
   await expect(tracker.project.run("npm run check")).resolves.not.toContain("error");
+  await expect(tracker.project.run("npm test")).resolves.toMatch(/ pass [1-9]/);
 });
 
 test(

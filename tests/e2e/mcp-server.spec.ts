@@ -28,8 +28,9 @@ async function createPage(notes: NotesPage, html: string): Promise<string> {
   return new URL(notes.page.url()).hash.slice(1);
 }
 
-test("the example type-checks against the packed package", async ({ example }) => {
+test("the example type-checks and passes its own tests with the packed package", async ({ example }) => {
   await expect(example.run("npm run check")).resolves.not.toContain("error");
+  await expect(example.run("npm test")).resolves.toMatch(/ pass [1-9]/);
 });
 
 test("an agent with a suggester's token reads and suggests, and a browser decides", async ({

@@ -9,8 +9,9 @@ test.skip(process.platform === "win32", "needs a POSIX shell");
 
 const RED = [255, 0, 0];
 
-test("the example type-checks against the packed packages", async ({ whiteboard }) => {
+test("the example type-checks and passes its own tests with the packed packages", async ({ whiteboard }) => {
   await expect(whiteboard.project.run("npm run check")).resolves.not.toContain("error");
+  await expect(whiteboard.project.run("npm test")).resolves.toMatch(/ pass [1-9]/);
 });
 
 test("two users drag at once, and see each other's cursors and selections", async ({ join }) => {

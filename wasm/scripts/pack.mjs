@@ -25,7 +25,7 @@ for (const types of ["core.d.ts", "core.wasm.d.ts"]) await copyFile(at(`ts/${typ
 // Editors and frameworks are those of the app.
 const entries = [
   "index.js", "index.node.js", "attachments.js", "conformance.js", "file-storage.js", "codemirror.js", "inspector.js", "monaco.js", "prosemirror.js", "react.js", "schema.js", "suggestions.js", "tanstack.js", "textarea.js",
-  "history.js", "history-codemirror.js", "history-prosemirror.js", "history-react.js", "preview-codemirror.js", "yjs.js", "encryption.js",
+  "history.js", "history-codemirror.js", "history-prosemirror.js", "history-react.js", "preview-codemirror.js", "yjs.js", "encryption.js", "testing.js",
 ];
 // The encryption entry gets its own copy of the libraries. A shared one would add its helpers to the download of attachments.
 const OWN_COPY = "?encryption";
@@ -37,10 +37,18 @@ const separateCiphers = {
   },
   load: (id) => (id.endsWith(OWN_COPY) ? readFile(id.replace(OWN_COPY, ""), "utf8") : null),
 };
+// Code that two entries share goes into a chunk that browsers load, so the test helpers import the Node entries as they are.
+const separateNodeEntries = {
+  name: "separate-node-entries",
+  resolveId(source, importer = "") {
+    const entry = /^\.\.\/(index\.node|file-storage)\.js$/.exec(source)?.[1];
+    return entry && /dist[\\/]testing[\\/]/.test(importer) ? { id: `./${entry}.js`, external: "absolute" } : null;
+  },
+};
 const { output } = await build({
   input: entries.map((name) => fileURLToPath(at(`dist/${name}`))),
   external: /^(node:|@codemirror\/|prosemirror-|react$|yjs$)/,
-  plugins: [separateCiphers],
+  plugins: [separateCiphers, separateNodeEntries],
   output: {
     chunkFileNames: "[name].js",
     // What both editors use is in a file of its own.

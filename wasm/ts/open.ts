@@ -310,6 +310,12 @@ export async function whileRemoving(setup: Setup, name: string | undefined, chec
   await done;
 }
 
+/** The open documents of a namespace, each once for every call of `close` that it needs. */
+export function heldDocuments(setup: Setup): Promise<Doc[]> {
+  const open = allHoldings().filter(({ database, isOpen, ending }) => database === databaseOf(setup) && isOpen && !ending);
+  return Promise.all(open.flatMap(({ document, holders }) => Array.from({ length: holders }, () => document)));
+}
+
 /** Waits for the calls of `destroy` and `wipe` that are running in a namespace. */
 export async function afterRemovals(setup: Setup): Promise<void> {
   await Promise.allSettled([...removals].filter((removal) => removal.database === databaseOf(setup)).map(({ done }) => done));

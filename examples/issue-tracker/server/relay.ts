@@ -1,17 +1,14 @@
 /** Runs the relay with its rules, and tells it when rights change. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { z } from "zod";
-import { Issue, PREFIX } from "../shared/issue.ts";
+import { PREFIX } from "../shared/issue.ts";
 import { APP_URL, DATA, RELAY_ADDRESS } from "./config.ts";
+import { prepareRules } from "./rules.ts";
 import { PUBLIC_KEY_FILE, signToken } from "./tokens.ts";
 
 /** Resolves when the relay listens. This process and the relay then exit together. */
 export async function startRelay(): Promise<void> {
-  // The app checks its own edits, but only the relay can hold every client to the schema.
-  writeFileSync(`${DATA}/issue.schema.json`, JSON.stringify(z.toJSONSchema(Issue, { io: "input" })));
   const relay = spawn(
     process.execPath,
     [
@@ -25,7 +22,7 @@ export async function startRelay(): Promise<void> {
       "--authorize-url",
       `${APP_URL}/api/authorize`,
       "--rules",
-      "rules.toml",
+      prepareRules(),
       "--history",
       PREFIX,
       "--log",

@@ -4,7 +4,7 @@ import { StarterKit } from "@tiptap/starter-kit";
 import { randomId } from "driftwood-sync";
 import { updatePage } from "driftwood-sync/prosemirror";
 import { PREFIX, type State } from "../shared/issue.ts";
-import type { Issues } from "./bot.ts";
+import type { Issues } from "./triage.ts";
 
 const SAMPLES: [title: string, state: State, assignee: string, labels: string[], description: string][] = [
   ["Publish the winter timetable", "Done", "ben", ["docs"], "The first ferry leaves at 7:10 from November."],

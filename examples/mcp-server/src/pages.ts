@@ -12,7 +12,7 @@ const opening = workspace(PREFIX, {
   relay: RELAY_URL,
   token: process.env.RELAY_TOKEN || undefined,
   // The folder keeps the replica ID and unsent suggestions across restarts. An MCP client may choose any working directory.
-  storage: fileStorage(new URL("../data", import.meta.url)),
+  storage: fileStorage(process.env.DATA_FOLDER || new URL("../data", import.meta.url)),
   summarize: titleOf,
   waitForDownload: false,
 }).catch(explain);

@@ -1,6 +1,5 @@
-/** The document of a board, and the conversion between its records and Excalidraw's elements. */
-import { restoreElements } from "@excalidraw/excalidraw";
-import type { ExcalidrawElement, OrderedExcalidrawElement } from "@excalidraw/excalidraw/element/types";
+/** The document of a board, and how it stores Excalidraw's elements. It imports only types, so it also runs in Node. */
+import type { ExcalidrawElement } from "@excalidraw/excalidraw/element/types";
 import type { AttachmentRef, Doc, Value } from "driftwood-sync";
 
 /** A shape is a map, so concurrent edits of different fields merge. Each field is replaced whole, except for the text `originalText`. */
@@ -31,11 +30,15 @@ export function toShape({ x, y, width, height, ...others }: ExcalidrawElement): 
   return structuredClone({ ...(Object.fromEntries(fields) as Shape), position: [x, y], size: [width, height] });
 }
 
-/** Returns one element, or none for a deleted shape. The undo of a shape's creation leaves only the fields that others have added. */
-export function toElements(id: string, shape: Shape): OrderedExcalidrawElement[] {
-  // Snapshots are frozen, and Excalidraw mutates its elements.
-  const { position, size, ...fields } = structuredClone(shape);
-  if (!fields["type"] || !Array.isArray(position) || !Array.isArray(size)) return [];
-  const element = { ...fields, id, x: position[0], y: position[1], width: size[0], height: size[1] };
-  return restoreElements([element as ExcalidrawElement], null).filter(({ isDeleted }) => !isDeleted);
+/** Writes only the fields that differ from `before`, because the document may have a remote edit that the scene does not show yet. */
+export function writeShape(doc: BoardDoc, id: string, shape: Shape, before?: Shape): void {
+  const record = doc.map("shapes").map(id);
+  for (const key of Object.keys({ ...before, ...shape })) {
+    const value = shape[key];
+    if (value === undefined) record.delete(key);
+    else if (JSON.stringify(value) === JSON.stringify(before?.[key])) continue;
+    // A text that is stored as a value stays one. Two devices that converted it at once would double it.
+    else if (key === "originalText" && typeof record.get(key) !== "string") record.text(key).update(value as string);
+    else record.set(key, value);
+  }
 }

@@ -1,9 +1,9 @@
 /** Keeps Excalidraw's scene and the document's shapes equal. Only the shapes that changed are converted, read or written. */
-import { bumpVersion, isInvisiblySmallElement } from "@excalidraw/excalidraw";
+import { bumpVersion, isInvisiblySmallElement, restoreElements } from "@excalidraw/excalidraw";
 import type { ExcalidrawElement, OrderedExcalidrawElement } from "@excalidraw/excalidraw/element/types";
 import type { ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
 import type { ObservedChange, Unsubscribe } from "driftwood-sync";
-import { type BoardDoc, type Shape, toElements, toShape } from "./model.ts";
+import { type BoardDoc, type Shape, toShape, writeShape } from "./model.ts";
 import { deriveLabelId, fitText, labelId, placeLabel, refreshEditor } from "./text.ts";
 
 /** Marks this binding's transactions, which the scene already shows. */
@@ -24,17 +24,8 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
   function saveElement(element: ExcalidrawElement): void {
     const before = synced.get(element.id)?.shape;
     const shape = toShape(element);
-    const record = shapes.map(element.id);
     synced.set(element.id, { nonce: element.versionNonce, shape });
-    // The document may have a remote edit that the scene does not show yet, so this writes only the fields that changed.
-    for (const key of Object.keys({ ...before, ...shape })) {
-      const value = shape[key];
-      if (value === undefined) record.delete(key);
-      else if (JSON.stringify(value) === JSON.stringify(before?.[key])) continue;
-      // A text that is stored as a value stays one. Two devices that converted it at once would double it.
-      else if (key === "originalText" && typeof record.get(key) !== "string") record.text(key).update(value as string);
-      else record.set(key, value);
-    }
+    writeShape(doc, element.id, shape, before);
   }
 
   /** Writes the scene's edits to the document. Excalidraw does not say what changed, so this compares one number for each element. */
@@ -108,6 +99,15 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
     stopSaving();
     stopShowing();
   };
+}
+
+/** Returns one element, or none for a deleted shape. The undo of a shape's creation leaves only the fields that others have added. */
+export function toElements(id: string, shape: Shape): OrderedExcalidrawElement[] {
+  // Snapshots are frozen, and Excalidraw mutates its elements.
+  const { position, size, ...fields } = structuredClone(shape);
+  if (!fields["type"] || !Array.isArray(position) || !Array.isArray(size)) return [];
+  const element = { ...fields, id, x: position[0], y: position[1], width: size[0], height: size[1] };
+  return restoreElements([element as ExcalidrawElement], null).filter(({ isDeleted }) => !isDeleted);
 }
 
 /** Fractional indexes compare by code unit, not by locale. The ID breaks ties in the same way on every device. */
