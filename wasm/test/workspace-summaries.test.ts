@@ -80,20 +80,10 @@ test("a deletion right after an edit is not reversed", async () => {
   expect(issues.names()).toEqual([]);
 });
 
-test("outdated summaries stay visible until they are recomputed", async () => {
+test("a new function has made every summary when the call resolves", async () => {
   const issues = await openIssues({
     storage: await storedIssues(),
     summarize: ({ meta }) => meta.title.replace("old", "new"),
   });
-  expect(issues.summaries().size).toBe(40);
-  expect([...issues.summaries().values()]).toContain("old");
-  await issues.synced();
   expect([...issues.summaries().values()]).toEqual(Array(40).fill("new"));
-});
-
-test("outdated summaries of another shape are never shown", async () => {
-  const issues = await openIssues({ storage: await storedIssues(), summarize: ({ meta }) => ({ title: meta.title }) });
-  expect([...issues.summaries().values()]).not.toContain("old");
-  await issues.synced();
-  expect([...issues.summaries().values()]).toEqual(Array.from({ length: 40 }, () => ({ title: "old" })));
 });

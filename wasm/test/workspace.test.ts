@@ -87,7 +87,7 @@ test("a failing summarize function is reported and the document stays listed", a
 
 test("invalid arguments name their cause", async () => {
   await expect(workspace("é".repeat(129))).rejects.toMatchObject({ code: "LIMIT_NAME" });
-  await expect(workspace("", { keep: "some" as "all" })).rejects.toThrow("keep must be one of all, opened");
+  await expect(workspace("", { keep: "some" as "all" })).rejects.toThrow('keep must be "all", "opened" or a function');
   await expect((await openNotes()).open("trip")).rejects.toThrow('starts with "notes/"');
 });
 

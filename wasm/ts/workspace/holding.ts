@@ -1,6 +1,6 @@
 /** Checks the options that say what a device holds of a workspace. */
 import { attachmentHooks } from "../attachment-hooks.js";
-import { checkedCount, checkedFlag, checkedName } from "../check.js";
+import { checkedCount, checkedFlag } from "../check.js";
 import { DriftwoodError } from "../error.js";
 import { isReserved } from "../reserved-names.js";
 import type { Choice } from "./rows.js";
@@ -19,7 +19,8 @@ export function checkedHolding(prefix: string, options: WorkspaceOptions<never, 
   const { keep = "all", keepAttachments = false, summarize } = options;
   const [hasRows, choosesFiles] = [typeof keep === "function", typeof keepAttachments === "function"];
   const { cacheBytes = hasRows ? CACHE_BYTES : Infinity } = options;
-  if (!hasRows) checkedName(keep, ["all", "opened"], "keep, unless it is a function,");
+  if (!hasRows && keep !== "all" && keep !== "opened")
+    throw new DriftwoodError("INVALID_ARGUMENT", 'keep must be "all", "opened" or a function');
   if (!choosesFiles) checkedFlag(keepAttachments, "keepAttachments");
   if (cacheBytes !== Infinity) checkedCount(cacheBytes, "cacheBytes");
   if ((hasRows || choosesFiles) && summarize === undefined)
