@@ -244,6 +244,16 @@ impl Core {
         session.call(Call::CheckLinks);
     }
 
+    /// Forgets the access to the open documents, because no relay has stated it for the current grants.
+    pub(crate) fn forget_access(&mut self) {
+        for name in self.session.names() {
+            if let Some(progress) = self.session.update(&name) {
+                progress.access = Access::Unknown;
+                progress.fault.take_if(|it| it.is_forbidden());
+            }
+        }
+    }
+
     /// Returns whether a relay's answer to a new token is still on its way, so that the known rights may be outdated.
     pub(crate) fn awaits_rights(&self) -> bool {
         self.session.awaits_rights && self.liveness() != Liveness::Confirmed

@@ -52,6 +52,7 @@ pub(crate) enum Call {
     Probe(u64),
     NoteRelayed(DocumentName, VersionVector),
     Relist(bool),
+    ForgetRights(Arc<str>),
     BorrowIds,
     ReturnId(DocumentName, Dot),
     SetCipher(Arc<str>, Arc<dyn Cipher>),
@@ -221,6 +222,7 @@ impl Session {
             Call::Probe(number) => keep(&mut node.probe(now, number)),
             Call::NoteRelayed(name, version) => keep(&mut node.note_relayed(now, &name, &version)),
             Call::Relist(all) => keep(&mut node.relist_workspaces(now, all)),
+            Call::ForgetRights(prefix) => keep(&mut node.forget_workspace_rights(now, &prefix)),
             Call::BorrowIds => keep(&mut node.borrow_replica_ids(now)),
             Call::ReturnId(name, last) => keep(&mut node.return_replica_id(now, name, last)),
         }

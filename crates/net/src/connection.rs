@@ -23,7 +23,7 @@ pub use self::buffers::{BufferBudget, BufferLimit, Charge};
 use self::redial::RedialState;
 pub use self::send_queue::{Close, GOING_AWAY, SendQueue, Transport};
 pub use self::send_queues::SendQueues;
-pub use self::token::{TokenSource, expiry as token_expiry};
+pub use self::token::{TokenSource, expiry as token_expiry, grants as token_grants};
 
 /// The memory limit for messages that were received but not yet processed, shared by all connections.
 pub(crate) const INCOMING_BYTES_MAX: usize = 16 << 20;

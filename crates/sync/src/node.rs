@@ -757,6 +757,20 @@ impl Node {
         self.finish_call()
     }
 
+    /// Forgets which documents of a workspace are read-only or forbidden, because the token has other grants now. Call it only while no
+    /// relay is connected. The next listing states the rights again.
+    pub fn forget_workspace_rights(
+        &mut self,
+        now: Time,
+        prefix: &str,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if let Some(workspace) = self.workspaces.get_mut(prefix) {
+            workspace.forget_rights();
+        }
+        self.finish_call()
+    }
+
     /// Reports which version of a closed workspace document is durably stored on this device. The empty version
     /// means that the copy was removed. The node tracks open documents itself.
     pub fn workspace_stored(

@@ -167,7 +167,10 @@ impl<S: Shell> Driver<S> {
                 self.report(Error::UploadFailed(name.clone(), (*error).into()));
             }
             Notice::DownloadFailed(name, error) => self.download_failed(name, (*error).into()),
-            Notice::Workspace => self.wake_workspaces(),
+            Notice::Workspace => {
+                self.review_rights();
+                self.wake_workspaces();
+            }
             Notice::Event(NodeEvent::Lent { document, last }) => self.on_lent(document, *last),
             Notice::Event(NodeEvent::RelayVersion { document, .. }) => self.repeat_report(document),
             Notice::Event(NodeEvent::Uploaded { ticket, documents }) => {

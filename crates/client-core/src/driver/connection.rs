@@ -132,6 +132,7 @@ impl<S: Shell> Driver<S> {
             self.connection.is_cut.set(true);
         }
         self.input(Input::Disconnected { link });
+        self.review_rights();
         if is_tab && !self.is_suspended() {
             // The tab may have ended between a write and its notice.
             self.rescan_workspaces();

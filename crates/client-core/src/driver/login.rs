@@ -129,6 +129,9 @@ impl<S: Shell> Driver<S> {
         if identity != before.identity() {
             self.emit_all(&Event::Identity(identity));
             self.store_grants();
+            if !self.has_relay_link() {
+                self.core_mut().forget_access();
+            }
         }
         if owner != before.owner() {
             self.process.set_switch(&before, false);
@@ -148,6 +151,7 @@ impl<S: Shell> Driver<S> {
             self.update(|core| core.await_rights(true));
             self.emit_all(&Event::Status);
         }
+        self.review_rights();
         if before.awaits_login {
             self.connect_all();
         } else if ends_refusals {

@@ -12,6 +12,7 @@ mod following;
 mod index;
 mod listing;
 mod partial;
+mod rights;
 mod status;
 mod updates;
 mod waiting;
@@ -65,6 +66,8 @@ pub struct Workspace<S: Shell> {
     /// Set it before [`Self::load`].
     pub partial: Cell<Partial>,
     rows: Rows,
+    /// A hash of the grants that the listing's [rights] belong to.
+    grants: Cell<Option<u64>>,
     /// Which documents this client downloads, if it leads.
     leads: Cell<Option<Keep>>,
     /// The number of the app's calls that have not ended.
@@ -96,6 +99,7 @@ impl<S: Shell> Workspace<S> {
             staged_rest: RefCell::default(),
             partial: Cell::default(),
             rows: Rows::default(),
+            grants: Cell::new(None),
             leads: Cell::new(None),
             calls: Cell::new(0),
             election: Election::default(),
@@ -197,6 +201,7 @@ impl<S: Shell> Workspace<S> {
         self.listing.on_read(listing.selection.is_some());
         let has_fields = listing.selection.is_some() || !self.has_rows();
         self.rows.is_filled.set(is_filled && has_fields);
+        self.take_grants(&mut listing.cursor);
         self.staged_rest.replace(listing);
         for mut entry in entries {
             // The copy may have been removed since.
@@ -258,6 +263,7 @@ impl<S: Shell> Workspace<S> {
         self.configure(staged.into_values().collect());
         self.note_stored_listing();
         self.mark_all_rows();
+        self.review_rights();
         // This workspace has not heard of the copies that were written while it loaded, and the other may close before it lists them.
         let is_behind = |it: &Rc<Self>| !std::ptr::eq(&raw const **it, self) && it.is_indexing();
         if self.sharing_listing().iter().any(is_behind) {

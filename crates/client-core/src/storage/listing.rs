@@ -82,7 +82,7 @@ pub fn changes<S: Shell>(workspace: &Workspace<S>) -> impl Iterator<Item = Chang
     };
     let part_key = |part| key.clone().with(part);
     // The rows are taken from the end.
-    let mut rows = vec![(key.clone(), data(node.workspace_cursor(prefix), &entries))];
+    let mut rows = vec![(key.clone(), data(&workspace.stored_cursor(), &entries))];
     let mut first = Changes::default();
     if selection.is_none() {
         first.push(Write::Delete(Range::new(

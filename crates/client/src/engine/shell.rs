@@ -17,7 +17,7 @@ use std::sync::Arc;
 use driftwood_client_core::driver::io::{HostEvent, WorkspaceEvent};
 use driftwood_client_core::driver::{self, Driver, Follow, Login, Options, Setup, Tasks, io};
 use driftwood_crdt::VersionVector;
-use driftwood_net::connection::{Links, TokenSource, token_expiry};
+use driftwood_net::connection::{Links, TokenSource, token_expiry, token_grants};
 use driftwood_net::{clock, random};
 use driftwood_sync::{
     Channel, Config, DocumentName, ErrorCode, Frame, LinkId, NodeId, Role, Scope, Time,
@@ -63,6 +63,7 @@ pub(super) struct Shell {
 pub(super) fn login(token: String) -> Login {
     Login {
         expires: token_expiry(&token),
+        identity: token_grants(&token).unwrap_or_else(|| token.clone()),
         ..Login::opaque(token)
     }
 }

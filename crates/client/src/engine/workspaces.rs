@@ -173,7 +173,7 @@ impl Engine {
             if open.driver.take_listing_due(is_closing) {
                 let (node, cache) = (self.shell.node(), self.shell.cache.borrow());
                 let entries: Vec<_> = node.workspace_entries(prefix).collect();
-                let cursor = node.workspace_cursor(prefix);
+                let cursor = &open.driver.stored_cursor();
                 if let Err(error) = cache.disk.storage.write_index(prefix, &entries, cursor) {
                     self.events.send(&Event::Error {
                         document: None,

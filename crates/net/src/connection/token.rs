@@ -89,12 +89,24 @@ impl TokenSource {
     }
 }
 
+fn claims(token: &str) -> Option<serde_json::Map<String, serde_json::Value>> {
+    let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
+    serde_json::from_slice(&payload).ok()
+}
+
+/// Returns a token's unverified claims, without those that every renewal changes.
+#[doc(hidden)]
+pub fn grants(token: &str) -> Option<String> {
+    let mut claims = claims(token)?;
+    claims.retain(|name, _| !["exp", "iat", "nbf", "jti"].contains(&name.as_str()));
+    Some(serde_json::Value::Object(claims).to_string())
+}
+
 /// Reads `exp` without verifying the token: only the relay needs to trust it. The result is by this device's clock, which is slow
 /// if `iat` lies in its future.
 #[doc(hidden)]
 pub fn expiry(token: &str) -> Option<Time> {
-    let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
-    let claims: serde_json::Value = serde_json::from_slice(&payload).ok()?;
+    let claims = claims(token)?;
     let time = |name| Duration::try_from_secs_f64(claims.get(name)?.as_f64()?).ok();
     let issued = Time::default() + time("iat").unwrap_or_default();
     Some(Time::default() + time("exp")?.saturating_sub(issued.since(crate::util::clock::system())))

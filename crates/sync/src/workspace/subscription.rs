@@ -330,6 +330,20 @@ impl Workspace {
         }
     }
 
+    pub(crate) fn forget_rights(&mut self) {
+        let entries = self.index.entries();
+        let restricted = entries.filter(|it| it.forbidden || it.is_read_only());
+        for name in restricted.map(|it| it.name().clone()).collect::<Vec<_>>() {
+            self.cursor.clear();
+            self.update(&name, &|entry| {
+                entry.forbidden = false;
+                if let Summary::Stored { read_only, .. } = &mut entry.remote {
+                    *read_only = false;
+                }
+            });
+        }
+    }
+
     /// Sends the subscription request and starts the downloads, if they are due. `link` is the link to the relay, or `None`
     /// if no relay is connected or the link is congested or paused.
     pub(super) fn advance(

@@ -1,0 +1,55 @@
+//! Ties the rights in a workspace's listing to the grants of the token that has received them.
+//!
+//! Under other grants those rights are unknown, so the app may edit, and the relay decides later. The stored cursor begins with a
+//! hash of the grants. One without that hash counts as having other grants.
+
+use super::Workspace;
+use crate::driver::io::Shell;
+use crate::driver::{Driver, hash_of};
+use crate::session::Call;
+
+impl<S: Shell> Workspace<S> {
+    /// Returns the cursor to store with the listing's entries.
+    pub fn stored_cursor(&self) -> Vec<u8> {
+        let grants = self.grants.get().unwrap_or_default().to_le_bytes();
+        [&grants, self.client.node().workspace_cursor(&self.prefix)].concat()
+    }
+
+    /// Takes the grants out of a [stored cursor](Self::stored_cursor).
+    pub(super) fn take_grants(&self, stored: &mut Vec<u8>) {
+        let (grants, cursor) = stored.split_first_chunk().unwrap_or((&[0; 8], &[]));
+        self.grants.set(Some(u64::from_le_bytes(*grants)));
+        *stored = cursor.to_vec();
+    }
+
+    /// Forgets the rights of other grants, unless a connected relay is about to replace them.
+    pub(super) fn review_rights(&self) {
+        let client = &self.client;
+        let grants = (client.setup.borrow().login.as_ref()).map(|it| hash_of(&[&it.identity]));
+        let has_started = self.staged.borrow().is_none() && !self.has_ended();
+        if grants.is_none() || grants == self.grants.get() || !has_started {
+            return;
+        }
+        let status = self.listing_status();
+        let is_answered = status.listed || status.error.is_some();
+        if !is_answered && client.has_relay_link() && self.grants.get().is_some() {
+            return;
+        }
+        if self.grants.replace(grants).is_some() {
+            self.listing.outdate();
+            if !client.has_relay_link() {
+                let prefix = self.prefix.as_str().into();
+                client.update(|core| core.call(Call::ForgetRights(prefix)));
+            }
+        }
+    }
+}
+
+impl<S: Shell> Driver<S> {
+    /// Call it when the token, the connection or a listing has changed.
+    pub(in crate::driver) fn review_rights(&self) {
+        for workspace in self.workspaces() {
+            workspace.review_rights();
+        }
+    }
+}
